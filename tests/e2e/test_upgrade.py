@@ -6,13 +6,14 @@ import cluster as lab
 import pytest
 from acl_cases import EVERY_ACL
 from cases_share import ranges
-from clients import TOPIC, ask, configure, produce_all, read_all
+from clients import BROKER, TOPIC, ask, configure, produce_all, read_all
 from confluent_kafka import OFFSET_BEGINNING
-from group_support import Group
+from group_support import Group, configs
 from upgrade_fixture import (
     AUTHORIZER,
     COMPACTED,
     FIXTURES,
+    LONG_SESSIONS,
     PARTITIONS,
     QUOTA_ENTITY,
     StoredShareGroup,
@@ -21,13 +22,15 @@ from upgrade_fixture import (
     values,
 )
 
-FORMAT_VERSIONS = [1, 2, 3, 4, 5]
+# The name of each pair of archives, and its format version.
+ARCHIVES = {f"format-{version}": version for version in range(1, 6)} | {"release-0.2.0": 5}
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
-@pytest.mark.parametrize("version", FORMAT_VERSIONS)
-def test_an_old_data_directory_serves_every_record(version, ending, tmp_path):
-    subprocess.run(["tar", "xzf", FIXTURES / f"format-{version}-{ending}.tar.gz", "-C", tmp_path], check=True)
+@pytest.mark.parametrize("name", ARCHIVES)
+def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
+    version = ARCHIVES[name]
+    subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
     identities = {path: path.read_text() for path in tmp_path.rglob("meta.properties")}
     assert len(identities) == 6
     # The second start opens what this build made of the old files.
@@ -65,8 +68,12 @@ def check_transactions(c, commits):
 def test_stored_acls_and_users_are_loaded(tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / "format-4-killed.tar.gz", "-C", tmp_path], check=True)
     with lab.Cluster(data=tmp_path, config=AUTHORIZER) as c:
-        [resource] = ask(c.brokers[1], "DescribeAcls", 3, EVERY_ACL)["Resources"]
-        [user] = ask(c.brokers[1], "DescribeUserScramCredentials", 0, {"Users": None})["Results"]
+        check_acls_and_users(c)
+
+
+def check_acls_and_users(c):
+    [resource] = ask(c.brokers[1], "DescribeAcls", 3, EVERY_ACL)["Resources"]
+    [user] = ask(c.brokers[1], "DescribeUserScramCredentials", 0, {"Users": None})["Results"]
     assert (resource["ResourceName"], resource["Acls"][0]["Principal"]) == ("orders", "User:alice")
     assert (user["User"], len(user["CredentialInfos"])) == ("alice", 1)
 
@@ -74,19 +81,50 @@ def test_stored_acls_and_users_are_loaded(tmp_path):
 def test_stored_quotas_and_share_groups_are_loaded(tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / "format-5-killed.tar.gz", "-C", tmp_path], check=True)
     with lab.Cluster(data=tmp_path) as c:
-        [quota] = ask(c.brokers[1], "DescribeClientQuotas", 1, {"Components": []})["Entries"]
-        assert quota == {"Entity": QUOTA_ENTITY, "Values": [{"Key": "producer_byte_rate", "Value": 1024}]}
-        group = StoredShareGroup(c)
-        assert group.configs(0)["share.delivery.count.limit"]["Value"] == "7"
-        assert [it["SubscribedTopicNames"] for it in group.describe()["Members"]] == [["jobs"]]
-        member = group.join()
+        check_quotas_and_share_groups(c)
 
-        def fetch():
-            member.connection, member.session = group.x.new(c.partition("jobs")["leader"] - 1), 0
-            return ranges(member.fetch())
 
-        # Offsets and delivery counts. The leader's lock on the last record was never stored.
-        assert lab.eventually("records", fetch, 60) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
+def check_quotas_and_share_groups(c):
+    [quota] = ask(c.brokers[1], "DescribeClientQuotas", 1, {"Components": []})["Entries"]
+    assert quota == {"Entity": QUOTA_ENTITY, "Values": [{"Key": "producer_byte_rate", "Value": 1024}]}
+    group = StoredShareGroup(c)
+    assert group.configs(0)["share.delivery.count.limit"]["Value"] == "7"
+    assert [it["SubscribedTopicNames"] for it in group.describe()["Members"]] == [["jobs"]]
+    member = group.join()
+
+    def fetch():
+        member.connection, member.session = group.x.new(c.partition("jobs")["leader"] - 1), 0
+        return ranges(member.fetch())
+
+    # Offsets and delivery counts. The leader's lock on the last record was never stored.
+    assert lab.eventually("records", fetch, 60) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
+
+
+@pytest.mark.parametrize("ending", ["stopped", "killed"])
+def test_the_stored_state_of_a_release_is_loaded(ending, tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / f"release-0.2.0-{ending}.tar.gz", "-C", tmp_path], check=True)
+    # An offset that a transaction commits has no retention of its own, and the archives grow older.
+    config = AUTHORIZER | LONG_SESSIONS | {"offsets.retention.minutes": 2**31 - 1}
+    with lab.Cluster(data=tmp_path, config=config) as c:
+        lab.eventually("full ISRs", lambda: in_sync(c), 60)
+        check_acls_and_users(c)
+        check_quotas_and_share_groups(c)
+        check_groups(c)
+        broker = configs(c.brokers[1], BROKER, "1")
+        assert (broker["message.max.bytes"], broker["num.replica.fetchers"]) == ("2000000", "2")
+        topics = ask(c.brokers[1], "Metadata", 12, {"Topics": None})["Topics"]
+        assert "removed" not in [topic["Name"] for topic in topics]
+
+
+def check_groups(c):
+    [classic] = ask(Group(c, "classic").node, "DescribeGroups", 5, {"Groups": ["classic"]})["Groups"]
+    assert (classic["GroupState"], classic["ProtocolData"], len(classic["Members"])) == ("Stable", "range", 1)
+    [member] = Group(c, "consumer").describe_consumer()["Members"]
+    assert (member["InstanceId"], member["SubscribedTopicRegex"]) == ("static", "ord.*")
+    [assigned] = member["Assignment"]["TopicPartitions"]
+    assert (assigned["TopicName"], assigned["Partitions"]) == ("orders", [0, 1, 2])
+    assert Group(c, "transactional").offsets() == [11]
+    assert Group(c, "removed").offsets() == []
 
 
 def test_a_log_of_the_first_release_can_be_compacted(tmp_path):

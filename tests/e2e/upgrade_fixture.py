@@ -1,6 +1,8 @@
 """Writes the data directories that test_upgrade.py opens.
 
-MINIKAFKA_BIN=<binary of the release> python tests/e2e/upgrade_fixture.py <format version>
+MINIKAFKA_BIN=<binary of the release> python tests/e2e/upgrade_fixture.py <format version> [<release>]
+
+With a release such as 0.2.0, the archives are named after it and also hold the state of `fill_release`.
 """
 
 import subprocess
@@ -9,11 +11,11 @@ import tempfile
 import uuid
 
 import cluster as lab
-from acl_cases import acl, upsertion
+from acl_cases import EVERY_ACL, acl, upsertion
 from cases_share import ACCEPT, REJECT, RELEASE, results
 from cases_share import Group as ShareGroup
-from clients import ask, produce_all, read_all
-from confluent_kafka import Producer
+from clients import BROKER, ask, configure, produce_all, read_all
+from confluent_kafka import Consumer, Producer, TopicPartition
 from group_support import Group
 
 FIXTURES = lab.ROOT / "tests" / "upgrade"
@@ -28,8 +30,16 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
+# An authorizer closes the HTTP routes that the harness reads, except to this token.
+HTTP_TOKEN = "upgrade-fixture-http-token"
 # From format version 5 on.
 QUOTA_ENTITY = [{"EntityType": "user", "EntityName": "alice"}]
+# Stored members must outlast the test that looks for them.
+LONG_SESSIONS = {
+    f"group.{kind}.{key}": 600_000
+    for kind in ("consumer", "share")
+    for key in ("session.timeout.ms", "max.session.timeout.ms")
+}
 
 
 class StoredShareGroup(ShareGroup):
@@ -112,6 +122,7 @@ def fill_share_group(c):
     assert member.acquire() == [[0, 5, 1]]
     [result] = results(member.acknowledge((0, 4, ACCEPT, RELEASE, ACCEPT, REJECT, RELEASE)))
     assert result["ErrorCode"] == 0
+    return member
 
 
 def fill_quota(c):
@@ -127,18 +138,85 @@ def fill_security(c):
         assert ask(c.brokers[1], api, version, request)["Results"][0]["ErrorCode"] == 0
 
 
+def fill_groups(c: lab.Cluster) -> None:
+    """Leaves a member with an assignment in a classic group, and one with a pattern in a consumer group."""
+    classic = Group(c, "classic")
+    joined = classic.join(session=600_000)
+    member = {"MemberId": joined["MemberId"]}
+    assignments = [member | {"Assignment": b"assigned"}]
+    synced = classic.ask(
+        "SyncGroup", 0, GenerationId=joined["GenerationId"], Assignments=assignments, **member
+    )
+    assert synced["ErrorCode"] == 0
+
+    consumer = Group(c, "consumer")
+    epoch = consumer.join_consumer("member", InstanceId="static", SubscribedTopicRegex="ord.*")["MemberEpoch"]
+
+    def is_assigned() -> bool:
+        nonlocal epoch
+        epoch = consumer.ask("ConsumerGroupHeartbeat", 1, MemberId="member", MemberEpoch=epoch)["MemberEpoch"]
+        return bool(consumer.describe_consumer()["Members"][0]["Assignment"]["TopicPartitions"])
+
+    lab.eventually("an assignment", is_assigned, 30)
+
+
+def fill_transactional_offsets(c: lab.Cluster) -> None:
+    """Leaves offset 11 committed by a transaction, and offset 12 aborted."""
+    consumer = Consumer({"bootstrap.servers": c.bootstrap, "group.id": "transactional"})
+    producer = Producer({"bootstrap.servers": c.bootstrap, "transactional.id": "offsets"})
+    producer.init_transactions(60)
+    for offset, end in [(11, producer.commit_transaction), (12, producer.abort_transaction)]:
+        producer.begin_transaction()
+        offsets = [TopicPartition("orders", 0, offset)]
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 60)
+        end(60)
+    consumer.close()
+
+
+def fill_removals(c: lab.Cluster) -> None:
+    """Creates and removes a topic, a group, an ACL, a user and a quota. None may come back."""
+    c.create("removed", [[1, 2, 3]], segment_index_bytes=1024)
+    group = Group(c, "removed")
+    assert group.commit("orders", 1, retention=10**15) == 0
+    quota = {"Entity": [{"EntityType": "client-id", "EntityName": None}]}
+    rate = {"Key": "consumer_byte_rate", "Value": 10**9}
+    for api, version, request, field in [
+        ("DeleteGroups", 2, {"GroupsNames": ["removed"]}, "Results"),
+        ("CreateAcls", 3, {"Creations": [acl("bob", "Write Topic")]}, "Results"),
+        ("AlterUserScramCredentials", 0, {"Upsertions": [upsertion("bob")]}, "Results"),
+        ("AlterClientQuotas", 1, {"Entries": [quota | {"Ops": [rate]}]}, "Entries"),
+        ("DeleteTopics", 5, {"TopicNames": ["removed"], "TimeoutMs": 20000}, "Responses"),
+        ("DeleteAcls", 3, {"Filters": [EVERY_ACL | {"PrincipalFilter": "User:bob"}]}, "FilterResults"),
+        ("AlterUserScramCredentials", 0, {"Deletions": [{"Name": "bob", "Mechanism": 1}]}, "Results"),
+        ("AlterClientQuotas", 1, {"Entries": [quota | {"Ops": [rate | {"Remove": True}]}]}, "Entries"),
+    ]:
+        assert ask(group.node, api, version, request)[field][0]["ErrorCode"] == 0, api
+
+
+def fill_release(c: lab.Cluster) -> None:
+    """Leaves the kinds of state that the archives named after a format version lack."""
+    fill_groups(c)
+    fill_transactional_offsets(c)
+    assert configure(c.brokers[1], BROKER, "", message_max_bytes=2_000_000)[0] == 0
+    assert configure(c.brokers[1], BROKER, "1", num_replica_fetchers=2)[0] == 0
+    fill_removals(c)
+
+
 def in_sync(c):
     states = (c.partition(topic, partition) for topic, partition in PARTITIONS)
     return all(state["isr"] == sorted(state["replicas"]) for state in states)
 
 
-def write(version, ending):
+def write(ending: str, version: str, release: str | None = None) -> None:
     config = {"metadata.log.max.record.bytes.between.snapshots": 1024, "log.cleaner.backoff.ms": 100}
     config["offsets.topic.num.partitions"] = 2
     if int(version) >= 4:
-        config |= AUTHORIZER | {"transaction.state.log.num.partitions": 1}
+        config |= AUTHORIZER | {"transaction.state.log.num.partitions": 1, "minikafka.http.token": HTTP_TOKEN}
+    if release:
+        config |= LONG_SESSIONS
     with tempfile.TemporaryDirectory() as data:
         with lab.Cluster(config=config, data=data) as c:
+            c.http_headers = {"Authorization": f"Bearer {HTTP_TOKEN}"}
             if int(version) >= 4:
                 fill_security(c)
             fill(c)
@@ -151,7 +229,10 @@ def write(version, ending):
             if int(version) >= 5:
                 fill_trimmed(c)
                 fill_quota(c)
-                fill_share_group(c)
+                # Closing its connection would release the record that the member holds.
+                _connected_member = fill_share_group(c)
+            if release:
+                fill_release(c)
             for node in [*c.brokers.values(), *c.controllers.values()]:
                 if ending == "killed":
                     node.kill()
@@ -161,10 +242,11 @@ def write(version, ending):
         skipped = [f"--exclude={name}" for name in ("config", "server.log", "restarts.log", "*ready*")]
         # A megabyte of filler that a start creates again.
         skipped.append("--exclude=minikafka-*reserve")
-        archive = FIXTURES / f"format-{version}-{ending}.tar.gz"
+        name = f"release-{release}" if release else f"format-{version}"
+        archive = FIXTURES / f"{name}-{ending}.tar.gz"
         subprocess.run(["tar", "czSf", archive, *skipped, "-C", data, "."], check=True)
 
 
 if __name__ == "__main__":
     for how in ("stopped", "killed"):
-        write(sys.argv[1], how)
+        write(how, *sys.argv[1:])
