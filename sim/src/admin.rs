@@ -19,6 +19,11 @@ pub(crate) const EVENTS: &str = "events";
 pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const REPLICATION_FACTOR: usize = 3;
 
+/// The topics of the plain producers and consumers.
+pub(crate) fn plain_topics(cx: &Context) -> impl Iterator<Item = &'static str> + use<> {
+    [ARCHIVE].into_iter().chain(cx.workload.has_events_topic.then_some(EVENTS))
+}
+
 pub(crate) fn partition(image: &Image, topic: &str, index: i32) -> Option<TopicPartition> {
     Some(TopicPartition { topic: image.topic_id(topic)?, partition: PartitionIndex(index) })
 }
@@ -30,10 +35,10 @@ pub(crate) fn has_plain_records(name: &str) -> bool {
 
 pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
     let events = name == EVENTS;
-    let unclean_percent = if cx.setup.has_operator() { 50 } else { 20 };
+    let unclean_percent = if cx.workload.has_operator { 50 } else { 20 };
     let configs = [
         ("min.insync.replicas", &*cx.setup.config.min_insync_replicas.to_string()),
-        ("cleanup.policy", if cx.setup.compacts() { "compact,delete" } else { "delete" }),
+        ("cleanup.policy", if cx.workload.compacts { "compact,delete" } else { "delete" }),
         (
             "internal.segment.bytes",
             if [OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&name) {
@@ -50,7 +55,7 @@ pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
     ]
     .into_iter()
     .chain((name == PAYMENTS).then_some(("delete.retention.ms", "2000")))
-    .chain(cx.setup.syncs_every_write().then_some(("flush.messages", "1")))
+    .chain(cx.workload.syncs_every_write.then_some(("flush.messages", "1")))
     .map(|(key, value)| (key.to_owned(), Some(value.to_owned())))
     .collect();
     let topic = NewTopic {

@@ -27,6 +27,7 @@ use crate::net::{Delivery, Network};
 
 /// More steps than this in one simulated second are a busy loop.
 const MAX_STEPS_PER_SECOND: u64 = 100_000;
+pub(crate) const FIRST_CONTROLLER: i32 = 101;
 /// Sends administrative commands and ignores the responses.
 const ADMIN: Node = Node::Client(u16::MAX);
 
@@ -49,6 +50,19 @@ pub(crate) struct Machine {
     incarnation: u64,
 }
 
+impl Machine {
+    /// Leaves `free` bytes on the disk. Deleting files frees more.
+    pub(crate) fn fill_disk(&mut self, free: u64) {
+        self.disk.set_capacity(Some(self.disk.used() + free));
+        self.disk_exhausted = true;
+    }
+
+    pub(crate) fn free_disk(&mut self) {
+        self.disk.set_capacity(None);
+        self.disk_exhausted = false;
+    }
+}
+
 /// An input for one incarnation of a node.
 struct Scheduled {
     to: Node,
@@ -57,7 +71,7 @@ struct Scheduled {
 }
 
 pub(crate) struct Cluster {
-    cx: Rc<Context>,
+    pub(crate) cx: Rc<Context>,
     pub(crate) broker_ids: Vec<BrokerId>,
     pub(crate) voters: Vec<ControllerId>,
     pub(crate) machines: BTreeMap<Node, Machine>,
@@ -73,9 +87,9 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(cx: &Rc<Context>) -> Cluster {
-        let broker_ids: Vec<_> = (1..=cx.pick(&[3, 4])).map(BrokerId).collect();
-        let voters: Vec<_> = (101..=cx.pick(&[101, 103, 103, 103])).map(ControllerId).collect();
+    pub(crate) fn new(cx: &Rc<Context>, brokers: i32, controllers: i32) -> Cluster {
+        let broker_ids: Vec<_> = (1..=brokers).map(BrokerId).collect();
+        let voters: Vec<_> = (FIRST_CONTROLLER..FIRST_CONTROLLER + controllers).map(ControllerId).collect();
         let nodes =
             broker_ids.iter().copied().map(Node::Broker).chain(voters.iter().copied().map(Node::Controller));
         Cluster {
@@ -201,6 +215,11 @@ impl Cluster {
             self.cx.log(format_args!("--- {node:?} is down"));
             self.notify_voters(node, &Message::PeerClosed);
         }
+    }
+
+    pub(crate) fn pause(&mut self, node: Node) {
+        self.cx.log(format_args!("--- {node:?} is paused"));
+        self.machine(node).paused.get_or_insert_default();
     }
 
     pub(crate) fn resume(&mut self, node: Node) -> Checked {
@@ -397,7 +416,7 @@ impl Cluster {
                 Client::Consumer(Consumer::new()),
             ]
         };
-        if self.cx.setup.has_share_group() && age_ms > 0 && at.partition.0 == 0 {
+        if self.cx.workload.has_share_group && age_ms > 0 && at.partition.0 == 0 {
             clients.extend((0..3).map(|number| Client::Share(ShareClient::new(number))));
         }
         for (id, client) in (first..).zip(clients) {

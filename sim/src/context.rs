@@ -15,7 +15,7 @@ use minikafka_replication::{ReplicaEvent, StreamId};
 use crate::coverage::{Coverage, Event};
 use crate::message::{Message, Node};
 use crate::records::Record;
-use crate::setup::{Bug, Setup};
+use crate::setup::{Bug, Setup, Workload};
 
 const TRACE_LINES: usize = 50_000;
 
@@ -111,6 +111,7 @@ pub(crate) enum Output {
 
 pub(crate) struct Context {
     pub(crate) setup: Setup,
+    pub(crate) workload: Workload,
     pub(crate) bug: Option<Bug>,
     pub(crate) clock: Cell<Mono>,
     pub(crate) outputs: RefCell<Vec<Output>>,
@@ -128,9 +129,10 @@ pub(crate) fn wall_clock(at: Mono) -> WallMs {
 }
 
 impl Context {
-    pub(crate) fn new(setup: &Setup, bug: Option<Bug>) -> Context {
+    pub(crate) fn new(setup: &Setup, workload: Workload, bug: Option<Bug>) -> Context {
         Context {
             setup: setup.clone(),
+            workload,
             bug,
             clock: Cell::default(),
             outputs: RefCell::default(),

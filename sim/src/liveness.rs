@@ -5,7 +5,7 @@ use std::path::Path;
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_storage::{Disk, EntryKind};
 
-use crate::admin::{ARCHIVE, EVENTS, has_plain_records};
+use crate::admin::{has_plain_records, plain_topics};
 use crate::checker::topic_number;
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -55,7 +55,7 @@ impl Cluster {
     /// The cluster is healthy, all writes are replicated and read, and nothing obsolete is left on disk.
     pub(crate) fn has_converged(&self) -> Checked {
         self.is_healthy()?;
-        ensure!([ARCHIVE, EVENTS].iter().all(|it| self.image().topic_id(it).is_some()), "a topic is missing");
+        ensure!(plain_topics(&self.cx).all(|it| self.image().topic_id(it).is_some()), "a topic is missing");
         self.image().partitions().try_for_each(|(at, _)| self.partition_has_converged(at))?;
         self.broker_ids.iter().try_for_each(|id| self.directory_is_tidy(*id))
     }

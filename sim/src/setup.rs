@@ -72,39 +72,6 @@ impl Setup {
     /// The seeds from this one on run a share group instead.
     pub const FIRST_SHARE_SEED: u64 = 2_000_000;
 
-    pub(crate) fn has_transactions(&self) -> bool {
-        (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&self.seed)
-    }
-
-    pub(crate) fn has_share_group(&self) -> bool {
-        self.seed >= Setup::FIRST_SHARE_SEED
-    }
-
-    /// Whether the topics are compacted, as they are with every third seed.
-    pub(crate) fn compacts(&self) -> bool {
-        self.seed.is_multiple_of(3)
-    }
-
-    /// Whether consumer groups run, as they do with every fifth seed and beside a share group.
-    pub(crate) fn has_groups(&self) -> bool {
-        self.seed.is_multiple_of(5) || self.has_share_group()
-    }
-
-    /// Whether an operator is at work and faults may exceed the budget, as with half of the seeds.
-    pub(crate) fn has_operator(&self) -> bool {
-        self.seed % 4 < 2
-    }
-
-    /// Whether all topics have `flush.messages=1`, as they do with every seventh of those seeds.
-    pub(crate) fn syncs_every_write(&self) -> bool {
-        self.has_operator() && self.seed.is_multiple_of(7)
-    }
-
-    /// Whether pipelined writes may reach a broker together, as with six of eleven seeds.
-    pub(crate) fn gathers_writes(&self) -> bool {
-        (1..=6).contains(&(self.seed % 11))
-    }
-
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
@@ -120,6 +87,45 @@ impl Setup {
                 fetch_backoff: ms(150),
                 ..ReplicaConfig::default()
             },
+        }
+    }
+}
+
+/// What runs on the cluster. The default is one topic with idle producers.
+#[derive(Default)]
+pub(crate) struct Workload {
+    /// Whether the topic `events` exists beside `archive`.
+    pub(crate) has_events_topic: bool,
+    /// Whether the plain producers write all the time, or only on request.
+    pub(crate) writes_continuously: bool,
+    pub(crate) has_transactions: bool,
+    pub(crate) has_share_group: bool,
+    /// Whether the topics are compacted.
+    pub(crate) compacts: bool,
+    /// Whether consumer groups run.
+    pub(crate) has_groups: bool,
+    /// Whether an operator is at work and random faults may exceed the budget.
+    pub(crate) has_operator: bool,
+    /// Whether all topics have `flush.messages=1`.
+    pub(crate) syncs_every_write: bool,
+    /// Whether pipelined writes may reach a broker together.
+    pub(crate) gathers_writes: bool,
+}
+
+impl Workload {
+    pub(crate) fn of_seed(seed: u64) -> Workload {
+        let has_share_group = seed >= Setup::FIRST_SHARE_SEED;
+        let has_operator = seed % 4 < 2;
+        Workload {
+            has_events_topic: true,
+            writes_continuously: true,
+            has_transactions: (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed),
+            has_share_group,
+            compacts: seed.is_multiple_of(3),
+            has_groups: seed.is_multiple_of(5) || has_share_group,
+            has_operator,
+            syncs_every_write: has_operator && seed.is_multiple_of(7),
+            gathers_writes: (1..=6).contains(&(seed % 11)),
         }
     }
 }

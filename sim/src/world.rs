@@ -4,10 +4,11 @@ use std::hash::Hasher;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use crate::context::Context;
+use crate::cluster::Cluster;
+use crate::context::{Checked, Context};
 use crate::coverage::{Counts, Coverage};
 use crate::faults::Injector;
-use crate::setup::{Bug, Setup};
+use crate::setup::{Bug, Setup, Workload};
 
 /// The result of a run.
 #[derive(Debug, Clone)]
@@ -36,6 +37,14 @@ impl Outcome {
     }
 }
 
+/// Turns a panic into a violation.
+pub(crate) fn catch_panic(run: impl FnOnce() -> Checked) -> Checked {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+        Err(format!("panic: {}", text.unwrap_or_default()))
+    })
+}
+
 /// A simulation that has not run yet.
 pub struct World {
     setup: Setup,
@@ -61,12 +70,11 @@ impl World {
 
     /// Runs the simulation. A panic in the production code is reported as a violation.
     pub fn simulate(self) -> (Outcome, Coverage) {
-        let cx = Rc::new(Context::new(&self.setup, self.bug));
-        let mut injector = Injector::new(&cx);
-        let result = catch_unwind(AssertUnwindSafe(|| injector.run())).unwrap_or_else(|panic| {
-            let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-            Err(format!("panic: {}", text.unwrap_or_default()))
-        });
+        let cx = Rc::new(Context::new(&self.setup, Workload::of_seed(self.setup.seed), self.bug));
+        let brokers = cx.pick(&[3, 4]);
+        let controllers = cx.pick(&[1, 3, 3, 3]);
+        let mut injector = Injector::new(&cx, Cluster::new(&cx, brokers, controllers));
+        let result = catch_panic(|| injector.run());
         let (cluster, coverage) = (&injector.cluster, cx.coverage.take());
         let outcome = Outcome {
             seed: self.setup.seed,

@@ -57,7 +57,7 @@ impl Broker {
             shutdown_timeout: ms(2000),
         };
         rt.wake();
-        if cx.setup.compacts() {
+        if cx.workload.compacts {
             rt.timers.set(cx, cx.now(), Timer::Cleaner);
         }
         rt.timers.set(cx, cx.now(), Timer::Feed);
@@ -71,7 +71,7 @@ impl Broker {
             disk_exhausted: false,
             link: controller_link::Link::new(cx, voters),
             streams: replication::Streams::default(),
-            coordinator: cx.setup.has_groups().then(|| coordinator::Coordinator::new(cx, id)),
+            coordinator: cx.workload.has_groups.then(|| coordinator::Coordinator::new(cx, id)),
             transactions: transactions::TransactionService::new(cx),
             shares: share::Shares::new(cx),
             parked: BTreeMap::new(),

@@ -47,7 +47,7 @@ pub(crate) struct TransactionService {
 impl TransactionService {
     pub(super) fn new(cx: &Context) -> TransactionService {
         // Each broker process has its own block of ids.
-        let block = if cx.setup.has_transactions() { cx.next_id() } else { 0 };
+        let block = if cx.workload.has_transactions { cx.next_id() } else { 0 };
         let next_id = AtomicI64::new(block as i64 * 1000);
         let machine = TransactionConfig {
             max_timeout_ms: 10_000,
@@ -230,7 +230,7 @@ impl Broker {
 
     /// Performs the coordinator's outputs and schedules its next poll.
     pub(super) fn drive_transactions(&mut self, poll: bool) {
-        if !self.cx.setup.has_transactions() {
+        if !self.cx.workload.has_transactions {
             return;
         }
         let TransactionService { shard, seen, .. } = &mut self.transactions;

@@ -152,7 +152,7 @@ impl Checker {
         &self,
         disks: impl Iterator<Item = &'a SimDisk>,
     ) -> Option<(&Partition, BTreeSet<Record>)> {
-        let at = admin::partition(&self.quorum.image, ARCHIVE, 0).filter(|_| !self.cx.setup.compacts())?;
+        let at = admin::partition(&self.quorum.image, ARCHIVE, 0).filter(|_| !self.cx.workload.compacts)?;
         let partition = &self.partitions[&at];
         Some((partition, survival::on_disks(&partition.name, disks)))
     }
@@ -218,7 +218,7 @@ impl Checker {
                 self.cx.count(Event::TopicRecreated);
             }
             let (mut durability, fencing) =
-                (Durability::new(&name, self.cx.setup.compacts()), Fencing::default());
+                (Durability::new(&name, self.cx.workload.compacts), Fencing::default());
             if let Some(first) =
                 self.partitions.get(&TopicPartition { partition: PartitionIndex::ZERO, ..at })
             {
@@ -406,7 +406,7 @@ impl Checker {
         at: TopicPartition,
         logs: &[(BrokerId, Offset, Vec<Record>)],
     ) -> Checked {
-        let compacted = self.cx.setup.compacts();
+        let compacted = self.cx.workload.compacts;
         let partition = self.partition(at);
         let mut replicas_only = History::new(&partition.name);
         replicas_only.expire_before(Offset(i64::MAX));

@@ -31,7 +31,7 @@ impl CommittedConsumer {
                     Node::Broker(cx.pick(brokers)),
                     Message::ConsumeCommitted { at, position: self.position },
                 );
-                if cx.setup.has_groups() {
+                if cx.workload.has_groups {
                     brokers.iter().for_each(|broker| self.fetch_offset(cx, *broker));
                 }
                 cx.after(cx.millis(20..200), Timer::Tick);

@@ -48,7 +48,7 @@ impl Producer {
             in_flight: VecDeque::new(),
             last_progress: cx.now(),
             idle_until: cx.now(),
-            remaining: u32::MAX,
+            remaining: if cx.workload.writes_continuously { u32::MAX } else { 0 },
         }
     }
 
@@ -139,7 +139,7 @@ impl Producer {
     fn send_from(&self, first: usize, cx: &Context, leader: Node, stream: StreamId) {
         let writes: Vec<Write> = self.in_flight.range(first..).map(|(write, _)| *write).collect();
         let together =
-            if writes.len() > 1 && cx.setup.gathers_writes() { cx.pick(&[1, 2, MAX_IN_FLIGHT]) } else { 1 };
+            if writes.len() > 1 && cx.workload.gathers_writes { cx.pick(&[1, 2, MAX_IN_FLIGHT]) } else { 1 };
         for writes in writes.chunks(together) {
             cx.send(leader, Message::Produce { stream, writes: writes.to_vec() });
         }

@@ -28,8 +28,8 @@ const OPERATOR_DELAY: Duration = ms(3000);
 impl Injector {
     pub(super) fn exceed_budget(&mut self, fault: Fault) -> Checked<bool> {
         // The history of transactions cannot account for lost records.
-        let lossless = fault == Fault::ClusterPowerLoss && self.cx.setup.syncs_every_write();
-        if self.cx.setup.has_transactions() && !lossless {
+        let lossless = fault == Fault::ClusterPowerLoss && self.cx.workload.syncs_every_write;
+        if self.cx.workload.has_transactions && !lossless {
             return Ok(false);
         }
         self.settle()?;

@@ -31,7 +31,7 @@ impl Injector {
         self.cluster.kill(node);
         let seed = self.cx.random() as u64;
         let mut unsynced = self.cx.pick(&[Unsynced::Lost, Unsynced::Torn(seed)]);
-        if self.cx.setup.has_operator() && matches!(node, Node::Broker(_)) && self.cx.chance(50) {
+        if self.cx.workload.has_operator && matches!(node, Node::Broker(_)) && self.cx.chance(50) {
             unsynced = Unsynced::Reordered(seed);
         }
         self.cluster.machine(node).disk.power_loss(unsynced);
@@ -151,7 +151,7 @@ impl Injector {
             0 => ("deleted", disk.lose_file(path)),
             1 => ("shortened", disk.cut_file(path, position)),
             // No checksum covers a base offset, so a batch that moves within a gap cannot be detected.
-            _ if self.cx.setup.compacts() && is_in_base_offset(disk, path, position) => return false,
+            _ if self.cx.workload.compacts && is_in_base_offset(disk, path, position) => return false,
             _ => ("flipped a bit of", disk.flip_bit(path, position as usize, self.cx.range(0..8) as u32)),
         };
         self.cx.log(format_args!("--- {node:?}: {what} {} (byte {position} of {size})", path.display()));
@@ -161,7 +161,7 @@ impl Injector {
     /// Damages a leader while its followers are down. It must keep every segment until they are back.
     pub(super) fn damage_last_replica(&mut self) -> Checked<bool> {
         // Compaction replaces segments until the damage is found.
-        if self.cx.setup.compacts() {
+        if self.cx.workload.compacts {
             return Ok(false);
         }
         self.settle()?;

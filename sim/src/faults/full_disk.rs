@@ -21,9 +21,7 @@ impl Injector {
         let percent = self.cx.pick(&[40, 100]);
         let full: Vec<_> = self.nodes().into_iter().filter(|_| self.cx.chance(percent)).collect();
         for node in &full {
-            let (free, machine) = (self.cx.range(0..1500), self.cluster.machine(*node));
-            machine.disk.set_capacity(Some(machine.disk.used() + free));
-            machine.disk_exhausted = true;
+            self.cluster.machine(*node).fill_disk(self.cx.range(0..1500));
         }
         self.wait(self.cx.millis(500..2500))?;
 
@@ -44,14 +42,12 @@ impl Injector {
         self.within("DeleteRecords frees the disks", |it| {
             // A leader that hands over may take the new log start with it, so an unfinished deletion is repeated.
             if first.is_none_or(|below| it.leader_starts_below(at, below)) {
-                first = it.delete_records_of(at, true)?;
+                first = it.delete_records_of(at, |_| None)?;
             }
             Ok(first.is_some_and(|below| it.is_deleted(at, below)))
         })?;
         for node in full {
-            let machine = self.cluster.machine(node);
-            machine.disk.set_capacity(None);
-            machine.disk_exhausted = false;
+            self.cluster.machine(node).free_disk();
         }
         Ok(true)
     }

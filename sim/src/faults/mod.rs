@@ -58,10 +58,10 @@ pub(crate) struct Injector {
 }
 
 impl Injector {
-    pub(crate) fn new(cx: &Rc<Context>) -> Injector {
+    pub(crate) fn new(cx: &Rc<Context>, cluster: Cluster) -> Injector {
         Injector {
             cx: Rc::clone(cx),
-            cluster: Cluster::new(cx),
+            cluster,
             pending: BTreeMap::new(),
             unreliable: BTreeSet::new(),
             scrub_passes_needed: 0,
@@ -92,6 +92,11 @@ impl Injector {
             self.maintain()?;
         }
         self.recover()?;
+        self.finish()
+    }
+
+    /// Lets the clients of a recovered cluster finish, and checks the logs against their history.
+    fn finish(&mut self) -> Checked {
         for (_, client) in &mut self.cluster.clients {
             match client {
                 // One more write shows that the partition is available.
@@ -127,7 +132,7 @@ impl Injector {
                 | Fault::DisksFullUntilFreed
                 | Fault::ClusterPowerLoss
                 | Fault::FaultDuringRepair
-                | Fault::OverlappingDamage => match self.cx.setup.has_operator() {
+                | Fault::OverlappingDamage => match self.cx.workload.has_operator {
                     true => (40, 3),
                     false => continue,
                 },
@@ -260,11 +265,10 @@ impl Injector {
 
     /// Creates missing topics, and renews the budget once the cluster is healthy.
     fn maintain(&mut self) -> Checked {
-        let groups = self.cx.setup.has_groups() && self.cluster.image().topic_id(ARCHIVE).is_some();
+        let groups = self.cx.workload.has_groups && self.cluster.image().topic_id(ARCHIVE).is_some();
         let transactional =
-            [TRANSACTION_TOPIC, PAYMENTS].map(|it| self.cx.setup.has_transactions().then_some(it));
-        for name in [ARCHIVE, EVENTS]
-            .into_iter()
+            [TRANSACTION_TOPIC, PAYMENTS].map(|it| self.cx.workload.has_transactions.then_some(it));
+        for name in admin::plain_topics(&self.cx)
             .chain(groups.then_some(OFFSETS_TOPIC))
             .chain(transactional.into_iter().flatten())
         {

@@ -1,5 +1,7 @@
 //! What an operator does to a running cluster, besides the changes in `transient`.
 
+use std::rc::Rc;
+
 use minikafka_log_manager::Runtime;
 use minikafka_model::{Offset, TopicPartition};
 use minikafka_replication::Deletion;
@@ -15,11 +17,19 @@ const MAX_PARTITIONS: usize = 3;
 impl Injector {
     pub(super) fn delete_records(&mut self) -> Checked<bool> {
         let Some((at, ..)) = self.roles(EVENTS) else { return Ok(false) };
-        Ok(self.delete_records_of(at, self.cx.chance(30))?.is_some())
+        let cx = Rc::clone(&self.cx);
+        let all = cx.chance(30);
+        let below = |committed: u64| (!all).then(|| Offset(cx.range(0..committed + 1) as i64));
+        Ok(self.delete_records_of(at, below)?.is_some())
     }
 
-    /// Deletes some or all committed records. Returns the new log start, unless the leader refuses.
-    pub(super) fn delete_records_of(&mut self, at: TopicPartition, all: bool) -> Checked<Option<Offset>> {
+    /// Deletes the records below an offset, which `below` chooses given the high watermark. `None` deletes
+    /// all committed records. Returns the new log start, unless the leader refuses.
+    pub(super) fn delete_records_of(
+        &mut self,
+        at: TopicPartition,
+        below: impl FnOnce(u64) -> Option<Offset>,
+    ) -> Checked<Option<Offset>> {
         let leader = self.cluster.image().partition(at).and_then(|state| self.cluster.broker(state.leader?));
         let Some((broker, hosted)) = leader.and_then(|it| Some((it, it.rt.get(at)?))) else {
             return Ok(None);
@@ -28,7 +38,7 @@ impl Injector {
             Node::Broker(broker.id),
             broker.rt.update(&hosted, |replica, out| {
                 let committed = replica.bounds().map_or(0, |it| it.high_watermark.0.unsigned_abs());
-                replica.delete_records((!all).then(|| Offset(self.cx.range(0..committed + 1) as i64)), out)
+                replica.delete_records(below(committed), out)
             }),
         );
         let below = if let Deletion::Begun(below) = deletion { Some(below) } else { None };
@@ -66,7 +76,7 @@ impl Injector {
     /// Takes a replica from a broker that is down, and gives it back before the broker starts.
     pub(super) fn move_away_and_back(&mut self) -> Checked<bool> {
         let topic =
-            if self.cx.setup.has_transactions() { PAYMENTS } else { self.cx.pick(&[ARCHIVE, EVENTS]) };
+            if self.cx.workload.has_transactions { PAYMENTS } else { self.cx.pick(&[ARCHIVE, EVENTS]) };
         let Some((at, _, followers)) = self.roles(topic) else { return Ok(false) };
         let Some(state) = self.cluster.image().partition(at).filter(|it| !it.is_reassigning()) else {
             return Ok(false);

@@ -11,7 +11,7 @@ use crate::setup::{Power, ms};
 
 impl Injector {
     pub(super) fn check_transactions(&mut self) -> Checked {
-        if !self.cx.setup.has_transactions() || self.cx.setup.power == Power::FailsEverywhere {
+        if !self.cx.workload.has_transactions || self.cx.setup.power == Power::FailsEverywhere {
             return Ok(());
         }
         self.eventually(|Injector { cluster, .. }| {
@@ -30,7 +30,7 @@ impl Injector {
             self.read_replicas(*at, &mut history)?;
             match consumer.stable_offset {
                 Some(offset) => history.final_offset(consumer.producer, offset.try_into().ok()),
-                None if self.cx.setup.has_groups() => history.offsets_unstable(),
+                None if self.cx.workload.has_groups => history.offsets_unstable(),
                 None => {}
             }
         }

@@ -40,8 +40,7 @@ impl Injector {
     }
 
     pub(super) fn pause(&mut self, node: Node, duration: Duration) {
-        self.cx.log(format_args!("--- {node:?} is paused"));
-        self.cluster.machine(node).paused.get_or_insert_default();
+        self.cluster.pause(node);
         self.after(duration, Action::Resume(node));
     }
 
@@ -117,7 +116,7 @@ impl Injector {
             (any, "flush.ms", [0, 2000, i64::MAX]),
             (any, "min.insync.replicas", [2, 2, 3]),
         ]);
-        if key == "flush.messages" && self.cx.setup.syncs_every_write() {
+        if key == "flush.messages" && self.cx.workload.syncs_every_write {
             return Ok(false);
         }
         // Changing the minimum clears the ELR.
