@@ -1,8 +1,10 @@
 //! The topics of a run, and the administrator's commands.
 
+use std::collections::BTreeMap;
+
 use minikafka_control::{
-    Command, ConfigOp, CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs, NamedResource,
-    NewPartitions, NewTopic, PartitionName, ReassignPartitions, Reassignment, TopicSelector,
+    Assignment, Command, ConfigOp, CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs,
+    NamedResource, NewPartitions, NewTopic, PartitionName, ReassignPartitions, Reassignment, TopicSelector,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
@@ -64,6 +66,22 @@ pub(crate) fn create_topic(cx: &Context, name: &str) -> Command {
         replication_factor: Some(REPLICATION_FACTOR as i32),
         assignments: Vec::new(),
         configs,
+    };
+    Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
+}
+
+/// Creates a topic of one partition on the given brokers.
+pub(crate) fn create_assigned_topic(
+    name: &str,
+    brokers: Vec<BrokerId>,
+    configs: &BTreeMap<&str, &str>,
+) -> Command {
+    let topic = NewTopic {
+        name: name.to_owned(),
+        partitions: None,
+        replication_factor: None,
+        assignments: vec![Assignment { partition: PartitionIndex::ZERO, brokers }],
+        configs: configs.iter().map(|(key, value)| (key.to_string(), Some(value.to_string()))).collect(),
     };
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
 }

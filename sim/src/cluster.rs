@@ -262,6 +262,11 @@ impl Cluster {
         }
     }
 
+    /// When the next input is due.
+    pub(crate) fn next_due(&self) -> Option<Mono> {
+        self.queue.peek().map(|Reverse((at, ..))| *at)
+    }
+
     pub(crate) fn run_until(&mut self, end: Mono) -> Checked {
         let limit = self.steps + MAX_STEPS_PER_SECOND * (1 + end.since(self.cx.now()).as_secs());
         while let Some(&Reverse((at, id, slot))) = self.queue.peek()

@@ -4,7 +4,8 @@
 //! The simulator replaces only threads, sockets, disks and clocks. Clients write and read while faults are
 //! injected, invariants are checked after every step, and at the end the cluster must recover completely.
 //!
-//! A run depends only on its [`Setup`]. `minikafka-sim --seed N` repeats one.
+//! A run depends only on its [`Setup`]. `minikafka-sim --seed N` repeats one. What a seed does changes
+//! with the code, so a regression test is a [`schedule`] instead.
 
 /// Returns a violation with the given message unless the condition holds.
 macro_rules! ensure {
@@ -30,6 +31,7 @@ mod message;
 mod net;
 mod parallel;
 mod records;
+pub mod schedule;
 mod setup;
 mod world;
 

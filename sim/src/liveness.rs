@@ -6,6 +6,7 @@ use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_storage::{Disk, EntryKind};
 
 use crate::admin::{has_plain_records, plain_topics};
+use crate::broker::Broker;
 use crate::checker::topic_number;
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -31,17 +32,19 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether this incarnation of the broker is registered and unfenced.
+    pub(crate) fn is_active(&self, broker: &Broker) -> bool {
+        let registered = self.image().broker(broker.id).filter(|it| it.is_active()).map(|it| it.epoch);
+        registered.is_some() && registered == broker.lifecycle.broker_epoch()
+    }
+
     /// Every broker is active and has the current metadata, every ISR is full, and nothing is under repair.
     pub(crate) fn is_healthy(&self) -> Checked {
         self.quorum_is_healthy()?;
         let image = self.image();
         for id in &self.broker_ids {
             let broker = self.broker(*id).ok_or_else(|| format!("broker {id} is down"))?;
-            let registered = image.broker(*id).filter(|it| it.is_active()).map(|it| it.epoch);
-            ensure!(
-                registered.is_some() && registered == broker.lifecycle.broker_epoch(),
-                "broker {id} is not active"
-            );
+            ensure!(self.is_active(broker), "broker {id} is not active");
             ensure!(broker.image.offset() == image.offset(), "broker {id} has stale metadata");
             ensure!(broker.rt.logs.repairs_in_progress() == 0, "broker {id} has an unrepaired replica");
         }

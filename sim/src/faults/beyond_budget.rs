@@ -52,7 +52,7 @@ impl Injector {
     }
 
     /// Runs a fault that destroys data. The nodes are not to blame for what it takes.
-    fn destroy(&mut self, fault: impl FnOnce(&mut Injector)) -> Checked {
+    pub(crate) fn destroy(&mut self, fault: impl FnOnce(&mut Injector)) -> Checked {
         self.cluster.check_survivors()?;
         fault(self);
         self.cluster.count_survivors();
@@ -129,7 +129,7 @@ impl Injector {
         Ok(())
     }
 
-    fn stage(&self, id: BrokerId, at: TopicPartition) -> Option<RepairStage> {
+    pub(crate) fn stage(&self, id: BrokerId, at: TopicPartition) -> Option<RepairStage> {
         Some(self.cluster.broker(id)?.rt.logs.repair_status(at)?.stage)
     }
 

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use minikafka_model::batch::split_batches;
-use minikafka_model::{BrokerId, TopicPartition};
+use bytes::Bytes;
+use minikafka_model::batch::{BatchHeader, split_batches};
+use minikafka_model::{BrokerId, Offset, TopicPartition};
 use minikafka_storage::{META_PROPERTIES, SimDisk, Unsynced};
 
 use super::{Action, Injector};
@@ -20,10 +21,14 @@ pub(super) fn is_segment((path, _): &File) -> bool {
     path.extension().is_some_and(|it| it == "log")
 }
 
-fn is_in_base_offset(disk: &SimDisk, path: &Path, position: u64) -> bool {
+/// The batches of a segment, each with its position.
+fn batches(disk: &SimDisk, path: &Path) -> impl Iterator<Item = (u64, Bytes)> + use<> {
     let batches = split_batches(disk.content(path).unwrap_or_default().into()).flatten();
-    let mut starts = batches.scan(0, |end, batch| Some(std::mem::replace(end, *end + batch.len() as u64)));
-    starts.any(|start| (start..start + 8).contains(&position))
+    batches.scan(0, |end, batch| Some((std::mem::replace(end, *end + batch.len() as u64), batch)))
+}
+
+fn is_in_base_offset(disk: &SimDisk, path: &Path, position: u64) -> bool {
+    batches(disk, path).any(|(start, _)| (start..start + 8).contains(&position))
 }
 
 impl Injector {
@@ -106,7 +111,7 @@ impl Injector {
         Ok(injected)
     }
 
-    fn mark_impaired(&mut self, id: BrokerId) {
+    pub(crate) fn mark_impaired(&mut self, id: BrokerId) {
         self.unreliable.insert(id);
         if self.cluster.checker.impaired.replace(id).is_none() {
             self.scrub_passes_needed = 0;
@@ -156,6 +161,25 @@ impl Injector {
         };
         self.cx.log(format_args!("--- {node:?}: {what} {} (byte {position} of {size})", path.display()));
         result.is_ok()
+    }
+
+    /// Flips the lowest bit of one byte of the batch that starts at `offset`.
+    pub(crate) fn damage_batch(
+        &mut self,
+        id: BrokerId,
+        at: TopicPartition,
+        offset: Offset,
+        byte: usize,
+    ) -> Checked {
+        let disk = self.cluster.machine(Node::Broker(id)).disk.clone();
+        let is_target = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|it| it.base_offset == offset);
+        let found = self.replica_files(id, at).into_iter().filter(is_segment).find_map(|(path, _)| {
+            batches(&disk, &path).find(|(_, batch)| is_target(batch)).map(|(start, _)| (path, start))
+        });
+        let (path, start) = found.ok_or_else(|| format!("broker {id} has no batch at offset {offset}"))?;
+        self.mark_impaired(id);
+        self.expect_damage(id, at);
+        self.destroy(|_| disk.flip_bit(&path, start as usize + byte, 0).expect("the file was just read"))
     }
 
     /// Damages a leader while its followers are down. It must keep every segment until they are back.

@@ -58,7 +58,7 @@ impl Injector {
         bounds.is_none_or(|it| it.log_start < offset)
     }
 
-    fn is_deleted(&self, at: TopicPartition, below: Offset) -> bool {
+    pub(crate) fn is_deleted(&self, at: TopicPartition, below: Offset) -> bool {
         let brokers = self.cluster.broker_ids.iter().filter_map(|id| self.cluster.broker(*id));
         brokers.filter_map(|broker| broker.rt.get(at)).all(|hosted| {
             let replica = hosted.replica.borrow();

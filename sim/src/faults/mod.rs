@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = ms(200);
 
 /// A later part of a fault, usually its end.
 #[derive(Debug, PartialEq)]
-enum Action {
+pub(crate) enum Action {
     Kill(Node),
     Start(Node),
     Resume(Node),
@@ -96,7 +96,7 @@ impl Injector {
     }
 
     /// Lets the clients of a recovered cluster finish, and checks the logs against their history.
-    fn finish(&mut self) -> Checked {
+    pub(crate) fn finish(&mut self) -> Checked {
         for (_, client) in &mut self.cluster.clients {
             match client {
                 // One more write shows that the partition is available.
@@ -186,7 +186,7 @@ impl Injector {
         *self.cx.coverage.borrow_mut().faults.entry(fault).or_default() += 1;
     }
 
-    fn nodes(&self) -> Vec<Node> {
+    pub(crate) fn nodes(&self) -> Vec<Node> {
         self.cluster.machines.keys().copied().collect()
     }
 
@@ -227,7 +227,7 @@ impl Injector {
     }
 
     /// Lets simulated time pass.
-    fn wait(&mut self, duration: Duration) -> Checked {
+    pub(crate) fn wait(&mut self, duration: Duration) -> Checked {
         let end = self.cx.now().after(duration);
         while let Some(next) = self.pending.first_entry().filter(|it| it.key().0 <= end) {
             let ((at, _), action) = next.remove_entry();
@@ -237,7 +237,7 @@ impl Injector {
         self.cluster.run_until(end)
     }
 
-    fn perform(&mut self, action: Action) -> Checked {
+    pub(crate) fn perform(&mut self, action: Action) -> Checked {
         self.cx.log(format_args!("--- {action:?}"));
         let cluster = &mut self.cluster;
         match action {
@@ -300,7 +300,7 @@ impl Injector {
     }
 
     /// Waits for all faults to end and for the cluster to be healthy.
-    fn recover(&mut self) -> Checked {
+    pub(crate) fn recover(&mut self) -> Checked {
         if let Some(((last, _), _)) = self.pending.last_key_value() {
             self.wait(last.since(self.cx.now()))?;
         }

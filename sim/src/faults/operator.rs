@@ -25,7 +25,7 @@ impl Injector {
 
     /// Deletes the records below an offset, which `below` chooses given the high watermark. `None` deletes
     /// all committed records. Returns the new log start, unless the leader refuses.
-    pub(super) fn delete_records_of(
+    pub(crate) fn delete_records_of(
         &mut self,
         at: TopicPartition,
         below: impl FnOnce(u64) -> Option<Offset>,

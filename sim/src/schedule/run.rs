@@ -1,0 +1,291 @@
+//! The steps of a schedule. A fault lasts until a step ends it.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::panic::Location;
+use std::rc::Rc;
+use std::time::Duration;
+
+use minikafka_control::Command;
+use minikafka_model::batch::HEADER_BYTES;
+use minikafka_model::{BrokerId, ControllerId, Offset};
+use minikafka_storage::Unsynced;
+
+use super::state::State;
+use crate::admin::{self, ARCHIVE};
+use crate::checker::topic_number;
+use crate::client::Client;
+use crate::cluster::{Cluster, FIRST_CONTROLLER};
+use crate::context::{Checked, Context, Input, Timer};
+use crate::faults::{Action, Injector};
+use crate::message::Node;
+
+/// Simulated time after which a step stops waiting.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The client id of the idempotent producer.
+const PRODUCER: u16 = 0;
+
+/// The error says which condition or invariant failed.
+pub type StepResult = Result<(), String>;
+
+/// The part of a batch to damage.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum Field {
+    /// The batch claims 65,536 more offsets than it has.
+    LastOffsetDelta,
+    /// The header stays valid, and the checksum fails.
+    Records,
+}
+
+impl Field {
+    /// The byte of the batch whose lowest bit is flipped.
+    fn byte(self) -> usize {
+        match self {
+            Field::LastOffsetDelta => 24,
+            Field::Records => HEADER_BYTES,
+        }
+    }
+}
+
+fn node(id: i32) -> Node {
+    if id < FIRST_CONTROLLER { Node::Broker(BrokerId(id)) } else { Node::Controller(ControllerId(id)) }
+}
+
+/// A running schedule. Simulated time passes only in the steps that wait.
+pub struct Run {
+    cx: Rc<Context>,
+    injector: Injector,
+    /// The name and the source line of the current step.
+    pub(super) step: String,
+}
+
+impl Run {
+    /// Runs until the condition holds. It is tested after every input, so that the next step can fall between
+    /// a request and its response.
+    #[track_caller]
+    pub fn until(&mut self, name: &str, condition: impl Fn(&State) -> bool) -> StepResult {
+        self.begin(format_args!("until {name}"));
+        self.wait_for(|it| condition(&State(it)))
+    }
+
+    /// Requires that the condition holds now.
+    #[track_caller]
+    pub fn expect(&mut self, name: &str, condition: impl Fn(&State) -> bool) -> StepResult {
+        self.expect_for(Duration::ZERO, name, condition)
+    }
+
+    /// Runs for some time, and requires that the condition holds throughout.
+    #[track_caller]
+    pub fn expect_for(
+        &mut self,
+        time: Duration,
+        name: &str,
+        condition: impl Fn(&State) -> bool,
+    ) -> StepResult {
+        self.begin(format_args!("expect {name}"));
+        ensure!(!self.reaches(time, |it| !condition(&State(it)))?, "the condition does not hold");
+        Ok(())
+    }
+
+    /// Has the producer write records with `acks=all`, one per batch. It retries each until it succeeds.
+    #[track_caller]
+    pub fn send(&mut self, records: u32) -> StepResult {
+        self.begin(format_args!("write {records} records"));
+        self.produce(PRODUCER, records)
+    }
+
+    /// Sends records and waits until all are acknowledged.
+    #[track_caller]
+    pub fn write(&mut self, records: u32) -> StepResult {
+        self.send(records)?;
+        self.wait_for(|it| {
+            let (_, client) = &it.cluster.clients[usize::from(PRODUCER)];
+            matches!(client, Client::Producer(producer) if producer.is_finished())
+        })
+    }
+
+    /// Sends SIGKILL. What the process has written stays in the page cache.
+    #[track_caller]
+    pub fn crash(&mut self, id: i32) -> StepResult {
+        self.begin(format_args!("crash {id}"));
+        self.injector.perform(Action::Kill(node(id)))
+    }
+
+    /// Sends SIGTERM and waits for the process to exit.
+    #[track_caller]
+    pub fn stop(&mut self, id: i32) -> StepResult {
+        self.begin(format_args!("stop {id}"));
+        self.injector.cluster.step(node(id), Input::Terminate)?;
+        self.wait_for(|it| !it.cluster.is_running(node(id)))
+    }
+
+    /// Starts a process that is down. It has not registered yet when the step ends.
+    #[track_caller]
+    pub fn start(&mut self, id: i32) -> StepResult {
+        self.begin(format_args!("start {id}"));
+        ensure!(!self.injector.cluster.is_running(node(id)), "the node is already running");
+        self.injector.perform(Action::Start(node(id)))?;
+        self.wait_for(|it| it.cluster.is_running(node(id)))
+    }
+
+    /// Stops a process and starts it again.
+    #[track_caller]
+    pub fn restart(&mut self, id: i32) -> StepResult {
+        self.stop(id)?;
+        self.start(id)
+    }
+
+    /// Sends SIGSTOP.
+    #[track_caller]
+    pub fn pause(&mut self, id: i32) {
+        self.begin(format_args!("pause {id}"));
+        self.injector.cluster.pause(node(id));
+    }
+
+    /// Drops every later message in this direction. Those under way still arrive.
+    #[track_caller]
+    pub fn cut(&mut self, from: i32, to: i32) {
+        self.begin(format_args!("cut {from} -> {to}"));
+        self.injector.cluster.network.cut.insert((node(from), node(to)));
+    }
+
+    /// Leaves no free space on a node's disk.
+    #[track_caller]
+    pub fn fill_disk(&mut self, id: i32) {
+        self.begin(format_args!("fill the disk of {id}"));
+        self.injector.cluster.machine(node(id)).fill_disk(0);
+    }
+
+    /// Crashes a broker, which loses everything that it has not synced.
+    #[track_caller]
+    pub fn lose_power(&mut self, broker: i32) -> StepResult {
+        self.begin(format_args!("cut the power of {broker}"));
+        self.injector.mark_impaired(BrokerId(broker));
+        self.injector.destroy(|it| {
+            it.cluster.kill(node(broker));
+            it.cluster.machine(node(broker)).disk.power_loss(Unsynced::Lost);
+        })
+    }
+
+    /// Flips a bit in a broker's copy of the batch at this offset.
+    #[track_caller]
+    pub fn damage(&mut self, broker: i32, offset: i64, field: Field) -> StepResult {
+        self.begin(format_args!("damage {field:?} at offset {offset} on {broker}"));
+        self.injector.damage_batch(BrokerId(broker), self.state().partition(), Offset(offset), field.byte())
+    }
+
+    /// Declares that several brokers will lose data. An unclean election may then lose committed records, but
+    /// no node may delete the last copy of one.
+    #[track_caller]
+    pub fn exceed_budget(&mut self) {
+        self.begin("exceed the fault budget");
+        self.injector.cluster.checker.suspend_budget(false);
+    }
+
+    /// Restores all links, frees all disks, and resumes or starts all processes.
+    #[track_caller]
+    pub fn heal(&mut self) -> StepResult {
+        self.begin("heal");
+        self.injector.cluster.network.cut.clear();
+        for node in self.injector.nodes() {
+            self.injector.cluster.machine(node).free_disk();
+            let is_running = self.injector.cluster.is_running(node);
+            self.injector.perform(if is_running { Action::Resume(node) } else { Action::Start(node) })?;
+        }
+        Ok(())
+    }
+
+    /// Changes a setting of the topic, and waits until the controllers have committed that.
+    #[track_caller]
+    pub fn set_config(&mut self, key: &str, value: i64) -> StepResult {
+        self.begin(format_args!("set {key}={value}"));
+        self.submit(admin::set_config(ARCHIVE, key, value))?;
+        let topic = self.state().partition().topic;
+        self.wait_for(|it| topic_number(it.cluster.image(), topic, key) == Some(value))
+    }
+
+    /// Starts a reassignment.
+    #[track_caller]
+    pub fn reassign(&mut self, replicas: &[i32]) -> StepResult {
+        self.begin(format_args!("reassign to {replicas:?}"));
+        self.submit(admin::reassign(ARCHIVE, Some(replicas.iter().copied().map(BrokerId).collect())))
+    }
+
+    /// Has the leader raise its log start offset, as DeleteRecords does.
+    #[track_caller]
+    pub fn delete_records(&mut self, below: i64) -> StepResult {
+        self.begin(format_args!("delete the records below {below}"));
+        let start = self.injector.delete_records_of(self.state().partition(), |_| Some(Offset(below)))?;
+        ensure!(start.is_some(), "no leader accepted the request");
+        Ok(())
+    }
+
+    pub(super) fn new(cx: &Rc<Context>, cluster: Cluster) -> Run {
+        Run { cx: Rc::clone(cx), injector: Injector::new(cx, cluster), step: String::new() }
+    }
+
+    pub(super) fn state(&self) -> State<'_> {
+        State(&self.injector)
+    }
+
+    pub(super) fn start_cluster(&mut self, topic_config: &BTreeMap<&str, &str>) -> Checked {
+        self.heal()?;
+        self.begin("start the cluster");
+        self.wait_for(|it| it.cluster.is_healthy().is_ok())?;
+        self.begin("create the topic");
+        self.submit(admin::create_assigned_topic(ARCHIVE, [1, 2, 3].map(BrokerId).into(), topic_config))?;
+        self.wait_for(|it| it.cluster.has_converged().is_ok())
+    }
+
+    pub(super) fn finish(&mut self) -> Checked {
+        self.heal()?;
+        self.begin("recover and check the history");
+        self.injector.recover()?;
+        // An idle producer has no timer, so it would not make its final write.
+        for client in 0..self.injector.cluster.clients.len() {
+            self.produce(client as u16, 1)?;
+        }
+        self.injector.finish()?;
+        self.injector.cluster.check_survivors()
+    }
+
+    #[track_caller]
+    fn begin(&mut self, name: impl Display) {
+        self.step = format!("\"{name}\" ({})", Location::caller());
+        self.cx.log(format_args!("=== {}", self.step));
+    }
+
+    /// Does nothing unless the client is a producer.
+    fn produce(&mut self, client: u16, records: u32) -> Checked {
+        let cluster = &mut self.injector.cluster;
+        if let (_, Client::Producer(producer)) = &mut cluster.clients[usize::from(client)] {
+            producer.remaining += records;
+            cluster.step(Node::Client(client), Input::Timer(Timer::Tick))?;
+        }
+        Ok(())
+    }
+
+    fn submit(&mut self, command: Command) -> Checked {
+        ensure!(self.injector.cluster.submit(command)?, "no controller is active");
+        Ok(())
+    }
+
+    fn wait_for(&mut self, condition: impl Fn(&Injector) -> bool) -> Checked {
+        ensure!(self.reaches(STEP_TIMEOUT, condition)?, "not reached within {STEP_TIMEOUT:?}");
+        Ok(())
+    }
+
+    /// Runs until the condition holds or the time is over, and returns whether it holds.
+    fn reaches(&mut self, time: Duration, condition: impl Fn(&Injector) -> bool) -> Checked<bool> {
+        let deadline = self.cx.now().after(time);
+        while !condition(&self.injector) {
+            if self.cx.now() >= deadline {
+                return Ok(false);
+            }
+            let next = self.injector.cluster.next_due().map_or(deadline, |due| due.min(deadline));
+            self.injector.wait(next.since(self.cx.now()))?;
+        }
+        Ok(true)
+    }
+}

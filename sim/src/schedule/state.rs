@@ -1,0 +1,132 @@
+//! What the conditions of a schedule can see.
+
+use std::fmt;
+
+use minikafka_log_manager::RepairStage;
+use minikafka_metadata::PartitionState;
+use minikafka_model::{BrokerId, Offset, TopicPartition};
+use minikafka_replication::{Replica, Severity};
+
+use crate::admin::{self, ARCHIVE};
+use crate::coverage::Event;
+use crate::faults::Injector;
+use crate::message::Node;
+
+/// The committed metadata of the partition, and its replicas. A broker that is down reports `None`.
+pub struct State<'a>(pub(super) &'a Injector);
+
+fn sorted(brokers: &[BrokerId]) -> Vec<i32> {
+    let mut ids: Vec<i32> = brokers.iter().map(|id| id.0).collect();
+    ids.sort_unstable();
+    ids
+}
+
+impl State<'_> {
+    /// The leader in the committed metadata.
+    pub fn leader(&self) -> Option<i32> {
+        self.metadata().leader.map(|id| id.0)
+    }
+
+    /// The committed ISR, in ascending order.
+    pub fn isr(&self) -> Vec<i32> {
+        sorted(&self.metadata().isr)
+    }
+
+    /// The assigned replicas, in ascending order.
+    pub fn replicas(&self) -> Vec<i32> {
+        sorted(&self.metadata().replicas)
+    }
+
+    /// Whether the broker's running process is registered and unfenced.
+    pub fn is_active(&self, broker: i32) -> bool {
+        self.0.cluster.broker(BrokerId(broker)).is_some_and(|it| self.0.cluster.is_active(it))
+    }
+
+    /// Whether the leader waits for the controller's decision on this ISR.
+    pub fn proposes_isr(&self, isr: &[i32]) -> bool {
+        let change = self.leader().and_then(|leader| self.replica(leader, |it| it.status().isr_change));
+        change.is_some_and(|(proposed, _)| sorted(&proposed) == isr)
+    }
+
+    /// The log end that the leader has recorded for a follower.
+    pub fn progress(&self, follower: i32) -> Option<i64> {
+        let followers = self.replica(self.leader()?, |it| Some(it.status().followers))?;
+        let (_, progress) = followers.iter().find(|(id, _)| id.0 == follower)?;
+        progress.acknowledged.map(|offset| offset.0)
+    }
+
+    /// A replica's log end offset.
+    pub fn log_end(&self, broker: i32) -> Option<i64> {
+        self.replica(broker, Replica::bounds).map(|it| it.log_end.0)
+    }
+
+    /// A replica's own high watermark.
+    pub fn high_watermark(&self, broker: i32) -> Option<i64> {
+        self.replica(broker, Replica::bounds).map(|it| it.high_watermark.0)
+    }
+
+    /// The damage that a replica has found in its log.
+    pub fn damage(&self, broker: i32) -> Option<Severity> {
+        self.replica(broker, |it| it.damage().map(|damage| damage.severity))
+    }
+
+    /// The stage of a replica's repair, if one is in progress.
+    pub fn repair(&self, broker: i32) -> Option<RepairStage> {
+        self.0.stage(BrokerId(broker), self.partition())
+    }
+
+    /// Whether every running replica has deleted its segments below this offset.
+    pub fn is_deleted_below(&self, offset: i64) -> bool {
+        self.0.is_deleted(self.partition(), Offset(offset))
+    }
+
+    /// Whether the event has occurred in this run.
+    pub fn has_seen(&self, event: Event) -> bool {
+        self.0.cluster.cx.coverage.borrow().events.contains_key(&event)
+    }
+
+    pub(super) fn partition(&self) -> TopicPartition {
+        admin::partition(self.0.cluster.image(), ARCHIVE, 0).expect("the topic exists before the first step")
+    }
+
+    fn metadata(&self) -> &PartitionState {
+        self.0.cluster.image().partition(self.partition()).expect("the topic has one partition")
+    }
+
+    fn replica<T>(&self, broker: i32, read: impl FnOnce(&Replica) -> Option<T>) -> Option<T> {
+        let hosted = self.0.cluster.broker(BrokerId(broker))?.rt.get(self.partition())?;
+        read(&hosted.replica.borrow())
+    }
+}
+
+impl fmt::Display for State<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let cluster = &self.0.cluster;
+        if cluster.image().topic_id(ARCHIVE).is_none() {
+            return writeln!(f, "the topic does not exist");
+        }
+        let PartitionState { leader_epoch, elr, .. } = self.metadata();
+        write!(f, "leader {:?} in epoch {leader_epoch}, ", self.leader())?;
+        writeln!(f, "replicas {:?}, ISR {:?}, ELR {:?}", self.replicas(), self.isr(), sorted(elr))?;
+        for (node, machine) in &cluster.machines {
+            let process = match (&machine.process, &machine.paused) {
+                (None, _) => "down",
+                (_, Some(_)) => "paused",
+                _ => "running",
+            };
+            write!(f, "{node:?}: {process}")?;
+            if machine.disk_exhausted {
+                write!(f, ", disk full")?;
+            }
+            if let Node::Broker(BrokerId(id)) = *node
+                && let Some(bounds) = self.replica(id, Replica::bounds)
+            {
+                write!(f, ", log {}..{}", bounds.log_start, bounds.log_end)?;
+                write!(f, ", high watermark {}", bounds.high_watermark)?;
+                write!(f, ", damage {:?}, repair {:?}", self.damage(id), self.repair(id))?;
+            }
+            writeln!(f)?;
+        }
+        writeln!(f, "cut links: {:?}", cluster.network.cut)
+    }
+}
