@@ -1,5 +1,7 @@
 //! Tests of the simulator, in one binary.
 
+mod schedule_failures;
+mod schedules;
 #[cfg(feature = "seeded-bugs")]
 mod seeded_bugs;
 mod seeds;

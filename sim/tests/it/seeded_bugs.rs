@@ -1,33 +1,72 @@
-//! Plants one bug at a time in the production code. The standard runs must catch each.
+//! Plants one bug at a time in the production code. A schedule or the standard runs must catch each.
 
+use minikafka_sim::schedule::Schedule;
 use minikafka_sim::{Bug, Setup, World};
+
+use crate::schedules;
 
 const MAX_SEEDS: u64 = 1000;
 
-/// A seed that catches a rare bug. Trying it first saves most of the search, which still follows if it misses.
-fn known_seed(bug: Bug) -> Option<u64> {
+/// The bugs that few seeds catch, each with its schedule and the failure that it must cause.
+fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     use minikafka_log_manager::SeededBug as LogManager;
+    use minikafka_quorum::SeededBug as Quorum;
     use minikafka_replication::SeededBug as Replication;
 
-    match bug {
-        Bug::LogManager(LogManager::DeletionNeedsLease) => Some(16),
-        Bug::LogManager(LogManager::ResignsWithoutSuccessor) => Some(104),
-        Bug::Quorum(minikafka_quorum::SeededBug::NoReserve) => Some(220),
-        Bug::Replication(Replication::FailedAppendIgnoresOffsets) => Some(93),
-        Bug::Replication(Replication::HighWatermarkOverCommittedIsr) => Some(59),
-        Bug::Replication(Replication::JoinWithoutBrokerEpoch) => Some(150),
-        Bug::Replication(Replication::JoinWithoutEpochStart) => Some(175),
-        _ => None,
+    vec![
+        (
+            Bug::LogManager(LogManager::DeletionNeedsLease),
+            schedules::deletion_without_a_controller(),
+            "until the segments are deleted",
+        ),
+        (
+            Bug::LogManager(LogManager::ResignsWithoutSuccessor),
+            schedules::damaged_leader_without_a_successor(),
+            "an unclean election replaced the live leader",
+        ),
+        (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
+        (
+            Bug::Replication(Replication::FailedAppendIgnoresOffsets),
+            schedules::full_follower(),
+            "until the segments are deleted",
+        ),
+        (
+            Bug::Replication(Replication::HighWatermarkOverCommittedIsr),
+            schedules::unconfirmed_isr_expansion(),
+            "ISR member 3 lacks committed records",
+        ),
+        (
+            Bug::Replication(Replication::JoinWithoutBrokerEpoch),
+            schedules::follower_restart_while_cut_off(),
+            "broker 3 is proposed as",
+        ),
+        (
+            Bug::Replication(Replication::JoinWithoutEpochStart),
+            schedules::new_leader_with_a_stale_high_watermark(),
+            "ISR member 3 lacks committed records",
+        ),
+    ]
+}
+
+#[test]
+fn each_rare_bug_fails_its_schedule() {
+    for (bug, schedule, expected) in rare_bugs() {
+        let schedule = schedule.with_bug(bug);
+        for seed in Schedule::SEEDS {
+            let Err(failure) = schedule.run(seed) else { panic!("{bug:?} was not caught with seed {seed}") };
+            assert!(failure.summary.contains(expected), "{bug:?} should cause {expected:?}, not:\n{failure}");
+        }
     }
 }
 
+/// Searches the standard seeds for each bug that has no schedule.
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut missed = Vec::new();
-    for bug in bugs {
+    let rare: Vec<Bug> = rare_bugs().into_iter().map(|(bug, ..)| bug).collect();
+    for bug in bugs.into_iter().filter(|bug| !rare.contains(bug)) {
         let run = |seed| World::new(&Setup::of_seed(seed)).with_bug(bug).simulate().0;
         // Only every fifth seed runs groups.
-        let search = (1..=MAX_SEEDS).filter(|seed| seed % 5 == 0 || !matches!(bug, Bug::Coordinator(_)));
-        let mut seeds = known_seed(bug).into_iter().chain(search);
+        let mut seeds = (1..=MAX_SEEDS).filter(|seed| seed % 5 == 0 || !matches!(bug, Bug::Coordinator(_)));
         let Some((seed, violation)) = seeds.find_map(|seed| Some((seed, run(seed).broken?))) else {
             missed.push(bug);
             continue;
@@ -82,11 +121,6 @@ fn each_transaction_anomaly_is_caught() {
         println!("{bug:?}: seed {}", setup.seed);
         assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
     }
-}
-
-#[test]
-fn the_bug_of_a_full_follower_is_caught() {
-    assert_caught([Bug::Replication(minikafka_replication::SeededBug::FailedAppendIgnoresOffsets)]);
 }
 
 #[test]

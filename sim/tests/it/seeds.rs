@@ -46,12 +46,6 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
     assert!(void <= SEEDS / 5, "too little happened in {void} of {SEEDS} runs");
 }
 
-/// All brokers lose power, and then the only replica with the last committed records is repaired.
-#[test]
-fn a_repair_keeps_records_that_an_earlier_election_lost() {
-    assert!(run(&Setup::of_seed(8840)).1.events.contains_key(&Event::DamageFound));
-}
-
 #[test]
 fn a_run_depends_only_on_its_seed() {
     let summary = |seed, trace| {
