@@ -9,14 +9,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cluster import BINARY, ROOT, eventually
-from programs import HERE, JVM, TARGET, java, run
+from programs import HERE, JVM, TARGET, go, java, run
 from secured import LOGINS, SCRAM_USERS, Setup, write_properties
 from standalone import Standalone
 
 
 def franz_go() -> list[str]:
-    run("nice", "go", "build", "-buildvcs=false", "-o", TARGET / "go/login", "./login", cwd=HERE / "go")
-    return [str(TARGET / "go/login")]
+    return go("franz-go", "login").command[:1]
 
 
 def shell(program: str, produce: str, consume: str) -> list[str]:

@@ -1,6 +1,7 @@
-"""A cluster brought up through the words `docker compose`, whatever stands behind them: compose v2, docker-compose 1.29, or plain processes."""
+"""A cluster brought up through the words `docker compose`, whatever stands behind them: compose v2 or docker-compose 1.29."""
 import os, pathlib, re, subprocess, time
 
+import node_logs
 from cluster import BINARY, eventually
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -8,7 +9,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 FILES = {"separate": "docker-compose.yml", "combined": "compose.combined.yml"}
 BROKERS = {1: "kafka1", 2: "kafka2", 3: "kafka3"}
 CONTROLLERS = {101: "controller1", 102: "controller2", 103: "controller3"}
-PORTS = [os.environ.get(f"KAFKA{n}_PORT", str(9090 + 2 * n)) for n in BROKERS]
+PORTS = [os.environ[f"KAFKA{n}_PORT"] for n in BROKERS]
 # As the seed scripts have it: a name that may mean ::1 first.
 OUTSIDE = ",".join(f"localhost:{port}" for port in PORTS)
 INSIDE = "kafka1:19092,kafka2:19092,kafka3:19092"
@@ -25,6 +26,7 @@ class Compose:
 
     def __enter__(self):
         self("down", "-v")
+        node_logs.containers.add(self)
         begun = time.monotonic()
         try:
             self("up", "-d")
@@ -35,12 +37,17 @@ class Compose:
         self.healthy_after = time.monotonic() - begun
         return self
 
+    def diagnostics(self):
+        """File name -> text. A node's events are in its log."""
+        files = {"ps.log": self("ps", "-a", check=False)}
+        for node in [*self.nodes, "lab"]:
+            command = ["docker", "logs", self.environment["MINIKAFKA_PREFIX"] + node]
+            files[f"{node}.log"] = self.run(*command)[1]
+        return files
+
     def __exit__(self, *_):
-        # What the nodes said, for whoever has to find out why a test failed.
-        logs = ROOT / "target" / "compose" / "logs"
-        logs.mkdir(parents=True, exist_ok=True)
-        name = f"nodes-{os.environ.get('COMPOSE_PROJECT_NAME', 'minikafka')}-{self.layout}"
-        (logs / name).write_text(self("ps", check=False) + self("logs", "--tail=400", check=False))
+        node_logs.containers.discard(self)
+        node_logs.ended.append(self.diagnostics())
         # Nothing is left to hand over.
         self("kill", check=False)
         self("down", "-v")

@@ -12,8 +12,10 @@ from lab import INSIDE, OUTSIDE, Compose, eventually
 SESSION = 9
 
 
-@pytest.fixture(scope="module", params=["separate", "combined"])
+@pytest.fixture(params=["separate", "combined"])
 def c(request):
+    if request.param == "separate":
+        request.getfixturevalue("compose_v1")
     with Compose(request.param) as running:
         yield running
 

@@ -1,10 +1,11 @@
 """Our image where a test suite starts Kafka's: Testcontainers for Python (Confluent's layout), Rust and Java (Apache's), without their reaper."""
-import os, pathlib, shutil, subprocess
+import os, pathlib, subprocess
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import clients
+from isolation import require
 from lab import ROOT
 
 HERE = pathlib.Path(__file__).parent
@@ -40,12 +41,12 @@ def ran(*command):
 
 
 def test_rust():
-    said = ran("cargo", "run", "-q", "--locked", "--manifest-path", str(HERE / "containers-rust" / "Cargo.toml"), "--target-dir", str(ROOT / "target" / "compose" / "rust"))
+    said = ran(ROOT / "target" / "compose" / "rust" / "debug" / "containers-rust")
     assert "Rust: written and read" in said
 
 
-@pytest.mark.skipif(not (shutil.which("mvn") and shutil.which("java")), reason="Java or Maven is not installed")
+@pytest.mark.slow
 def test_java():
     jars = ROOT / "target" / "compose" / "jars"
-    ran("mvn", "-q", "-B", "-f", str(HERE / "containers-java" / "pom.xml"), "dependency:copy-dependencies", f"-DoutputDirectory={jars}")
+    require("mvn")
     assert "Java: written and read" in ran("java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*", str(HERE / "containers-java" / "Containers.java"))

@@ -24,7 +24,7 @@ class Containers(evidence.Lab):
         self.compose("unpause" if way == "pause" else "start", *(f"kafka{broker}" for broker in brokers))
 
 
-@pytest.fixture(scope="module", params=["separate", "combined"])
+@pytest.fixture(params=["separate", "combined"])
 def lab(request):
     with Compose(request.param) as running:
         containers = Containers(running)
@@ -32,25 +32,11 @@ def lab(request):
         yield containers
 
 
-@pytest.fixture(autouse=True)
-def all_there(lab):
-    """Whatever a failed test took away is back for the next."""
-    yield
-    lab.compose("unpause", "kafka2", "kafka3", check=False)
-    lab.compose("start", "kafka2", "kafka3")
-
-
 def test_one_to_seven(lab):
     print(f"{lab.compose.layout}:")
     evidence.one_to_seven(lab)
 
 
-# Evidence 3, in all its forms: two of three gone. What a writer hears at last, by layout and by the way they went.
-HEARS = {("separate", "stop"): "19", ("separate", "kill"): "19", ("separate", "pause"): "19",
-         ("combined", "stop"): "19", ("combined", "kill"): "7", ("combined", "pause"): "7"}
-
-
-@pytest.mark.parametrize("way", ["stop", "kill", "pause"])
-def test_three(lab, way):
-    print(f"{lab.compose.layout}:")
-    evidence.three(lab, way, HEARS[lab.compose.layout, way])
+def test_three(lab):
+    """Two of three are killed. tests/e2e/test_matrix.py also stops and pauses them."""
+    evidence.three(lab, "kill", {"separate": "19", "combined": "7"}[lab.compose.layout])

@@ -10,7 +10,7 @@ EXERCISES = ["watch_isr", "watch_isr --way stop", "kill_leader", "kill_leader --
 
 
 @pytest.mark.parametrize("exercise", EXERCISES)
-def test_exercise(exercise):
+def test_exercise(exercise, compose_v1):
     name, *flags = exercise.split()
     c = Compose("combined" if "combined" in flags else "separate")
     try:
@@ -19,4 +19,4 @@ def test_exercise(exercise):
         assert code == 0 and "✗" not in said
         assert ("结论：与预期一致" if "zh" in flags else "VERDICT: it went as it should") in said
     finally:
-        c("down", "-v")
+        c.__exit__()

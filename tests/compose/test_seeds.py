@@ -8,7 +8,7 @@ from lab import OUTSIDE, ROOT, Compose
 SEEDS = pathlib.Path(os.environ["MINIKAFKA_SEEDS"])
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Compose("separate") as running:
         yield running
@@ -21,16 +21,12 @@ def seed(c, name, *flags):
     return said
 
 
-def test_kill_leader_demo(c):
+def test_kill_leader_demo_and_observe_isr(c):
     said = seed(c, "kill_leader_demo.py", "--compose-dir", ROOT, "--bootstrap", OUTSIDE)
     assert re.search(r"全程 produce 成功 [1-9]\d+ 条，失败 0 条", said), "no delivery failed"
     moves = [int(leader) for leader in re.findall(r"Leader=(\d+)", said)]
     assert moves[0] != moves[-2] or len(set(moves)) > 1, "the leader moved"
     assert moves[-1] == moves[0], "and moved back"
-
-
-def test_observe_isr(c):
-    """After the demo above, whose topic it looks at: everything is whole again."""
     said = seed(c, "observe_isr.py", "--once", "--topic", "learn.09.killdemo", "--bootstrap", OUTSIDE.split(",")[0])
     assert "alive brokers  : [1, 2, 3]" in said
     assert said.count("3/3") == 3 and "under-replicated" not in said and "ERROR" not in said

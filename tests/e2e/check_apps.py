@@ -1,12 +1,9 @@
 """The applications in examples/check: how to build and start each, and what `minikafka check` must say."""
 
-import fcntl
 import json
-import shutil
 import subprocess
 import sys
 from dataclasses import dataclass
-from functools import cache
 
 import programs
 from cluster import BINARY, ROOT
@@ -62,34 +59,20 @@ TOKEN_APPS = [
 ]
 
 
-@cache
 def build(language):
     """Returns the start of the command that runs a program in this language."""
-    BUILT.mkdir(parents=True, exist_ok=True)
-    source, built = EXAMPLES / language, BUILT / language
-    with open(BUILT / "lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if language == "java":
-            jars = programs.java_jars()
-            flags = [f"-J{flag}" for flag in programs.JVM]
-            programs.run("javac", *flags, "-cp", jars, "-d", built, *source.rglob("*.java"))
-            return [
-                "java",
-                *programs.JVM,
-                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-                "-cp",
-                f"{built}:{jars}",
-            ]
-        if language == "go":
-            programs.run("go", "build", "-p=1", "-buildvcs=false", "-o", f"{built}/", "./...", cwd=source)
-            return []
-        shutil.copytree(source, built, dirs_exist_ok=True)
-        if not (built / "node_modules").exists():
-            shutil.copy(programs.HERE / "node" / "package-lock.json", built)
-            programs.run(
-                "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline", cwd=built
-            )
-        return ["node"]
+    source = EXAMPLES / language
+    built = BUILT / language
+    if language == "java":
+        quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
+        return ["java", *programs.JVM, quiet, "-cp", programs.java_classpath(source, built)]
+    if language == "go":
+        programs.build(
+            built, source, "go", "build", "-buildvcs=false", "-o", f"{built}/", "./...", cwd=source
+        )
+        return []
+    programs.node_project(source, built)
+    return ["node"]
 
 
 def command(app):

@@ -6,6 +6,7 @@ import kafka
 
 import cluster as lab
 from cluster import probe
+from waiting import Deadline, eventually
 
 codec = probe.codec
 # Kinds of resources that have configs, and what may be done to a key.
@@ -87,7 +88,7 @@ def produce_all(bootstrap, topic, values, partition=0, key=None, **config):
             except BufferError:
                 producer.poll(0.1)
         producer.poll(0)
-    assert producer.flush(120) == 0, "records were left in the producer's queue"
+    eventually("the producer's queue is empty", lambda: producer.flush(1) == 0, 120, every=0, progress=lambda: len(outcomes))
     return outcomes
 
 
@@ -98,8 +99,8 @@ def read_all(bootstrap, topic, partition=0, start=0, isolation="read_committed",
                                          "isolation.level": isolation, "enable.partition.eof": True, "fetch.wait.max.ms": 10})
     try:
         consumer.assign([confluent_kafka.TopicPartition(topic, partition, start)])
-        records, end = [], time.monotonic() + within
-        while time.monotonic() < end:
+        records, deadline = [], Deadline(within)
+        while not deadline.has_expired():
             message = consumer.poll(0.5)
             if message is None:
                 continue
@@ -108,7 +109,8 @@ def read_all(bootstrap, topic, partition=0, start=0, isolation="read_committed",
                     return records
                 continue
             records.append((message.offset(), message.value()))
-        raise AssertionError(f"no end of {topic}-{partition} within {within} s; {len(records)} records read")
+            deadline.observe(message.offset())
+        raise AssertionError(f"neither a record nor the end of {topic}-{partition} for {within} s; {len(records)} records read")
     finally:
         consumer.close()
 
@@ -123,8 +125,7 @@ def read_all_kafka_python(bootstrap, topic, partition=0):
         consumer.seek_to_beginning(tp)
         records = []
         while len(records) < end:
-            batch = consumer.poll(timeout_ms=5000)
-            assert batch, f"no more records at {len(records)} of {end}"
+            batch = eventually(f"more records at {len(records)} of {end}", lambda: consumer.poll(timeout_ms=5000), 20)
             records += [(r.offset, r.value) for r in batch[tp]]
         return records
     finally:

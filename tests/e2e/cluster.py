@@ -1,12 +1,14 @@
 """A minikafka cluster as real processes: starts it with `minikafka up --json`, kills, stops, pauses and restarts its nodes.
 
 Nothing here sleeps for a fixed time: every wait names the condition it waits for and fails with what was seen last."""
-import contextlib, json, os, pathlib, queue, signal, subprocess, sys, tempfile, threading, time, urllib.request
+import contextlib, http.client, json, os, pathlib, queue, signal, subprocess, sys, tempfile, threading, time, urllib.error, urllib.request
 
+import barrier
 from ports import free_base, release
+from waiting import eventually
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-BINARY = pathlib.Path(os.environ.get("MINIKAFKA_BIN", ROOT / "target" / "release" / "minikafka"))
+BINARY = pathlib.Path(os.environ.get("MINIKAFKA_BIN", ROOT / "target" / "release" / "minikafka")).absolute()
 sys.path.insert(0, str(ROOT / "tests" / "oracle" / "probe"))
 import probe  # noqa: E402  (raw Kafka requests: probe.Conn)
 
@@ -16,21 +18,23 @@ LAB = {"broker.session.timeout.ms": 1500, "broker.heartbeat.interval.ms": 300, "
 
 # The probe stamps records with a fixed date in the past. The first retention check, 30 s after a start, would delete them.
 NO_RETENTION = {"log.initial.task.delay.ms": 86_400_000}
+EVENT_PAGE = 1000
+# A secured node shows its state and events, which the barrier and a failure report need, only with a token.
+HTTP_ACCESS = {"minikafka.http.token": "token-of-the-test-harness"}
 
 
-def eventually(what, condition, within, every=0.05):
-    """The first true value of condition(); fails after `within` seconds, naming `what` and the last value or error."""
-    end, last = time.monotonic() + within, None
-    while True:
-        try:
-            last = condition()
-            if last:
-                return last
-        except (OSError, ValueError, KeyError, TypeError, AssertionError) as error:
-            last = f"{type(error).__name__}: {error}"
-        if time.monotonic() > end:
-            raise AssertionError(f"not within {within} s: {what}; last seen: {last}")
-        time.sleep(every)  # the pace of asking, not a wait for luck
+def processes_with(file, text):
+    """The processes whose `file` in /proc, such as `cmdline`, contains the text."""
+    pids = []
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/{file}", "rb") as content:
+            if str(text).encode() in content.read():
+                pids.append(int(pid))
+    return pids
+
+
+def children(pid):
+    return processes_with("status", f"\nPPid:\t{pid}\n")
 
 
 class Node:
@@ -44,8 +48,10 @@ class Node:
         self.data = pathlib.Path(facts["data"])
         self.config = facts["config"]
         self.child = None  # set once the test restarted it by itself
+        self.has_outside_fault = False  # set by a test that disturbs it in a way that the harness cannot see
 
     def signal(self, number):
+        self.cluster.allow_fault()
         os.kill(self.pid, number)
 
     def kill(self):
@@ -65,6 +71,23 @@ class Node:
         # Threads stop one by one, after the signal call has returned.
         tasks = pathlib.Path(f"/proc/{self.pid}/task")
         eventually(f"{self} is paused", lambda: all(") T " in stat.read_text() for stat in tasks.glob("*/stat")), 30, every=0.005)
+
+    def is_running(self):
+        """Whether it is alive and not paused."""
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            return self.alive() and ") T " not in pathlib.Path(f"/proc/{self.pid}/stat").read_text()
+        return False
+
+    def faults(self):
+        try:
+            return self.get("/v1/faults")["faults"]
+        except urllib.error.HTTPError as error:
+            if error.code != 404:  # fault injection is off
+                raise
+            return []
+
+    def is_undisturbed(self):
+        return self.is_running() and not self.has_outside_fault and not self.faults()
 
     def go_on(self):
         self.signal(signal.SIGCONT)
@@ -92,10 +115,12 @@ class Node:
         self.pid = self.child.pid
 
     def get(self, path, timeout=10):
-        with urllib.request.urlopen(f"http://{self.http}{path}", timeout=timeout) as answer:
+        with urllib.request.urlopen(urllib.request.Request(f"http://{self.http}{path}", headers=self.cluster.http_headers), timeout=timeout) as answer:
             return json.loads(answer.read())
 
     def post(self, path, body, method="POST"):
+        if path.startswith("/v1/faults"):
+            self.cluster.allow_fault()
         request = urllib.request.Request(f"http://{self.http}{path}", json.dumps(body).encode(), {"content-type": "application/json"}, method=method)
         with urllib.request.urlopen(request, timeout=10) as answer:
             return json.loads(answer.read() or b"null")
@@ -114,12 +139,33 @@ class Node:
         texts = [p.read_text(errors="replace") for p in (self.data / "server.log", self.data / "restarts.log") if p.exists()]
         return "\n".join(texts)
 
+    def diagnostics(self):
+        """File name -> text. The events of a node that does not respond are only in its log."""
+        name = f"{self.role}-{self.id}"
+        files = {f"{name}.log": self.log()}
+        try:
+            if not self.is_running():
+                raise OSError("the node is paused" if self.alive() else "the node has exited")
+            events = page = self.get(f"/v1/events?limit={EVENT_PAGE}", timeout=2)["events"]
+            while len(page) == EVENT_PAGE:
+                page = self.get(f"/v1/events?limit={EVENT_PAGE}&after={page[-1]['seq']}", timeout=2)["events"]
+                events = events + page
+            files[f"{name}.events"] = "".join(json.dumps(event) + "\n" for event in events)
+            files[f"{name}.state"] = json.dumps(self.get("/v1/state", timeout=2))
+        except (OSError, http.client.HTTPException) as error:
+            files.setdefault(f"{name}.events", f"unavailable: {error}\n")
+        return files
+
     def __repr__(self):
         return f"{self.role} {self.id}"
 
 
 class Cluster:
     """`with Cluster(...) as c`: c.brokers[1], c.controllers[101], c.bootstrap."""
+
+    running = set()
+    # The fixture through which several tests share this cluster, if any.
+    shared_by = None
 
     def __init__(self, *flags, config=None, timers=LAB, data=None, base=None, within=40):
         self.config = {**timers, **(config or {})}
@@ -130,8 +176,11 @@ class Cluster:
         self.overrides = [word for key, value in self.config.items() for word in ("-X", f"{key}={value}")]
         self.events, self.lines = [], queue.Queue()
         self.supervisor = None
+        self.nodes, self.talk = [], []
+        self.http_headers = {"Authorization": f"Bearer {(HTTP_ACCESS | self.config)['minikafka.http.token']}"}
 
     def __enter__(self):
+        Cluster.running.add(self)
         try:
             self.up()
         except BaseException:
@@ -171,34 +220,68 @@ class Cluster:
     def __exit__(self, *failure):
         self.close()
 
-    def close(self):
-        for node in getattr(self, "nodes", []):
+    def allow_fault(self):
+        if self.shared_by:
+            raise RuntimeError(f"a test that injects a fault needs its own cluster, but the fixture `{self.shared_by}` shares this one")
+
+    def heal(self):
+        """Resumes or starts every node, clears its faults, and waits until all replicas are in sync."""
+        for node in self.nodes:
             if node.alive():
-                with contextlib.suppress(ProcessLookupError):
-                    node.go_on()
-            if node.child and node.alive():
-                node.signal(signal.SIGKILL)
+                node.go_on()
+                eventually(f"the faults of {node} are cleared", lambda: not node.faults() or node.post("/v1/faults", {}, "DELETE"), 30)
+            else:
+                node.start()
+        for node in self.nodes:
+            node.ready()
+        barrier.await_replicas(self, in_sync=True)
+
+    def diagnostics(self):
+        """File name -> text, for the supervisor and every node, even if the cluster never became ready."""
+        files = {"up.log": "".join(self.talk)}
+        if not self.nodes:
+            files |= {f"{log.parent.name}.log": log.read_text(errors="replace") for log in self.data.glob("*/server.log")}
+        for node in self.nodes:
+            files |= node.diagnostics()
+        return files
+
+    def before_close(self):
+        """node_logs.py replaces this, to keep the diagnostics."""
+
+    def close(self):
+        self.shared_by = None
+        try:
+            self.before_close()
+        finally:
+            self._end_processes()
+            Cluster.running.discard(self)
+            if self.owns_ports:
+                release(self.base)
+            if self.directory:
+                with contextlib.suppress(FileNotFoundError):
+                    self.directory.cleanup()
+
+    def _end_processes(self):
+        for node in self.nodes:
+            if node.child:
+                node.child.kill()
                 node.child.wait()
         if self.supervisor and self.supervisor.poll() is None:
+            # Only data that outlives the cluster is worth a controlled shutdown, which waits for missing nodes.
+            for pid in children(self.supervisor.pid):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL if self.directory else signal.SIGCONT)
             self.supervisor.send_signal(signal.SIGINT)
             try:
                 self.supervisor.wait(45)
             except subprocess.TimeoutExpired:
                 self.supervisor.kill()
                 self.supervisor.wait()
-        if self.owns_ports:
-            release(self.base)
-        if self.directory:
-            keep = os.environ.get("MINIKAFKA_KEEP")
-            if keep and sys.exc_info()[0]:
-                os.rename(self.directory.name, keep)
-            with contextlib.suppress(FileNotFoundError):
-                self.directory.cleanup()
 
     # What the wire says ------------------------------------------------------------------------------------------------
 
     def metadata(self, topic=None, at=None):
-        node = self.brokers[at] if at else next(b for b in self.brokers.values() if b.alive())
+        node = self.brokers[at] if at else next(b for b in self.brokers.values() if b.is_running())
         connection = probe.Conn(node.address(), 5)
         try:
             answer = connection.call("Metadata", 12, {"Topics": None if topic is None else [{"Name": topic}], "AllowAutoTopicCreation": False})
@@ -215,17 +298,15 @@ class Cluster:
         return {"leader": p["LeaderId"], "epoch": p["LeaderEpoch"], "replicas": p["ReplicaNodes"], "isr": sorted(p["IsrNodes"]), "error": p["ErrorCode"]}
 
     def create(self, topic, assignment, **config):
-        """A topic with the given replicas per partition, known to every living broker and led."""
-        node = next(b for b in self.brokers.values() if b.alive())
+        """A topic with the given replicas per partition, whose leaders accept writes and whose followers have fetched."""
+        node = next(b for b in self.brokers.values() if b.is_running())
         connection = probe.Conn(node.address(), 30)
         answer = connection.call("CreateTopics", 7, {"Topics": [{"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1,
                                  "Assignments": [{"PartitionIndex": p, "BrokerIds": ids} for p, ids in enumerate(assignment)],
                                  "Configs": [{"Name": k.replace("_", "."), "Value": str(v)} for k, v in config.items()]}], "timeoutMs": 10000})
         connection.s.close()
         assert not isinstance(answer, str) and not answer["Topics"][0]["ErrorCode"], answer
-        for node in self.brokers.values():
-            if node.alive():
-                eventually(f"{topic} is led, says {node}", lambda: all(self.partition(topic, p, node.id)["leader"] >= 0 for p in range(len(assignment))), 10)
+        barrier.await_replicas(self, topic)
         return topic
 
     def state(self, topic, partition, at):

@@ -1,9 +1,8 @@
 """Shared code of the test_config_*.py files."""
 
-import contextlib
 import itertools
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 from clients import TOPIC, ask, codec, configure
@@ -27,16 +26,8 @@ def covers(*keys: str) -> Callable[[Any], Any]:
     return mark
 
 
-@contextlib.contextmanager
-def small_cluster(config: Config | None = None, brokers: int = 1, controllers: int = 1) -> Iterator[Cluster]:
-    with Cluster(f"--brokers={brokers}", f"--controllers={controllers}", config=config, timers=TIMERS) as c:
-        try:
-            yield c
-        finally:
-            # A controlled shutdown would wait for the nodes that the test has stopped.
-            for node in c.nodes:
-                if node.alive():
-                    node.kill()
+def small_cluster(config: Config | None = None, brokers: int = 1, controllers: int = 1) -> Cluster:
+    return Cluster(f"--brokers={brokers}", f"--controllers={controllers}", config=config, timers=TIMERS)
 
 
 def launch(node: Node, config: Config) -> None:
@@ -81,10 +72,6 @@ class Log:
         self.cluster, self.broker = c, c.brokers[replicas[0]]
         self.name = c.create(f"t{next(numbers)}", [list(replicas)] * partitions, **(config or {}))
         self.directory = self.broker.data / f"{self.name}-0"
-        wait(
-            "the leader has opened the logs",
-            lambda: all(self.state(partition=p).get("role") == "leader" for p in range(partitions)),
-        )
 
     def state(self, at: int | None = None, partition: int = 0) -> Any:
         return self.cluster.state(self.name, partition, at or self.broker.id) or {}

@@ -8,6 +8,7 @@ from cluster import BINARY, Node
 
 
 def _disk(node: Node, *flags: object) -> Any:
+    node.cluster.allow_fault()
     command = [BINARY, "lab", "disk", node.data, "-o", "json", *map(str, flags)]
     return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
 

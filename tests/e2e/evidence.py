@@ -114,8 +114,8 @@ def one_to_seven(lab):
     eventually("the lone replica leads again", lambda: lab.partitions("orders-06") == [(3, [3])], lab.latest, every=0.2)
 
 
-def three(lab, way, hears, status=()):
-    """Two of three gone: `hears` is what a writer hears at last. `status` are more words for the tool that asks for the quorum."""
+def three(lab, way, hears):
+    """Two of three gone: `hears` is what a writer hears at last."""
     lab.whole("orders-03")
     # These connect to the leader first. A new client looks for metadata at a random broker, and can spend a minute on paused ones.
     connected = [client(lab.outside, "orders-03", 0, 8, 55, retries=0, acks=1) for client in CLIENTS] if hears == "7" else []
@@ -131,10 +131,13 @@ def three(lab, way, hears, status=()):
     else:
         # No majority of controllers: the ISR cannot change, however long one waits.
         heard = set()
-        while time.monotonic() < gone + 3 * lab.soonest or not {"7", "late"} & heard:
-            heard |= {word(lab.write("orders-03", client=client)) for client in CLIENTS}
-            # A client that looks for metadata at the dead, whom nobody has struck off, runs out of time even before it writes.
-            assert heard <= {"7"} | OWN_TIMERS and time.monotonic() < gone + 3 * lab.latest, heard
+
+        def timed_out():
+            heard.update(word(lab.write("orders-03", client=client)) for client in CLIENTS)
+            return time.monotonic() > gone + 3 * lab.soonest and {"7", "late"} & heard
+        eventually("writes have timed out for longer than a session", timed_out, 3 * lab.latest)
+        # A client that looks for metadata at the dead, whom nobody has struck off, runs out of time even before it writes.
+        assert heard <= {"7"} | OWN_TIMERS, heard
         leader, isr = lab.partitions("orders-03")[0]
         assert leader == 1 and 2 in isr, "the dead stay in the ISR (the first to go may have been struck off while the second still lived)"
         # acks=1 asks nobody else.
@@ -142,7 +145,7 @@ def three(lab, way, hears, status=()):
             assert writer(b"x") == "ok", type(writer).__name__
             writer.close()
         if way == "kill":
-            said = lab.run("kafka-metadata-quorum.sh", "--bootstrap-server", lab.inside, *status, "describe", "--status", check=False)
+            said = lab.run("kafka-metadata-quorum.sh", "--bootstrap-server", lab.inside, "describe", "--status", check=False)
             assert "TimeoutException" in said, said
     lab.back(way, 2, 3)
     # An ISR that could not change has looked whole all the time.

@@ -4,6 +4,7 @@ import http.client
 import json
 from urllib.parse import urlsplit
 
+import barrier
 from cluster import eventually
 
 TIMERS = {
@@ -28,16 +29,19 @@ def polls(node):
 
 
 class Lab:
-    def __init__(self, url):
+    def __init__(self, url, cluster=None):
         self.url = url
+        self.cluster = cluster
         self.address = urlsplit(url).netloc
         self.key = url.partition("#key=")[2]
 
     @classmethod
     def of(cls, cluster):
-        return cls(cluster.event("ready", 1)["ui"])
+        return cls(cluster.event("ready", 1)["ui"], cluster)
 
     def open(self, method, path, body=None, headers=None):
+        if self.cluster and method != "GET" and path.startswith("/v1/lab/"):
+            self.cluster.allow_fault()
         return request(self.address, method, path, body, {"X-Minikafka-Key": self.key, **(headers or {})})
 
     def call(self, method, path, body=None):
@@ -73,7 +77,12 @@ class Lab:
 
     def heal(self):
         self.act("heal")
-        return self.until("the cluster is healthy", lambda t: t["meta"]["health"]["status"] == "healthy")
+        tables = self.until("the cluster is healthy", lambda t: t["meta"]["health"]["status"] == "healthy")
+        if self.cluster:
+            for node in self.cluster.nodes:
+                node.pid = tables["nodes"][str(node.id)]["pid"]
+            barrier.await_replicas(self.cluster, in_sync=True)
+        return tables
 
     def scenario(self, name):
         self.call("POST", f"/v1/lab/scenarios/{name}", {})

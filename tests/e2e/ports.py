@@ -1,29 +1,22 @@
-"""Ranges of 400 ports, claimed with file locks so that parallel test processes never share one."""
+"""Reserves the ports of a cluster, so that parallel tests never share one."""
 
-import fcntl
-import os
-import pathlib
 import random
 import socket
-import tempfile
 
-# Below the ephemeral ports, and between the multiples of 100 that `minikafka bench` picks.
-BASES = range(10050, 32000, 400)
-OFFSETS = [block + index for block in (0, 100, 200, 300) for index in range(10)]
-LOCKS = pathlib.Path(tempfile.gettempdir()) / f"minikafka-test-ports-{os.getuid()}"
+# A cluster uses the first ports of four blocks of 100, and one for its web UI. Two fit side by side.
+# Commands that choose their own ports start at 20000, and brokers in containers listen on 19092.
+BASES = [block + slot for block in range(10000, 18800, 400) for slot in (1, 26)]
+OFFSETS = [block + index for block in (0, 100, 200, 300) for index in range(20)] + [350]
 
 claimed = {}
 
 
 def free_base():
     """Claims a range whose ports are unused, and returns its first port."""
-    LOCKS.mkdir(exist_ok=True)
     for base in random.sample(BASES, len(BASES)):
-        lock = os.open(LOCKS / str(base), os.O_CREAT | os.O_RDWR, 0o600)
         guard = socket.socket()
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            # The commands that choose their own ports reserve them in this way.
+            # This keeps the range reserved while every node is down.
             guard.bind(("127.0.0.1", base - 1))
             guard.listen()
             for offset in OFFSETS:
@@ -32,15 +25,12 @@ def free_base():
                     probe.bind(("127.0.0.1", base + offset))
         except OSError:
             guard.close()
-            os.close(lock)
         else:
-            claimed[base] = lock, guard
+            claimed[base] = guard
             return base
     raise AssertionError(f"all {len(BASES)} port ranges are in use")
 
 
 def release(base):
     if base in claimed:
-        lock, guard = claimed.pop(base)
-        guard.close()
-        os.close(lock)
+        claimed.pop(base).close()

@@ -6,6 +6,8 @@ import os
 import pytest
 
 seconds = collections.Counter()
+cpu_seconds = collections.Counter()
+CPU_AT_START = pytest.StashKey[float]()
 
 
 def fail_instead_of_skipping(report):
@@ -15,8 +17,20 @@ def fail_instead_of_skipping(report):
     return report
 
 
+def cpu_time():
+    """The CPU seconds of this process and of its descendants that have exited."""
+    return sum(os.times()[:4])
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item):
+    item.stash[CPU_AT_START] = cpu_time()
+
+
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport():
+def pytest_runtest_makereport(item, call):
+    if call.when == "teardown":
+        item.user_properties.append(("cpu", cpu_time() - item.stash[CPU_AT_START]))
     return fail_instead_of_skipping((yield))
 
 
@@ -27,10 +41,16 @@ def pytest_make_collect_report():
 
 def pytest_runtest_logreport(report):
     seconds[report.location[0]] += report.duration
+    cpu_seconds[report.location[0]] += dict(report.user_properties).get("cpu", 0)
 
 
 def pytest_terminal_summary(terminalreporter):
     if len(seconds) > 1:
-        terminalreporter.section("seconds per file")
+        terminalreporter.section("seconds and CPU seconds per file")
         for file, duration in seconds.most_common():
-            terminalreporter.write_line(f"{duration:5.0f} {file}")
+            terminalreporter.write_line(f"{duration:5.0f} {cpu_seconds[file]:4.0f} {file}")
+    # The output of workers is not shown, so a test passes a result line to `record_property("summary", ...)`.
+    for report in terminalreporter.getreports("passed") + terminalreporter.getreports("failed"):
+        for name, value in report.user_properties:
+            if name == "summary":
+                terminalreporter.write_line(value)

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from clients import ask, codec
 from cluster import BINARY, LAB, Cluster, Node, eventually
+from isolation import require
 
 KIB, MIB = 1 << 10, 1 << 20
 STORAGE_ERROR = 56
@@ -27,8 +28,7 @@ def may_mount(test: Callable[..., None]) -> Callable[..., None]:
     def run(request: pytest.FixtureRequest, **arguments: Any) -> None:
         if os.environ.get(IN_NAMESPACE):
             return test(request, **arguments)
-        if subprocess.run("unshare -rm true", shell=True, check=False).returncode:
-            pytest.skip("needs user namespaces to mount a small file system")
+        require("namespaces")
         name = f"{inspect.getfile(test)}::{request.node.name}"
         temporary = f"--basetemp={request.getfixturevalue('tmp_path')}"
         command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", temporary, name]

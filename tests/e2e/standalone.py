@@ -1,19 +1,10 @@
 """Nodes started one by one from their own configuration, for layouts that `minikafka up` does not offer."""
 
-import socket
 import subprocess
 
 from cluster import BINARY, Cluster, Node
 
 ROLES = {"broker": "broker", "controller": "controller"}
-
-
-def has_ipv6():
-    try:
-        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
-    except OSError:
-        return False
-    return True
 
 
 class StandaloneNode(Node):

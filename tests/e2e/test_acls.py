@@ -9,7 +9,7 @@ from urllib.request import urlopen
 import acl_cases as cases
 import pytest
 from acl_cases import DENY, EVERY_ACL, Connection, acl, codec, values
-from cluster import BINARY, Cluster, eventually
+from cluster import BINARY, HTTP_ACCESS, Cluster, eventually
 from config_support import covers
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import (
@@ -328,7 +328,7 @@ def test_a_revocation_survives_a_snapshot_and_a_failover_while_a_broker_is_down(
         snapshots = [it.read_bytes() for it in controller.data.rglob("*.checkpoint")]
         return any(b"User:later" in it and b"User:ANONYMOUS" not in it for it in snapshots)
 
-    with Cluster("--brokers=2", "--controllers=3", config=config, timers=timers) as c:
+    with Cluster("--brokers=2", "--controllers=3", config=config | HTTP_ACCESS, timers=timers) as c:
         c.create("a", [[1, 2]])
         running, stopped = c.brokers.values()
         with Connection(running.address()[1]) as anonymous:

@@ -8,8 +8,7 @@ from cluster import LAB, Cluster, eventually
 SESSION = LAB["broker.session.timeout.ms"] / 1000
 
 
-def test_bad_values_change_nothing(whole, topic):
-    c = whole
+def test_bad_values_change_nothing(c, topic):
     c.create(topic, [[1, 2, 3]], retention_ms=5000)
     code, text = configure(c.brokers[1], TOPIC, topic, retention_ms=6000, min_insync_replicas=0)
     assert (code, text) == (40, "Invalid value 0 for configuration min.insync.replicas: Value must be at least 1")
@@ -18,8 +17,7 @@ def test_bad_values_change_nothing(whole, topic):
     assert described["Results"][0]["Configs"][0]["Value"] == "5000", "nothing half applied"
 
 
-def test_max_message_bytes_takes_effect(whole, topic):
-    c = whole
+def test_max_message_bytes_takes_effect(c, topic):
     c.create(topic, [[1, 2, 3]])
     raw = clients.Raw(c.brokers[1])
     assert raw.produce(topic, b"x" * 5000)[0] == 0
@@ -28,8 +26,7 @@ def test_max_message_bytes_takes_effect(whole, topic):
     assert raw.produce(topic, b"small")[0] == 0
 
 
-def test_preferred_election_gives_leadership_back(whole, topic):
-    c = whole
+def test_preferred_election_gives_leadership_back(c, topic):
     c.create(topic, [[2, 3, 1]], min_insync_replicas=2)
     assert elect(c.brokers[1], topic) == 84, "the preferred replica leads"
     c.brokers[2].stop()
@@ -52,8 +49,7 @@ def ongoing(node):
     return ask(node, "ListPartitionReassignments", 0, {"TimeoutMs": 10000, "Topics": None})["Topics"]
 
 
-def test_reassignment_moves_a_replica_with_its_records(whole, topic):
-    c = whole
+def test_reassignment_moves_a_replica_with_its_records(c, topic):
     c.create(topic, [[1, 2]])
     values = [b"%d" % n for n in range(5000)]
     clients.produce_all(c.bootstrap, topic, values, acks="all")
@@ -68,8 +64,7 @@ def test_reassignment_moves_a_replica_with_its_records(whole, topic):
     eventually("broker 2 has set its folder aside", lambda: not (c.brokers[2].data / folder).exists(), 20)
 
 
-def test_a_reassignment_to_a_dead_broker_waits_and_can_be_cancelled(whole, topic):
-    c = whole
+def test_a_reassignment_to_a_dead_broker_waits_and_can_be_cancelled(c, topic):
     c.create(topic, [[1, 2]])
     c.brokers[3].stop()
     assert reassign(c.brokers[1], topic, [1, 3]) == 0
@@ -80,8 +75,7 @@ def test_a_reassignment_to_a_dead_broker_waits_and_can_be_cancelled(whole, topic
     assert reassign(c.brokers[1], topic, None) == 85
 
 
-def test_partitions_are_added_and_take_records(whole, topic):
-    c = whole
+def test_partitions_are_added_and_take_records(c, topic):
     c.create(topic, [[1, 2, 3]])
     grow = lambda count, lists: ask(c.brokers[2], "CreatePartitions", 3, {"Topics": [{"Name": topic, "Count": count, "Assignments": lists and [{"BrokerIds": ids} for ids in lists]}],
                                                                           "TimeoutMs": 10000, "ValidateOnly": False})["Results"][0]["ErrorCode"]
@@ -98,8 +92,7 @@ def fetchers(node):
     return sorted(name for name in ((task / "comm").read_text().strip() for task in tasks) if name.startswith("fetcher-"))
 
 
-def test_num_replica_fetchers_changes_live(whole, topic):
-    c = whole
+def test_num_replica_fetchers_changes_live(c, topic):
     c.create(topic, [[1, 2, 3]] * 4)
     eventually("one thread for each source", lambda: "fetcher-1-0" in fetchers(c.brokers[2]) and "fetcher-1-1" not in fetchers(c.brokers[2]), 20)
     code, text = configure(c.brokers[2], BROKER, "2", num_replica_fetchers=9)
@@ -115,9 +108,8 @@ def test_num_replica_fetchers_changes_live(whole, topic):
     eventually("one thread again", lambda: "fetcher-1-1" not in fetchers(c.brokers[2]) + fetchers(c.brokers[3]), 20)
 
 
-def test_sole_replica_killed_or_stopped(whole, topic):
+def test_sole_replica_killed_or_stopped(c, topic):
     """One replica: while it is away the ISR is empty and it is eligible; killed, it is the last known leader and comes back uncleanly."""
-    c = whole
     c.create(topic, [[3]])
     clients.produce_all(c.bootstrap, topic, [b"kept"], acks="all")
     away = {"leader": -1, "isr": [], "elr": [3], "last": [3]}

@@ -11,7 +11,7 @@ import time
 import confluent_kafka.admin
 import pytest
 from clients import ask, codec, configure
-from cluster import BINARY, probe
+from cluster import BINARY, HTTP_ACCESS, probe
 from config_support import covers, wait
 from secured import LOGINS, MECHANISMS, NEW_KEY, PASSWORD, SCRAM_USERS, Setup, jaas, write_properties
 from standalone import Standalone
@@ -85,7 +85,7 @@ def s(tmp_path_factory):
             "offsets.topic.replication.factor": 1,
             "group.initial.rebalance.delay.ms": 0,
         }
-        s.node = cluster.add("node", s.server() | config)
+        s.node = cluster.add("node", s.server() | config | HTTP_ACCESS)
         s.cluster = cluster
         # These expire while the other tests run.
         s.silent = [connect(s, listener) for listener in ("SSL", "MTLS", "SASL_PLAINTEXT")]

@@ -2,7 +2,9 @@
 import json, os, subprocess
 
 import pytest
-from cluster import BINARY, ROOT, Cluster, eventually
+from cluster import BINARY, ROOT, Cluster, eventually, processes_with
+
+pytestmark = pytest.mark.cpu_bound
 
 
 def bench(*words, within=240):
@@ -27,6 +29,10 @@ def test_what_is_written_is_read_and_counted():
         paced = bench("produce", "-b", c.bootstrap, "--topic", "paced", "--duration", "2s", "--throughput", 500, "-X", "linger.ms=0")
         assert paced["runs"][0]["records"] == 1000 and 1.9 < paced["runs"][0]["seconds"]
 
+
+@pytest.mark.slow
+def test_a_warm_up_lasts_until_retention_deletes():
+    with Cluster(timers={}, config={"log.retention.check.interval.ms": 200}) as c:
         # With --warmup the log has begun to shed its beginning before anything counts.
         bench("produce", "-b", c.bootstrap, "--topic", "warm", "--warmup", "--num-records", 1000, "--keep")
         shown = subprocess.run([BINARY, "consume", "warm", "-b", c.bootstrap, "--from", "0", "-c", "1"], capture_output=True, text=True, timeout=60)
@@ -39,7 +45,7 @@ def test_a_measurement_that_is_broken_off_leaves_nothing_behind(tmp_path):
     [folder] = tmp_path.iterdir()
     running.terminate()
     assert running.wait(60) == 130
-    eventually("no node runs any more", lambda: subprocess.run(["pgrep", "-f", folder], stdout=subprocess.DEVNULL).returncode == 1, 20)
+    eventually("no node runs any more", lambda: not processes_with("cmdline", folder), 20)
     assert not folder.exists()
 
 
@@ -78,6 +84,7 @@ def test_transactions_are_measured_and_reported(tmp_path):
     assert "| transactions per second: 2 producers, 1 record |" in page
 
 
+@pytest.mark.slow
 def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     saved = tmp_path / "compare.json"
     small = "--systems minikafka --repeat 2 --duration 100ms --segment-mib 4 --volume 1"
@@ -92,6 +99,7 @@ def test_every_kind_of_workload_is_measured_and_saved(tmp_path):
     assert "| consuming a backlog, MB/s |" in subprocess.check_output([BINARY, "bench", "report", saved], text=True)
 
 
+@pytest.mark.slow
 def test_a_comparison_names_its_storage_and_commit_and_the_cost_of_a_batch(tmp_path):
     small = "--systems minikafka --workloads 64-producers,16k --repeat 1 --duration 300ms --segment-mib 4"
     found = bench("compare", *small.split(), "--data-dir", "/dev/shm")

@@ -11,8 +11,10 @@ import threading
 
 import confluent_kafka
 import pytest
-from cluster import BINARY, eventually
+from cluster import BINARY, eventually, processes_with
 from stored_batches import producer_epochs
+
+pytestmark = pytest.mark.cpu_bound
 
 KINDS = {
     *("kill", "stop", "pause", "cut", "slow-disk", "restart-all", "restart-leader", "kill-leader"),
@@ -40,7 +42,12 @@ class Run:
         return next((event for event in self.events if event["event"] == name), None)
 
     def wait_for(self, name):
-        eventually(f"the event {name}", lambda: self.find(name) or not self.reader.is_alive(), 900)
+        eventually(
+            f"the event {name}",
+            lambda: self.find(name) or not self.reader.is_alive(),
+            180,
+            progress=lambda: len(self.events),
+        )
         assert self.find(name), f"no event {name}: {json.dumps(self.events[-1:])}"
         return self.find(name)
 
@@ -54,12 +61,7 @@ class Run:
 
 
 def node_pids(directory):
-    pids = []
-    for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
-        with contextlib.suppress(OSError):
-            if f"--config\0{directory}/".encode() in path.read_bytes():
-                pids.append(int(path.parent.name))
-    return pids
+    return processes_with("cmdline", f"--config\0{directory}/")
 
 
 @contextlib.contextmanager
@@ -75,6 +77,7 @@ def chaos(directory, flags):
             run.reader.join()
 
 
+@pytest.mark.slow
 def test_no_anomaly_under_every_kind_of_fault(tmp_path):
     with chaos(tmp_path, "--seed 1 --faults 130 --writes 200000") as run:
         verdict = run.verdict("passed", 0)
@@ -87,6 +90,7 @@ def test_no_anomaly_under_every_kind_of_fault(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_no_anomaly_with_fast_failover_and_group_commit(tmp_path):
     settings = "-X minikafka.fast.failover.enable=true -X log.flush.interval.messages=1"
     with chaos(tmp_path, f"--seed 2 --faults 12 --writes 5000 {settings}") as run:
@@ -100,6 +104,7 @@ def test_no_anomaly_in_transactions(tmp_path):
     assert [findings["count"] for findings in transactions["anomalies"].values()] == [0] * 5
 
 
+@pytest.mark.slow
 def test_no_anomaly_on_a_secured_cluster(tmp_path):
     with chaos(
         tmp_path, "--secure --transactions --keep --seed 3 --faults 3 --only kill,cut --rate 200"
@@ -158,6 +163,7 @@ class ConfluentClients:
         self.consumer.close()
 
 
+@pytest.mark.slow
 def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
     with chaos(tmp_path, "--seed 2 --combined --faults 50 --rate 200 --hold") as run:
         with contextlib.closing(ConfluentClients(run.wait_for("ready")["bootstrap"])) as clients:
@@ -184,7 +190,7 @@ def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
         assert {it for it in acknowledged if it[0] is not None} <= set(consumed)
 
 
-@pytest.mark.parametrize("flag", ["--acks 1", "--unclean-elections"])
+@pytest.mark.parametrize("flag", ["--acks 1", pytest.param("--unclean-elections", marks=pytest.mark.slow)])
 def test_weak_settings_lose_records_and_the_logs_are_kept(tmp_path, flag):
     with chaos(tmp_path, f"{flag} --only kill-leader --faults 2 --rate 500") as run:
         verdict = run.verdict("failed", 1)

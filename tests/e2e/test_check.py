@@ -1,6 +1,5 @@
 """`minikafka check` on the example applications, its reports, and the applications that it cannot judge."""
 
-import pathlib
 import re
 import signal
 import subprocess
@@ -10,8 +9,8 @@ import xml.etree.ElementTree as ET
 import pytest
 import web
 from check_apps import CORRECT, EXAMPLES, MISTAKES, SINK, TOPICS, check, command, judge
-from cluster import BINARY, ROOT, eventually
-from playwright.sync_api import expect
+from cluster import BINARY, ROOT, eventually, processes_with
+from web import expect
 
 APP = EXAMPLES / "python" / "app.py"
 LOSSY = EXAMPLES / "python" / "mistakes" / "ignores_errors.py"
@@ -29,21 +28,17 @@ def variant(directory, old, new):
     return [sys.executable, directory / "app.py"]
 
 
-def processes_with(word):
-    def has_word(path):
-        try:
-            return word.encode() in path.read_bytes()
-        except OSError:
-            return False
-
-    return [path for path in pathlib.Path("/proc").glob("[0-9]*/environ") if has_word(path)]
+def in_its_tier(app):
+    """The gate runs one application. The unit tests of tools/check have a row for each mistake."""
+    return pytest.param(app, marks=() if EXAMPLES / app.source == LOSSY else pytest.mark.slow)
 
 
-@pytest.mark.parametrize("app", MISTAKES, ids=str)
+@pytest.mark.parametrize("app", map(in_its_tier, MISTAKES), ids=str)
 def test_a_mistake_is_caught_and_named(tmp_path, app):
     judge(tmp_path, app, app.scenario)
 
 
+@pytest.mark.cpu_bound
 def test_the_correct_python_application_passes_every_scenario(tmp_path):
     report = judge(tmp_path, CORRECT[0])
     assert len(report["scenarios"]) == 15 and not list(tmp_path.iterdir())
@@ -51,12 +46,14 @@ def test_the_correct_python_application_passes_every_scenario(tmp_path):
     assert killed["duplicated"] and killed["restarts"], "duplicates do not break at-least-once"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("app", CORRECT[1:], ids=str)
 def test_a_correct_application_passes(tmp_path, app):
     """check_campaign.py runs them through all scenarios."""
     judge(tmp_path, app, "write-rejected,kill-before-commit")
 
 
+@pytest.mark.slow
 def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path):
     words = [
         BINARY,
@@ -118,12 +115,14 @@ def test_a_template_a_dead_letter_topic_and_an_id_in_a_header(tmp_path):
     assert (code, report["scenarios"][1]["restarts"]) == (0, 0), report
 
 
+@pytest.mark.slow
 def test_a_record_that_reaches_only_one_of_two_outputs_is_lost(tmp_path):
     app = variant(tmp_path, "    producer.flush()", AUDIT)
     code, report = check(tmp_path, *TOPICS, "--output", "audit", "--only", "write-rejected", "--", *app)
     assert code == 1 and "for audit was rejected" in report["scenarios"][1]["findings"][0]["evidence"], report
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("redelivers", "code"), [(True, 0), (False, 3)])
 def test_a_record_in_a_retry_topic_is_not_lost(tmp_path, redelivers, code):
     retry = 'producer.produce("retry", _.value(), _.key())'
@@ -190,9 +189,9 @@ def test_no_process_outlives_the_check(tmp_path, number):
         [BINARY, "check", *TOPICS, "--", "sh", "-c", script], cwd=tmp_path, env=environment
     ) as run:
         eventually("the application runs", (tmp_path / "started").exists, 60)
-        assert len(processes_with(f"CHECK_TEST={tmp_path}")) >= 7
+        assert len(processes_with("environ", f"CHECK_TEST={tmp_path}")) >= 7
         run.send_signal(number)
-    eventually("all processes are gone", lambda: not processes_with(f"CHECK_TEST={tmp_path}"), 90)
+    eventually("all processes are gone", lambda: not processes_with("environ", f"CHECK_TEST={tmp_path}"), 90)
     if number == signal.SIGINT:
         assert (run.returncode, [it.name for it in tmp_path.iterdir()]) == (130, ["started"])
 
@@ -205,7 +204,7 @@ def test_no_process_outlives_the_check(tmp_path, number):
         ([*TOPICS, "--template", "x"], "would carry no id"),
         ([*TOPICS, "--only", "earthquake"], "write-rejected"),
         ([*TOPICS, "--only", "token-expired"], "needs --oauth"),
-        ([*TOPICS, "--junit", "missing/out.xml"], "--junit"),
+        ([*TOPICS, "--junit", "/dev/null/out.xml"], "--junit"),
         (["--input", "a"], "--results"),
     ],
 )

@@ -12,6 +12,7 @@ CLUSTER_TIMERS = {}
 ALL = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
 def test_confluent_writes_and_both_read(c, topic, acks):
     c.create(topic, ALL)
@@ -42,6 +43,7 @@ def test_kafka_python_writes(c, topic, acks):
     assert [v for _, v in clients.read_all(c.bootstrap, topic, count=300)] == [b"%d" % n for n in range(300)]
 
 
+@pytest.mark.smoke
 def test_a_stock_script_creates_writes_and_reads(c, topic):
     """The issue's own words: create a 3x3 topic, write with acks=all and idempotence, read all back."""
     admin = AdminClient({"bootstrap.servers": c.bootstrap})
@@ -84,7 +86,6 @@ def test_a_large_record_replicates_and_stays_in_the_isr(c, topic):
     assert len(clients.read_all(c.bootstrap, topic)[0][1]) == 5_000_000
 
 
-@pytest.mark.skipif(not shutil.which("kcat"), reason="kcat is not installed: this client is not tested here")
 def test_kcat(c, topic):
     listing = subprocess.run(["kcat", "-b", c.bootstrap, "-L"], capture_output=True, text=True, timeout=20, check=True).stdout
     assert " 3 brokers:" in listing

@@ -110,9 +110,8 @@ def test_offsets_log_dirs_quorum_and_features(c, topic):
     assert levels["eligible.leader.replicas.version"] == 1
 
 
-def test_a_leader_falls_and_comes_back(whole, topic):
+def test_a_leader_falls_and_comes_back(c, topic):
     """Watched, told by its epochs, and elected again by hand."""
-    c = whole
     c.create(topic, [[3, 1, 2]], min_insync_replicas=1)
     run(c, "produce", topic, stdin="one\ntwo\n")
     watching = subprocess.Popen([BINARY, "topic", "watch", topic, "-b", c.bootstrap, "-o", "json"], stdout=subprocess.PIPE, text=True)

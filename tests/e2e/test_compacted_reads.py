@@ -1,7 +1,6 @@
 """What consumers receive from logs with empty batches, whether this build or a release compacted them."""
 
 import contextlib
-import shutil
 import subprocess
 import threading
 import time
@@ -183,13 +182,8 @@ def kafka_go(c):
     return [*programs.go("kafka-go", "read").command, c.bootstrap, *LOGS]
 
 
-def needs(tool):
-    return pytest.mark.skipif(not shutil.which(tool), reason=f"{tool} is not installed")
-
-
-@pytest.mark.parametrize(
-    "client", [pytest.param(kafkajs, marks=needs("npm")), pytest.param(kafka_go, marks=needs("go"))]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("client", [kafkajs, kafka_go])
 def test_a_client_that_cannot_skip_empty_batches_receives_each_record_once(client, tmp_path):
     lines, expected = [], {topic: list(log.offsets) for topic, log in LOGS.items()}
 

@@ -30,7 +30,7 @@ INVALID_CONFIG = 40
 INVALID_RECORD = 87
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster(CONFIG, brokers=2) as running:
         yield running

@@ -38,7 +38,7 @@ CONFIG = BOUND_KEYS | {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster(CONFIG) as cluster:
         cluster.create("t", [[1]])

@@ -27,7 +27,7 @@ from ports import free_base, release
 NOT_ENOUGH_REPLICAS, TOPIC_DELETION_DISABLED = 19, 73
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     """One broker and one controller. Each test restarts the broker with its own settings."""
     with small_cluster() as running:

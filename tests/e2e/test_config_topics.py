@@ -239,7 +239,7 @@ def test_set_and_deleted_on_an_open_log(c, case, level):
     case.check(reverted, case.default, "deleted")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def restartable():
     with small_cluster(QUICK_TASKS) as running:
         yield running

@@ -8,7 +8,7 @@ from cluster import BINARY
 from config_support import Log, create_topic, restart, small_cluster, wait
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster() as running:
         yield running

@@ -165,6 +165,7 @@ def test_a_sole_controller_without_descriptors_keeps_serving_its_broker():
         host, port = voter.get("/v1/state")["raft"]["voters"][0]["endpoint"].rsplit(":", 1)
         limits = resource.prlimit(voter.pid, resource.RLIMIT_NOFILE)
         resource.prlimit(voter.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+        voter.has_outside_fault = True
         with contextlib.closing(socket.create_connection((host, int(port)), WAIT)) as waiting:
             write(c, c.create("orders", [[1]]), b"a")
             eventually("a failed snapshot", lambda: "postponed a metadata snapshot" in voter.log(), WAIT)

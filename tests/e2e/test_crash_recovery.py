@@ -1,7 +1,6 @@
 """What a broker serves after kill -9, a power loss or a missed reassignment."""
 
 import os
-import shutil
 import subprocess
 
 import cluster as lab
@@ -26,7 +25,7 @@ CONFIG = {
 EAGER = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1, "delete.retention.ms": 1}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     timers = {**lab.LAB, "broker.session.timeout.ms": 3000, "replica.lag.time.max.ms": 20000}
     with lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=CONFIG, timers=timers) as running:
@@ -58,8 +57,8 @@ def delete_records(log, offset):
 
 
 @pytest.mark.parametrize("segment_bytes", [1 << 20, 10_000])
-def test_an_unwritten_page_is_a_torn_tail_and_the_batches_after_it_are_kept(whole, segment_bytes):
-    log = Log(whole, {"internal.segment.bytes": segment_bytes})
+def test_an_unwritten_page_is_a_torn_tail_and_the_batches_after_it_are_kept(c, segment_bytes):
+    log = Log(c, {"internal.segment.bytes": segment_bytes})
     fill(log)
     checkpointed(log, 100)
     log.broker.kill()
@@ -76,12 +75,12 @@ def test_an_unwritten_page_is_a_torn_tail_and_the_batches_after_it_are_kept(whol
 
 
 @pytest.mark.parametrize("follower", ["has more", "has less", "stays down"])
-def test_a_last_leader_that_lost_committed_records_leads_only_if_no_follower_has_more(whole, follower):
-    log, other = Log(whole, replicas=(1, 2)), whole.brokers[2]
+def test_a_last_leader_that_lost_committed_records_leads_only_if_no_follower_has_more(c, follower):
+    log, other = Log(c, replicas=(1, 2)), c.brokers[2]
     fill(log)
     checkpointed(log, 100)
     other.kill()
-    wait("a lone leader", lambda: whole.partition(log.name)["isr"] == [1])
+    wait("a lone leader", lambda: c.partition(log.name)["isr"] == [1])
     log.broker.kill()
     zero_page(log.directory / f"{0:020}.log", 2)
     if follower == "has less":
@@ -93,14 +92,13 @@ def test_a_last_leader_that_lost_committed_records_leads_only_if_no_follower_has
         assert next_offset(other, log.name) == 100
     else:
         assert 0 < next_offset(log.broker, log.name) < 100
-    assert "replica_damaged" not in kinds(whole, log.name, 1)
+    assert "replica_damaged" not in kinds(c, log.name, 1)
     if follower != "stays down":
-        wait("a full ISR", lambda: whole.partition(log.name)["isr"] == [1, 2])
+        wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
 
 
-@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace to hold a sync")
-def test_a_retry_is_acknowledged_only_after_the_recovered_tail_is_synced(whole):
-    log = Log(whole, {"flush.messages": 1})
+def test_a_retry_is_acknowledged_only_after_the_recovered_tail_is_synced(c):
+    log = Log(c, {"flush.messages": 1})
     segment, batch = log.directory / f"{0:020}.log", {"pid": 4711, "pepoch": 0, "seq": 0}
     flags = f"-f -e trace=fdatasync -e inject=fdatasync:signal=KILL -o /dev/null -p {log.broker.pid}".split()
     with subprocess.Popen(["strace", *flags, "-P", segment], stderr=subprocess.PIPE, text=True) as strace:
@@ -117,8 +115,8 @@ def test_a_retry_is_acknowledged_only_after_the_recovered_tail_is_synced(whole):
     assert next_offset(log.broker, log.name) == 1
 
 
-def test_a_compacted_topic_shows_every_key_although_the_checkpoint_is_older(whole):
-    log = Log(whole, EAGER | {"min.insync.replicas": 2}, replicas=(1, 2))
+def test_a_compacted_topic_shows_every_key_although_the_checkpoint_is_older(c):
+    log = Log(c, EAGER | {"min.insync.replicas": 2}, replicas=(1, 2))
     keys = [b"%d" % n for n in range(10)]
     for key in keys:
         log.append(key=key, acks=-1)
@@ -128,8 +126,8 @@ def test_a_compacted_topic_shows_every_key_although_the_checkpoint_is_older(whol
     for key in keys:
         log.append(key=key, acks=-1)
     wait("the first values are gone", lambda: stored(log) == list(range(10, 20)))
-    whole.brokers[2].kill()
-    wait("a lone leader", lambda: whole.partition(log.name)["isr"] == [1])
+    c.brokers[2].kill()
+    wait("a lone leader", lambda: c.partition(log.name)["isr"] == [1])
     # A change of the minimum clears the ELR, so that the leader is elected again without its follower.
     log.alter(TOPIC, log.name, {"min.insync.replicas": 3})
     log.broker.kill()
@@ -139,20 +137,20 @@ def test_a_compacted_topic_shows_every_key_although_the_checkpoint_is_older(whol
     assert stored(log) == list(range(10, 20))
 
 
-def test_deleted_records_stay_deleted_after_all_brokers_are_killed(whole):
-    log = Log(whole, replicas=(1, 2))
+def test_deleted_records_stay_deleted_after_all_brokers_are_killed(c):
+    log = Log(c, replicas=(1, 2))
     fill(log)
     delete_records(log, 60)
-    for node in whole.brokers.values():
+    for node in c.brokers.values():
         node.kill()
-    for node in whole.brokers.values():
+    for node in c.brokers.values():
         start(node)
     assert [log.state(at)["log_start_offset"] for at in (1, 2)] == [60, 60]
 
 
-def test_an_old_log_start_does_not_hide_records_written_after_an_unclean_truncation(whole):
-    log = Log(whole, {"unclean.leader.election.enable": "true"}, replicas=(1, 2))
-    first, second = whole.brokers[1], whole.brokers[2]
+def test_an_old_log_start_does_not_hide_records_written_after_an_unclean_truncation(c):
+    log = Log(c, {"unclean.leader.election.enable": "true"}, replicas=(1, 2))
+    first, second = c.brokers[1], c.brokers[2]
     fill(log, 10)
     second.stop()
     fill(log, 90)
@@ -172,8 +170,8 @@ def test_an_old_log_start_does_not_hide_records_written_after_an_unclean_truncat
 
 
 @pytest.mark.parametrize("missed", ["marker", "tombstone"])
-def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(whole, missed):
-    c, log, returning = whole, Log(whole, EAGER, replicas=(1, 2)), whole.brokers[2]
+def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(c, missed):
+    log, returning = Log(c, EAGER, replicas=(1, 2)), c.brokers[2]
     # The coordinator must be on the broker that stays.
     returning.stop()
     producer = Producer({"bootstrap.servers": log.broker.kafka, "transactional.id": log.name, "log_level": 0})

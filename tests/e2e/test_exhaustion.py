@@ -9,6 +9,7 @@ import sys
 import cluster as lab
 import pytest
 from clients import TOPIC, Raw, configure, produce_all, read_all
+from isolation import require
 from standalone import Standalone
 
 SMALL = ("--brokers", "1", "--controllers", "1")
@@ -56,8 +57,7 @@ def fill_the_disk(mount):
 
 
 def test_writes_resume_after_a_full_disk(tmp_path):
-    if subprocess.run("unshare -rm true", shell=True, check=False).returncode:
-        pytest.skip("needs user namespaces to mount a small file system")
+    require("namespaces")
     subprocess.run(["unshare", "-rm", sys.executable, __file__, tmp_path], check=True)
 
 

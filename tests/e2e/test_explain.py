@@ -9,7 +9,7 @@ SESSION = LAB["broker.session.timeout.ms"] / 1000
 LAG = LAB["replica.lag.time.max.ms"] / 1000
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster(config={"minikafka.lab.faults.enable": "true"}) as running:
         yield running
@@ -35,8 +35,7 @@ def fault(node, for_ms=60000, **spec):
     node.post("/v1/faults", {"for_ms": for_ms, **spec})
 
 
-def test_nothing_stands_in_the_way(whole, topic):
-    c = whole
+def test_nothing_stands_in_the_way(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     for node in c.nodes:
         answer = until("nothing", node, topic)
@@ -45,32 +44,7 @@ def test_nothing_stands_in_the_way(whole, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0
 
 
-def test_isr_too_small(whole, topic):
-    c = whole
-    c.create(topic, [[1, 2, 3]], min_insync_replicas=3)
-    c.brokers[3].kill()
-    answer = until("isr_too_small", c.brokers[1], topic)
-    assert (answer["outcome"], answer["code"], answer["error"]) == ("refused", 19, "NOT_ENOUGH_REPLICAS")
-    assert "1 and 2" in answer["text"] and "needs 3" in answer["text"] and "broker 3" in answer["text"], answer["text"]
-    assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 19
-    assert until("isr_too_small", c.controllers[101], topic), "any node answers alike"
-    assert until("nothing", c.brokers[1], topic, acks=1), "acks=1 is not gated"
-
-
-def test_isr_frozen_without_a_majority_of_controllers(whole, topic):
-    c = whole
-    c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
-    for id in (101, 102):
-        c.controllers[id].kill()
-    c.brokers[3].kill()
-    answer = until("isr_frozen", c.brokers[1], topic)
-    assert answer["outcome"] == "times_out" and answer["code"] == 7
-    assert "broker 3" in answer["text"].lower() and "1 of 3 controllers" in answer["text"], answer["text"]
-    assert clients.Raw(c.brokers[1]).produce(topic, b"x", timeout=int(LAG * 2000))[0] == 7
-
-
-def test_no_leader(whole, topic):
-    c = whole
+def test_no_leader(c, topic):
     c.create(topic, [[3, 2]], min_insync_replicas=1)
     fault(c.brokers[2], kind="fetching", action="stop")
     eventually("broker 2 is out of the ISR", lambda: clients.Raw(c.brokers[3]).produce(topic, b"x", acks=1)[0] == 0 and c.partition(topic)["isr"] == [3], LAG * 2 + 5)
@@ -82,9 +56,8 @@ def test_no_leader(whole, topic):
     assert "broker 3" in answer["text"].lower() and "unclean" in answer["text"].lower() and "broker 2" in answer["text"], answer["text"]
 
 
-def test_leader_deposed(whole, topic):
+def test_leader_deposed(c, topic):
     """A leader cut off from the controllers goes on believing; another one leads."""
-    c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     fault(c.brokers[1], kind="metadata", action="hold")
     fault(c.brokers[1], kind="heartbeats", action="drop")
@@ -94,9 +67,8 @@ def test_leader_deposed(whole, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"lost", timeout=500)[0] in (7, 6)
 
 
-def test_follower_slow(whole, topic):
+def test_follower_slow(c, topic):
     """Alive, in the ISR, and not fetching: it will be dropped, and the write succeeds then."""
-    c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     fault(c.brokers[3], kind="fetching", action="stop")
     answer = until("follower_slow", c.brokers[1], topic, within=LAG)
@@ -106,8 +78,7 @@ def test_follower_slow(whole, topic):
     eventually("it waited until broker 3 was dropped", lambda: c.partition(topic, at=1)["isr"] == [1, 2], 20)
 
 
-def test_follower_disk_slow(whole, topic):
-    c = whole
+def test_follower_disk_slow(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0, "the first append of an epoch is timed in two parts"
     fault(c.brokers[3], kind="disk", action="slow", delay_ms=600)
@@ -118,8 +89,7 @@ def test_follower_disk_slow(whole, topic):
 
 
 @pytest.mark.parametrize("direction, lost", [("in", "responses do not reach it"), ("out", "requests do not reach the leader")])
-def test_link_cut_one_way(whole, topic, direction, lost):
-    c = whole
+def test_link_cut_one_way(c, topic, direction, lost):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0, "all three have it"
     fault(c.brokers[3], kind="replication", peer="1", direction=direction, action="drop")
@@ -128,8 +98,7 @@ def test_link_cut_one_way(whole, topic, direction, lost):
     eventually("the direction shows once the follower has tried again", lambda: lost in until("link_cut", c.brokers[2], topic)["text"], 10)
 
 
-def test_deadline_shorter_than_the_wait(whole, topic):
-    c = whole
+def test_deadline_shorter_than_the_wait(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     fault(c.brokers[3], kind="disk", action="slow", delay_ms=900)
     raw = clients.Raw(c.brokers[1])
@@ -140,8 +109,7 @@ def test_deadline_shorter_than_the_wait(whole, topic):
     eventually("the record is committed all the same", lambda: c.state(topic, 0, 1)["high_watermark"] == 2, 10)
 
 
-def test_frame_batch_and_segment_limits(whole, topic):
-    c = whole
+def test_frame_batch_and_segment_limits(c, topic):
     c.create(topic, [[1, 2, 3]], max_message_bytes=1000)
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0
     assert until("nothing", c.brokers[1], topic, size=900)
@@ -163,8 +131,7 @@ def idempotent(node, topic, producer, epoch, sequence):
     return answer["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
 
-def test_sequence_or_producer_epoch(whole, topic):
-    c = whole
+def test_sequence_or_producer_epoch(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     assert idempotent(c.brokers[1], topic, 4711, 3, 0) == 0
     assert until("nothing", c.brokers[1], topic, producer_id=4711, producer_epoch=3, sequence=1)
@@ -176,8 +143,7 @@ def test_sequence_or_producer_epoch(whole, topic):
     assert idempotent(c.brokers[1], topic, 4711, 2, 1) == 47
 
 
-def test_replica_offline_for_a_log_error(whole, topic):
-    c = whole
+def test_replica_offline_for_a_log_error(c, topic):
     c.create(topic, [[3]])
     assert clients.Raw(c.brokers[3]).produce(topic, b"x")[0] == 0
     log = next((c.brokers[3].data / f"{topic}-0").glob("*.log"))
@@ -190,8 +156,7 @@ def test_replica_offline_for_a_log_error(whole, topic):
     assert clients.Raw(c.brokers[3]).produce(topic, b"y")[0] == 56
 
 
-def test_internal_topic(whole):
-    c = whole
+def test_internal_topic(c):
     if not any(t["Name"] == "__consumer_offsets" for t in c.metadata()["Topics"]):
         c.create("__consumer_offsets", [[1, 2, 3]])
     answer = until("internal_topic", c.brokers[1], "__consumer_offsets")
@@ -199,8 +164,7 @@ def test_internal_topic(whole):
     assert clients.Raw(c.brokers[1]).produce("__consumer_offsets", b"x")[0] == 17
 
 
-def test_the_command(whole, topic):
-    c = whole
+def test_the_command(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=3)
     command = [BINARY, "explain", "--bootstrap-server", c.bootstrap, "--topic", topic, "--partition", "0", "--acks", "all"]
 

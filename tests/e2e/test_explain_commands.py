@@ -91,7 +91,7 @@ def test_an_older_broker_is_queried_over_http():
 
 
 class TestHealthyCluster:
-    @pytest.fixture(scope="class")
+    @pytest.fixture
     def c(self):
         faults = {"minikafka.lab.faults.enable": "true"}
         with Cluster("--brokers", "2", "--controllers", "2", timers={}, config=faults) as c:
@@ -125,17 +125,17 @@ class TestHealthyCluster:
         assert "use an odd number" in c.controllers[101].log()
         assert "use an odd number" in "".join(c.talk)
 
-    def test_a_write_is_explained_with_its_own_acks(self, whole):
-        whole.create("acks", [[1, 2]], min_insync_replicas=2)
-        whole.brokers[2].stop()
-        prints("explain acks -o json", whole.bootstrap, '"cause":"isr_too_small"')
-        leader = whole.brokers[1]
+    def test_a_write_is_explained_with_its_own_acks(self, c):
+        c.create("acks", [[1, 2]], min_insync_replicas=2)
+        c.brokers[2].stop()
+        prints("explain acks -o json", c.bootstrap, '"cause":"isr_too_small"')
+        leader = c.brokers[1]
         leader.post("/v1/faults", {"kind": "disk", "action": "slow", "delay_ms": 1500, "for_ms": 60_000})
         prints("produce acks -X acks=1 --timeout 1s", leader.kafka, "its disk is slow")
 
-    def test_a_paused_bootstrap_server_is_skipped(self, whole):
-        whole.brokers[1].pause()
-        prints("explain --cluster", whole.bootstrap, "Broker 1 is not responding")
+    def test_a_paused_bootstrap_server_is_skipped(self, c):
+        c.brokers[1].pause()
+        prints("explain --cluster", c.bootstrap, "Broker 1 is not responding")
 
 
 class TestOneSurvivor:
@@ -149,7 +149,6 @@ class TestOneSurvivor:
             c.brokers[3].kill()
             with published(c.brokers[2]) as address:
                 yield address
-            c.brokers[2].kill()
 
     def test_the_servers_of_a_configuration_file_are_asked(self, address, tmp_path):
         (file := tmp_path / "client.properties").write_text(f"bootstrap.servers={address}\n")

@@ -49,7 +49,7 @@ def create(c, topic, min_isr=2):
 class TestDataPath:
     """A follower stays in the ISR for longer than a producer waits, as with the default timers."""
 
-    @pytest.fixture(scope="class")
+    @pytest.fixture
     def c(self):
         with Cluster("--controllers", "1", config=FAULTS, timers={"replica.lag.time.max.ms": 90_000}) as c:
             yield c
@@ -64,44 +64,40 @@ class TestDataPath:
             ("delay", "follower_slow", "slow link", "accepted"),
         ],
     )
-    def test_replication(self, whole, topic, role, peer, direction, action, cause, text, outcome):
-        create(whole, topic)
-        with load(whole, topic):
-            inject(
-                whole, role, kind="replication", peer=peer, direction=direction, action=action, delay_ms=400
-            )
-            assert explained(whole, topic, cause, (cause, "broker 3"), text)["outcome"] == outcome
+    def test_replication(self, c, topic, role, peer, direction, action, cause, text, outcome):
+        create(c, topic)
+        with load(c, topic):
+            inject(c, role, kind="replication", peer=peer, direction=direction, action=action, delay_ms=400)
+            assert explained(c, topic, cause, (cause, "broker 3"), text)["outcome"] == outcome
 
-    def test_fetching(self, whole, topic):
-        create(whole, topic)
-        with load(whole, topic):
-            inject(whole, LEADER, kind="fetching", action="stop")
-            assert "Broker 1 has an injected fetching fault" in str(
-                explained(whole, topic, "nothing")["details"]
-            )
-            inject(whole, FOLLOWER, kind="fetching", action="stop")
-            assert explained(whole, topic, "follower_slow", text="has stopped fetching")["code"] == 7
+    def test_fetching(self, c, topic):
+        create(c, topic)
+        with load(c, topic):
+            inject(c, LEADER, kind="fetching", action="stop")
+            assert "Broker 1 has an injected fetching fault" in str(explained(c, topic, "nothing")["details"])
+            inject(c, FOLLOWER, kind="fetching", action="stop")
+            assert explained(c, topic, "follower_slow", text="has stopped fetching")["code"] == 7
 
     @pytest.mark.parametrize(("role", "node"), [(LEADER, "broker 1"), (FOLLOWER, "broker 3")])
-    def test_disk(self, whole, topic, role, node):
-        create(whole, topic)
-        with load(whole, topic):
-            inject(whole, role, kind="disk", action="slow", delay_ms=700)
-            explained(whole, topic, f"{role}_disk_slow", (f"{role}_disk_slow", node))
+    def test_disk(self, c, topic, role, node):
+        create(c, topic)
+        with load(c, topic):
+            inject(c, role, kind="disk", action="slow", delay_ms=700)
+            explained(c, topic, f"{role}_disk_slow", (f"{role}_disk_slow", node))
 
     @pytest.mark.parametrize(("broker", "cause"), [(1, "leader_silent"), (3, "follower_silent")])
-    def test_pause(self, whole, topic, broker, cause):
-        create(whole, topic)
-        whole.brokers[broker].pause()
-        explained(whole, topic, cause, text=f"Broker {broker}")
+    def test_pause(self, c, topic, broker, cause):
+        create(c, topic)
+        c.brokers[broker].pause()
+        explained(c, topic, cause, text=f"Broker {broker}")
 
-    def test_a_broker_with_a_slow_disk_shuts_down_cleanly(self, whole, topic):
-        create(whole, topic)
-        with load(whole, topic):
-            inject(whole, LEADER, kind="disk", action="slow", delay_ms=700)
-            explained(whole, topic, "leader_disk_slow")
-            whole.brokers[1].stop()
-        log = whole.brokers[1].log()
+    def test_a_broker_with_a_slow_disk_shuts_down_cleanly(self, c, topic):
+        create(c, topic)
+        with load(c, topic):
+            inject(c, LEADER, kind="disk", action="slow", delay_ms=700)
+            explained(c, topic, "leader_disk_slow")
+            c.brokers[1].stop()
+        log = c.brokers[1].log()
         assert "shut down completed" in log and "panic" not in log
 
     def test_a_broker_with_a_stalled_disk_serves_metadata(self, c, topic):
@@ -116,32 +112,32 @@ class TestDataPath:
 
 
 class TestControlPath:
-    @pytest.fixture(scope="class")
+    @pytest.fixture
     def c(self):
         timers = LAB | {"broker.session.timeout.ms": 3000, "replica.lag.time.max.ms": 1000}
         with Cluster("--controllers", "1", config=FAULTS, timers=timers) as c:
             yield c
 
     @pytest.mark.parametrize("role", [LEADER, CONTROLLERS])
-    def test_isr_changes(self, whole, topic, role):
-        create(whole, topic)
-        with load(whole, topic):
-            inject(whole, role, kind="isr", action="drop")
-            inject(whole, FOLLOWER, kind="fetching", action="stop")
-            assert explained(whole, topic, "isr_change_stuck", ("follower_slow", "broker 3"))["code"] == 7
+    def test_isr_changes(self, c, topic, role):
+        create(c, topic)
+        with load(c, topic):
+            inject(c, role, kind="isr", action="drop")
+            inject(c, FOLLOWER, kind="fetching", action="stop")
+            assert explained(c, topic, "isr_change_stuck", ("follower_slow", "broker 3"))["code"] == 7
 
-    def test_heartbeats(self, whole, topic):
-        whole.create(topic, [[1]])
-        whole.create(f"{topic}-followed", [[2, 1, 3]], min_insync_replicas=2)
-        inject(whole, LEADER, kind="heartbeats", action="drop")
-        inject(whole, CONTROLLERS, kind="heartbeats", peer="3", action="hold")
-        explained(whole, topic, "no_leader", ("heartbeats_lost", "broker 1"), "heartbeats do not reach")
+    def test_heartbeats(self, c, topic):
+        c.create(topic, [[1]])
+        c.create(f"{topic}-followed", [[2, 1, 3]], min_insync_replicas=2)
+        inject(c, LEADER, kind="heartbeats", action="drop")
+        inject(c, CONTROLLERS, kind="heartbeats", peer="3", action="hold")
+        explained(c, topic, "no_leader", ("heartbeats_lost", "broker 1"), "heartbeats do not reach")
         for node in ("broker 1", "broker 3"):
-            explained(whole, f"{topic}-followed", "isr_too_small", ("heartbeats_lost", node))
+            explained(c, f"{topic}-followed", "isr_too_small", ("heartbeats_lost", node))
 
-    def test_metadata(self, whole, topic):
-        inject(whole, LEADER, kind="metadata", action="drop")
-        inject(whole, CONTROLLERS, kind="metadata", peer="3", action="hold")
+    def test_metadata(self, c, topic):
+        inject(c, LEADER, kind="metadata", action="drop")
+        inject(c, CONTROLLERS, kind="metadata", peer="3", action="hold")
         topics = [
             {
                 "Name": f"{topic}-{ids[0]}",
@@ -152,6 +148,6 @@ class TestControlPath:
             }
             for ids in ([1, 2], [2, 3])
         ]
-        clients.ask(whole.brokers[2], "CreateTopics", 7, {"Topics": topics, "timeoutMs": 10_000})
-        explained(whole, f"{topic}-1", "metadata_stale", ("metadata_stale", "broker 1"))
-        explained(whole, f"{topic}-2", "isr_too_small", ("metadata_stale", "broker 3"), "no metadata")
+        clients.ask(c.brokers[2], "CreateTopics", 7, {"Topics": topics, "timeoutMs": 10_000})
+        explained(c, f"{topic}-1", "metadata_stale", ("metadata_stale", "broker 1"))
+        explained(c, f"{topic}-2", "isr_too_small", ("metadata_stale", "broker 3"), "no metadata")

@@ -18,7 +18,7 @@ CONFIG = {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     timers = LAB | {"broker.session.timeout.ms": 9000}
     with Cluster("--brokers", "2", "--controllers", "1", config=CONFIG, timers=timers) as c:
@@ -128,12 +128,10 @@ def test_a_member_that_does_not_revoke(c, topic):
     explained(c, topic, "waiting_for_revocation", "for old (client", "member new joined")
 
 
-def test_the_coordinator_has_a_slow_disk(whole):
-    coordinator(whole).post(
-        "/v1/faults", {"kind": "disk", "action": "slow", "delay_ms": 700, "for_ms": 60_000}
-    )
-    join(whole, "slow", new_member(whole, "slow"), session_ms=200)
-    explained(whole, "slow", "leader_disk_slow", "__consumer_offsets-0")
+def test_the_coordinator_has_a_slow_disk(c):
+    coordinator(c).post("/v1/faults", {"kind": "disk", "action": "slow", "delay_ms": 700, "for_ms": 60_000})
+    join(c, "slow", new_member(c, "slow"), session_ms=200)
+    explained(c, "slow", "leader_disk_slow", "__consumer_offsets-0")
 
 
 def test_the_offsets_partition_is_under_its_minimum_isr(c):

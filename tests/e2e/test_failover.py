@@ -9,9 +9,9 @@ SESSION = LAB["broker.session.timeout.ms"] / 1000
 LAG = LAB["replica.lag.time.max.ms"] / 1000
 
 
-def test_idempotent_records_through_kill_of_the_leader(whole, topic):
+@pytest.mark.smoke
+def test_idempotent_records_through_kill_of_the_leader(c, topic):
     """20,000 idempotent acks=all records while the leader dies by kill -9: none lost, doubled or reordered."""
-    c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     values = [b"%d" % n for n in range(20_000)]
     half = threading.Event()
@@ -39,8 +39,8 @@ def test_idempotent_records_through_kill_of_the_leader(whole, topic):
     assert dict((v, o) for o, v in records) == dict((v, o) for v, _, o in outcomes), "each record stands at the offset it was acknowledged with"
 
 
-def test_a_deposed_leader_comes_back_as_a_follower_with_the_same_log(whole, topic):
-    c = whole
+@pytest.mark.smoke
+def test_a_deposed_leader_comes_back_as_a_follower_with_the_same_log(c, topic):
     c.create(topic, [[2, 3, 1]], min_insync_replicas=2)
     clients.produce_all(c.bootstrap, topic, [b"%d" % n for n in range(100)], acks="all")
     c.brokers[2].kill()
@@ -66,9 +66,9 @@ def agree(paths):
     return texts.pop() if len(texts) == 1 else None
 
 
-def test_min_isr_three_with_one_broker_killed(whole, topic):
+@pytest.mark.smoke
+def test_min_isr_three_with_one_broker_killed(c, topic):
     """Writes wait until the dead member is fenced, then hear 19 at once with who is missing; a min ISR 2 topic goes on."""
-    c = whole
     strict, loose = c.create(topic + "-strict", [[1, 2, 3]], min_insync_replicas=3), c.create(topic + "-loose", [[1, 2, 3]], min_insync_replicas=2)
     assert clients.Raw(c.brokers[1]).produce(strict, b"a")[0] == 0
     # A write that waits is not judged again when the ISR shrinks: short ones, one after the other, show the moment.
@@ -88,8 +88,7 @@ def test_min_isr_three_with_one_broker_killed(whole, topic):
     assert clients.Raw(c.brokers[1]).produce(strict, b"a", acks=1)[0] == 0, "acks=1 is not gated by min ISR"
 
 
-def test_sigterm_moves_leadership_before_the_process_ends(whole, topic):
-    c = whole
+def test_sigterm_moves_leadership_before_the_process_ends(c, topic):
     c.create(topic, [[3, 1, 2]], min_insync_replicas=2)
     writer = threading.Thread(target=lambda: outcomes.extend(clients.produce_all(c.bootstrap, topic, slow(2000, 400), acks="all", enable_idempotence=True)))
     outcomes = []
@@ -112,9 +111,8 @@ def slow(count, rate):
         yield b"%d" % n
 
 
-def test_pause_of_a_leader_beyond_its_session(whole, topic):
+def test_pause_of_a_leader_beyond_its_session(c, topic):
     """SIGSTOP: fenced like a dead one; on SIGCONT it steps down and truncates nothing that was acknowledged."""
-    c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     clients.produce_all(c.bootstrap, topic, [b"%d" % n for n in range(50)], acks="all")
     c.brokers[1].pause()
@@ -125,9 +123,8 @@ def test_pause_of_a_leader_beyond_its_session(whole, topic):
     assert [v for _, v in clients.read_all(c.bootstrap, topic, count=100)] == [b"%d" % n for n in range(100)]
 
 
-def test_what_was_created_is_known_everywhere(whole, topic):
+def test_what_was_created_is_known_everywhere(c, topic):
     """A client that hears "created" asks any broker next, and must not hear that there is no such topic."""
-    c = whole
     connection = probe.Conn(c.brokers[1].address(), 30)
     for n in range(30):
         answer = connection.call("CreateTopics", 7, {"Topics": [{"Name": f"{topic}-{n}", "NumPartitions": 1, "ReplicationFactor": 3, "Assignments": [], "Configs": []}],
@@ -137,9 +134,8 @@ def test_what_was_created_is_known_everywhere(whole, topic):
         assert len(set(seen.values())) == 1 and seen[1] >= 0, seen
 
 
-def test_followers_of_an_idle_partition_return(whole, topic):
+def test_followers_of_an_idle_partition_return(c, topic):
     """Nobody writes: a paused follower and two that were stopped come back into the ISR all the same."""
-    c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     c.brokers[3].pause()
     eventually("it is fenced", lambda: c.partition(topic, at=1)["isr"] == [1, 2], SESSION * 2 + 5)
@@ -153,8 +149,7 @@ def test_followers_of_an_idle_partition_return(whole, topic):
     eventually("the ISR is whole after two stops", lambda: c.partition(topic, at=1)["isr"] == [1, 2, 3], SESSION * 2 + 10)
 
 
-def test_kill_of_the_active_controller_leaves_writes_alone(whole, topic):
-    c = whole
+def test_kill_of_the_active_controller_leaves_writes_alone(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     raft = next(iter(c.controllers.values())).get("/v1/state")["raft"]
     active = c.controllers[raft["leader"]]
@@ -171,8 +166,8 @@ def test_kill_of_the_active_controller_leaves_writes_alone(whole, topic):
     assert set(writer.end() and writer.codes()) == {0}
 
 
-def test_sigstop_of_the_active_controller(whole, topic):
-    c = whole
+@pytest.mark.smoke
+def test_sigstop_of_the_active_controller(c, topic):
     raft = next(iter(c.controllers.values())).get("/v1/state")["raft"]
     active = c.controllers[raft["leader"]]
     others = [n for n in c.controllers.values() if n is not active]

@@ -8,6 +8,7 @@ import pytest
 from clients import Writer, produce_all, read_all
 from cluster import Cluster, eventually
 from config_support import Log, covers, restart, small_cluster, wait
+from isolation import require
 
 KEY = "minikafka.fast.failover.enable"
 CONFIG = {KEY: "true", "broker.session.timeout.ms": 600_000, "broker.heartbeat.interval.ms": 100}
@@ -16,7 +17,7 @@ SILENCE_MS = 3000
 NAMESPACE = "/proc/self/ns/net"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster(CONFIG, brokers=3, controllers=3) as cluster:
         yield cluster
@@ -55,8 +56,7 @@ def assert_survives_silence(c, broker):
     assert not registration(c, broker)["fenced"]
 
 
-def test_a_pause_and_a_controller_failover_fence_nobody(whole):
-    c = whole
+def test_a_pause_and_a_controller_failover_fence_nobody(c):
     await_watched(c)
     c.brokers[1].pause()
     assert_survives_silence(c, 1)
@@ -67,8 +67,7 @@ def test_a_pause_and_a_controller_failover_fence_nobody(whole):
 
 
 @covers(KEY)
-def test_each_incarnation_is_fenced_when_it_is_killed(whole):
-    c = whole
+def test_each_incarnation_is_fenced_when_it_is_killed(c):
     for _ in range(2):
         await_watched(c)
         log = Log(c, replicas=(1, 2, 3))
@@ -144,9 +143,7 @@ def filter_packets():
 
 
 def test_dropped_packets_fence_nobody_and_a_false_fencing_loses_nothing():
-    check = "ss -V && unshare -rn iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset"
-    if subprocess.run(check, shell=True, check=False).returncode:
-        pytest.skip("needs user namespaces, iproute2 and iptables")
+    require("namespaces", "ip", "iptables")
     subprocess.run(["unshare", "-rn", sys.executable, __file__, os.readlink(NAMESPACE)], check=True)
 
 

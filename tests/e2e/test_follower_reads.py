@@ -4,8 +4,8 @@ import contextlib
 import subprocess
 
 import confluent_kafka
+import kafka_tools
 import pytest
-import test_kafka_tools
 from clients import ask
 from cluster import BINARY
 from config_support import Log, covers, restart, small_cluster, wait
@@ -13,10 +13,9 @@ from metrics import Metrics
 
 KEY = "replica.selector.class"
 CONFIG = {KEY: "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
-jars = test_kafka_tools.jars
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster(CONFIG, brokers=3) as cluster:
         for broker in cluster.brokers.values():
@@ -73,9 +72,9 @@ def test_our_consumer(log):
     assert (subprocess.check_output(command, timeout=60), serving(log)) == (b"first\n", [2])
 
 
-@test_kafka_tools.pytestmark
-def test_the_java_consumer(jars, log):
-    ran = test_kafka_tools.tool(jars, "kafka-console-consumer.sh", *console_flags(log))
+@pytest.mark.slow
+def test_the_java_consumer(log):
+    ran = kafka_tools.tool("kafka-console-consumer.sh", *console_flags(log))
     assert ("first" in ran.stdout.splitlines(), serving(log)) == (True, [2]), ran
 
 

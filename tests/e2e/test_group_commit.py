@@ -1,15 +1,12 @@
 """With flush.messages=1, writes share syncs and are acknowledged only after one has succeeded."""
 
 import contextlib
-import shutil
 import subprocess
 import time
 
 import pytest
 from clients import Raw, produce_all
 from config_support import Log, small_cluster
-
-pytestmark = pytest.mark.skipif(not shutil.which("strace"), reason="needs strace to delay and fail syncs")
 
 
 @pytest.fixture
@@ -26,8 +23,7 @@ def syncs_with(log, fault):
     command = ["strace", *flags, "-o", trace, "-P", log.directory / f"{0:020}.log"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
         try:
-            if "attached" not in (line := strace.stderr.readline()):
-                pytest.skip(line)
+            assert "attached" in strace.stderr.readline()
             yield trace
         finally:
             strace.terminate()

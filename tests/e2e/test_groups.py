@@ -16,6 +16,7 @@ from clients import produce_all
 from cluster import Cluster, eventually
 from config_support import Log
 from group_support import OFFSETS, Group
+from prerequisites import has
 
 PARTITIONS = 4
 CONFIG = {
@@ -31,7 +32,7 @@ SETTINGS = {"auto.offset.reset": "earliest", "auto.commit.interval.ms": 200, "he
 KEYWORDS = {key.replace(".", "_"): value for key, value in SETTINGS.items()}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster("--controllers=1", timers=CONFIG) as cluster:
         yield cluster
@@ -120,8 +121,9 @@ GROUPS = {
     "downgrade": (kip848, cooperative),
     "kafka-python": (kafka_python, kafka_python),
     "aiokafka": (aio, aio),
-    "kcat": (kcat, kcat),
 }
+if has("kcat"):
+    GROUPS["kcat"] = (kcat, kcat)
 
 
 def test_librdkafka_compresses_with_lz4(c):
@@ -149,6 +151,7 @@ def test_an_exporter_lists_groups_and_their_offsets(c):
     eventually("the offsets are deleted with the topic", lambda: group.offsets() == [], 30)
 
 
+@pytest.mark.smoke
 def test_clients_rebalance_and_resume_after_the_coordinator_is_killed(c):
     topic, written = c.create("orders", [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2]]), []
 

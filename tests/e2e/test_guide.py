@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 import pytest
-from cluster import BINARY, ROOT, Cluster, eventually
+from cluster import BINARY, ROOT, Cluster, eventually, processes_with
 from lab_client import TIMERS, Lab
 
 GUIDE = ROOT / "docs" / "guide"
@@ -112,10 +112,7 @@ def test_an_interrupted_experiment_leaves_nothing_behind(tmp_path):
     process.send_signal(signal.SIGINT)
     process.communicate()
     assert process.returncode == 130 and not list(tmp_path.iterdir())
-    search = ["pgrep", "-f", str(tmp_path)]
-    eventually(
-        "no node runs", lambda: subprocess.run(search, check=False, capture_output=True).returncode == 1, 20
-    )
+    eventually("no node runs", lambda: not processes_with("cmdline", tmp_path), 20)
 
 
 def test_an_experiment_uses_a_running_lab_and_shows_in_its_ui(tmp_path):

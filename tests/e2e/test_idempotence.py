@@ -6,7 +6,7 @@ import pytest
 from cluster import NO_RETENTION, Cluster, eventually, probe
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster("--brokers", "2", "--controllers", "1", config=NO_RETENTION) as running:
         yield running
@@ -32,9 +32,9 @@ def produce_when_led(*args, **kwargs):
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
-def test_the_last_five_batches_are_recognised_after_a_roll_and_a_restart(whole, topic, end):
-    broker = whole.brokers[1]
-    whole.create(topic, [[1]], segment_bytes=1 << 20, retention_ms=-1)
+def test_the_last_five_batches_are_recognised_after_a_roll_and_a_restart(c, topic, end):
+    broker = c.brokers[1]
+    c.create(topic, [[1]], segment_bytes=1 << 20, retention_ms=-1)
     expected = [(0, offset) for offset in range(5)]
     assert [produce_when_led(broker, topic, n, b"v" * 250_000) for n in range(5)] == expected
     # The clean restart moves the recovery point into the second segment.

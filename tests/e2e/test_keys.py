@@ -10,6 +10,8 @@ import pytest
 from clients import ask, configure
 from cluster import BINARY
 from config_support import covers, wait
+from isolation import require
+from prerequisites import has
 from secured import NEW_KEY, PASSWORD, Setup
 from standalone import Standalone
 from test_authentication import fails, logs, refused_start, succeeds
@@ -77,6 +79,11 @@ def write_stores(s):
     sign(s, "ip-only", kind="ip", subject="localhost")
     sign(s, "rsa1024", key="-newkey rsa:1024 -nodes")
     s.openssl("x509 -in ca.crt -outform DER -out ca.der")
+    trusted = ["ca", "v1root", "pinned", "pinned-v1", "pinned-expired", "pinned-server"]
+    s.concatenate("trusted.pem", *(f"{name}.crt" for name in trusted))
+
+
+def write_java_stores(s):
     generate = "-genkeypair -alias a -dname CN=localhost -keyalg EC"
     keytool(s, f"{generate} -keystore ec.p12")
     keytool(s, f"{generate} -groupname secp384r1 -keystore ec.jks -storetype JKS -keypass {KEY_PASSWORD}")
@@ -85,8 +92,6 @@ def write_stores(s):
         s,
         f"-importkeystore -srckeystore alice.p12 -srcstorepass {PASSWORD} -destkeystore alice.jks -deststoretype JKS",
     )
-    trusted = ["ca", "v1root", "pinned", "pinned-v1", "pinned-expired", "pinned-server"]
-    s.concatenate("trusted.pem", *(f"{name}.crt" for name in trusted))
 
 
 def key_store(s, file):
@@ -102,17 +107,21 @@ def s(tmp_path_factory):
         required = {"ssl.client.auth": "required"}
         s.listeners |= {
             "MTLS": ("SSL", required | {"ssl.truststore.location": s / "trusted.pem"}),
-            "EC": ("SSL", key_store(s, "ec.p12")),
-            "JKS": (
-                "SSL",
-                key_store(s, "ec.jks")
-                | required
-                | {"ssl.key.password": KEY_PASSWORD, "ssl.truststore.location": s / "trust.jks"},
-            ),
             "V1": ("SSL", key_store(s, "v1-server.pem")),
             "IP": ("SSL", key_store(s, "ip-only.pem")),
             "RENEWED": ("SSL", key_store(s, "current.pem")),
         }
+        if has("keytool"):
+            write_java_stores(s)
+            s.listeners |= {
+                "EC": ("SSL", key_store(s, "ec.p12")),
+                "JKS": (
+                    "SSL",
+                    key_store(s, "ec.jks")
+                    | required
+                    | {"ssl.key.password": KEY_PASSWORD, "ssl.truststore.location": s / "trust.jks"},
+                ),
+            }
         s.node = cluster.add("node", s.server())
         yield s
 
@@ -161,6 +170,8 @@ def test_a_version_1_certificate_works_with_librdkafka(s):
 
 
 def test_keytools_stores(s):
+    require("keytool")
+
     def trusting(file):
         return {
             "ssl.truststore.type": None,
@@ -239,6 +250,7 @@ def test_dynamic_settings_replace_a_listeners_stores(s):
     [entry] = ask(s.node, "DescribeConfigs", 4, {"Resources": resources})["Results"][0]["Configs"]
     assert entry["Value"] == s / "localhost-dynamic.p12"
     # A trust store that gains a CA.
+    require("keytool")
     client = s.java("JKS") | key_store(s, "sibling.pem") | {"ssl.truststore.location": s / "ec.jks"}
     fails(s, client)
     with logs(s, "Listener JKS loaded"):
@@ -249,7 +261,17 @@ def test_dynamic_settings_replace_a_listeners_stores(s):
     succeeds(s, client)
 
 
-def test_a_missing_dynamic_trust_store_does_not_fall_back_to_a_wider_one(s):
+@pytest.fixture
+def restartable(tmp_path):
+    with Standalone(tmp_path) as cluster:
+        s = Setup(cluster.data, cluster.base)
+        sign(s, "stranger", None, "ca")
+        s.node = cluster.add("node", s.server())
+        yield s
+
+
+def test_a_missing_dynamic_trust_store_does_not_fall_back_to_a_wider_one(restartable):
+    s = restartable
     key, client = "listener.name.mtls.ssl.truststore.location", s.java("MTLS")
     shutil.copy(s / "stranger.crt", s / "strict.crt")
     succeeds(s, client)

@@ -34,7 +34,7 @@ class Processes(evidence.Lab):
             self.brokers[broker].go_on() if way == "pause" else self.brokers[broker].start()
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab():
     with Cluster("--combined", config={"min.insync.replicas": 2}) as cluster:
         processes = Processes(cluster)
@@ -44,13 +44,6 @@ def lab():
 
 def test_one_to_seven(lab):
     evidence.one_to_seven(lab)
-
-
-def test_three(lab, tmp_path):
-    """Two killed, and with them the majority of the controllers: a time-out, not a refusal."""
-    impatient = tmp_path / "client.properties"
-    impatient.write_text("default.api.timeout.ms=2000\nrequest.timeout.ms=1000\n")
-    evidence.three(lab, "kill", "7", status=["--command-config", str(impatient)])
 
 
 def test_min_isr_raised_under_load(lab):

@@ -1,27 +1,37 @@
-"""The guided scenarios on real processes. MINIKAFKA_ALL_SCENARIOS=1 runs each of them in both layouts."""
-
-import os
+"""The guided scenarios on real processes, each in both layouts. test_guide.py checks what the command prints."""
 
 import clients
 import pytest
 from cluster import Cluster
 from lab_client import TIMERS, Lab
 
-BOTH = ["not-enough-replicas", "request-timed-out", "min-isr"]
-SEPARATE = ["unclean-election", "fetcher-threads"]
-COMBINED = ["network-partition", "epoch-truncation"]
-# These repeat failures that other lab tests cause by single actions.
-ON_REQUEST = ["watch-isr", "kill-leader", "stalled-follower", "quorum-loss"]
-# test_guide.py runs these.
-ON_REQUEST += ["one-write", "high-watermark", "eligible-leader"]
-if os.environ.get("MINIKAFKA_ALL_SCENARIOS"):
-    SEPARATE = COMBINED = SEPARATE + COMBINED + ON_REQUEST
+# For each scenario, the layouts that the gate runs here. It runs the others in test_guide.py.
+IN_THE_GATE = {
+    "eligible-leader": [],
+    "epoch-truncation": ["combined"],
+    "fetcher-threads": [],
+    "high-watermark": [],
+    "kill-leader": ["separate"],
+    "min-isr": [],
+    "network-partition": [],
+    "not-enough-replicas": [],
+    "one-write": [],
+    "quorum-loss": ["separate"],
+    "request-timed-out": ["combined"],
+    "stalled-follower": [],
+    "unclean-election": [],
+    "watch-isr": ["combined"],
+}
+CASES = [
+    pytest.param(name, layout, marks=() if layout in layouts else pytest.mark.slow)
+    for name, layouts in IN_THE_GATE.items()
+    for layout in ("separate", "combined")
+]
 
 
-@pytest.mark.parametrize(
-    "flags, names", [([], SEPARATE), (["--combined"], COMBINED)], ids=["separate", "combined"]
-)
-def test_scenarios(flags, names):
+@pytest.mark.parametrize(("name", "layout"), CASES)
+def test_scenario(name, layout):
+    flags = ["--combined"] if layout == "combined" else []
     errors = {
         "not-enough-replicas": 19,
         "request-timed-out": 7,
@@ -30,15 +40,14 @@ def test_scenarios(flags, names):
     }
     with Cluster("--lab", *flags, timers=TIMERS) as cluster:
         lab = Lab.of(cluster)
-        listed = lab.call("GET", "/v1/lab/scenarios")["scenarios"]
-        assert {scenario["name"] for scenario in listed} == {*BOTH, *SEPARATE, *COMBINED, *ON_REQUEST}
-        for name in BOTH + names:
-            tables = lab.scenario(name)
-            writes = tables["writes"].values()
-            if name in errors:
-                assert any(write["code"] == errors[name] and write["reason"] for write in writes), name
-            if name in ("unclean-election", "epoch-truncation"):
-                check_losses(cluster, tables)
+        assert {it["name"] for it in lab.call("GET", "/v1/lab/scenarios")["scenarios"]} == set(IN_THE_GATE)
+        tables = lab.scenario(name)
+        if name in errors:
+            assert any(
+                write["code"] == errors[name] and write["reason"] for write in tables["writes"].values()
+            )
+        if name in ("unclean-election", "epoch-truncation"):
+            check_losses(cluster, tables)
         lab.heal()
 
 

@@ -16,7 +16,7 @@ from lab_client import TIMERS, Lab, polls, request
 FAULT = {"kind": "fetching", "action": "stop", "for_ms": 60000}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster("--lab", "--controllers", "1", timers=TIMERS) as cluster:
         cluster.create("orders", [[1, 2, 3]], min_insync_replicas=2)
@@ -26,7 +26,6 @@ def c():
 @pytest.fixture
 def lab(c):
     lab = Lab.of(c)
-    lab.call("DELETE", "/v1/lab/producer")
     lab.heal()
     return lab
 

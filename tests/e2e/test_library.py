@@ -1,11 +1,12 @@
 """The examples of the client library: against our cluster, librdkafka's mock cluster, and Apache Kafka where Java and Maven are."""
-import contextlib, fcntl, os, pathlib, shutil, subprocess, threading
+import contextlib, subprocess, threading
 
 import confluent_kafka
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import cluster as lab
+import kafka_cluster
 
 # No test here waits for a timer, and Kafka's defaults never fence a broker that is merely busy.
 CLUSTER_TIMERS = {}
@@ -94,18 +95,7 @@ def test_the_mock_cluster_of_librdkafka(mock):
 @pytest.fixture(scope="module")
 def apache_kafka(tmp_path_factory):
     """Two brokers of Apache Kafka in two racks, whose leaders send readers to the replica in their rack."""
-    if not (shutil.which("mvn") and shutil.which("java")):
-        pytest.skip("Java or Maven is not installed: no Apache Kafka")
-    # Where `minikafka bench compare` keeps it.
-    jars = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "minikafka" / "apache-kafka-4.4.0"
-    jars.mkdir(parents=True, exist_ok=True)
-    with open(jars / ".lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (jars / "whole").exists():
-            pom = lab.ROOT / "tools" / "bench" / "src" / "kafka-pom.xml"
-            subprocess.run(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={jars}"], check=True, timeout=600)
-            (jars / "whole").touch()
-    java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*"]
+    java = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", kafka_cluster.install()]
     tmp_path = tmp_path_factory.mktemp("kafka")
     base, processes = lab.free_base(), []
     for node, rack, roles in [(1, "a", "broker,controller"), (2, "b", "broker")]:
@@ -134,6 +124,7 @@ def count_brokers(admin):
         return error
 
 
+@pytest.mark.slow
 def test_apache_kafka_sends_readers_to_the_replica_in_their_rack(apache_kafka):
     admin = AdminClient({"bootstrap.servers": apache_kafka, "log_level": 0})
     lab.eventually("both brokers are there", lambda: count_brokers(admin) == 2, 120)
@@ -144,5 +135,6 @@ def test_apache_kafka_sends_readers_to_the_replica_in_their_rack(apache_kafka):
     assert lines[-1] == "2: three (from broker 2, 0 more)"
 
 
+@pytest.mark.slow
 def test_transform_copies_exactly_once_on_apache_kafka(apache_kafka):
     transform(apache_kafka)

@@ -3,7 +3,7 @@ a consumer and the metadata say when two of three brokers go, when one goes and 
 
 The expected words are those that Apache Kafka 4.4.0 gave when the same was done to it. Two things are ours on purpose (docs/differences.md): answers 19
 and 7 carry a message, and several writes that wait on one connection each hear their own 7. Campaigns: MINIKAFKA_MATRIX_RUNS=3 plays each cell three times."""
-import concurrent.futures, os, re
+import os, re
 
 import clients
 import pytest
@@ -12,26 +12,10 @@ from clients import described
 from cluster import Cluster, eventually
 
 RUNS = int(os.environ.get("MINIKAFKA_MATRIX_RUNS", "1"))
-SIDE_BY_SIDE = int(os.environ.get("MINIKAFKA_MATRIX_JOBS", "3"))
-CELLS = [(layout, way, run) for run in range(RUNS) for layout in ("isolated", "combined") for way in ("stop", "kill", "pause")]
-cells = pytest.mark.parametrize("cell", CELLS, ids=["-".join(map(str, c if RUNS > 1 else c[:2])) for c in CELLS], indirect=True)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def played(request):
-    """The cells that tests ask for are played beside each other, and beside the tests that need none."""
-    asked = {item.callspec.params["cell"] for item in request.session.items if item.module is request.module and hasattr(item, "callspec")}
-    with concurrent.futures.ThreadPoolExecutor(SIDE_BY_SIDE) as pool:
-        yield {cell: pool.submit(Cell(*cell[:2]).play) for cell in CELLS if cell in asked}
-
-
-@pytest.fixture
-def cell(played, request):
-    return played[request.param].result()
+WAYS = [pytest.param("stop", marks=pytest.mark.slow), "kill", pytest.param("pause", marks=pytest.mark.slow)]
 
 
 # Everything, and the last one ----------------------------------------------------------------------------------------------
-# (These come first: the cells are played meanwhile.)
 
 
 def test_every_process_killed_at_once(topic):
@@ -136,16 +120,14 @@ HEARS = {
 }
 
 
-@cells
-def test_what_writers_hear_when_two_go(cell):
+def check_what_writers_hear_when_two_go(cell):
     case = ("stop", "kill", "pause").index(cell.way)
     for name, expected in HEARS.items():
         fits(cell.two, name, expected[case + 2 if cell.frozen(cell.two.lost) else case])
     assert {word for phase in cell.two.heard("confluent has time") for word in phase} == {"ok"}, "who tries again for long enough hears of nothing"
 
 
-@cells
-def test_isr_elr_and_leaders_when_two_go(cell):
+def check_isr_elr_and_leaders_when_two_go(cell):
     """Who is in the ISR and the ELR, who leads in which epoch, and in which order it changes."""
     two = cell.two
     whole = {"isr": [1, 2, 3], "elr": [], "last": []}
@@ -174,8 +156,7 @@ def test_isr_elr_and_leaders_when_two_go(cell):
     assert two.whole["t", 0] == {"leader": 1, "epoch": 0, **whole}
 
 
-@cells
-def test_what_a_consumer_sees_when_two_go(cell):
+def check_what_a_consumer_sees_when_two_go(cell):
     """Nothing while too few are in sync, although acks=1 writes go on; and then everything, with the writes that had timed out."""
     two, seen = cell.two, cell.reader.seen
     assert two.log_then["high_watermark"] == two.log_at_last["high_watermark"], "the high watermark stands still"
@@ -188,8 +169,7 @@ def test_what_a_consumer_sees_when_two_go(cell):
     assert len(moved) > 5 and moved <= {value for _, value in cell.records}, "no record is lost that all in sync had acknowledged"
 
 
-@cells
-def test_one_goes_and_three_are_needed(cell):
+def check_one_goes_and_three_are_needed(cell):
     """Two of three controllers are a majority, so both layouts do the same."""
     one, stopped = cell.one, cell.way == "stop"
     assert cell.elected["ErrorCode"] == 0
@@ -205,3 +185,14 @@ def test_one_goes_and_three_are_needed(cell):
     assert (then["strict", 2]["leader"], then["strict", 2]["epoch"]) == (1, before["strict", 2]["epoch"] + 1), "the first of the ISR in the order of replicas"
     assert then["strict", 0]["epoch"] == before["strict", 0]["epoch"], "who keeps its leader keeps its epoch"
     assert stopped or one.gone - one.begun > SESSION - HEARTBEAT * 2
+
+
+@pytest.mark.parametrize("run", range(RUNS))
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("layout", ["isolated", "combined"])
+def test_brokers_go_and_return(layout, way, run):
+    cell = Cell(layout, way).play()
+    check_what_writers_hear_when_two_go(cell)
+    check_isr_elr_and_leaders_when_two_go(cell)
+    check_what_a_consumer_sees_when_two_go(cell)
+    check_one_goes_and_three_are_needed(cell)

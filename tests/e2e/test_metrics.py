@@ -41,9 +41,8 @@ def test_what_is_written_and_read_is_counted(c, topic):
     assert follower("kafka_server_fetcherstats_bytes_total", source="1") > 500 and follower("kafka_server_fetcherlagmetrics_consumerlag", topic=topic) == 0
 
 
-def test_a_dead_broker_in_the_numbers(whole, topic):
+def test_a_dead_broker_in_the_numbers(c, topic):
     """Kafka's meanings: leaders report, the controller's own removals are no shrinks, a leaderless partition is reported by no broker."""
-    c = whole
     c.create(topic, [[1, 3], [3, 1]], min_insync_replicas=2)
     c.create(topic + "-alone", [[3]])
     shrinks = Metrics(c.brokers[1])(MANAGER + "isrshrinks_total")

@@ -8,9 +8,10 @@ import time
 import pytest
 from clients import BROKER, DELETE, SET, Raw, ask, codec, produce_all, read_all
 from cluster import eventually, probe
-from standalone import Standalone, has_ipv6
+from prerequisites import has
+from standalone import Standalone
 
-needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no IPv6 loopback address")
+needs_ipv6 = pytest.mark.skipif(not has("IPv6"), reason="needs IPv6")
 
 
 def admitted(address):
@@ -33,7 +34,7 @@ def fill(address, count):
 def test_listeners_without_a_host(tmp_path):
     with Standalone(tmp_path, bind="") as c:
         c.add("node")
-        for host in ["127.0.0.1", "::1"] if has_ipv6() else ["127.0.0.1"]:
+        for host in ["127.0.0.1", "::1"] if has("IPv6") else ["127.0.0.1"]:
             assert admitted((host, c.base))
             for port in (c.base + 100, c.base + 200):
                 socket.create_connection((host, port)).close()

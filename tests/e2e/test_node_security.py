@@ -17,7 +17,8 @@ import web
 from cluster import BINARY, ROOT, Cluster, eventually
 from config_support import covers
 from confluent_kafka.admin import AdminClient, ConfigResource
-from playwright.sync_api import expect
+from isolation import require
+from web import expect
 
 CONFIG = {
     "minikafka.node.subjects": "CN=spare; CN=other-node",
@@ -103,6 +104,7 @@ class Secured(Cluster):
         self.files = self.data / "security"
         self.admin = ["--command-config", self.files / "client.properties"]
         self.token = (self.files / "http-token").read_text()
+        self.http_headers = {"Authorization": f"Bearer {self.token}"}
         self.password = (self.files / "admin-password").read_text()
         self.ui_url = (self.data / "config" / "ui-address").read_text().strip()
         self.ui, self.key = self.ui_url.removeprefix("http://").split("/#key=")
@@ -134,14 +136,14 @@ class Secured(Cluster):
         return next(node for node in self.nodes if node.role == role)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Secured("--secure", "--lab", "--brokers=2", "--controllers=1", config=CONFIG, timers=TIMERS) as c:
         run("topic", "create", "orders", "--replication-factor", 2, *c.admin)
         yield c
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def callers(c):
     return {
         "plaintext": (None, "refused"),
@@ -289,6 +291,7 @@ def test_the_lab_and_fast_failover_work(c):
     c.brokers[2].ready()
 
 
+@pytest.mark.slow
 def test_the_page_shows_the_cluster_only_with_the_key(c):
     with web.chromium() as browser, web.visit(browser, f"http://{c.ui}/", tolerate="401") as page:
         expect(page.locator("#health")).to_contain_text("key is missing")
@@ -407,8 +410,7 @@ def test_a_single_sasl_node_without_stores_or_token_admits_nobody():
 
 
 def test_the_three_host_guide():
-    if not (shutil.which("curl") and shutil.which("ip")):
-        pytest.skip("curl or ip is not installed")
+    require("namespaces", "ip", "curl", "openssl")
     code = subprocess.call([ROOT / "tests" / "three-hosts", BINARY], timeout=400)
     if code == 77:
         pytest.skip("network namespaces are not available")

@@ -378,15 +378,20 @@ def test_the_token_endpoint_of_up(up):
     assert request_token(up, grant_type="password") == (400, "unsupported_grant_type")
 
 
-def test_clients_outlive_their_tokens(up):
+@pytest.mark.parametrize(
+    "names",
+    [("minikafka", "confluent-kafka"), pytest.param(("java", "franz-go"), marks=pytest.mark.slow)],
+    ids=",".join,
+)
+def test_clients_outlive_their_tokens(up, names):
     directory, seconds = up.data / "security", 10
-    commands = {name: security.CLIENTS[name]() for name in ("java", "confluent-kafka", "franz-go")}
-    commands["minikafka"] = [
+    ours = [
         "sh",
         "-c",
         '"$0" bench produce --command-config "$1" --topic "$2" --num-records "$3" --throughput 1 >&2 && echo "$2"',
         BINARY,
     ]
+    commands = {name: ours if name == "minikafka" else security.CLIENTS[name]() for name in names}
     environment = os.environ | {
         "JAVA_TOOL_OPTIONS": f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={up.token_url}"
     }
@@ -413,6 +418,7 @@ def test_clients_outlive_their_tokens(up):
     assert set(renewed) >= set(commands)
 
 
+@pytest.mark.slow
 def test_check_tells_an_application_that_renews_its_token_from_one_that_does_not(tmp_path):
     """Both wait for a token to expire, so they run at once."""
     with concurrent.futures.ThreadPoolExecutor() as pool:

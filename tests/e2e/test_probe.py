@@ -1,8 +1,10 @@
-"""The oracle's probe: every case of an API we serve gives Kafka 4.4's answer or stands, with its reason, in tests/oracle/accepted.json."""
-import collections, concurrent.futures, json, pathlib, random, string
+"""The oracle's probe: every case gives Kafka 4.4's answer or stands, with its reason, in tests/oracle/accepted.json."""
+import concurrent.futures, json, pathlib, random, string
 
 import pytest
 from cluster import NO_RETENTION, ROOT, Cluster, probe
+
+pytestmark = pytest.mark.cpu_bound
 
 ORACLE = ROOT / "tests" / "oracle"
 RECORDED = json.loads((ORACLE / "probe" / "answers-kafka-4.4.json").read_text())["cases"]
@@ -10,38 +12,18 @@ ACCEPTED = json.loads((ORACLE / "accepted.json").read_text())
 
 
 def served(cluster):
-    """Keys our brokers advertise, and those that Kafka 4.4 does."""
+    """Keys our brokers advertise."""
     keys = lambda answer: {k["ApiKey"] for k in answer["ApiKeys"]}
     ours = probe.Conn(next(iter(cluster.brokers.values())).address()).call("ApiVersions", 3, {"ClientSoftwareName": "probe", "ClientSoftwareVersion": "1"})
-    kafkas = {int(k) for k in json.loads((ORACLE / "probe" / "layouts.json").read_text()) if k.isdigit()}
-    return keys(ours), kafkas
+    return keys(ours)
 
 
 def ask(brokers, names, jobs=6):
-    """The normalised answer of each case, and the keys it called."""
-    run, called = "p" + "".join(random.choices(string.ascii_lowercase, k=5)), collections.defaultdict(set)
-
-    class Recording(probe.Conn):
-        def send(self, api, v, obj, **kw):
-            called[self.case].add(probe.BY_NAME[api] if isinstance(api, str) else api)
-            return super().send(api, v, obj, **kw)
-
-    class Ctx(probe.Ctx):
-        def new(self, i=0, timeout=15):
-            connection = Recording(self.brokers[i][1], timeout)
-            connection.case = self.case
-            self.conns[object()] = connection
-            return connection
-
-        def b(self, i=0):
-            if i not in self.conns:
-                self.conns[i] = Recording(self.brokers[i][1])
-                self.conns[i].case = self.case
-            return self.conns[i]
+    """The normalised answer of each case."""
+    run = "p" + "".join(random.choices(string.ascii_lowercase, k=5))
 
     def one(name):
-        x = Ctx(brokers, run)
-        x.case = name
+        x = probe.Ctx(brokers, run)
         try:
             answer = probe.norm(probe.CASES[name][1](x), x)
         except Exception as error:  # noqa: BLE001  (as the probe itself: a case that cannot run says so)
@@ -52,7 +34,7 @@ def ask(brokers, names, jobs=6):
     with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
         answers = dict(pool.map(one, [n for n in names if n not in probe.ALONE]))
     answers.update(one(n) for n in names if n in probe.ALONE)
-    return answers, called
+    return answers
 
 
 def normal(answer):
@@ -77,36 +59,27 @@ def recorded(name, ours):
 
 @pytest.fixture(scope="module")
 def verdict():
-    """Cases by outcome: agree, differ (name -> ours), waiting (key -> names)."""
+    """Cases by outcome: agree, differ (name -> ours)."""
     probe.load(str(ORACLE / "probe"))
     # Kafka's own defaults, and what stood in the files of the cluster that gave the recorded answers.
     with Cluster(timers={}, config={"offsets.topic.replication.factor": 3, "transaction.state.log.replication.factor": 3,
                                     "transaction.state.log.min.isr": 2, "group.initial.rebalance.delay.ms": 0, **NO_RETENTION}) as c:
-        ours, kafkas = served(c)
+        ours = served(c)
         brokers = probe.discover(c.bootstrap)
-        answers, called = ask(brokers, list(probe.CASES))
+        answers = ask(brokers, list(probe.CASES))
         assert all(b.alive() for b in c.brokers.values()), "no broker died of a question"
-    agree, differ, waiting = [], {}, collections.defaultdict(list)
+    agree, differ = [], {}
     for name, answer in answers.items():
-        missing = waiting_for(called[name], ours, kafkas)
         if normal(answer) == recorded(name, ours):
             agree.append(name)
-        elif missing and name not in ACCEPTED:
-            waiting[min(missing)].append(name)
         else:
             differ[name] = answer
-    return agree, differ, waiting, ours
-
-
-def waiting_for(keys, ours, kafkas):
-    return {k for k in keys if k in kafkas and k not in ours}
+    return agree, differ, ours
 
 
 def test_every_case_agrees_or_is_listed(verdict, record_property):
-    agree, differ, waiting, served_keys = verdict
-    names = {key: name for name, key in probe.BY_NAME.items()}
-    record_property("summary", f"probe: {len(agree)} cases agree with Kafka 4.4, {len([n for n in differ if n in ACCEPTED])} differ on purpose, "
-              f"{sum(map(len, waiting.values()))} wait for their API ({', '.join(f'{names[k]} {len(v)}' for k, v in sorted(waiting.items()))})")
+    agree, differ, served_keys = verdict
+    record_property("summary", f"probe: {len(agree)} cases agree with Kafka 4.4, {len([n for n in differ if n in ACCEPTED])} differ on purpose")
     report = ROOT / "target" / "probe-differences.json"
     unexplained = {n: {"ours": differ[n], "kafka": recorded(n, served_keys), "rule": RECORDED[n]["rule"]} for n in differ if n not in ACCEPTED}
     report.parent.mkdir(exist_ok=True)

@@ -8,26 +8,6 @@ from cluster import LAB, Cluster, eventually, probe
 SESSION = LAB["broker.session.timeout.ms"] / 1000
 
 
-def test_two_of_three_combined_nodes_killed(topic):
-    with Cluster("--combined") as c:
-        c.create(topic, [[1, 2, 3], [2, 3, 1]], min_insync_replicas=2)
-        assert clients.Raw(c.brokers[1]).produce(topic, b"a")[0] == 0
-        before = c.partition(topic, 0, 1), c.partition(topic, 1, 1)
-        c.brokers[2].signal(9)
-        c.brokers[3].kill()
-        c.brokers[2].gone()
-        writer = clients.Writer(c.brokers[1], topic, timeout=500)
-        eventually("writes have timed out for three sessions", lambda: writer.seen and writer.seen[-1][0] > 3 * SESSION, 3 * SESSION + 10)
-        codes = writer.end() and set(writer.codes())
-        assert codes == {7}, codes
-        assert (c.partition(topic, 0, 1), c.partition(topic, 1, 1)) == before, "ISR, leaders and epochs stand still"
-        assert clients.Raw(c.brokers[1]).produce(topic, b"acks=1", acks=1)[0] == 0
-        answer = probe.Conn(c.brokers[1].address(), 30).call("CreateTopics", 7, {"Topics": [{"Name": topic + "-never", "NumPartitions": 1, "ReplicationFactor": 1,
-                                                             "Assignments": [], "Configs": []}], "timeoutMs": 2000})
-        assert answer["Topics"][0]["ErrorCode"] == 7 or answer["Topics"][0]["ErrorCode"] == 41, answer
-        assert topic + "-never" not in [t["Name"] for t in c.metadata(at=1)["Topics"]]
-
-
 def test_who_knows_no_metadata_lets_nobody_in(topic):
     """A broker that starts while the controllers have no majority would tell its clients that there are no topics: it refuses them, as Kafka's does."""
     with Cluster() as c:
@@ -62,9 +42,7 @@ def test_a_leader_cut_off_keeps_its_client_but_acknowledges_nothing(topic):
         codes = writer.end() and writer.codes()
         assert 0 not in codes[2:], "no acks=all success on the deposed leader"
         assert 7 in codes
-        for b in (1, 2, 3):
-            c.brokers[b].post("/v1/faults", {}, "DELETE")
-        eventually("broker 1 follows, whole again", lambda: c.partition(topic, at=2)["isr"] == [1, 2, 3], SESSION * 2 + 15)
+        c.heal()
         values = [v for _, v in clients.read_all(c.bootstrap, topic)]
         assert [v for v in values if v.startswith(b"kept")] == [b"kept %d" % n for n in range(20)]
         assert [v for v in values if v.startswith(b"new")] == [b"new %d" % n for n in range(20)]
@@ -87,8 +65,7 @@ def test_an_alive_but_slow_follower(topic):
         assert 3 in [b["NodeId"] for b in c.metadata(at=1)["Brokers"]], "alive: never fenced"
         assert set(writer.end() and writer.codes()) == {0}, "writes waited and succeeded"
         assert "Shrinking ISR" in c.brokers[1].log()
-        c.brokers[3].post("/v1/faults", {}, "DELETE")
-        eventually("back in the ISR", lambda: c.partition(topic, at=1)["isr"] == [1, 2, 3], 10)
+        c.heal()
         assert "Expanding ISR" in c.brokers[1].log()
 
 

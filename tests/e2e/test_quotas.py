@@ -20,7 +20,7 @@ REPLICA_NOT_AVAILABLE, INVALID_REQUEST, QUOTA_EXCEEDED = 9, 42, 89
 DEFAULT = None
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster():
     """Two brokers with a burst of one second."""
     with small_cluster({"quota.window.num": 2}, brokers=2) as running:

@@ -2,7 +2,10 @@
 import json
 
 import test_probe
+import pytest
 from cluster import NO_RETENTION, ROOT, Cluster, probe
+
+pytestmark = pytest.mark.cpu_bound
 
 RANDOM = ROOT / "tests" / "oracle" / "random"
 
@@ -16,11 +19,12 @@ def calm(value):
     return value
 
 
+@pytest.mark.slow
 def test_random_requests_are_answered_as_by_kafka(record_property):
     kafkas, accepted = (json.loads((RANDOM / f).read_text()) for f in ("answers-kafka-4.4.json", "accepted.json"))
     probe.load(str(RANDOM))
     with Cluster(timers={}, config=NO_RETENTION) as c:
-        ours, _ = test_probe.ask(probe.discover(c.bootstrap), list(kafkas), jobs=8)
+        ours = test_probe.ask(probe.discover(c.bootstrap), list(kafkas), jobs=8)
         assert all(b.alive() for b in c.brokers.values()), "no broker died of a question"
     differ = {name: {"ours": ours[name], "kafka": kafkas[name]} for name in kafkas if calm(test_probe.normal(ours[name])) != calm(kafkas[name])}
     record_property("summary", f"random requests: {sum(map(len, kafkas.values()))} asked in {len(kafkas)} cases, {len(differ)} cases differ on purpose" if differ.keys() == accepted.keys() else "")

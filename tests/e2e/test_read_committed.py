@@ -10,7 +10,7 @@ from cluster import BINARY, Cluster, eventually
 from config_support import TIMERS, now
 from confluent_kafka import Producer
 from metrics import Metrics
-from playwright.sync_api import expect
+from web import expect
 
 CONFIG = {
     "transaction.state.log.num.partitions": 1,
@@ -21,7 +21,7 @@ CONFIG = {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster("--lab", "--brokers=2", "--controllers=1", config=CONFIG, timers=TIMERS) as running:
         yield running
@@ -89,7 +89,8 @@ def files(node, topic, pattern):
     return sorted(node.data.rglob(f"{topic}-0/{pattern}"))
 
 
-def test_explain_and_the_web_ui_name_the_open_transaction(c):
+@pytest.mark.parametrize("in_browser", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_explain_and_the_web_ui_name_the_open_transaction(c, in_browser):
     topic, id = "orders", "<b>billing</b>"
     writer = Writer(c, topic, id)
     writer.commit("a1", "b1", "c1")
@@ -112,6 +113,8 @@ def test_explain_and_the_web_ui_name_the_open_transaction(c):
         lambda: "last stable offset of orders-0 is 4" in subprocess.check_output(command, text=True),
     )
 
+    if not in_browser:
+        return
     with web.chromium() as browser, web.visit(browser, c.event("ready", 1)["ui"], locale="zh-CN") as page:
         row = page.locator('[aria-label="orders-0"] .transaction')
         expect(row).to_contain_text("最后稳定 offset 4read_committed 正在等待事务")
@@ -170,8 +173,8 @@ def test_explain_finds_a_hanging_transaction(c, topic):
     wait("the remedy", lambda: remedy in node.get(f"/v1/explain?topic={topic}")["read_committed"]["text"])
 
 
-def test_markers_outlast_compaction_while_a_replica_is_away(whole, topic):
-    c, writer = whole, Writer(whole, topic)
+def test_markers_outlast_compaction_while_a_replica_is_away(c, topic):
+    writer = Writer(c, topic)
     leader, follower = c.brokers[1], c.brokers[2]
     writer.commit("a1")
     writer.begin("a2")
@@ -196,8 +199,8 @@ def test_markers_outlast_compaction_while_a_replica_is_away(whole, topic):
     assert [value for value in writer.read() if value[0] == "a"] == ["a1"]
 
 
-def test_transactions_survive_a_crash_a_lost_index_and_a_repair(whole, topic):
-    c, writer = whole, Writer(whole, topic)
+def test_transactions_survive_a_crash_a_lost_index_and_a_repair(c, topic):
+    writer = Writer(c, topic)
     node = c.brokers[2]
     writer.abort("a1")
     writer.commit("a2")

@@ -7,8 +7,8 @@ import subprocess
 import threading
 import time
 
+import kafka_tools
 import pytest
-import test_kafka_tools
 from clients import BROKER, TOPIC, ask, produce_all, read_all
 from cluster import BINARY, eventually
 from config_support import Log, small_cluster
@@ -16,10 +16,9 @@ from config_support import Log, small_cluster
 TOOL = "kafka-reassign-partitions.sh"
 BACKLOG = [bytes(10_000)] * 200
 NOT_FOUND = 3
-jars = test_kafka_tools.jars
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster(brokers=3) as cluster:
         yield cluster
@@ -124,8 +123,8 @@ def test_the_tool_lists_rethrottles_and_cancels_a_move(c, log):
     assert_settled(log, [2, 1])
 
 
-@test_kafka_tools.pytestmark
-def test_kafkas_tool_completes_a_throttled_move_under_load(jars, c, log):
+@pytest.mark.slow
+def test_kafkas_tool_completes_a_throttled_move_under_load(c, log):
     flags = ["--bootstrap-server", c.bootstrap, "--reassignment-json-file", plan(log, [3, 2])]
     done, rate = threading.Event(), 500_000
 
@@ -139,14 +138,14 @@ def test_kafkas_tool_completes_a_throttled_move_under_load(jars, c, log):
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         writes = pool.submit(produce_all, c.bootstrap, log.name, load(), enable_idempotence=True)
-        execute = pool.submit(test_kafka_tools.tool, jars, TOOL, *flags, "--execute", "--throttle", str(rate))
+        execute = pool.submit(kafka_tools.tool, TOOL, *flags, "--execute", "--throttle", str(rate))
         try:
             started = await_replicas([3, 2, 1])
             assert await_replicas([3, 2]) - started > 0.5 * sum(map(len, BACKLOG)) / rate
         finally:
             done.set()
     assert execute.result().returncode == 0
-    assert "is completed" in test_kafka_tools.tool(jars, TOOL, *flags, "--verify").stdout
+    assert "is completed" in kafka_tools.tool(TOOL, *flags, "--verify").stdout
     assert_settled(log, [3, 2])
     expected = BACKLOG + [value for value, _, _ in writes.result()]
     assert [value for _, value in read_all(c.bootstrap, log.name, count=len(expected))] == expected

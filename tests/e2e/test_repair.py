@@ -14,7 +14,7 @@ STORAGE_ERROR = 56
 SCRUB_RATE, SCRUB_INTERVAL = "minikafka.log.scrub.bytes.per.second", "minikafka.log.scrub.interval.ms"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     """Without the scrub and with long sessions, so that only the test moves leaders."""
     timers = {**lab.LAB, "broker.session.timeout.ms": 20000, "replica.lag.time.max.ms": 20000}
@@ -100,8 +100,8 @@ DAMAGE = {
 }
 
 
-def test_damage_found_at_start_is_repaired(whole):
-    c = whole
+@pytest.mark.smoke
+def test_damage_found_at_start_is_repaired(c):
     directories = {name: fill(c, name) for name in DAMAGE}
     c.brokers[1].stop()
     for name, damage in DAMAGE.items():
@@ -115,8 +115,7 @@ def test_damage_found_at_start_is_repaired(whole):
 
 
 @pytest.mark.parametrize("damage", [flip, halve])
-def test_damage_found_by_a_read_moves_the_leader(whole, topic, damage):
-    c = whole
+def test_damage_found_by_a_read_moves_the_leader(c, topic, damage):
     damage(segments(fill(c, topic))[1])
     assert read_all(c.bootstrap, topic, count=len(VALUES)) == RECORDS
     repaired(c, topic, 1)
@@ -125,8 +124,7 @@ def test_damage_found_by_a_read_moves_the_leader(whole, topic, damage):
     assert steps == ["replica_damaged", "repair_started", "repair_completed"]
 
 
-def test_the_last_eligible_replica_waits_for_another_and_truncates_nobody(whole, topic):
-    c = whole
+def test_the_last_eligible_replica_waits_for_another_and_truncates_nobody(c, topic):
     directory = fill(c, topic)
     for broker in (3, 2, 1):
         c.brokers[broker].stop()
@@ -153,8 +151,8 @@ def test_the_last_eligible_replica_waits_for_another_and_truncates_nobody(whole,
     repaired(c, topic, 1)
 
 
-def test_a_sole_replica_with_an_unreadable_batch_keeps_working(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_a_sole_replica_with_an_unreadable_batch_keeps_working(c, topic):
+    node = c.brokers[1]
     directory = fill(c, topic, [1])
     bad, after = (int(path.stem) for path in segments(directory)[1:3])
     flip(segments(directory)[1], 100)
@@ -168,8 +166,8 @@ def test_a_sole_replica_with_an_unreadable_batch_keeps_working(whole, topic):
     lab.eventually("the damage is gone", lambda: c.state(topic, 0, 1)["repair"] is None, 30)
 
 
-def test_a_sole_replica_is_truncated_only_when_the_operator_accepts_the_loss(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_a_sole_replica_is_truncated_only_when_the_operator_accepts_the_loss(c, topic):
+    node = c.brokers[1]
     directory = fill(c, topic, [1])
     node.stop()
     halve(segments(directory)[-1])
@@ -186,8 +184,8 @@ def test_a_sole_replica_is_truncated_only_when_the_operator_accepts_the_loss(who
     assert not (directory / "accept-data-loss").exists()
 
 
-def test_a_sole_replica_without_its_directory_waits_for_the_operator(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_a_sole_replica_without_its_directory_waits_for_the_operator(c, topic):
+    node = c.brokers[1]
     directory = fill(c, topic, [1])
     node.stop()
     shutil.rmtree(directory)
@@ -202,8 +200,8 @@ def test_a_sole_replica_without_its_directory_waits_for_the_operator(whole, topi
     assert produce_all(c.bootstrap, topic, [b"more"]) == [(b"more", None, 0)]
 
 
-def test_damage_that_extends_past_the_log_start_is_not_forgotten(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_damage_that_extends_past_the_log_start_is_not_forgotten(c, topic):
+    node = c.brokers[1]
     damaged = segments(fill(c, topic, [1]))[1]
     os.truncate(damaged, 30)
     start_offset = int(damaged.stem) + 1
@@ -214,8 +212,8 @@ def test_damage_that_extends_past_the_log_start_is_not_forgotten(whole, topic):
     assert "repair_completed" not in kinds(c, topic, 1)
 
 
-def test_records_are_served_only_if_their_topic_id_is_recognisable(whole):
-    c, node = whole, whole.brokers[1]
+def test_records_are_served_only_if_their_topic_id_is_recognisable(c):
+    node = c.brokers[1]
     own, foreign, lost = (fill(c, name, [1]) / "partition.metadata" for name in ("own", "foreign", "lost"))
     node.stop()
     flip(own, 2)
@@ -234,8 +232,8 @@ def test_records_are_served_only_if_their_topic_id_is_recognisable(whole):
     assert read_all(c.bootstrap, "lost", count=len(VALUES)) == RECORDS
 
 
-def test_the_damaged_copy_of_an_unassigned_replica_becomes_a_stray(whole):
-    node, name = whole.brokers[1], f"a-damaged.topic-0.{7:032x}"
+def test_the_damaged_copy_of_an_unassigned_replica_becomes_a_stray(c):
+    node, name = c.brokers[1], f"a-damaged.topic-0.{7:032x}"
     node.stop()
     (node.data / f"{name}-damaged").mkdir()
     start(node)
@@ -279,8 +277,8 @@ def test_a_damaged_last_known_leader_hands_over_to_the_most_complete_replica(top
         repaired(c, topic, leader.id)
 
 
-def test_a_wrong_digit_in_the_log_start_checkpoint_deletes_nothing(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_a_wrong_digit_in_the_log_start_checkpoint_deletes_nothing(c, topic):
+    node = c.brokers[1]
     fill(c, topic, [1])
     topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": 100}]}]
     ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})

@@ -37,15 +37,8 @@ def cluster():
     return lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=config, timers=timers)
 
 
-@pytest.fixture(scope="module")
-def c():
-    with cluster() as running:
-        yield running
-
-
 @pytest.fixture
-def own_cluster():
-    """For a test that fills a disk, which moves the leaders of all topics."""
+def c():
     with cluster() as running:
         yield running
 
@@ -114,8 +107,8 @@ def delete(c, topic):
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_replica_that_loses_its_source_restores_its_old_files(whole, topic, restarts):
-    c, node = whole, whole.brokers[1]
+def test_a_replica_that_loses_its_source_restores_its_old_files(c, topic, restarts):
+    node = c.brokers[1]
     fill(c, topic, min_insync_replicas=2)
     bad = start_slow_repair(c, topic, -2)
     if restarts:
@@ -130,8 +123,7 @@ def test_a_replica_that_loses_its_source_restores_its_old_files(whole, topic, re
     delete(c, topic)
 
 
-def test_a_copy_that_has_passed_the_bad_batch_is_completed_from_the_old_files(whole, topic):
-    c = whole
+def test_a_copy_that_has_passed_the_bad_batch_is_completed_from_the_old_files(c, topic):
     fill(c, topic, min_insync_replicas=2)
     bad = start_slow_repair(c, topic, 0)
     wait("the bad batch is copied", lambda: c.state(topic, 0, 1)["log_end_offset"] >= bad.stop)
@@ -145,8 +137,8 @@ def test_a_copy_that_has_passed_the_bad_batch_is_completed_from_the_old_files(wh
 
 
 @pytest.mark.parametrize("remedy", ["unclean", "accept-data-loss"])
-def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(whole, topic, remedy):
-    c, node = whole, whole.brokers[1]
+def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(c, topic, remedy):
+    node = c.brokers[1]
     fill(c, topic)
     bad = start_slow_repair(c, topic, -2)
     assert produce_all(c.bootstrap, topic, [b"only on the source"])[0][1:] == (None, END)
@@ -173,8 +165,8 @@ def test_writes_stay_blocked_if_the_lost_source_could_commit_alone(whole, topic,
     delete(c, topic)
 
 
-def test_an_unclean_election_during_the_copy_elects_the_old_files(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_an_unclean_election_during_the_copy_elects_the_old_files(c, topic):
+    node = c.brokers[1]
     fill(c, topic, **{UNCLEAN: "true"})
     bad = start_slow_repair(c, topic, -2)
     c.brokers[2].stop()
@@ -184,8 +176,8 @@ def test_an_unclean_election_during_the_copy_elects_the_old_files(whole, topic):
     delete(c, topic)
 
 
-def test_the_old_files_are_kept_if_the_new_copy_lacks_their_records(whole, topic):
-    c, source = whole, whole.brokers[2]
+def test_the_old_files_are_kept_if_the_new_copy_lacks_their_records(c, topic):
+    source = c.brokers[2]
     fill(c, topic)
     start_slow_repair(c, topic, -2)
     (set_aside,) = c.brokers[1].data.glob(f"{topic}-0.*-damaged")
@@ -204,8 +196,7 @@ def test_the_old_files_are_kept_if_the_new_copy_lacks_their_records(whole, topic
     assert stray.name.endswith("-stray") and contents(stray) == before
 
 
-def test_moving_the_replica_away_keeps_its_old_files(whole, topic):
-    c = whole
+def test_moving_the_replica_away_keeps_its_old_files(c, topic):
     fill(c, topic)
     start_slow_repair(c, topic, -2)
     reassign(c, topic, [2])
@@ -219,8 +210,8 @@ def reassign(c, topic, replicas):
     assert response["Responses"][0]["Partitions"][0]["ErrorCode"] == 0
 
 
-def test_a_damaged_leader_does_not_resign_to_a_new_replica_where_unclean_elections_are_on(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_a_damaged_leader_does_not_resign_to_a_new_replica_where_unclean_elections_are_on(c, topic):
+    node = c.brokers[1]
     fill(c, topic, [1], **{UNCLEAN: "true"})
     bad = damage(c, topic, 1, 1)
     reassign(c, topic, [1, 2])
@@ -234,8 +225,7 @@ def test_a_damaged_leader_does_not_resign_to_a_new_replica_where_unclean_electio
 
 
 @pytest.mark.parametrize("found", ["by a read", "at start"])
-def test_two_replicas_with_different_bad_batches_repair_each_other(whole, topic, found):
-    c = whole
+def test_two_replicas_with_different_bad_batches_repair_each_other(c, topic, found):
     fill(c, topic, min_insync_replicas=2)
     if found == "at start":
         for broker in (2, 1):
@@ -258,8 +248,8 @@ def test_two_replicas_with_different_bad_batches_repair_each_other(whole, topic,
     wait("no old files", lambda: set(map(str, c.data.glob(f"*/{topic}-0.*"))) == abandoned)
 
 
-def test_damage_found_while_running_is_not_truncated_after_a_crash(whole, topic):
-    c, node = whole, whole.brokers[1]
+def test_damage_found_while_running_is_not_truncated_after_a_crash(c, topic):
+    node = c.brokers[1]
     c.create(topic, [[1]])
     raw = Raw(node)
     assert all(raw.produce(topic, value)[0] == 0 for value in VALUES[:20])
@@ -275,8 +265,8 @@ def test_damage_found_while_running_is_not_truncated_after_a_crash(whole, topic)
 
 
 @pytest.mark.parametrize("free, restarts", [(300_000, True), (0, False)])
-def test_deleting_records_frees_the_old_files_of_a_copy_that_does_not_fit(own_cluster, free, restarts):
-    c, log = own_cluster, Log(own_cluster, {"internal.segment.bytes": 100_000}, replicas=(1, 2))
+def test_deleting_records_frees_the_old_files_of_a_copy_that_does_not_fit(c, free, restarts):
+    log = Log(c, {"internal.segment.bytes": 100_000}, replicas=(1, 2))
     for _ in range(50):
         log.append(value=bytes(20_000), acks=-1)
     bad = damage(c, log.name, 1, 1)
@@ -291,8 +281,8 @@ def test_deleting_records_frees_the_old_files_of_a_copy_that_does_not_fit(own_cl
     wait("a full ISR", lambda: c.partition(log.name)["isr"] == [1, 2])
 
 
-def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(whole):
-    c, source = whole, whole.brokers[2]
+def test_a_copy_is_not_continued_with_a_log_that_lacks_its_tombstones(c):
+    source = c.brokers[2]
     restart(source, {"log.cleaner.enable": "false"})
     config = {"cleanup.policy": "compact", "delete.retention.ms": 1}
     log = Log(c, config | {"internal.segment.bytes": 20_000, "min.insync.replicas": 2}, replicas=(1, 2))

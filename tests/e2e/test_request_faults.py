@@ -14,7 +14,7 @@ from stored_batches import producer_epochs
 NOT_ENOUGH_REPLICAS, NOT_LEADER, INVALID_RECORD = 19, 6, 87
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster("--lab", "--fast", "--controllers", "1", timers={}) as cluster:
         yield cluster
@@ -22,7 +22,7 @@ def c():
 
 @pytest.fixture
 def mk(c):
-    """Runs a command against the cluster. The cluster is healed afterwards."""
+    """Runs a command against the cluster."""
 
     def run(*words, code=0):
         environment = {"MINIKAFKA_BOOTSTRAP": c.bootstrap, "MINIKAFKA_UI": Lab.of(c).url}
@@ -37,11 +37,7 @@ def mk(c):
         assert result.returncode == code, result
         return result.stderr if code else json.loads(result.stdout) if "json" in words else result.stdout
 
-    yield run
-    run("lab", "heal", "--wait")
-    pids = {node["id"]: node["pid"] for node in run("lab", "status", "-o", "json")["nodes"]}
-    for node in c.nodes:
-        node.pid = pids[node.id]
+    return run
 
 
 def write(node, topic, partitions=(0,)):

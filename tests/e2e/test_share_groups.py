@@ -46,15 +46,15 @@ CONFIG = BOUND_KEYS | {
 NOT_AVAILABLE, INVALID_CONFIG, GROUP_FULL, INVALID_RECORD_STATE, SESSION_LIMIT = 15, 40, 81, 121, 133
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with Cluster(config=CONFIG) as running:
         yield running
 
 
 @pytest.fixture
-def g(whole):
-    context = probe.Ctx(probe.discover(whole.bootstrap), "share")
+def g(c):
+    context = probe.Ctx(probe.discover(c.bootstrap), "share")
     yield share.Group(context)
     context.close()
 
@@ -345,6 +345,7 @@ def test_the_tools_print_what_kafka_prints(c, g):
     assert tool("--describe --group NAME")[0].endswith("GroupIdNotFoundException: Group g not found.")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", ["java", "franz-go"])
 def test_three_members_share_a_topic_through_kills(c, g, client):
     command = (programs.java("Share") if client == "java" else programs.go(client, "share")).command

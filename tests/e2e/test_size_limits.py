@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from acl_cases import acl
 from clients import BROKER, SET, TOPIC, ask, codec, configure, produce_all, read_all
-from cluster import BINARY, Cluster, eventually, probe
+from cluster import BINARY, HTTP_ACCESS, Cluster, eventually, probe
 from config_support import create_topic, launch, restart, small_cluster, wait
 from group_support import GROUP, OFFSETS, Group, configs
 from oversized_fixture import ARCHIVE, KEY, LAYOUT, SIZE
@@ -18,9 +18,11 @@ INVALID_GROUP_ID, INVALID_CONFIG, INVALID_REQUEST, POLICY_VIOLATION = 24, 40, 42
 THROTTLED = "leader.replication.throttled.replicas"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
-    config = AUTHORIZER | {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}
+    config = (
+        AUTHORIZER | HTTP_ACCESS | {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1}
+    )
     with small_cluster(config) as cluster:
         cluster.create("t", [[1]])
         yield cluster

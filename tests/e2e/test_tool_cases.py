@@ -3,6 +3,7 @@ order of tests/oracle/cli/setup.md: it gives Kafka 4.4's text and exit code, or 
 import collections, concurrent.futures, json, subprocess, tempfile, time
 
 import pytest
+from barrier import await_metadata
 from cluster import ROOT, Cluster, eventually, probe
 from codec import batch
 from metrics import Metrics
@@ -45,7 +46,7 @@ class Play:
         for span in spans:
             for case in self.pick([span], state):
                 self.one(place, case)
-                heard(place.cluster)
+                await_metadata(place.cluster)
 
     def begin(self, place, cases):
         """Cases that do nothing but wait out a time limit: others are played meanwhile."""
@@ -61,17 +62,10 @@ class Play:
         return any(c.number == number for c in self.cases.values())
 
 
-def heard(c):
-    """Every living broker has heard of everything that is committed: the tools' own start took longer than that."""
-    raft = [n.get("/v1/state")["raft"] for n in c.controllers.values() if n.alive()]
-    committed = max(state["commit"] for state in raft)
-    eventually("the brokers have heard of it", lambda: all(b.get("/v1/state")["broker"]["metadata_offset"] >= committed - 1 for b in c.brokers.values() if b.alive()), 10)
-
-
 def tool(place, name, *words):
     """A change that was made without a case."""
     ran = subprocess.run([place.links / name, "--bootstrap-server", place.bootstrap, *words], capture_output=True, text=True, timeout=60)
-    heard(place.cluster)
+    await_metadata(place.cluster)
     return ran
 
 
@@ -166,7 +160,7 @@ def transactions(play, place, c):
     play.side(place, 860, 861)
 
 
-def cluster_b(play, folder):
+def cluster_b(play, folder, with_failures=True):
     t0 = (int(time.time()) - 600) * 1000
     with Cluster(timers={}, config=CONFIG) as c:
         place = Place(folder, c, t0=t0)
@@ -204,8 +198,9 @@ def cluster_b(play, folder):
         put(c, place, "auto-made", "1")
         put(c, place, "nosuch2", "2")
         reassignments(play, place, c)
-        failures(play, place, c, topics, configs)
-        no_quorum(play, place, c)
+        if with_failures:
+            failures(play, place, c, topics, configs)
+            no_quorum(play, place, c)
 
 
 def groups(play, place, c):
@@ -246,7 +241,7 @@ def failures(play, place, c, topics, configs):
     play.turn(place, (323, 328))
     b2.kill()
     gone(c, b2)
-    heard(c)
+    await_metadata(c)
     play.begin(place, play.pick([418, 280], "b23-dead"))
     play.side(place, (128, 137), 139, state="b23-dead")
     play.side(place, 526, 570, 140, 631, state="b23-dead")
@@ -289,6 +284,16 @@ def no_quorum(play, place, c):
     play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 671, 713, state="no-quorum", jobs=16)
 
 
+def test_the_cases_of_a_healthy_cluster_agree(tmp_path):
+    """The part of the test below that waits out none of Kafka's timeouts."""
+    play = Play({name: case for name, case in all_cases().items() if case.number != 254 and not case.state.startswith("nothing listens")})
+    play.side(Place(tmp_path, dead="127.0.0.1:1"), (440, 499))
+    cluster_a(play, tmp_path)
+    cluster_b(play, tmp_path, with_failures=False)
+    assert {play.cases[name].tool for name in play.verdicts} == set(TOOLS)
+    assert {name: wrong for name, wrong in play.verdicts.items() if wrong and name not in ACCEPTED} == {}
+
+
 @pytest.fixture(scope="module")
 def played():
     play = Play(all_cases())
@@ -303,6 +308,7 @@ def played():
     return play
 
 
+@pytest.mark.slow
 def test_every_case_agrees_or_is_listed(played, record_property):
     verdicts = played.verdicts
     agree = [name for name, wrong in verdicts.items() if not wrong]
@@ -314,6 +320,7 @@ def test_every_case_agrees_or_is_listed(played, record_property):
     assert not unexplained, json.dumps(unexplained, indent=1, ensure_ascii=False)[:60000]
 
 
+@pytest.mark.slow
 def test_no_listed_difference_is_gone(played):
     assert [name for name in ACCEPTED if name in played.verdicts and not played.verdicts[name]] == []
     assert [name for name in ACCEPTED if name not in played.verdicts] == []

@@ -24,8 +24,7 @@ def write(c, topic, trace, **config):
     producer.flush(20)
 
 
-def test_a_header_of_any_client_is_followed(whole, topic):
-    c = whole
+def test_a_header_of_any_client_is_followed(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     trace = secrets.token_hex(16)
     write(c, topic, trace, acks="all")
@@ -41,8 +40,7 @@ def test_a_header_of_any_client_is_followed(whole, topic):
     assert story(c.brokers[3], secrets.token_hex(16)) == {"complete": False, "end": [], "steps": []}
 
 
-def test_a_stuck_write_says_where_it_stopped(whole, topic):
-    c = whole
+def test_a_stuck_write_says_where_it_stopped(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=3)
     assert clients.Raw(c.brokers[1]).produce(topic, b"first")[0] == 0
     c.brokers[3].pause()
@@ -56,9 +54,8 @@ def test_a_stuck_write_says_where_it_stopped(whole, topic):
     assert [s["follower"] for s in steps(told, "acknowledged_by")] == [2]
 
 
-def test_what_the_controllers_did_meanwhile(whole, topic):
+def test_what_the_controllers_did_meanwhile(c, topic):
     """A member is fenced while the write waits: the decision stands between the steps of the write."""
-    c = whole
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     c.brokers[3].kill()
     command = [BINARY, "produce", topic, "--trace", "--bootstrap-server", c.brokers[1].kafka, "--partition", "0"]

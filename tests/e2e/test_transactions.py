@@ -28,7 +28,7 @@ CONFIG = SMALL | {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def c():
     with small_cluster(CONFIG | NO_RETENTION, brokers=3) as cluster:
         yield cluster
@@ -81,6 +81,7 @@ def test_the_settings_of_the_coordinator(c, x):
     assert ask(c.brokers[1], "CreatePartitions", 3, grow)["Results"][0]["ErrorCode"] == 37
 
 
+@pytest.mark.smoke
 def test_commit_abort_and_fence(c, x):
     def ended():
         return [

@@ -2,6 +2,7 @@
 import json, os, pathlib, re, signal, socket, subprocess, time
 
 import clients
+import pytest
 from cluster import BINARY, Cluster, eventually, free_base
 
 
@@ -85,6 +86,7 @@ def test_children_end_with_their_supervisor(tmp_path):
     assert len(pids) == 6
 
 
+@pytest.mark.smoke
 def test_ctrl_c_stops_brokers_first_and_a_restart_finds_everything(tmp_path, topic):
     with Cluster(data=tmp_path) as running:
         running.create(topic, [[1, 2, 3]], min_insync_replicas=2)

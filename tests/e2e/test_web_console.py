@@ -15,8 +15,7 @@ import web
 from cluster import BINARY, LAB, Cluster, eventually
 from confluent_kafka import Consumer, Producer, TopicPartition
 from lab_client import Lab, request
-from playwright.sync_api import expect
-from web import button
+from web import button, expect
 
 TIMERS = LAB | {
     "broker.session.timeout.ms": 4000,
@@ -36,16 +35,15 @@ def browser():
         yield running
 
 
-@pytest.fixture(scope="module")
-def c(browser):
+@pytest.fixture
+def c():
     with Cluster("--lab", "--controllers", "1", timers=TIMERS) as running:
         yield running
 
 
 @pytest.fixture
 def lab(c):
-    yield Lab.of(c)
-    Lab.of(c).call("POST", "/v1/lab/heal", {"wait": True})
+    return Lab.of(c)
 
 
 @pytest.fixture
@@ -89,6 +87,7 @@ def column(page, number):
     return page.locator(f"tr.record td:nth-child({number})")
 
 
+@pytest.mark.slow
 def test_a_topic_is_created_altered_written_to_and_deleted(page, c, topic):
     page.keyboard.press("2")
     button(page, "Create topic").click()
@@ -143,6 +142,7 @@ def test_a_topic_is_created_altered_written_to_and_deleted(page, c, topic):
     expect(page.locator("main")).to_contain_text(f'topic "{topic}" does not exist')
 
 
+@pytest.mark.slow
 def test_topics_are_searched_sorted_and_paged_without_the_internal_ones(page, c):
     names = [f"listed-{number:02}" for number in range(52)]
     body = {"Topics": [{"Name": it, "NumPartitions": 1, "ReplicationFactor": 1} for it in names]}
@@ -170,6 +170,7 @@ def test_topics_are_searched_sorted_and_paged_without_the_internal_ones(page, c)
     assert int(count.inner_text()) > without
 
 
+@pytest.mark.slow
 def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
     c.create(topic, [[1, 2, 3], [2, 3, 1]])
     start = int(time.time() - 3600) * 1000
@@ -227,6 +228,7 @@ def test_records_are_found_and_shown_as_text_json_and_hex(page, c, topic):
     expect(keys).to_have_text(["k118", "k119"])
 
 
+@pytest.mark.slow
 def test_a_record_of_ten_megabytes_is_previewed_and_downloaded(page, c, lab, topic):
     c.create(topic, [[1, 2]], max_message_bytes=11_000_000)
     value = b"SECRET-CONTENT " + base64.b64encode(random.randbytes(7_500_000))
@@ -249,6 +251,7 @@ def test_a_record_of_ten_megabytes_is_previewed_and_downloaded(page, c, lab, top
     assert b"SECRET" not in recording and base64.b64encode(value[:12]) not in recording
 
 
+@pytest.mark.slow
 def test_following_shows_replicas_the_high_watermark_and_transactions(page, c, lab, topic):
     c.create(topic, [[1, 2, 3]])
     go(page, f"/topics/{topic}/records?from=live")
@@ -311,6 +314,7 @@ def test_continued_scans_return_each_match_once(c, lab, topic, oldest_first):
     assert times == sorted(times, reverse=not oldest_first)
 
 
+@pytest.mark.slow
 def test_a_scan_shows_its_progress_and_limits_and_is_cancelled(page, c, lab, topic):
     c.create(topic, [[1]])
     held = []
@@ -365,6 +369,7 @@ def test_old_positions_do_not_apply_to_a_topic_that_was_created_again(c, lab, to
     assert commit(c, topic, topic, None) == 0
 
 
+@pytest.mark.slow
 def test_a_group_shows_why_it_lags_and_is_reset_after_a_preview(page, c, topic):
     c.create(topic, [[1, 2, 3]])
     write(c, topic, [{"value": "x"}] * 20)
@@ -404,6 +409,7 @@ def test_a_group_shows_why_it_lags_and_is_reset_after_a_preview(page, c, topic):
     assert commit(c, group, topic, None) == 10
 
 
+@pytest.mark.slow
 def test_clients_show_why_writes_fail_and_the_rules_that_hit_them(page, c, topic):
     c.create(topic, [[1]])
     producer = Producer({"bootstrap.servers": c.bootstrap, "client.id": MARKUP, "acks": 1, "log_level": 0})
@@ -442,6 +448,7 @@ def test_clients_show_why_writes_fail_and_the_rules_that_hit_them(page, c, topic
         writer.join()
 
 
+@pytest.mark.slow
 def test_the_pages_name_a_dead_broker_and_the_first_page_folds_its_events(page, c, lab, topic):
     many = c.create(f"{topic}-many", [[3, 1, 2], [1, 2, 3]] * 20)
     c.create(topic, [[1], [3]])
@@ -468,6 +475,7 @@ def test_the_pages_name_a_dead_broker_and_the_first_page_folds_its_events(page, 
     expect(column(page, 4)).to_have_text(["in 0", "in 1"])
 
 
+@pytest.mark.slow
 def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab, topic):
     c.create(topic, [[1]])
     write(c, topic, [{"value": "private"}])

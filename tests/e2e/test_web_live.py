@@ -8,8 +8,7 @@ import pytest
 import web
 from cluster import LAB, Cluster, eventually
 from confluent_kafka import Consumer, TopicPartition
-from playwright.sync_api import expect
-from web import button, lane
+from web import button, expect, lane
 
 TIMERS = LAB | {
     "broker.session.timeout.ms": 4000,
@@ -25,8 +24,8 @@ def browser():
         yield running
 
 
-@pytest.fixture(scope="module")
-def c(browser):
+@pytest.fixture
+def c():
     with Cluster("--lab", timers=TIMERS) as running:
         yield running
 
@@ -71,6 +70,7 @@ def rewind_to(page, selector):
     pytest.fail(f"{selector} was never shown")
 
 
+@pytest.mark.slow
 def test_the_page_shows_what_the_brokers_report(page, c, topic):
     c.create(topic, [[2, 3, 1]])
     clients.produce_all(c.bootstrap, topic, [b"x"] * 7)
@@ -85,6 +85,7 @@ def test_the_page_shows_what_the_brokers_report(page, c, topic):
     assert "key" not in page.url
 
 
+@pytest.mark.slow
 def test_a_hidden_tab_records_only_on_request(page):
     expect(page.locator("#connection")).to_have_text("Live")
     page.evaluate("void Object.defineProperty(document, 'hidden', {value: true})")
@@ -94,6 +95,7 @@ def test_a_hidden_tab_records_only_on_request(page):
     expect(page.locator("#connection")).to_have_text("Live")
 
 
+@pytest.mark.slow
 def test_group_lag_is_shown_under_a_name_with_markup(page, c, topic):
     c.create(topic, [[1, 2, 3]])
     clients.produce_all(c.bootstrap, topic, [b"x"] * 20)
@@ -104,6 +106,7 @@ def test_group_lag_is_shown_under_a_name_with_markup(page, c, topic):
     expect(page.locator("#groups b")).to_have_text("14")
 
 
+@pytest.mark.browser
 def test_kill_the_leader_by_keyboard(page, c, topic):
     start_writing(page, c, topic)
     expect(page.locator("#trace")).to_contain_text("Broker 3 confirms")
@@ -124,6 +127,7 @@ def test_kill_the_leader_by_keyboard(page, c, topic):
     expect(page.locator("#predictions [data-status=pending]")).to_have_count(0)
 
 
+@pytest.mark.slow
 def test_pause_a_follower_then_save_and_replay(page, c, topic):
     start_writing(page, c, topic)
     button(page, "Break Broker 3").click()
@@ -165,6 +169,7 @@ def reproduce_both_errors(page, cluster):
         write.close()
 
 
+@pytest.mark.slow
 def test_one_click_reproduces_each_error(page, c):
     reproduce_both_errors(page, c)
     web.assert_accessible(page)
@@ -174,6 +179,7 @@ def test_one_click_reproduces_each_error(page, c):
         page.keyboard.press("Escape")
 
 
+@pytest.mark.slow
 def test_an_unclean_election_shows_the_lost_records(page, c):
     button(page, "Scenarios").click()
     page.click("[data-scenario=unclean-election]")
@@ -195,6 +201,7 @@ def test_an_unclean_election_shows_the_lost_records(page, c):
     expect(page.locator(".who .badge")).to_have_text(["Leader", "Out of sync"])
 
 
+@pytest.mark.slow
 def test_without_the_right_key_the_page_is_read_only(browser, c):
     plain = address(c).split("#")[0]
     with web.visit(browser, plain, tolerate=REJECTED) as page:
@@ -215,6 +222,7 @@ def test_without_the_right_key_the_page_is_read_only(browser, c):
         )
 
 
+@pytest.mark.slow
 def test_combined_nodes_give_both_errors_and_the_page_outlives_them(browser):
     with (
         Cluster("--lab", "--combined", timers=TIMERS) as combined,

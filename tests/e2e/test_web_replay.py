@@ -9,8 +9,9 @@ import pytest
 import web
 import web_recordings as rec
 from cluster import ROOT
-from playwright.sync_api import expect
-from web import button, lane
+from web import button, expect, lane
+
+pytestmark = pytest.mark.slow
 
 
 class Assets(http.server.SimpleHTTPRequestHandler):

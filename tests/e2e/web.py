@@ -1,23 +1,36 @@
 """Browser support for the web UI tests: Playwright with the Chromium on PATH."""
 
 import contextlib
+import importlib
 import shutil
 import urllib.parse
 
+import isolation
 import pytest
 from cluster import ROOT
-from playwright.sync_api import expect, sync_playwright
 
 ASSETS = ROOT / "ui" / "web"
 AXE = ROOT / "node_modules" / "axe-core" / "axe.min.js"
 TIMEOUT_MS = 60_000
 
 
+def sync_api():
+    """Only the steps with browser tests install Playwright."""
+    return importlib.import_module("playwright.sync_api")
+
+
+def expect(actual):
+    return sync_api().expect(actual)
+
+
 @contextlib.contextmanager
 def chromium():
-    path = shutil.which("chromium") or pytest.skip("chromium is not on PATH")
-    expect.set_options(timeout=TIMEOUT_MS)
-    with sync_playwright() as playwright:
+    marks = {mark.name for mark in isolation.current_test.iter_markers()}
+    assert marks & {"slow", "browser"}, "a test with a browser must be marked `slow`"
+    isolation.require("chromium")
+    path = shutil.which("chromium")
+    sync_api().expect.set_options(timeout=TIMEOUT_MS)
+    with sync_api().sync_playwright() as playwright:
         # Playwright itself turns off background networking, component updates and sync.
         yield playwright.chromium.launch(executable_path=path, args=["--disable-gpu", "--disable-quic"])
 

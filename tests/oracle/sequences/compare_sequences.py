@@ -7,7 +7,11 @@ import pathlib
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parents[1] / "e2e"), str(HERE.parent / "probe")]
+sys.path[:0] = [
+    str(HERE.parents[1] / "e2e"),
+    str(HERE.parents[1] / "compatibility"),
+    str(HERE.parent / "probe"),
+]
 
 import probe
 from config_support import small_cluster

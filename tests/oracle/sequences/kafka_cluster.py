@@ -2,12 +2,11 @@
 
 import contextlib
 import pathlib
-import shutil
 import subprocess
-import sys
 import tempfile
 
 import probe
+import programs
 from cluster import ROOT, eventually
 from ports import free_base, release
 from sequence_generator import BROKERS
@@ -19,14 +18,8 @@ CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 
 
 def install():
-    if not (shutil.which("mvn") and shutil.which("java")):
-        sys.exit("Kafka needs Java 17 and Maven: install them, or compare with recorded answers")
-    installed = JARS / POM.name
-    if not installed.exists() or installed.read_text() != POM.read_text():
-        shutil.rmtree(JARS, ignore_errors=True)
-        command = ["mvn", "-q", "-B", "-f", POM, "dependency:copy-dependencies", f"-DoutputDirectory={JARS}"]
-        subprocess.run(command, check=True)
-        shutil.copy(POM, installed)
+    """Returns the class path of the server."""
+    return programs.maven_jars(POM, JARS)
 
 
 def properties(node, base, directory):

@@ -1,0 +1,34 @@
+"""Builds the Java, Go and Node.js programs of the slow tests, which may not run a compiler themselves."""
+
+import pathlib
+import sys
+
+TESTS = pathlib.Path(__file__).resolve().parents[1]
+sys.path[:0] = [str(TESTS / it) for it in ("compatibility", "oracle/sequences", "oracle/probe")]
+
+import check_apps
+import kafka_cluster
+import kafka_tools
+import programs
+from prerequisites import has
+
+
+def main():
+    if has("mvn") and has("java"):
+        kafka_cluster.install()
+        kafka_tools.install()
+    if has("mvn") and has("javac"):
+        programs.java_classpath()
+        check_apps.build("java")
+    if has("go"):
+        programs.go("kafka-go", "read")
+        programs.go("franz-go", "share")
+        programs.go("franz-go", "login")
+        check_apps.build("go")
+    if has("npm"):
+        programs.kafkajs()
+        check_apps.build("node")
+
+
+if __name__ == "__main__":
+    main()

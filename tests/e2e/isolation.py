@@ -1,0 +1,94 @@
+"""A pytest plugin that keeps tests from depending on each other, on the machine and on the developer."""
+
+import os
+import pathlib
+import signal
+import sys
+
+import own_network
+import ports
+import prerequisites
+import pytest
+from cluster import Cluster
+
+# The variables that configure the tests. Others with the prefixes below may name a developer's cluster.
+SETTINGS = ("MINIKAFKA_BIN", "MINIKAFKA_NO_SKIPS", "MINIKAFKA_SEEDS", "MINIKAFKA_MATRIX_", "MINIKAFKA_TEST_")
+FOREIGN = ("MINIKAFKA_", "KAFKA", "CLUSTER_ID", "COMPOSE_", "RUST_LOG", "KCAT_")
+COMPILERS = {"cargo", "go", "javac", "mvn", "npm"}
+SLOW_RUNTIMES = {"java", "node"}
+
+current_test = None
+
+
+def require(*tools):
+    """Skips the test without these tools. A test that itself starts one need not call this."""
+    for tool in tools:
+        assert tool in prerequisites.TOOLS, f"list {tool} in prerequisites.py"
+        if not prerequisites.has(tool):
+            pytest.skip(f"needs {tool}")
+
+
+def require_own_network():
+    """Skips a test whose commands try the default addresses, unless no other cluster can be there."""
+    if not os.environ.get(own_network.VARIABLE):
+        pytest.skip("needs namespaces, and to be started by tests/run")
+
+
+def check_program(event, arguments):
+    """Sees each program that a test starts."""
+    if event != "subprocess.Popen" or current_test is None:
+        return
+    program = os.fspath(arguments[0])
+    if program in SLOW_RUNTIMES and not current_test.get_closest_marker("slow"):
+        pytest.fail(f"a test that starts {program} must be marked `slow`")
+    if program in prerequisites.TOOLS:
+        require(program)
+    if program in COMPILERS:
+        pytest.fail(f"{program} would delay the timers of other tests: run `tests/run programs` first")
+
+
+def pytest_load_initial_conftests():
+    for name in list(os.environ):
+        if (name.startswith(FOREIGN) and not name.startswith(SETTINGS)) or name.lower().endswith("_proxy"):
+            del os.environ[name]
+    # A background job of a script ignores SIGINT, and so would the commands to which tests send it.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    sys.addaudithook(check_program)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    global current_test
+    current_test = item
+    try:
+        return (yield)
+    finally:
+        current_test = None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(fixturedef):
+    """Marks the clusters that outlive a test, which then refuse faults."""
+    earlier = set(Cluster.running)
+    value = yield
+    if fixturedef.scope != "function":
+        for cluster in Cluster.running - earlier:
+            cluster.shared_by = fixturedef.argname
+    return value
+
+
+@pytest.fixture(scope="session", autouse=True)
+def empty_working_directory(tmp_path_factory):
+    """Commands use the cluster in ./minikafka-data, which in a clone may be the developer's."""
+    before = pathlib.Path.cwd()
+    os.chdir(tmp_path_factory.mktemp("cwd"))
+    yield
+    os.chdir(before)
+
+
+@pytest.fixture(autouse=True)
+def release_ports():
+    earlier = set(ports.claimed)
+    yield
+    for base in set(ports.claimed) - earlier - {cluster.base for cluster in Cluster.running}:
+        ports.release(base)

@@ -1,0 +1,25 @@
+"""Runs Apache Kafka's own command-line tools."""
+
+import subprocess
+
+import programs
+from cluster import ROOT
+
+TOOLS = {
+    "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
+    "kafka-verifiable-producer.sh": "org.apache.kafka.tools.VerifiableProducer",
+    "kafka-producer-perf-test.sh": "org.apache.kafka.tools.ProducerPerformance",
+    "kafka-get-offsets.sh": "org.apache.kafka.tools.GetOffsetShell",
+    "kafka-console-consumer.sh": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+    "kafka-reassign-partitions.sh": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
+    "kafka-broker-api-versions.sh": "org.apache.kafka.tools.BrokerApiVersionsCommand",
+}
+
+
+def install():
+    return programs.maven_jars(ROOT / "tests/kafka-tools/pom.xml", ROOT / "target/kafka-tools")
+
+
+def tool(name, *words, timeout=90):
+    command = ["java", *programs.JVM, "-cp", install(), TOOLS[name], *words]
+    return subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)

@@ -1,0 +1,79 @@
+"""The optional tools of the tests. As a script, names those that the given steps of tests/run lack."""
+
+import functools
+import os
+import shutil
+import socket
+import subprocess
+import sys
+
+# For each step, its optional tools and what is skipped without them.
+OPTIONAL = {
+    "format": {"rustfmt": "the format check"},
+    "lints": {"clippy": "the Rust lints"},
+    "javascript-lints": {"npm": "the JavaScript lints"},
+    "javascript-types": {"npm": "the JavaScript type check"},
+    "end-to-end": {
+        "kcat": "tests with kcat",
+        "openssl": "tests of TLS, SASL and OAuth that issue certificates",
+        "keytool": "tests of Java key stores",
+        "strace": "tests that delay or fail a sync",
+        "namespaces": "tests with a small file system, a firewall, three hosts or the default ports",
+        "ip": "tests with a firewall or three hosts",
+        "iptables": "the test with a firewall",
+        "curl": "the test with three hosts",
+        "IPv6": "tests on ::1",
+    },
+    "browser": {"chromium": "browser tests", "npm": "accessibility checks"},
+    "slow": {
+        "java": "tests with the Java client and Apache Kafka",
+        "javac": "tests with Java applications",
+        "mvn": "tests with the Java client and Apache Kafka",
+        "go": "tests with Go clients",
+        "npm": "tests with Node.js clients, and accessibility checks",
+        "chromium": "browser tests",
+    },
+}
+TOOLS = {tool for tools in OPTIONAL.values() for tool in tools}
+# Being on the path is not enough for these: rustup installs a stub, and a kernel or a container may refuse.
+PROBES = {
+    "rustfmt": "cargo fmt --version",
+    "clippy": "cargo clippy --version",
+    "namespaces": "unshare -rmn mount -t tmpfs tmpfs /tmp",
+    "iptables": "unshare -rn iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset",
+    "strace": "sleep 1 & strace -o /dev/null -p $!",
+}
+
+
+@functools.cache
+def has(tool):
+    if tool == "IPv6":
+        return has_ipv6()
+    if tool in PROBES:
+        return subprocess.run(PROBES[tool], shell=True, capture_output=True, check=False).returncode == 0
+    return shutil.which(tool) is not None
+
+
+def has_ipv6():
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
+def main(steps):
+    """Prints one line for each tool that is missing. Fails if nothing may be skipped."""
+    missing = [
+        (step, tool, skipped)
+        for step in steps
+        for tool, skipped in OPTIONAL.get(step, {}).items()
+        if not has(tool)
+    ]
+    for step, tool, skipped in missing:
+        print(f"{step}: without {tool}, skips {skipped}")
+    return int(bool(missing and os.environ.get("MINIKAFKA_NO_SKIPS")))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,213 @@
+"""The harness keeps the evidence of a failure, isolates tests, and reports what fails or skips."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import barrier
+import pytest
+import waiting
+from cluster import ROOT
+
+FAILURES = """
+import subprocess, pytest
+from cluster import BINARY, Cluster
+from config_support import small_cluster
+
+@pytest.fixture
+def own():
+    with small_cluster() as c:
+        yield c
+
+@pytest.fixture(scope="module")
+def shared():
+    with small_cluster() as c:
+        yield c
+
+@pytest.fixture(scope="module")
+def staged():
+    with small_cluster() as c:
+        c.create("staged", [[1]])
+
+def test_passes(own):
+    pass
+
+def test_fixture(own):
+    own.create("fixture", [[1]])
+    own.controllers[101].pause()
+    assert False
+
+def test_ended():
+    with small_cluster() as c:
+        c.create("ended", [[1]])
+    assert False
+
+def test_stages(staged):
+    pass
+
+def test_staged(staged):
+    assert False
+
+def test_command(command_logs):
+    with subprocess.Popen([BINARY, "lab", "scenario", "one-write"], stdout=subprocess.PIPE) as command:
+        next(line for line in command.stdout if line.startswith(b"1. "))
+        command_logs.scan()
+        command.send_signal(2)
+    assert False
+
+def test_shared(shared):
+    shared.brokers[1].kill()
+"""
+ISOLATION = """
+import os, subprocess
+
+def test_environment():
+    assert not {"MINIKAFKA_BOOTSTRAP", "KAFKA_NODE_ID"} & set(os.environ)
+    assert os.listdir() == []
+
+def test_compiler():
+    subprocess.run(["cargo", "--version"])
+
+def test_jvm():
+    subprocess.run(["java", "-version"])
+
+def test_optional_tool():
+    subprocess.run(["kcat", "-V"])
+"""
+SKIPS = {
+    "mark": "@pytest.mark.skipif(True, reason='no kcat')\ndef test(): pass",
+    "call": "def test(): pytest.skip('no kcat')",
+    "module": "pytest.skip('no kcat', allow_module_level=True)",
+}
+
+
+def run_tests(directory, source, **variables):
+    (directory / "test_inner.py").write_text(source)
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-rA",
+        "-p",
+        "no:cacheprovider",
+        "-c",
+        ROOT / "tests/pytest.ini",
+    ]
+    command += ["--rootdir", directory, directory]
+    variables = {"MINIKAFKA_TEST_FAILURES": str(directory / "kept"), "MINIKAFKA_NO_SKIPS": ""} | variables
+    return subprocess.run(
+        command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, check=False
+    )
+
+
+def test_a_failure_prints_and_keeps_the_log_and_events_of_each_node(tmp_path):
+    output = run_tests(tmp_path, FAILURES).stdout
+    assert "5 failed, 2 passed" in output
+    kept = {it.name.rpartition("_")[2]: it / "cluster-1" for it in (tmp_path / "kept").iterdir()}
+    assert set(kept) == {"fixture", "ended", "staged", "command", "shared"}
+    for directory in kept.values():
+        assert str(directory.parent) in output
+        for node in ("broker-1", "controller-101"):
+            assert (directory / f"{node}.log").read_text().splitlines()[-1][:100] in output
+    for name in ("fixture", "ended", "staged"):
+        assert f'"topic": "{name}"' in (kept[name] / "broker-1.events").read_text()
+    assert "end of cluster-1/broker-1.events" in output and "the node is paused" in output
+    assert "needs its own cluster, but the fixture `shared` shares this one" in output
+
+
+def test_tests_are_isolated_from_the_machine(tmp_path):
+    variables = {"MINIKAFKA_BOOTSTRAP": "127.0.0.1:1", "KAFKA_NODE_ID": "7", "PATH": str(tmp_path)}
+    output = run_tests(tmp_path, ISOLATION, **variables).stdout
+    assert "2 failed, 1 passed, 1 skipped" in output
+    assert "cargo would delay" in output and "must be marked `slow`" in output and "needs kcat" in output
+
+
+@pytest.mark.parametrize("how", SKIPS)
+def test_a_skip_fails_where_every_tool_is_required(tmp_path, how):
+    done = run_tests(tmp_path, f"import pytest\n{SKIPS[how]}", MINIKAFKA_NO_SKIPS="1")
+    assert "no kcat. MINIKAFKA_NO_SKIPS is set" in done.stdout
+    assert done.returncode not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+
+
+class Clock:
+    now = 0
+
+    def monotonic(self):
+        return self.now
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+
+def test_a_wait_outlasts_slow_progress_but_neither_a_stall_nor_a_cycle(monkeypatch):
+    def wait(position):
+        clock = Clock()
+        monkeypatch.setattr(waiting, "time", clock)
+        return waiting.eventually("the end", lambda: clock.now >= 100, 10, 1, lambda: position(clock.now))
+
+    assert wait(lambda now: now // 9)
+    for position in (lambda now: min(now, 50), lambda now: now % 2):
+        with pytest.raises(AssertionError, match="no progress for 10 s: the end"):
+            wait(position)
+
+
+@pytest.mark.parametrize(
+    ("leader", "follower", "pending"),
+    [
+        ({}, {}, []),
+        ({}, {"topic": "other"}, ["2 does not exist"]),
+        ({}, {"leader_epoch": 3}, ["2 is in another leader epoch"]),
+        ({}, {"leader_epoch": None, "offline_reason": "the disk is full"}, []),
+        ({"takes_writes": False}, {}, ["1 accepts no writes"]),
+        ({"followers": [{"broker": 2, "asked_ms_ago": None}]}, {}, ["2 has not fetched"]),
+        ({"followers": [{"broker": 3, "asked_ms_ago": None}]}, {}, []),
+        ({"isr": [1]}, {}, ["1 has the ISR [1]"]),
+    ],
+)
+def test_what_the_barrier_waits_for_while_broker_3_is_down(leader, follower, pending):
+    partition = {
+        "PartitionIndex": 0,
+        "LeaderId": 1,
+        "LeaderEpoch": 4,
+        "ReplicaNodes": [1, 2, 3],
+        "IsrNodes": [1, 2],
+    }
+    ready = {
+        "topic": "t",
+        "partition": 0,
+        "leader_epoch": 4,
+        "isr": [1, 2],
+        "followers": [],
+        "takes_writes": True,
+        "offline_reason": None,
+    }
+    states = {1: {"replicas": [ready | leader]}, 2: {"replicas": [ready | follower]}}
+    found = barrier.pending_replicas("t", partition, states, in_sync=True)
+    assert [it.removeprefix("t-0 on broker ") for it in found] == pending
+
+
+@pytest.mark.parametrize(
+    ("cargo", "no_skips", "code", "ending"),
+    [
+        ("true", "", 0, "all steps passed"),
+        ('[ "$2" != --all ]', "", 1, "FAILED: format"),
+        ('[ "$1" != build -a "$1" != test ]', "", 1, "FAILED: build\n"),
+        ('[ "$1 $2" != "clippy -q" -a "$1" != test ]', "", 1, "FAILED: lints rust"),
+        ('[ "$1" != clippy ]', "", 0, "lints: without clippy, skips the Rust lints\nall steps passed"),
+        ('[ "$1" != clippy ]', "1", 2, "skips the Rust lints\nFAILED: MINIKAFKA_NO_SKIPS"),
+        ("echo cargo 1.9.0; exit", "", 2, "or later (found 1.9.0)"),
+    ],
+)
+def test_the_runner_ends_with_what_failed_or_was_skipped(tmp_path, cargo, no_skips, code, ending):
+    (tmp_path / "tests/e2e").mkdir(parents=True)
+    for file in ("Cargo.toml", "tests/run", "tests/e2e/prerequisites.py"):
+        shutil.copy(ROOT / file, tmp_path / file)
+    (tmp_path / "cargo").write_text(f"#!/bin/sh\n{cargo} && echo cargo 1.999.0\n")
+    (tmp_path / "cargo").chmod(0o755)
+    (tmp_path / "python3").symlink_to(sys.executable)
+    command = [tmp_path / "tests/run", "format", "lints", "build", "rust"]
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "MINIKAFKA_NO_SKIPS": no_skips}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert ending in "".join((done.stdout + done.stderr).splitlines(keepends=True)[-2:])
+    assert done.returncode == code
