@@ -1,10 +1,11 @@
 """The images themselves: any user, process 1, the environment's defaults, the small one without a shell."""
-import json, os, subprocess, uuid
+import json, os, pathlib, subprocess, sys, uuid
 
 import pytest
 
 from lab import eventually
 
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 FULL = os.environ["MINIKAFKA_IMAGE"]
 SLIM = FULL.rsplit(":", 1)[0] + ":slim"
 
@@ -41,6 +42,21 @@ def test_one_node_without_settings(node, image, user):
     state = json.loads(docker("inspect", "--format", "{{json .State}}", name))
     assert state["ExitCode"] in (0, 143), state
     assert "controlled shutdown" in docker("logs", name).lower()
+
+
+@pytest.mark.parametrize("image", [FULL, SLIM])
+def test_an_image_has_the_licences_and_a_binary_that_prints_backtraces(image, tmp_path):
+    name = f"minikafka-test-{uuid.uuid4().hex[:8]}"
+    docker("create", "--name", name, image)
+    try:
+        docker("cp", f"{name}:/usr/share/doc/minikafka", str(tmp_path / "doc"))
+        docker("cp", f"{name}:/usr/bin/minikafka", str(tmp_path))
+    finally:
+        docker("rm", "-v", name, check=False)
+    for file in ("LICENSE", "THIRD-PARTY-NOTICES"):
+        assert (tmp_path / "doc" / file).read_bytes() == (ROOT / file).read_bytes()
+    assert list((tmp_path / "doc" / "glibc").iterdir())
+    subprocess.run([sys.executable, ROOT / "tools" / "check_backtrace.py", tmp_path / "minikafka"], check=True)
 
 
 def test_process_one_reaps(node):
