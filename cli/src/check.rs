@@ -1,7 +1,8 @@
 //! `minikafka check`: turns the flags into a run, prints its progress and report, and chooses the exit code.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{self, Write};
+use std::path::Path;
 
 use minikafka_check::{DIRECTORY_VARIABLE, Options, Report, Scenario, ScenarioReport, Status, Template};
 use minikafka_cluster::StopSignals;
@@ -18,7 +19,7 @@ pub(crate) fn run(args: &Check) -> Outcome<u8> {
     let options = options(args)?;
     options.validate().map_err(Failure::usage)?;
     let unwritable = |error| Failure::usage(format!("--junit: cannot write the file: {error}"));
-    let junit = args.junit.as_ref().map(File::create).transpose().map_err(unwritable)?;
+    let junit = args.junit.as_deref().map(create_with_parents).transpose().map_err(unwritable)?;
     let report = match check(&options) {
         Ok(report) => report,
         Err(failure) if failure.kind() == Kind::Interrupted => return Err(failure),
@@ -41,6 +42,13 @@ pub(crate) fn run(args: &Check) -> Outcome<u8> {
         Status::Broken => BROKEN,
         Status::Inconclusive => INCONCLUSIVE,
     })
+}
+
+fn create_with_parents(path: &Path) -> io::Result<File> {
+    if let Some(directory) = path.parent() {
+        std::fs::create_dir_all(directory)?;
+    }
+    File::create(path)
 }
 
 fn check(options: &Options) -> Outcome<Report> {
@@ -102,4 +110,19 @@ fn options(args: &Check) -> Outcome<Options> {
         timeout: args.timeout,
         report_dir: args.report_dir.clone(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directories_of_the_junit_file_are_created() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("reports/kafka/junit.xml");
+        create_with_parents(&path).expect("the directories are missing");
+        create_with_parents(&path).expect("the file exists");
+        assert!(path.is_file());
+        create_with_parents(&path.join("junit.xml")).expect_err("the parent is a file");
+    }
 }
