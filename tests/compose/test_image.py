@@ -29,6 +29,7 @@ def node():
 
     yield start
     for name in names:
+        print(docker("logs", "--tail=200", name, check=False))
         docker("rm", "-f", "-v", name, check=False)
 
 
