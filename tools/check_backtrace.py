@@ -29,8 +29,10 @@ def inject_panic(address: str) -> None:
 def log_of_a_panic(binary: Path, data_dir: str) -> str:
     command = [str(binary), "up", "--json", "--until-eof", "--brokers=1", "--controllers=1", "--base-port=0"]
     command += [f"--data-dir={data_dir}", "-Xminikafka.lab.faults.enable=true"]
-    # The empty environment has no RUST_BACKTRACE. Leaving the block closes the input, which stops the cluster.
-    with subprocess.Popen(command, env={}, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as cluster:
+    # Leaving the block closes the input, which stops the cluster.
+    with subprocess.Popen(
+        command, env={"RUST_BACKTRACE": "1"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as cluster:
         assert cluster.stdout
         ready = next((it for it in map(json.loads, cluster.stdout) if it["event"] == "ready"), None)
         if not ready:

@@ -93,7 +93,6 @@ fn exit_on_panic() {
     let print_message = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         print_message(info);
-        minikafka_node::print_backtrace();
         std::process::exit(101);
     }));
 }

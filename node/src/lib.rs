@@ -55,7 +55,7 @@ pub use load_config::{
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;
-pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic, print_backtrace};
+pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds};
 pub use ready_file::{ReadyFile, ReadyFileError};
 pub use security::{

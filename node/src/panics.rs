@@ -4,7 +4,6 @@
 //! [`PanicScope`], which stops that node alone. Both use the panic hook, because tokio catches the panics of
 //! tasks, including those that tonic and axum spawn.
 
-use std::backtrace::Backtrace;
 use std::cell::RefCell;
 use std::io::Write;
 use std::marker::PhantomData;
@@ -24,10 +23,9 @@ thread_local! {
 ///
 /// The process exits before unwinding releases any lock, and it writes no clean-shutdown marker.
 pub fn exit_on_panic() {
-    let print_message = panic::take_hook();
+    let print_backtrace = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        print_message(info);
-        print_backtrace();
+        print_backtrace(info);
         // The logger is avoided because the panic may have come from inside it.
         let _ = writeln!(
             std::io::stderr(),
@@ -36,17 +34,6 @@ pub fn exit_on_panic() {
         );
         std::process::exit(EXIT_CODE);
     }));
-}
-
-/// Prints a backtrace from a panic hook, because a panic may be too rare to repeat with `RUST_BACKTRACE=1`.
-///
-/// If that variable is set, this does nothing: Rust's own hook follows it.
-pub fn print_backtrace() {
-    if std::env::var_os("RUST_BACKTRACE").is_none() {
-        // A single write keeps the log lines of other threads from splitting the frames.
-        let text = format!("stack backtrace:\n{}", Backtrace::force_capture());
-        let _ = std::io::stderr().write_all(text.as_bytes());
-    }
 }
 
 fn describe(info: &PanicHookInfo<'_>) -> String {
@@ -138,37 +125,6 @@ impl Drop for PanicScopeGuard {
             && std::thread::panicking()
         {
             scope.record(format!("thread '{}' panicked", thread_name()));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-
-    #[test]
-    fn a_panic_prints_one_backtrace_unless_disabled() {
-        const NAME: &str = "panics::tests::a_panic_prints_one_backtrace_unless_disabled";
-        const IN_CHILD: &str = "MINIKAFKA_TEST_PANIC";
-        if std::env::var_os(IN_CHILD).is_some() {
-            exit_on_panic();
-            panic!("on purpose");
-        }
-        for (setting, backtraces) in [(None, 1), (Some("1"), 1), (Some("0"), 0)] {
-            let child = Command::new(std::env::current_exe().expect("the test binary"))
-                .args(["--exact", NAME, "--nocapture"])
-                .env(IN_CHILD, "1")
-                .env_remove("RUST_BACKTRACE")
-                .envs(setting.map(|value| ("RUST_BACKTRACE", value)))
-                .output()
-                .expect("the test binary runs");
-            let stderr = String::from_utf8_lossy(&child.stderr);
-            assert_eq!(child.status.code(), Some(EXIT_CODE), "{stderr}");
-            assert_eq!(stderr.matches("stack backtrace:").count(), backtraces, "{stderr}");
-            assert_eq!(stderr.contains(&format!("minikafka_node::{NAME}")), backtraces > 0, "{stderr}");
-            assert!(stderr.lines().last().is_some_and(|line| line.starts_with("FATAL")), "{stderr}");
         }
     }
 }
