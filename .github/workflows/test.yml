@@ -41,6 +41,11 @@ jobs:
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ inputs.full && 'full' || '' }}
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: test-failures
+          path: target/test-failures
 
   packages:
     runs-on: ubuntu-24.04

@@ -52,6 +52,8 @@ class Node:
 
     def signal(self, number):
         self.cluster.allow_fault()
+        if not self.alive():
+            raise ProcessLookupError(f"{self} has exited")
         os.kill(self.pid, number)
 
     def kill(self):
@@ -95,6 +97,12 @@ class Node:
     def alive(self):
         if self.child:
             return self.child.poll() is None
+        if "--lab" in self.cluster.flags and not self._has_process():
+            # The lab may have started it again.
+            self.pid = next(iter(processes_with("cmdline", f"--config\0{self.config}\0")), self.pid)
+        return self._has_process()
+
+    def _has_process(self):
         try:
             with open(f"/proc/{self.pid}/stat") as stat:
                 fields = stat.read().rsplit(")", 1)[1].split()
@@ -190,8 +198,8 @@ class Cluster:
 
     def up(self):
         begun = time.monotonic()
-        self.supervisor = subprocess.Popen([BINARY, "up", "--json", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides],
-                                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True)
+        self.supervisor = subprocess.Popen([BINARY, "up", "--json", "--until-eof", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides],
+                                           stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True)
         self.talk = []
         threading.Thread(target=self._listen, args=(self.supervisor,), daemon=True).start()
         threading.Thread(target=lambda p: self.talk.extend(p.stderr), args=(self.supervisor,), daemon=True).start()
@@ -277,6 +285,8 @@ class Cluster:
             except subprocess.TimeoutExpired:
                 self.supervisor.kill()
                 self.supervisor.wait()
+        if self.supervisor:
+            self.supervisor.stdin.close()
 
     # What the wire says ------------------------------------------------------------------------------------------------
 

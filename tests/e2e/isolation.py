@@ -51,8 +51,11 @@ def pytest_load_initial_conftests():
     for name in list(os.environ):
         if (name.startswith(FOREIGN) and not name.startswith(SETTINGS)) or name.lower().endswith("_proxy"):
             del os.environ[name]
-    # A background job of a script ignores SIGINT, and so would the commands to which tests send it.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+    # Fixtures stop their nodes after any of these. A background job of a script would otherwise ignore SIGINT,
+    # and so would the commands to which tests send it.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if number == signal.SIGINT or signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
     sys.addaudithook(check_program)
 
 
@@ -74,6 +77,8 @@ def pytest_fixture_setup(fixturedef):
     if fixturedef.scope != "function":
         for cluster in Cluster.running - earlier:
             cluster.shared_by = fixturedef.argname
+            if "--lab" in cluster.flags:
+                cluster.allow_fault()
     return value
 
 

@@ -40,8 +40,6 @@ class Lab:
         return cls(cluster.event("ready", 1)["ui"], cluster)
 
     def open(self, method, path, body=None, headers=None):
-        if self.cluster and method != "GET" and path.startswith("/v1/lab/"):
-            self.cluster.allow_fault()
         return request(self.address, method, path, body, {"X-Minikafka-Key": self.key, **(headers or {})})
 
     def call(self, method, path, body=None):
@@ -79,8 +77,6 @@ class Lab:
         self.act("heal")
         tables = self.until("the cluster is healthy", lambda t: t["meta"]["health"]["status"] == "healthy")
         if self.cluster:
-            for node in self.cluster.nodes:
-                node.pid = tables["nodes"][str(node.id)]["pid"]
             barrier.await_replicas(self.cluster, in_sync=True)
         return tables
 

@@ -15,7 +15,7 @@ OPTIONAL = {
     "javascript-types": {"npm": "the JavaScript type check"},
     "end-to-end": {
         "kcat": "tests with kcat",
-        "openssl": "tests of TLS, SASL and OAuth that issue certificates",
+        "openssl": "most process tests of TLS, SASL and OAuth",
         "keytool": "tests of Java key stores",
         "strace": "tests that delay or fail a sync",
         "namespaces": "tests with a small file system, a firewall, three hosts or the default ports",

@@ -7,6 +7,8 @@ import pytest
 
 seconds = collections.Counter()
 cpu_seconds = collections.Counter()
+# tests/run ends with the lines of this file. A pytest that a test starts must not add to it.
+SKIPS = os.environ.pop("MINIKAFKA_TEST_SKIPS", os.devnull)
 CPU_AT_START = pytest.StashKey[float]()
 
 
@@ -45,6 +47,10 @@ def pytest_runtest_logreport(report):
 
 
 def pytest_terminal_summary(terminalreporter):
+    reasons = collections.Counter(it.longrepr[-1] for it in terminalreporter.getreports("skipped"))
+    with open(SKIPS, "a") as file:
+        for reason, count in reasons.most_common():
+            print(f"{count} skipped: {reason.removeprefix('Skipped: ')}", file=file)
     if len(seconds) > 1:
         terminalreporter.section("seconds and CPU seconds per file")
         for file, duration in seconds.most_common():

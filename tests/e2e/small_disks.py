@@ -1,41 +1,17 @@
 """A cluster in which every node has a small file system of its own."""
 
 import contextlib
-import functools
-import inspect
 import os
 import pathlib
 import subprocess
-import sys
 import time
-from collections.abc import Callable
 from typing import Any
 
-import pytest
 from clients import ask, codec
 from cluster import BINARY, LAB, Cluster, Node, eventually
-from isolation import require
 
 KIB, MIB = 1 << 10, 1 << 20
 STORAGE_ERROR = 56
-IN_NAMESPACE = "MINIKAFKA_TEST_IN_NAMESPACE"
-
-
-def may_mount(test: Callable[..., None]) -> Callable[..., None]:
-    """Runs a test again in a mount namespace of its own. The test must take `request`."""
-
-    @functools.wraps(test)
-    def run(request: pytest.FixtureRequest, **arguments: Any) -> None:
-        if os.environ.get(IN_NAMESPACE):
-            return test(request, **arguments)
-        require("namespaces")
-        name = f"{inspect.getfile(test)}::{request.node.name}"
-        temporary = f"--basetemp={request.getfixturevalue('tmp_path')}"
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", temporary, name]
-        subprocess.run(["unshare", "-rm", *command], env={**os.environ, IN_NAMESPACE: "1"}, check=True)
-        return None
-
-    return run
 
 
 class SmallDiskNode(Node):

@@ -28,13 +28,10 @@ def variant(directory, old, new):
     return [sys.executable, directory / "app.py"]
 
 
-def in_its_tier(app):
-    """The gate runs one application. The unit tests of tools/check have a row for each mistake."""
-    return pytest.param(app, marks=() if EXAMPLES / app.source == LOSSY else pytest.mark.slow)
-
-
-@pytest.mark.parametrize("app", map(in_its_tier, MISTAKES), ids=str)
+@pytest.mark.slow
+@pytest.mark.parametrize("app", MISTAKES, ids=str)
 def test_a_mistake_is_caught_and_named(tmp_path, app):
+    """In the gate, the unit tests of tools/check have a row for each mistake."""
     judge(tmp_path, app, app.scenario)
 
 
@@ -53,8 +50,8 @@ def test_a_correct_application_passes(tmp_path, app):
     judge(tmp_path, app, "write-rejected,kill-before-commit")
 
 
-@pytest.mark.slow
-def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path):
+@pytest.mark.parametrize("in_browser", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path, in_browser):
     words = [
         BINARY,
         "check",
@@ -75,6 +72,8 @@ def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path
     assert (suite.get("tests"), suite.get("failures")) == ("2", "1")
     assert re.match(evidence, suite.find("testcase[@name='write-rejected']/failure").get("message"))
 
+    if not in_browser:
+        return
     replay = [
         BINARY,
         *re.search(r"replay: minikafka (.*)", result.stdout)[1].split(),

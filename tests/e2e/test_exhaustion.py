@@ -9,7 +9,7 @@ import sys
 import cluster as lab
 import pytest
 from clients import TOPIC, Raw, configure, produce_all, read_all
-from isolation import require
+from namespaces import in_namespaces
 from standalone import Standalone
 
 SMALL = ("--brokers", "1", "--controllers", "1")
@@ -33,8 +33,9 @@ def assert_recovered(c, topic, written):
     assert "replica_damaged" not in {event["kind"] for event in c.kinds(c.brokers[1])}
 
 
-def fill_the_disk(mount):
-    """Runs in a mount namespace of its own."""
+@in_namespaces()
+def test_writes_resume_after_a_full_disk(request, tmp_path):
+    mount = tmp_path
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", mount], check=True)
     ballast = mount / "ballast"
     ballast.write_bytes(bytes(3 << 20))
@@ -54,11 +55,6 @@ def fill_the_disk(mount):
         ballast.unlink()
         assert_recovered(c, "full", written)
         assert_recovered(c, "late", 0)
-
-
-def test_writes_resume_after_a_full_disk(tmp_path):
-    require("namespaces")
-    subprocess.run(["unshare", "-rm", sys.executable, __file__, tmp_path], check=True)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs prlimit")
@@ -113,7 +109,3 @@ def test_writes_do_not_wait_for_the_sync_of_a_closed_segment_that_is_missing(tmp
 def test_more_partitions_than_descriptors():
     flags = ["--partitions=200", "--open-files=160", "-Xminikafka.fast.failover.enable=true"]
     subprocess.run([sys.executable, lab.ROOT / "tests/performance/scale.py", *flags], check=True)
-
-
-if __name__ == "__main__":
-    fill_the_disk(pathlib.Path(sys.argv[1]))

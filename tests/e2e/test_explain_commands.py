@@ -13,11 +13,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cluster import BINARY, Cluster, eventually
+from isolation import require_own_network
 
 USAGE, CANNOT_CONNECT, TIMED_OUT = 2, 4, 5
 
 
 def run(command, bootstrap, **env):
+    # Where no broker responds, `explain` looks for a node at the HTTP port of a container.
+    require_own_network()
     program, *words = command.split()
     servers = ["--bootstrap-server", bootstrap] if bootstrap else []
     arguments = [BINARY, program, *(servers + words if program.endswith(".sh") else words + servers)]

@@ -1,20 +1,17 @@
 """Fast failover fences a crashed broker, and no other. Sessions outlast the tests, so none expires."""
 
-import os
 import subprocess
-import sys
 
 import pytest
 from clients import Writer, produce_all, read_all
 from cluster import Cluster, eventually
 from config_support import Log, covers, restart, small_cluster, wait
-from isolation import require
+from namespaces import in_namespaces
 
 KEY = "minikafka.fast.failover.enable"
 CONFIG = {KEY: "true", "broker.session.timeout.ms": 600_000, "broker.heartbeat.interval.ms": 100}
 # Longer than a probe's timeout.
 SILENCE_MS = 3000
-NAMESPACE = "/proc/self/ns/net"
 
 
 @pytest.fixture
@@ -100,9 +97,9 @@ def iptables(rule):
     subprocess.run(["iptables", *rule.split()], check=True)
 
 
-def filter_packets():
-    """Runs in a network namespace of its own."""
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+@in_namespaces("ip", "iptables")
+def test_dropped_packets_fence_nobody_and_a_false_fencing_loses_nothing(request):
+    assert not subprocess.check_output(["ip", "route"]), "the host's firewall must not be changed"
     with small_cluster(CONFIG, brokers=3) as c:
         await_watched(c)
         log = Log(c, {"min.insync.replicas": 2}, replicas=(1, 2, 3))
@@ -140,13 +137,3 @@ def filter_packets():
         written = {(offset, b"w%d" % n) for n, (_, code, offset, _) in enumerate(writer.end()) if code == 0}
         assert written <= set(read_all(c.bootstrap, log.name))
         assert fencings(c) == [1]
-
-
-def test_dropped_packets_fence_nobody_and_a_false_fencing_loses_nothing():
-    require("namespaces", "ip", "iptables")
-    subprocess.run(["unshare", "-rn", sys.executable, __file__, os.readlink(NAMESPACE)], check=True)
-
-
-if __name__ == "__main__":
-    assert os.readlink(NAMESPACE) != sys.argv[1], "the host's firewall must not be changed"
-    filter_packets()

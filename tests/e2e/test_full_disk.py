@@ -15,7 +15,8 @@ import pytest
 from clients import TOPIC, Raw, configure, elect, produce_all, read_all
 from cluster import BINARY, ROOT, Cluster, eventually
 from metrics import Metrics
-from small_disks import KIB, MIB, STORAGE_ERROR, SmallDisks, may_mount
+from namespaces import in_namespaces
+from small_disks import KIB, MIB, STORAGE_ERROR, SmallDisks
 
 SEGMENT = 256 * KIB
 HOUR_MS = 3_600_000
@@ -32,7 +33,7 @@ def offsets(c, topic, node):
     return state["log_start_offset"], state["high_watermark"], state["log_end_offset"]
 
 
-@may_mount
+@in_namespaces()
 def test_a_full_follower_waits_at_a_log_start_inside_a_batch(request, tmp_path):
     with SmallDisks(tmp_path, combined=False) as c:
         follower = c.brokers[2]
@@ -64,7 +65,7 @@ def test_a_full_follower_waits_at_a_log_start_inside_a_batch(request, tmp_path):
 
 
 @pytest.mark.parametrize("segment", [SEGMENT, 1 << 30], ids=["closed_segments", "active_segment"])
-@may_mount
+@in_namespaces()
 def test_delete_records_frees_a_full_follower(request, tmp_path, segment):
     # Only the follower fills up. The leader has space for all records, whenever it deletes its segments.
     with SmallDisks(tmp_path, combined=False, size=16 * MIB) as c:
@@ -124,7 +125,7 @@ def restart_all(c):
 
 
 @pytest.mark.parametrize("combined", [True, False], ids=["combined", "separate"])
-@may_mount
+@in_namespaces()
 def test_the_documented_steps_free_three_full_disks(request, tmp_path, combined):
     find, *ways, verify = documented_steps()
     assert len(ways) == 3
@@ -167,7 +168,7 @@ def test_the_documented_steps_free_three_full_disks(request, tmp_path, combined)
         assert not any("The replica is damaged" in node.log() for node in c.nodes)
 
 
-@may_mount
+@in_namespaces()
 def test_delete_records_frees_full_disks_without_a_quorum(request, tmp_path):
     with SmallDisks(tmp_path, combined=False, size=3 * MIB) as c:
         c.create("t", [[1, 2, 3]], internal_segment_bytes=SEGMENT)
@@ -184,7 +185,7 @@ def test_delete_records_frees_full_disks_without_a_quorum(request, tmp_path):
         assert len(read_all(c.bootstrap, "t", start=1510, count=540)) == 540
 
 
-@may_mount
+@in_namespaces()
 def test_groups_and_transactions_move_away_from_a_full_broker(request, tmp_path):
     config = {
         "transaction.state.log.num.partitions": 3,
@@ -257,7 +258,7 @@ def test_a_leader_without_descriptors_hands_over():
         assert produce_all(c.bootstrap, "t", [b"after"]) == [(b"after", None, 1)]
 
 
-@may_mount
+@in_namespaces()
 def test_preallocated_space_is_released_by_a_roll_and_on_a_full_disk(request, tmp_path):
     with SmallDisks(tmp_path, combined=False, size=16 * MIB) as c:
         broker = c.brokers[1]

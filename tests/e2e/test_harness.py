@@ -8,7 +8,7 @@ import sys
 import barrier
 import pytest
 import waiting
-from cluster import ROOT
+from cluster import ROOT, processes_with
 
 FAILURES = """
 import subprocess, pytest
@@ -75,6 +75,17 @@ def test_jvm():
 def test_optional_tool():
     subprocess.run(["kcat", "-V"])
 """
+TERMINATED = """
+import os, signal, time
+from config_support import small_cluster
+
+def test():
+    with small_cluster() as c:
+        c.brokers[1].kill()
+        c.brokers[1].start()
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(60)
+"""
 SKIPS = {
     "mark": "@pytest.mark.skipif(True, reason='no kcat')\ndef test(): pass",
     "call": "def test(): pytest.skip('no kcat')",
@@ -114,6 +125,11 @@ def test_a_failure_prints_and_keeps_the_log_and_events_of_each_node(tmp_path):
         assert f'"topic": "{name}"' in (kept[name] / "broker-1.events").read_text()
     assert "end of cluster-1/broker-1.events" in output and "the node is paused" in output
     assert "needs its own cluster, but the fixture `shared` shares this one" in output
+
+
+def test_no_node_outlives_a_terminated_run(tmp_path):
+    assert run_tests(tmp_path, TERMINATED, MARK=str(tmp_path)).returncode == pytest.ExitCode.INTERRUPTED
+    assert processes_with("environ", f"MARK={tmp_path}") == []
 
 
 def test_tests_are_isolated_from_the_machine(tmp_path):

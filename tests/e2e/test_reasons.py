@@ -22,7 +22,7 @@ def test_a_refused_batch_is_an_event(c, topic):
 
 
 def test_every_event_of_these_kinds_has_a_reason_in_one_word(c, topic):
-    c.create(topic, [[3, 1, 2]], min_insync_replicas=1)
+    c.create(topic, [[3, 1, 2], [1, 2, 3]], min_insync_replicas=1)
     c.brokers[3].kill()
     eventually("another leads", lambda: c.partition(topic, at=1)["leader"] == 1, SESSION * 2 + 5)
     await_replicas(c)

@@ -53,9 +53,18 @@ def test_all_streams_of_a_broker_share_the_rate(c, side):
     total = size(log, 1)
     started = time.monotonic()
     move(log, [[1, 2], [1, 3 if side == "leader" else 2]] * 3)
-    eventually("the copy is complete", lambda: size(log, 2, 3) == total, 10, progress=lambda: size(log, 2, 3))
-    # A busy machine can only lower the rate. The unit tests of `TokenBucket` show that it is reached.
+    samples = []
+
+    def copied():
+        samples.append((size(log, 2, 3), time.monotonic()))
+        return samples[-1][0]
+
+    eventually("the copy is complete", lambda: samples[-1][0] == total, 10, progress=copied)
     assert total / (time.monotonic() - started) < 1.1 * RATE
+    # A busy machine can only lower the rate, so the best second counts.
+    assert (
+        max((b[0] - a[0]) / (b[1] - a[1]) for a, b in zip(samples, samples[20:], strict=False)) > 0.9 * RATE
+    )
     wait("the replicas are in sync", lambda: all(len(log.state(partition=p)["isr"]) == 2 for p in range(6)))
 
 

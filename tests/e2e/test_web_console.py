@@ -12,8 +12,10 @@ import time
 import clients
 import pytest
 import web
+from barrier import await_replicas
 from cluster import BINARY, LAB, Cluster, eventually
 from confluent_kafka import Consumer, Producer, TopicPartition
+from group_support import Group, configs
 from lab_client import Lab, request
 from web import button, expect
 
@@ -512,3 +514,30 @@ def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab,
                 assert json.load(response)["code"] == "no_lab"
         finally:
             server.terminate()
+
+
+def test_the_actions_work_without_a_browser(c, lab):
+    lab.call("POST", "/v1/topics", {"name": "orders", "partitions": 1, "replication_factor": 3})
+    await_replicas(c)
+    lab.call("PATCH", "/v1/topic?name=orders", {"partitions": 2, "configs": {"retention.ms": "3600000"}})
+    await_replicas(c)
+    assert c.partition("orders", 1)["isr"] == [1, 2, 3]
+    assert configs(c.brokers[1], clients.TOPIC, "orders")["retention.ms"] == "3600000"
+    eventually("the console has the topic", lambda: lab.call("GET", "/v1/topic?name=orders"), 30)
+    lab.call("POST", "/v1/topic/records?name=orders", {"partition": 0, "value": "aGk="})
+    assert clients.read_all(c.bootstrap, "orders") == [(0, b"hi")]
+
+    group = Group(c, "billing")
+    await_replicas(c)
+    assert group.commit("orders", 1) == 0
+    eventually(
+        "the console has the group", lambda: "orders" in str(lab.call("GET", "/v1/group?name=billing")), 30
+    )
+    lab.call("POST", "/v1/group/offsets?name=billing", {"preview": {"topic": "orders", "to": "earliest"}})
+    assert group.offsets() == [1]
+    lab.call("POST", "/v1/group/offsets?name=billing", {"apply": {"topic": "orders", "offsets": [[0, 0]]}})
+    assert group.offsets() == [0]
+
+    lab.call("DELETE", "/v1/topic?name=orders")
+    await_replicas(c)
+    assert "orders" not in [it["Name"] for it in c.metadata()["Topics"]]
