@@ -1,15 +1,12 @@
 //! Runs `log dump` on files that Apache Kafka wrote.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
+
+use crate::isolated::minikafka;
 
 fn dump(words: &[&str], file: &Path) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_minikafka"))
-        .args(["log", "dump"])
-        .args(words)
-        .arg(file)
-        .output()
-        .expect("the command runs")
+    minikafka(&[&["log", "dump"], words, &[&file.to_string_lossy()]].concat())
 }
 
 fn find(directory: &Path, suffix: &str) -> Option<PathBuf> {

@@ -1,24 +1,12 @@
 //! Tests exit codes and the use of standard output and standard error.
 
 use std::net::TcpListener;
-use std::process::{Command, Output, Stdio};
+use std::process::Output;
 
-fn minikafka(words: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_minikafka"))
-        .args(words)
-        .env_remove("MINIKAFKA_BOOTSTRAP")
-        .stdin(Stdio::null())
-        .output()
-        .expect("the command runs")
-}
+use crate::isolated::{BINARY, closed_address, minikafka, run};
 
 fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address").port()
 }
 
 #[test]
@@ -44,8 +32,8 @@ fn wrong_usage_is_2() {
         &["consume", "t", "--from", "middle"],
         &["consume", "t", "-f", "%q"],
         &["consume", "t", "--to", "beginning"],
-        &["up", "--brokers", "0"],
-        &["up", "-X", "nothing"],
+        &["up", "--base-port=0", "--brokers", "0"],
+        &["up", "--base-port=0", "-X", "nothing"],
         &["topic", "list", "--timeout", "soon"],
         &["topic", "list", "-b", "nowhere"],
         &["produce", "t", "--acks", "2"],
@@ -62,13 +50,9 @@ fn wrong_usage_is_2() {
 
 #[test]
 fn the_http_variable_does_not_require_trace() {
-    let address = format!("127.0.0.1:{}", free_port());
-    let output = Command::new(env!("CARGO_BIN_EXE_minikafka"))
-        .args(["produce", "t", "-b", &address, "--timeout", "300ms"])
-        .env("KAFKA_MINIKAFKA_HTTP_LISTEN", "127.0.0.1:9644")
-        .stdin(Stdio::null())
-        .output()
-        .expect("the command runs");
+    let address = closed_address();
+    let words = ["produce", "t", "-b", &address, "--timeout", "300ms"];
+    let output = run(BINARY, &words, &[("KAFKA_MINIKAFKA_HTTP_LISTEN", &address)]);
     assert_ne!(output.status.code(), Some(2), "{}", stderr(&output));
 }
 
@@ -80,7 +64,7 @@ fn a_misspelled_client_key_gets_a_suggestion() {
 
 #[test]
 fn an_unreachable_broker_is_4_and_names_the_address() {
-    let address = format!("127.0.0.1:{}", free_port());
+    let address = closed_address();
     for command in [
         &["topic", "list"][..],
         &["consume", "t"],
@@ -97,7 +81,7 @@ fn an_unreachable_broker_is_4_and_names_the_address() {
 
 #[test]
 fn json_output_applies_to_errors() {
-    let address = format!("127.0.0.1:{}", free_port());
+    let address = closed_address();
     let output = minikafka(&["topic", "list", "-b", &address, "-o", "json"]);
     let error: serde_json::Value = serde_json::from_str(&stderr(&output)).expect("one JSON object");
     assert_eq!(error["error"]["code"], 4);
@@ -135,8 +119,16 @@ fn base_with_second_broker_port_taken() -> (u16, TcpListener) {
 fn up_names_every_bad_setting_and_makes_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data");
-    let words =
-        ["up", "--data-dir", &data.to_string_lossy(), "-X", "min.insync.replica=2", "-X", "num.partitions=x"];
+    let words = [
+        "up",
+        "--base-port=0",
+        "--data-dir",
+        &data.to_string_lossy(),
+        "-X",
+        "min.insync.replica=2",
+        "-X",
+        "num.partitions=x",
+    ];
     let output = minikafka(&words);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     assert!(stderr(&output).contains("did you mean min.insync.replicas?"), "{}", stderr(&output));
@@ -154,7 +146,8 @@ fn up_leaves_unrelated_files_alone() {
     let directory = tempfile::tempdir().expect("a directory");
     let cat = directory.path().join("cat.jpg");
     std::fs::write(&cat, "a cat").expect("written");
-    let output = minikafka(&["up", "--fresh", "--data-dir", &directory.path().to_string_lossy()]);
+    let output =
+        minikafka(&["up", "--base-port=0", "--fresh", "--data-dir", &directory.path().to_string_lossy()]);
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     assert!(stderr(&output).contains("cat.jpg"), "{}", stderr(&output));
     assert!(cat.exists());
@@ -170,15 +163,15 @@ fn kafkas_tools_go_by_their_names() {
     assert_eq!(stderr(&output), text);
     let directory = tempfile::tempdir().expect("a directory");
     let link = directory.path().join("kafka-topics.sh");
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_minikafka"), &link).expect("a link");
-    let output = Command::new(&link).args(["--list", "--nosuch"]).output().expect("the tool runs");
+    std::os::unix::fs::symlink(BINARY, &link).expect("a link");
+    let output = run(&link, &["--list", "--nosuch"], &[]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).starts_with("nosuch is not a recognized option\n"), "{}", stderr(&output));
 }
 
 #[test]
 fn tools_run_by_short_name_and_by_class() {
-    let address = format!("127.0.0.1:{}", free_port());
+    let address = closed_address();
     let output = minikafka(&["kafka-cli.sh", "topics", "--create"]);
     assert!(stderr(&output).starts_with("Missing required argument \"[topic]\"\n"), "{}", stderr(&output));
     let output =
