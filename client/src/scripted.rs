@@ -1,7 +1,11 @@
 //! An in-process test broker with a real socket, in-memory logs and scripted failures.
+//!
+//! It shares a thread with the client. Tests use `start_paused`, so that time passes only while both are idle, and
+//! a busy machine causes no timeout.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
@@ -75,8 +79,8 @@ pub(crate) struct Model {
     pub(crate) max_message_bytes: usize,
     /// The epoch and end offset that OffsetForLeaderEpoch returns.
     pub(crate) epoch_end: Option<(i32, i64)>,
-    /// The port of broker 2, the preferred read replica for consumers with a rack.
-    pub(crate) near: Option<u16>,
+    /// Whether broker 2 is the preferred read replica for consumers with a rack.
+    pub(crate) redirects_reads: bool,
     /// The maximum version of each API.
     pub(crate) newest: BTreeMap<i16, i16>,
     pub(crate) calls: BTreeMap<i16, usize>,
@@ -84,7 +88,7 @@ pub(crate) struct Model {
     port: u16,
 }
 
-/// A running broker, which stops when dropped.
+/// A running broker, which stops when dropped. It then keeps its port from other tests, and closes every connection.
 pub(crate) struct Scripted {
     model: Arc<Mutex<Model>>,
     pub(crate) port: u16,
@@ -105,26 +109,37 @@ impl Scripted {
             min_insync_replicas: 2,
             max_message_bytes: usize::MAX,
             epoch_end: None,
-            near: None,
+            redirects_reads: false,
             newest: BTreeMap::new(),
             calls: BTreeMap::new(),
             script: BTreeMap::new(),
             port,
         }));
         let stop = CancellationToken::new();
-        let (shared, stopped) = (model.clone(), stop.clone());
+        let shared = model.clone();
+        let stopped = stop.clone();
         tokio::spawn(async move {
-            let accept = async {
-                loop {
-                    let (socket, _) = listener.accept().await.expect("a connection");
+            loop {
+                let (socket, _) = listener.accept().await.expect("a connection");
+                // Nagle's algorithm would hold a response back in real time.
+                if !stopped.is_cancelled() && socket.set_nodelay(true).is_ok() {
                     tokio::spawn(
                         stopped.child_token().run_until_cancelled_owned(serve(socket, shared.clone())),
                     );
                 }
-            };
-            stopped.run_until_cancelled(accept).await
+            }
         });
+        tokio::spawn(step_clock());
         Scripted { model, port, _stop: stop.drop_guard() }
+    }
+
+    /// Starts brokers 1 and 2 with one partition. Each lists both, because a client gets metadata from either.
+    pub(crate) async fn pair() -> [Scripted; 2] {
+        let brokers = [Scripted::start(1).await, Scripted::start(1).await];
+        for broker in &brokers {
+            broker.model().brokers = Some((brokers[0].port, brokers[1].port));
+        }
+        brokers
     }
 
     pub(crate) fn model(&self) -> MutexGuard<'_, Model> {
@@ -231,6 +246,15 @@ impl Log {
     }
 }
 
+/// Limits a paused clock to small steps. It would otherwise jump to the next timeout while bytes are in a socket.
+async fn step_clock() {
+    loop {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        // Not every kernel delivers loopback traffic within the write.
+        std::thread::sleep(Duration::from_micros(20));
+    }
+}
+
 async fn serve(socket: TcpStream, model: Arc<Mutex<Model>>) {
     let codec = LengthDelimitedCodec::builder().max_frame_length(64 << 20).new_codec();
     let mut framed = Framed::new(socket, codec);
@@ -249,7 +273,11 @@ async fn serve(socket: TcpStream, model: Arc<Mutex<Model>>) {
             (Action::ServeWithoutResponse, _) | (_, None) => {}
             (action, Some(response)) => {
                 if let Action::ServeLate(millis) = action {
-                    tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
+                    tokio::time::sleep(Duration::from_millis(millis)).await;
+                }
+                if request.key == ApiKey::Fetch {
+                    // A consumer fetches again at once. Without a wait, the thread would never be idle.
+                    tokio::time::sleep(Duration::from_millis(1)).await;
                 }
                 // The codec writes the four length bytes itself.
                 let bytes = response.to_bytes().slice(4..);
@@ -257,7 +285,7 @@ async fn serve(socket: TcpStream, model: Arc<Mutex<Model>>) {
                     return;
                 }
                 if let Action::Throttle(millis) = action {
-                    tokio::time::sleep(std::time::Duration::from_millis(millis.into())).await;
+                    tokio::time::sleep(Duration::from_millis(millis.into())).await;
                 }
             }
         }
@@ -361,7 +389,7 @@ impl Model {
             error_code: if name.contains(' ') { 17 } else { 3 },
             ..Default::default()
         });
-        let (first, second) = self.brokers.map_or((self.port, self.near), |(one, two)| (one, Some(two)));
+        let (first, second) = self.brokers.map_or((self.port, None), |(one, two)| (one, Some(two)));
         let ports = [Some(first), second].into_iter().flatten();
         let brokers = (1..).zip(ports).map(|(node_id, port)| MetadataBroker {
             node_id,
@@ -422,8 +450,8 @@ impl Model {
                 let behind = |batch: &&Bytes| {
                     BatchHeader::parse(batch).expect("a batch").last_offset().0 >= wanted.fetch_offset
                 };
-                let near = self.near.filter(|_| !request.rack_id.is_empty());
-                let records = if error_code == 0 && near.is_none() {
+                let near = self.redirects_reads && !request.rack_id.is_empty();
+                let records = if error_code == 0 && !near {
                     log.batches.iter().filter(behind).cloned().collect()
                 } else {
                     Vec::new()
@@ -434,7 +462,7 @@ impl Model {
                     high_watermark: log.end,
                     last_stable_offset: log.end,
                     log_start_offset: 0,
-                    preferred_read_replica: if near.is_some() { 2 } else { -1 },
+                    preferred_read_replica: if near { 2 } else { -1 },
                     records: records.into(),
                     ..Default::default()
                 }
@@ -495,10 +523,10 @@ impl Model {
 
 /// Polls `condition` until it holds. Panics after five seconds.
 pub(crate) async fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let begun = std::time::Instant::now();
+    let begun = tokio::time::Instant::now();
     while !condition() {
-        assert!(begun.elapsed() < std::time::Duration::from_secs(5), "not within 5 s: {what}");
-        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        assert!(begun.elapsed() < Duration::from_secs(5), "not within 5 s: {what}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 

@@ -11,15 +11,7 @@ async fn write(client: &Client, partition: i32) {
     client.producer().send(record).await.expect("queued").await.expect("stored");
 }
 
-async fn two_brokers() -> [Scripted; 2] {
-    let brokers = [Scripted::start(1).await, Scripted::start(1).await];
-    for broker in &brokers {
-        broker.model().brokers = Some((brokers[0].port, brokers[1].port));
-    }
-    brokers
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_topic_is_followed_without_topic_ids() {
     for version in [8, 9] {
         let broker = Scripted::start(1).await;
@@ -35,16 +27,16 @@ async fn a_recreated_topic_is_followed_without_topic_ids() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejected_admin_call_goes_to_the_controller() {
-    let [other, controller] = two_brokers().await;
+    let [other, controller] = Scripted::pair().await;
     other.model().leader = 2;
     other.script(ApiKey::CreateTopics, [1], Action::Refuse(41));
     other.client(&[]).admin().create_topics(&[NewTopic::new("n")], false).await.expect("created");
     assert_eq!([other, controller].map(|broker| broker.calls(ApiKey::CreateTopics)), [1, 1]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn special_offsets_need_a_version_that_knows_them() {
     let broker = Scripted::start(1).await;
     for (spec, first) in [
@@ -61,7 +53,7 @@ async fn special_offsets_need_a_version_that_knows_them() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_was_just_added_can_be_used() {
     let broker = Scripted::start(1).await;
     let client = broker.client(&[]);
@@ -74,7 +66,7 @@ async fn a_partition_that_was_just_added_can_be_used() {
     assert!(matches!(record, Some(Ok(_))), "{record:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn throttled_time_does_not_count_towards_the_request_timeout() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Throttle(3500));
@@ -85,7 +77,7 @@ async fn throttled_time_does_not_count_towards_the_request_timeout() {
     assert_eq!(broker.calls(ApiKey::Produce), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn slow_metadata_is_awaited() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Metadata, [1], Action::ServeLate(3500));
@@ -93,18 +85,18 @@ async fn slow_metadata_is_awaited() {
     assert_eq!(broker.calls(ApiKey::Metadata), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn overdue_metadata_is_requested_from_another_broker() {
-    let [paused, other] = two_brokers().await;
+    let [paused, other] = Scripted::pair().await;
     paused.script(ApiKey::Metadata, 1..100, Action::ServeWithoutResponse);
     let servers = format!("{},{}", paused.address(), other.address());
     let client = paused.client(&[("bootstrap.servers", &servers), ("default.api.timeout.ms", "20000")]);
     assert_eq!(client.admin().list_topics().await.expect("listed"), [TOPIC]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broker_can_require_a_new_bootstrap() {
-    let [bootstrap, old] = two_brokers().await;
+    let [bootstrap, old] = Scripted::pair().await;
     for broker in [&bootstrap, &old] {
         broker.model().brokers = Some((old.port, old.port));
     }
@@ -115,7 +107,7 @@ async fn a_broker_can_require_a_new_bootstrap() {
     assert_eq!(client.admin().list_topics().await.expect("listed"), [TOPIC]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_epoch_that_the_leader_does_not_know_is_a_truncation() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
@@ -129,7 +121,7 @@ async fn an_epoch_that_the_leader_does_not_know_is_a_truncation() {
     assert!(matches!(consumer.next().await, Some(Ok(record)) if record.offset == Offset(0)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn variables_of_kubernetes_and_images_are_skipped() {
     let names =
         ["PORT", "SERVICE_HOST", "PORT_9092_TCP_ADDR", "0_EXTERNAL_PORT", "HEAP_OPTS", "HOME", "ACKS"];
@@ -139,9 +131,9 @@ async fn variables_of_kubernetes_and_images_are_skipped() {
     assert!(Client::builder().with_variables("KAFKA_", [("KAFKA_AKCS".into(), "1".into())]).is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broker_with_stale_metadata_is_not_the_only_one_queried() {
-    let brokers = two_brokers().await;
+    let brokers = Scripted::pair().await;
     // Broker 2 appears only after the client has connected to broker 1.
     let both = brokers[0].model().brokers.take();
     let client = brokers[0].client(&[("metadata.max.age.ms", "5")]);

@@ -14,7 +14,7 @@ async fn next(consumer: &mut Consumer) -> (i64, String) {
     (record.offset.0, String::from_utf8_lossy(&value).into_owned())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_come_in_order_and_the_end_is_noticed() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a", "b"]);
@@ -32,7 +32,7 @@ async fn records_come_in_order_and_the_end_is_noticed() {
     assert_eq!(positions.position(TOPIC, 0), Some(Offset(3)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_seek_drops_what_is_buffered() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a", "b", "c"]);
@@ -43,7 +43,7 @@ async fn a_seek_drops_what_is_buffered() {
     assert_eq!(next(&mut consumer).await.0, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reading_resumes_after_failures() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
@@ -55,7 +55,7 @@ async fn reading_resumes_after_failures() {
     assert_eq!(next(&mut consumer).await, (0, "a".to_owned()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_offset_out_of_range_follows_the_policy() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
@@ -70,19 +70,18 @@ async fn an_offset_out_of_range_follows_the_policy() {
     assert_eq!(next(&mut consumer).await.0, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_frozen_leader_is_not_awaited_once_another_leads() {
-    let (old, new) = (Scripted::start(1).await, Scripted::start(1).await);
+    let [old, new] = Scripted::pair().await;
     for broker in [&old, &new] {
         broker.append(0, &["a"]);
-        // Both brokers return the same metadata.
-        broker.model().brokers = Some((old.port, new.port));
     }
     let client = old.client(&[("request.timeout.ms", "3600000"), ("delivery.timeout.ms", "7200000")]);
     let mut consumer = client.consumer().assign(TOPIC, 0, Start::Earliest).start();
     assert_eq!(next(&mut consumer).await.0, 0);
     old.script(ApiKey::Fetch, 1..100_000, Action::ServeWithoutResponse);
-    eventually("the old leader is silent", || old.calls(ApiKey::Fetch) > 0).await;
+    let served = old.calls(ApiKey::Fetch);
+    eventually("the old leader is silent", || old.calls(ApiKey::Fetch) > served).await;
     for broker in [&old, &new] {
         let mut model = broker.model();
         (model.leader, model.leader_epoch) = (2, 4);
@@ -93,7 +92,7 @@ async fn a_frozen_leader_is_not_awaited_once_another_leads() {
     assert_eq!(record.expect("the consumer finds the new leader"), (1, "b".to_owned()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_batch_does_not_affect_others() {
     let broker = Scripted::start(1).await;
     for value in ["a", "b", "c", "d"] {
@@ -118,7 +117,7 @@ async fn a_corrupt_batch_does_not_affect_others() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn truncation_of_consumed_records_is_reported() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
@@ -145,7 +144,7 @@ async fn truncation_of_consumed_records_is_reported() {
     assert_eq!((record.offset, record.leader_epoch), (Offset(1), Some(LeaderEpoch(4))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_change_without_truncation_is_silent() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
@@ -157,7 +156,7 @@ async fn a_leader_change_without_truncation_is_silent() {
     assert!(broker.calls(ApiKey::OffsetForLeaderEpoch) >= 1, "the position was checked");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_paused_partition_is_not_fetched() {
     let broker = Scripted::start(2).await;
     broker.append(0, &["a"]);
@@ -172,10 +171,10 @@ async fn a_paused_partition_is_not_fetched() {
     assert_eq!(record.partition.0, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_preferred_read_replica_is_used() {
-    let (leader, follower) = (Scripted::start(1).await, Scripted::start(1).await);
-    leader.model().near = Some(follower.port);
+    let [leader, follower] = Scripted::pair().await;
+    leader.model().redirects_reads = true;
     follower.append(0, &["a"]);
     let near = leader.client(&[("client.rack", "b")]);
     let mut consumer = near.consumer().assign(TOPIC, 0, Start::At(Offset(0))).start();
@@ -183,27 +182,25 @@ async fn the_preferred_read_replica_is_used() {
     assert_eq!(consumer.positions().near_replica(TOPIC, 0).map(|id| id.0), Some(2));
     // When the follower stops, the consumer falls back to the leader.
     leader.append(0, &["a", "b"]);
-    leader.model().near = None;
+    leader.model().redirects_reads = false;
     drop(follower);
     assert_eq!(next(&mut consumer).await, (1, "b".to_owned()));
     assert_eq!(consumer.positions().near_replica(TOPIC, 0), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lagging_read_replica_does_not_reset_the_position() {
-    let (leader, follower) = (Scripted::start(1).await, Scripted::start(1).await);
+    let [leader, follower] = Scripted::pair().await;
     leader.append(0, &["a", "b", "c"]);
-    leader.model().near = Some(follower.port);
-    // Each scripted broker lists only itself, so metadata must come from the leader.
-    follower.script(ApiKey::Metadata, 1..1000, Action::Close);
+    leader.model().redirects_reads = true;
     let near = leader.client(&[("client.rack", "b"), ("auto.offset.reset", "earliest")]);
     let mut consumer = near.consumer().assign(TOPIC, 0, Start::At(Offset(2))).start();
     eventually("the follower was asked", || follower.calls(ApiKey::Fetch) > 0).await;
-    leader.model().near = None;
+    leader.model().redirects_reads = false;
     assert_eq!(next(&mut consumer).await, (2, "c".to_owned()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn truncation_discards_buffered_records() {
     let broker = Scripted::start(1).await;
     broker.append(0, &["a"]);
@@ -230,7 +227,7 @@ async fn truncation_discards_buffered_records() {
     assert_eq!(next(&mut consumer).await, (1, "B".to_owned()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idle_partition_is_not_polled_while_a_busy_one_is_drained() {
     let broker = Scripted::start(2).await;
     let builder = broker.client(&[]).consumer().assign(TOPIC, 0, Start::Earliest);

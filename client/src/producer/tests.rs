@@ -29,7 +29,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|n| n.to_string()).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_are_stored_in_order_and_get_their_offsets() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[]).producer();
@@ -41,7 +41,7 @@ async fn records_are_stored_in_order_and_get_their_offsets() {
     assert_eq!((report.delivered, report.failed, report.given_up), (50, 0, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn order_and_uniqueness_survive_every_kind_of_failure() {
     for action in
         [Action::Refuse(19), Action::Refuse(6), Action::Close, Action::ServeAndClose, Action::Refuse(7)]
@@ -57,7 +57,7 @@ async fn order_and_uniqueness_survive_every_kind_of_failure() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_idempotence_order_survives_refusals() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1, 2, 4, 7], Action::Refuse(19));
@@ -69,7 +69,7 @@ async fn without_idempotence_order_survives_refusals() {
     assert_eq!(broker.calls(ApiKey::InitProducerId), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_timeout_reports_the_last_broker_error() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, 1..1000, Action::Refuse(19));
@@ -87,7 +87,7 @@ async fn a_timeout_reports_the_last_broker_error() {
     assert!(error.to_string().contains("min ISR 2"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_epoch_is_bumped_after_a_delivery_timeout() {
     let broker = Scripted::start(1).await;
     // The first record is stored; the second never reaches the log, and its producer cannot know.
@@ -104,7 +104,7 @@ async fn the_epoch_is_bumped_after_a_delivery_timeout() {
     assert_eq!(broker.calls(ApiKey::InitProducerId), 1, "the epoch is raised locally");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_response_causes_no_duplicate() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::ServeWithoutResponse);
@@ -116,13 +116,13 @@ async fn a_lost_response_causes_no_duplicate() {
     assert_eq!(broker.calls(ApiKey::Produce), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn few_retries_last_for_their_whole_backoff() {
     for code in [ErrorCode::NotLeaderOrFollower, ErrorCode::ConcurrentTransactions] {
         let broker = Scripted::start(1).await;
         broker.script(ApiKey::Produce, 1..=4, Action::Refuse(code.code()));
         let producer = broker.client(&[("retries", "3"), ("retry.backoff.ms", "100")]).producer();
-        let begun = std::time::Instant::now();
+        let begun = tokio::time::Instant::now();
         let error = send(&producer, "x").await.await.expect_err("refused four times");
         assert_eq!(error.gave_up(), &GaveUp::Retries);
         // 100, 200 and 400 ms, less the jitter of 20 %.
@@ -130,7 +130,7 @@ async fn few_retries_last_for_their_whole_backoff() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_non_retriable_error_fails_immediately() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [2], Action::Refuse(87));
@@ -145,7 +145,7 @@ async fn a_non_retriable_error_fails_immediately() {
     assert_eq!(broker.calls(ApiKey::Produce), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_expired_batch_is_never_sent() {
     let broker = Scripted::start(1).await;
     let client = broker.client(&[("delivery.timeout.ms", "300"), ("request.timeout.ms", "200")]);
@@ -161,7 +161,7 @@ async fn an_expired_batch_is_never_sent() {
     assert_eq!(broker.values(0), ["zero", "two"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_disconnect_refreshes_metadata_with_acks_0() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Close);
@@ -173,7 +173,7 @@ async fn a_disconnect_refreshes_metadata_with_acks_0() {
     eventually("metadata is asked for", || broker.calls(ApiKey::Metadata) > requested).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_that_is_too_large_is_sent_in_parts() {
     let broker = Scripted::start(1).await;
     broker.model().max_message_bytes = 150;
@@ -188,7 +188,7 @@ async fn a_batch_that_is_too_large_is_sent_in_parts() {
     assert_eq!(error.kafka_code(), Some(ErrorCode::MessageTooLarge));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn acks_0_expects_no_response() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[("acks", "0")]).producer();
@@ -197,7 +197,7 @@ async fn acks_0_expects_no_response() {
     eventually("the broker has it", || broker.values(0) == ["x"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_low_min_isr_is_rejected_before_sending() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[("require.min.insync.replicas", "3")]).producer();
@@ -212,7 +212,7 @@ async fn a_low_min_isr_is_rejected_before_sending() {
     producer.send(Record::to(TOPIC).value("x")).await.expect("enough").await.expect("stored");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_min_isr_of_one_warns_once() {
     let broker = Scripted::start(1).await;
     broker.model().min_insync_replicas = 1;
@@ -230,7 +230,7 @@ async fn a_min_isr_of_one_warns_once() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_buffer_makes_send_wait_and_try_send_refuse() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::ServeWithoutResponse);
@@ -252,17 +252,17 @@ async fn a_full_buffer_makes_send_wait_and_try_send_refuse() {
     drop(first);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn flush_does_not_linger() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).producer();
     let delivery = send(&producer, "x").await;
-    producer.flush().await;
+    tokio::time::timeout(Duration::from_secs(30), producer.flush()).await.expect("before linger.ms");
     assert_eq!(broker.values(0), ["x"]);
     delivery.await.expect("stored");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dropped_producer_sends_its_buffered_records() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, [1], Action::Refuse(19));
@@ -272,7 +272,7 @@ async fn a_dropped_producer_sends_its_buffered_records() {
     assert_eq!(broker.values(0), ["x"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn closing_counts_what_was_given_up() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::Produce, 1..1000, Action::Refuse(19));
@@ -285,7 +285,7 @@ async fn closing_counts_what_was_given_up() {
     assert!(error.is_fatal() && error.kafka_code() == Some(ErrorCode::NotEnoughReplicas), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_without_a_leader_is_waited_for() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[("delivery.timeout.ms", "800")]).producer();
@@ -299,7 +299,7 @@ async fn a_partition_without_a_leader_is_waited_for() {
     assert_eq!(broker.values(0), ["one", "three"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unsent_record_is_reported_as_not_stored() {
     let broker = Scripted::start(1).await;
     // The produce connection stalls. The batch lingers first, so it expires before the connection times out.
@@ -312,7 +312,7 @@ async fn an_unsent_record_is_reported_as_not_stored() {
     assert!(broker.values(0).is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn versions_are_negotiated_with_an_older_broker() {
     let broker = Scripted::start(2).await;
     broker.model().newest.extend([(0, 7), (3, 5), (22, 1)]);
@@ -322,7 +322,7 @@ async fn versions_are_negotiated_with_an_older_broker() {
     assert_eq!(stored.partition, super::partition_of_key(b"21", 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_partitions_and_topics_are_refused_before_sending() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[]).producer();
@@ -336,7 +336,7 @@ async fn unknown_partitions_and_topics_are_refused_before_sending() {
     assert_eq!(error.kafka_code(), Some(ErrorCode::UnknownTopicOrPartition), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_topic_name_fails_immediately() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[("max.block.ms", "3600000")]).producer();
@@ -349,7 +349,7 @@ async fn an_invalid_topic_name_fails_immediately() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_responsive_bootstrap_server_is_preferred() {
     let broker = Scripted::start(1).await;
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -371,10 +371,11 @@ async fn a_responsive_bootstrap_server_is_preferred() {
 
 #[tokio::test]
 async fn a_connection_error_names_the_address() {
-    let port = {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        free.local_addr().expect("an address").port()
-    };
+    // Nothing listens on the port of an outgoing connection, and no other test can take it.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let outgoing =
+        std::net::TcpStream::connect(listener.local_addr().expect("an address")).expect("connected");
+    let port = outgoing.local_addr().expect("an address").port();
     let client = Client::builder().bootstrap(format!("127.0.0.1:{port}")).build().expect("good");
     let error = client.connect().await.expect_err("unreachable").to_string();
     assert_eq!(error, format!("cannot connect to 127.0.0.1:{port} (connection refused)"));
