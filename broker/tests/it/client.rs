@@ -9,8 +9,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a test waits for a response.
-const TIMEOUT: Duration = Duration::from_secs(15);
+/// The timeout in a request that must succeed.
+pub(crate) const TIMEOUT_MS: i32 = 60_000;
+/// How long a test waits for a response or a condition. Only a hang reaches it.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS as u64);
 
 #[derive(Debug)]
 pub(crate) struct Client {

@@ -7,20 +7,20 @@ use std::time::Duration;
 use minikafka_broker::{Broker, BrokerSettings};
 use minikafka_model::TopicId;
 use minikafka_node::load_config_text;
+use minikafka_node::net::ReservedPort;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::client::Client;
+use crate::client::{Client, TIMEOUT};
 use crate::controller::{CLUSTER, Controller};
-
-/// How long a test waits for a condition.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A controller and some brokers.
 pub(crate) struct Cluster {
     pub(crate) controller: Controller,
     brokers: Vec<Option<Broker>>,
     pub(crate) directories: Vec<TempDir>,
+    /// Each broker's Kafka and HTTP port, which no other test may get while the broker is stopped.
+    ports: Vec<[ReservedPort; 2]>,
     adjust: fn(&mut BrokerSettings),
 }
 
@@ -32,10 +32,12 @@ impl Cluster {
 
     /// Like [`Cluster::start`], with adjusted settings.
     pub(crate) async fn with(count: usize, adjust: fn(&mut BrokerSettings)) -> Cluster {
-        minikafka_node::init_telemetry("warn", minikafka_node::LogFormat::Text);
+        // The test runner captures the log of this test's threads, and prints it after a failure.
+        let _already_set = tracing_subscriber::fmt().with_test_writer().with_thread_names(true).try_init();
         let controller = Controller::start().await;
         let directories = (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
-        let mut cluster = Cluster { controller, brokers: Vec::new(), directories, adjust };
+        let ports = (0..count).map(|_| [(); 2].map(|()| ReservedPort::new().expect("a port"))).collect();
+        let mut cluster = Cluster { controller, brokers: Vec::new(), directories, ports, adjust };
         for index in 0..count {
             let broker = cluster.boot(index);
             cluster.brokers.push(Some(broker));
@@ -53,13 +55,13 @@ impl Cluster {
 
     fn boot(&self, index: usize) -> Broker {
         let directory = self.directories[index].path();
+        let [kafka, http] = self.ports[index].each_ref().map(ReservedPort::port);
         let text = format!(
             "process.roles=broker\nnode.id={}\nminikafka.cluster.id={CLUSTER}\nlog.dirs={}\n\
-             listeners=PLAINTEXT://127.0.0.1:0\ncontroller.listener.names=CONTROLLER\n\
-             controller.quorum.bootstrap.servers={}\nminikafka.http.listen=127.0.0.1:0\n\
+             listeners=PLAINTEXT://127.0.0.1:{kafka}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.bootstrap.servers={}\nminikafka.http.listen=127.0.0.1:{http}\n\
              minikafka.lab.faults.enable=true\nbroker.heartbeat.interval.ms=200\n\
-             broker.session.timeout.ms=1500\nreplica.lag.time.max.ms=2000\nreplica.fetch.backoff.ms=100\n\
-             request.timeout.ms=5000\n",
+             replica.lag.time.max.ms=600000\nreplica.fetch.backoff.ms=100\n",
             index + 1,
             directory.display(),
             self.controller.address(),
@@ -80,16 +82,35 @@ impl Cluster {
         self.broker(id).addresses().listeners["PLAINTEXT"]
     }
 
-    /// Creates a topic with one partition.
+    /// Creates a topic with one partition, and waits until it is in sync.
     pub(crate) async fn topic(&self, name: &str, replicas: &[i32]) -> TopicId {
         let id = self.controller.create(name, &[replicas]);
-        until("every replica has taken its role", async || {
-            let taken = |it: serde_json::Value| it["takes_writes"] == true || it["role"] == "follower";
-            let known = |it: &serde_json::Value| !it["leader"].is_null();
-            replicas.iter().all(|broker| self.replica(*broker, name, 0).filter(known).is_some_and(taken))
+        self.until_in_sync(name, replicas).await;
+        id
+    }
+
+    /// The barrier after a create or a heal: the first replica leads, the others are in the ISR and have fetched
+    /// its entire log, and all brokers have the metadata.
+    pub(crate) async fn until_in_sync(&self, topic: &str, replicas: &[i32]) {
+        until("every replica is in sync", async || {
+            let Some(leader) = self.replica(replicas[0], topic, 0) else { return false };
+            let list = |name: &str| leader[name].as_array().expect("a list");
+            leader["takes_writes"] == true
+                && leader["isr_change_in_flight"] == false
+                && list("isr").len() == replicas.len()
+                && list("followers").iter().all(|it| it["log_end_offset"] == leader["log_end_offset"])
         })
         .await;
-        id
+        self.until_metadata_is_applied().await;
+    }
+
+    async fn until_metadata_is_applied(&self) {
+        let committed = self.controller.image().offset().map(|offset| offset.0);
+        let applied = |broker: &Broker| broker.surface().state()["broker"]["metadata_offset"].as_i64();
+        until("every broker has the metadata", async || {
+            self.brokers.iter().flatten().all(|broker| applied(broker) >= committed)
+        })
+        .await;
     }
 
     /// Connects to a broker.
@@ -111,9 +132,10 @@ impl Cluster {
         self.brokers[id as usize - 1] = Some(broker);
     }
 
-    /// Waits for a condition on the controller's metadata.
+    /// Waits for a condition on the controller's metadata, and until all brokers have that metadata.
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&minikafka_metadata::Image) -> bool) {
         until(what, async || holds(&self.controller.image())).await;
+        self.until_metadata_is_applied().await;
     }
 
     /// Returns a replica's entry in `/v1/state`.
@@ -126,6 +148,13 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            for (id, broker) in (1..).zip(&self.brokers) {
+                for event in broker.iter().flat_map(|it| it.surface().events(0, usize::MAX)) {
+                    eprintln!("broker {id}: {event}");
+                }
+            }
+        }
         for broker in self.brokers.drain(..).flatten() {
             // Stopping blocks, so it runs outside the test's runtime.
             let _joined = std::thread::spawn(move || broker.stop()).join();

@@ -7,6 +7,7 @@ use minikafka_wire::create_topics::{CreatableTopic, CreateTopicsRequest};
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use minikafka_wire::metadata::{MetadataRequest, RequestTopic};
 
+use crate::client::TIMEOUT_MS;
 use crate::cluster::{Cluster, until};
 
 fn versions() -> ApiVersionsRequest {
@@ -38,11 +39,7 @@ fn fetch(topic: &str, offset: i64, max_wait_ms: i32) -> FetchRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_stay_in_order_while_the_first_request_waits() {
     let cluster = Cluster::start(1).await;
-    cluster.controller.create("t", &[&[1]]);
-    until("the broker leads", async || {
-        cluster.replica(1, "t", 0).is_some_and(|it| it["takes_writes"] == true)
-    })
-    .await;
+    cluster.topic("t", &[1]).await;
     let mut client = cluster.client(1).await;
     let started = std::time::Instant::now();
     let first = client.send(12, &fetch("t", 0, 300)).await;
@@ -94,7 +91,7 @@ async fn topics_are_created_explicitly_and_automatically() {
             replication_factor: 2,
             ..CreatableTopic::default()
         }],
-        timeout_ms: 5000,
+        timeout_ms: TIMEOUT_MS,
         ..CreateTopicsRequest::default()
     };
     let response = client.call(7, &request).await;

@@ -8,6 +8,7 @@ use minikafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, Lis
 use minikafka_wire::produce::{PartitionData, ProduceRequest, TopicData};
 use minikafka_wire::{Request, encode_request};
 
+use crate::client::TIMEOUT_MS;
 use crate::cluster::{Cluster, until};
 
 fn encoded<R: Request>(version: i16, request: &R) -> Bytes {
@@ -20,7 +21,7 @@ fn produce(topic: TopicId, acks: i16, sequence: i32, codec: CompressionType, byt
     let stamp = ProducerStamp { id: ProducerId(7), epoch: ProducerEpoch(0), sequence: Sequence(sequence) };
     let partition_data = vec![PartitionData { index: 0, records: builder.finish(codec, Some(stamp)).ok() }];
     let topic_data = vec![TopicData { topic_id: topic.0, partition_data, ..TopicData::default() }];
-    encoded(13, &ProduceRequest { acks, timeout_ms: 10_000, topic_data, ..ProduceRequest::default() })
+    encoded(13, &ProduceRequest { acks, timeout_ms: TIMEOUT_MS, topic_data, ..ProduceRequest::default() })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,7 +56,12 @@ async fn a_later_request_sees_the_writes_and_closing_loses_none() {
 
     // A negative length ends the connection.
     client.raw(&[write(2), write(3), Bytes::from_static(&[0xff; 4])].concat()).await;
-    assert_eq!(client.frame().await, None);
+    // The broker may respond to the two writes before it reads that length.
+    let mut responses = 0;
+    while client.frame().await.is_some() {
+        responses += 1;
+    }
+    assert!(responses <= 2, "{responses} responses");
     until("all four are stored", async || {
         cluster.replica(1, "t", 0).is_some_and(|it| it["log_end_offset"] == 4)
     })
@@ -92,4 +98,6 @@ async fn a_response_does_not_wait_for_the_slow_appends_of_later_requests() {
     client.raw(&requests.concat()).await;
     client.response::<ProduceRequest>(0, 13).await;
     assert_eq!(cluster.replica(1, "19", 0).expect("a replica")["log_end_offset"], 0);
+    // The shutdown waits for the remaining appends.
+    cluster.broker(1).faults().clear(None);
 }

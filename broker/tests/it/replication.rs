@@ -5,10 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_model::batch::{BatchBuilder, CompressionType};
 use minikafka_model::{PartitionIndex, TopicId, TopicPartition};
+use minikafka_node::{Action, Direction, FaultKind, FaultSpec, Scrape};
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionResponse};
 use minikafka_wire::produce::{self, ProduceRequest};
 
-use crate::client::Client;
+use crate::client::{Client, TIMEOUT_MS};
 use crate::cluster::{Cluster, until};
 
 fn batch(values: &[&str]) -> Bytes {
@@ -59,6 +60,10 @@ async fn fetch(client: &mut Client, topic: TopicId, offset: i64, max_wait_ms: i3
     client.call(17, &request).await.responses[0].partitions[0].clone()
 }
 
+fn fault(kind: FaultKind, action: Action) -> FaultSpec {
+    FaultSpec { kind, peer: "*".to_owned(), direction: Direction::Both, action, delay_ms: 0, for_ms: 600_000 }
+}
+
 pub(crate) fn first(topic: TopicId) -> TopicPartition {
     TopicPartition { topic, partition: PartitionIndex(0) }
 }
@@ -69,7 +74,7 @@ async fn replicated_records_are_acknowledged_and_readable() {
     let id = cluster.topic("t", &[1, 2, 3]).await;
     let mut client = cluster.client(1).await;
     for n in 0..20 {
-        let response = produce(&mut client, id, -1, 5000, batch(&["one", "two"])).await;
+        let response = produce(&mut client, id, -1, TIMEOUT_MS, batch(&["one", "two"])).await;
         assert_eq!((response.error_code, response.base_offset), (0, n * 2));
     }
     let read = fetch(&mut client, id, 0, 1000).await;
@@ -86,7 +91,7 @@ async fn replicated_records_are_acknowledged_and_readable() {
     // A consumer may read from a follower (version 11 and later); a producer may not write to one.
     let mut follower = cluster.client(2).await;
     assert_eq!(fetch(&mut follower, id, 38, 1000).await.error_code, 0);
-    let refused = produce(&mut follower, id, -1, 1000, batch(&["x"])).await;
+    let refused = produce(&mut follower, id, -1, TIMEOUT_MS, batch(&["x"])).await;
     assert_eq!((refused.error_code, refused.current_leader.leader_id), (6, 1));
 }
 
@@ -97,40 +102,38 @@ async fn a_waiting_fetch_is_woken_by_a_write() {
     let mut reader = cluster.client(1).await;
     // Its wait would outlast the client's timeout.
     let reading = tokio::spawn(async move { fetch(&mut reader, id, 0, 3_600_000).await });
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    until("the fetch waits", async || {
+        let mut scrape = Scrape::default();
+        cluster.broker(1).surface().metrics(&mut scrape);
+        scrape.text().contains(r#"purgatorysize{delayedOperation="Fetch"} 1"#)
+    })
+    .await;
     let mut writer = cluster.client(1).await;
-    assert_eq!(produce(&mut writer, id, 1, 1000, batch(&["x"])).await.error_code, 0);
+    assert_eq!(produce(&mut writer, id, 1, TIMEOUT_MS, batch(&["x"])).await.error_code, 0);
     let read = reading.await.expect("read");
     assert_eq!((read.error_code, read.high_watermark), (0, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_follower_leaves_the_isr_and_comes_back() {
-    let cluster = Cluster::start(2).await;
+    let cluster = Cluster::with(2, |settings| settings.replica_lag_time_max = Duration::from_secs(1)).await;
     let id = cluster.topic("t", &[1, 2]).await;
-    let stop = minikafka_node::FaultSpec {
-        kind: minikafka_node::FaultKind::Fetching,
-        peer: "*".to_owned(),
-        direction: minikafka_node::Direction::Both,
-        action: minikafka_node::Action::Stop,
-        delay_ms: 0,
-        for_ms: 60_000,
-    };
-    cluster.broker(2).faults().set(stop).expect("it fits");
+    // The ISR must not shrink before the write has timed out.
+    cluster.broker(1).faults().set(fault(FaultKind::Isr, Action::Hold)).expect("it fits");
+    cluster.broker(2).faults().set(fault(FaultKind::Fetching, Action::Stop)).expect("it fits");
     let mut client = cluster.client(1).await;
     let waiting = produce(&mut client, id, -1, 200, batch(&["x"])).await;
     assert_eq!((waiting.error_code, waiting.base_offset), (7, 0), "the follower does not fetch");
+    cluster.broker(1).faults().clear(None);
     cluster
         .until("the follower leaves the ISR", |image| {
             image.partition(first(id)).is_some_and(|it| it.isr.len() == 1)
         })
         .await;
-    assert_eq!(produce(&mut client, id, -1, 5000, batch(&["y"])).await.error_code, 0);
+    assert_eq!(produce(&mut client, id, -1, TIMEOUT_MS, batch(&["y"])).await.error_code, 0);
     cluster.broker(2).faults().clear(None);
-    cluster
-        .until("the follower is back", |image| image.partition(first(id)).is_some_and(|it| it.isr.len() == 2))
-        .await;
-    assert_eq!(produce(&mut client, id, -1, 5000, batch(&["z"])).await.base_offset, 2);
+    cluster.until_in_sync("t", &[1, 2]).await;
+    assert_eq!(produce(&mut client, id, -1, TIMEOUT_MS, batch(&["z"])).await.base_offset, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,29 +141,21 @@ async fn unreplicated_records_are_truncated_after_a_leader_change() {
     let cluster = Cluster::start(2).await;
     let id = cluster.topic("t", &[1, 2]).await;
     let (mut one, mut two) = (cluster.client(1).await, cluster.client(2).await);
-    assert_eq!(produce(&mut one, id, -1, 5000, batch(&["both"])).await.error_code, 0);
-    let drop_fetches = minikafka_node::FaultSpec {
-        kind: minikafka_node::FaultKind::Replication,
-        peer: "*".to_owned(),
-        direction: minikafka_node::Direction::Both,
-        action: minikafka_node::Action::Drop,
-        delay_ms: 0,
-        for_ms: 60_000,
-    };
-    cluster.broker(2).faults().set(drop_fetches).expect("it fits");
-    assert_eq!(produce(&mut one, id, 1, 1000, batch(&["lost", "lost too"])).await.base_offset, 1);
+    assert_eq!(produce(&mut one, id, -1, TIMEOUT_MS, batch(&["both"])).await.error_code, 0);
+    cluster.broker(2).faults().set(fault(FaultKind::Replication, Action::Drop)).expect("it fits");
+    assert_eq!(produce(&mut one, id, 1, TIMEOUT_MS, batch(&["lost", "lost too"])).await.base_offset, 1);
     cluster.controller.elect(first(id), 2);
     until("broker 2 leads", async || cluster.replica(2, "t", 0).is_some_and(|it| it["takes_writes"] == true))
         .await;
     cluster.broker(2).faults().clear(None);
-    assert_eq!(produce(&mut two, id, -1, 10_000, batch(&["kept"])).await.base_offset, 1);
+    assert_eq!(produce(&mut two, id, -1, TIMEOUT_MS, batch(&["kept"])).await.base_offset, 1);
     until("broker 1 has what broker 2 has", async || {
         cluster.replica(1, "t", 0).is_some_and(|it| it["log_end_offset"] == 2 && it["role"] == "follower")
     })
     .await;
     let events = cluster.broker(1).surface().events(0, 1000);
     assert!(events.iter().any(|event| event["kind"] == "truncation" && event["from"] == 3), "{events:?}");
-    let stale = produce(&mut one, id, 1, 1000, batch(&["late"])).await;
+    let stale = produce(&mut one, id, 1, TIMEOUT_MS, batch(&["late"])).await;
     assert_eq!(
         (stale.error_code, stale.current_leader.leader_id, stale.current_leader.leader_epoch),
         (6, 2, 1)
@@ -172,9 +167,9 @@ async fn a_broker_that_was_stopped_comes_back_and_catches_up() {
     let mut cluster = Cluster::start(2).await;
     let id = cluster.topic("t", &[1, 2]).await;
     let mut client = cluster.client(1).await;
-    assert_eq!(produce(&mut client, id, -1, 5000, batch(&["x"])).await.error_code, 0);
+    assert_eq!(produce(&mut client, id, -1, TIMEOUT_MS, batch(&["x"])).await.error_code, 0);
     cluster.stop(2).await;
-    assert_eq!(produce(&mut client, id, 1, 5000, batch(&["y"])).await.error_code, 0);
+    assert_eq!(produce(&mut client, id, 1, TIMEOUT_MS, batch(&["y"])).await.error_code, 0);
     cluster.restart(2).await;
     until("broker 2 has everything", async || {
         cluster.replica(2, "t", 0).is_some_and(|it| it["log_end_offset"] == 2)

@@ -17,8 +17,20 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 
 pub(crate) const CLUSTER: &str = "test-cluster";
-/// Nothing in these tests takes longer, or it fails.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout in a request that must succeed.
+pub(crate) const TIMEOUT_MS: i64 = 60_000;
+/// How long a test waits for a condition. Only a hang reaches it.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS as u64);
+
+/// Timers that a busy machine does not exceed. Voters still notice a stopped leader at once, by its closed
+/// connections. The brokers of these tests send only one heartbeat.
+const LONG_TIMERS: [(&str, &str); 3] = [
+    ("controller.quorum.fetch.timeout.ms", "10000"),
+    ("controller.quorum.request.timeout.ms", "30000"),
+    ("broker.session.timeout.ms", "600000"),
+];
+/// For a test that waits until silence is noticed.
+pub(crate) const SHORT_FETCH_TIMEOUT: (&str, &str) = ("controller.quorum.fetch.timeout.ms", "3000");
 
 /// Ports that stay reserved until the test process exits.
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
@@ -36,7 +48,7 @@ pub(crate) fn properties(id: i32, ports: &BTreeMap<i32, u16>, data: &Path, more:
         voters.join(","),
         data.display()
     );
-    for (key, value) in more {
+    for (key, value) in LONG_TIMERS.iter().chain(more).copied().collect::<BTreeMap<_, _>>() {
         text.push_str(&format!("{key}={value}\n"));
     }
     text
@@ -51,6 +63,8 @@ pub(crate) struct Quorum {
 
 impl Quorum {
     pub(crate) fn new(size: usize, more: &[(&'static str, &'static str)]) -> Quorum {
+        // The test runner captures the log of this test's threads, and prints it after a failure.
+        let _already_set = tracing_subscriber::fmt().with_test_writer().with_thread_names(true).try_init();
         let ids = (101..).take(size);
         Quorum {
             ports: ids.zip(free_ports(size)).collect(),
@@ -92,14 +106,13 @@ impl Quorum {
         }
     }
 
-    /// Waits for an active controller.
+    /// Waits for an active controller that all running voters follow, so that no election is under way.
     pub(crate) async fn active(&self) -> i32 {
         until("an active controller", || {
-            let newest = self.running.iter().max_by_key(|(_, it)| it.status().term)?;
-            self.running
-                .iter()
-                .find(|(_, it)| it.is_active() && it.status().term == newest.1.status().term)
-                .map(|(id, _)| *id)
+            let (id, active) = self.running.iter().find(|(_, it)| it.is_active())?;
+            let view = |it: &Controller| (it.status().term, it.status().leader.map(|leader| leader.0));
+            let expected = (active.status().term, Some(*id));
+            self.running.values().all(|it| view(it) == expected).then_some(*id)
         })
         .await
     }
@@ -122,6 +135,22 @@ impl Quorum {
     pub(crate) async fn client(&self, id: i32) -> ClusterClient<Channel> {
         let address = format!("http://127.0.0.1:{}", self.ports[&id]);
         ClusterClient::connect(address).await.expect("connects")
+    }
+}
+
+impl Drop for Quorum {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for (id, controller) in &self.running {
+                for event in controller.surface().events(0, usize::MAX) {
+                    eprintln!("controller {id}: {event}");
+                }
+            }
+        }
+        for controller in std::mem::take(&mut self.running).into_values() {
+            // Stopping blocks, so it runs outside the test's runtime.
+            let _joined = std::thread::spawn(move || controller.stop()).join();
+        }
     }
 }
 
@@ -154,13 +183,13 @@ pub(crate) fn registration(node: i32, incarnation: u8) -> wire::RegisterBrokerRe
         listeners: vec![wire::Listener {
             name: "PLAINTEXT".to_owned(),
             host: "127.0.0.1".to_owned(),
-            port: 9092,
+            port: free_ports(1)[0].into(),
             security_protocol: "PLAINTEXT".to_owned(),
         }],
         rack: None,
         log_dirs: vec![vec![node as u8; 16].into()],
         previous_broker_epoch: None,
-        timeout_ms: 5000,
+        timeout_ms: TIMEOUT_MS,
     }
 }
 

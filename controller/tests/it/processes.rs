@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::{free_ports, properties, until};
+use crate::cluster::{SHORT_FETCH_TIMEOUT, TIMEOUT, free_ports, properties, until};
 
 struct Processes {
     children: BTreeMap<i32, Child>,
@@ -24,6 +24,11 @@ impl Drop for Processes {
             // It may have ended by itself.
             let _ended = child.kill();
             let _waited = child.wait();
+        }
+        if std::thread::panicking() {
+            for id in self.ports.keys() {
+                eprintln!("log of controller {id}:\n{}", self.log(*id));
+            }
         }
     }
 }
@@ -47,11 +52,21 @@ impl Processes {
         let directory = self.data.path().join(id.to_string());
         std::fs::create_dir_all(&directory).expect("made");
         let http = format!("127.0.0.1:{}", self.http[&id]);
-        let text = properties(id, &self.ports, &directory.join("data"), &[("minikafka.http.listen", &http)]);
+        let text = properties(
+            id,
+            &self.ports,
+            &directory.join("data"),
+            &[("minikafka.http.listen", &http), SHORT_FETCH_TIMEOUT],
+        );
         let config = directory.join("controller.properties");
         std::fs::write(&config, text).expect("written");
-        let log = std::fs::File::create(directory.join("server.log")).expect("made");
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(directory.join("server.log"))
+            .expect("made");
         let child = Command::new(env!("CARGO_BIN_EXE_minikafka-controller"))
+            .env_clear()
             .arg("--config")
             .arg(&config)
             .stdin(Stdio::null())
@@ -66,26 +81,30 @@ impl Processes {
         get(self.http[&id], "/v1/state")
     }
 
-    /// The active controller of the newest term, as reported by the given nodes.
-    fn active(&self, among: &[i32]) -> Option<(i32, i64)> {
-        let states = among.iter().filter_map(|id| Some((*id, self.state(*id)?)));
-        states
-            .filter(|(_, state)| state["controller"]["active"] == true)
-            .filter_map(|(id, state)| Some((id, state["raft"]["term"].as_i64()?)))
-            .max_by_key(|(_, term)| *term)
+    fn log(&self, id: i32) -> String {
+        std::fs::read_to_string(self.data.path().join(format!("{id}/server.log"))).unwrap_or_default()
     }
 
-    fn signal(&self, id: i32, name: &str) {
-        let pid = self.children[&id].id().to_string();
-        let status = Command::new("kill").args([name, &pid]).status().expect("kill runs");
-        assert!(status.success());
+    /// The active controller among the given nodes and its term, once they all follow it.
+    fn active(&self, among: &[i32]) -> Option<(i32, i64)> {
+        let states: Vec<_> = among.iter().map(|id| Some((*id, self.state(*id)?))).collect::<Option<_>>()?;
+        let (id, active) = states.iter().find(|(_, state)| state["controller"]["active"] == true)?;
+        let term = active["raft"]["term"].as_i64()?;
+        states
+            .iter()
+            .all(|(_, it)| it["raft"]["leader"] == *id && it["raft"]["term"] == term)
+            .then_some((*id, term))
+    }
+
+    fn signal(&self, id: i32, signal: Signal) {
+        kill_process(Pid::from_child(&self.children[&id]), signal).expect("the process exists");
     }
 }
 
 /// Fetches JSON over HTTP. Returns `None` if there is no response.
 fn get(port: u16, path: &str) -> Option<Value> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_millis(300))).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").ok()?;
     let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;
@@ -99,7 +118,7 @@ async fn a_new_leader_after_kill_9_and_after_a_stop() {
     let (old, term) = until("a leader", || processes.active(&all)).await;
     let others: Vec<i32> = all.into_iter().filter(|id| *id != old).collect();
 
-    processes.signal(old, "-KILL");
+    processes.signal(old, Signal::KILL);
     let (new, newer) = until("a new leader", || processes.active(&others)).await;
     assert!(newer > term && new != old);
 
@@ -109,9 +128,9 @@ async fn a_new_leader_after_kill_9_and_after_a_stop() {
     until("it follows again", || knows(old).then_some(())).await;
 
     let others: Vec<i32> = all.into_iter().filter(|id| *id != new).collect();
-    processes.signal(new, "-STOP");
+    processes.signal(new, Signal::STOP);
     let (third, _) = until("a new leader", || processes.active(&others)).await;
-    processes.signal(new, "-CONT");
+    processes.signal(new, Signal::CONT);
     until("the old one follows", || {
         let state = processes.state(new)?;
         (state["raft"]["leader"] == third && state["raft"]["role"] == "follower").then_some(())
@@ -120,12 +139,11 @@ async fn a_new_leader_after_kill_9_and_after_a_stop() {
 
     // A clean shutdown hands leadership over.
     let others: Vec<i32> = all.into_iter().filter(|id| *id != third).collect();
-    processes.signal(third, "-TERM");
+    processes.signal(third, Signal::TERM);
     until("a new leader", || processes.active(&others)).await;
     let mut child = processes.children.remove(&third).expect("a child");
     let status = tokio::task::spawn_blocking(move || child.wait()).await.expect("waits").expect("ended");
     assert!(status.success(), "{status}");
-    let log =
-        std::fs::read_to_string(processes.data.path().join(format!("{third}/server.log"))).expect("read");
+    let log = processes.log(third);
     assert!(log.contains("transferred leadership"), "{log}");
 }

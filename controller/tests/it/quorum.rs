@@ -10,7 +10,8 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::cluster::{
-    CLUSTER, Quorum, TIMEOUT, caller, code, heartbeat, order, registration, response, topic, until,
+    CLUSTER, Quorum, SHORT_FETCH_TIMEOUT, TIMEOUT, TIMEOUT_MS, caller, code, heartbeat, order, registration,
+    response, topic, until,
 };
 
 const NONE: i32 = 0;
@@ -30,7 +31,7 @@ async fn bring_up(quorum: &Quorum, node: i32) -> i64 {
 }
 
 async fn create(client: &mut ClusterClient<Channel>, name: &str) {
-    let created = client.administer(topic(name, 5000)).await.expect("answers");
+    let created = client.administer(topic(name, TIMEOUT_MS)).await.expect("answers");
     let topics = response::<wire::CreateTopics>(created).topics;
     assert_eq!(topics[0].error_code, NONE, "{topics:?}");
 }
@@ -89,7 +90,7 @@ async fn committed_metadata_survives_the_loss_of_the_leader() {
     }
     // A standby controller names the active one.
     let other = *quorum.ports.keys().find(|id| **id != first).expect("another");
-    let refused = quorum.client(other).await.administer(topic("no", 1000)).await.expect("answers");
+    let refused = quorum.client(other).await.administer(topic("no", TIMEOUT_MS)).await.expect("answers");
     let status = refused.into_inner().status.expect("a status");
     assert_eq!(status.error_code, i32::from(ErrorCode::NotController.code()));
     assert_eq!(status.active_controller, Some(first));
@@ -113,7 +114,7 @@ async fn committed_metadata_survives_the_loss_of_the_leader() {
 
 #[tokio::test]
 async fn nothing_changes_while_the_majority_is_missing() {
-    let mut quorum = Quorum::new(3, &[]);
+    let mut quorum = Quorum::new(3, &[SHORT_FETCH_TIMEOUT]);
     quorum.start_all();
     let leader = quorum.active().await;
     bring_up(&quorum, 1).await;
@@ -122,13 +123,13 @@ async fn nothing_changes_while_the_majority_is_missing() {
         quorum.stop(id).await;
     }
     let committed = quorum.running[&leader].status().committed;
-    let response = quorum.client(leader).await.administer(topic("lost", 600)).await.expect("answers");
+    let response = quorum.client(leader).await.administer(topic("lost", 3000)).await.expect("answers");
     let status = response.into_inner().status.expect("a status");
     let codes = [ErrorCode::RequestTimedOut, ErrorCode::NotController].map(|code| i32::from(code.code()));
     assert!(codes.contains(&status.error_code), "{status:?}");
     assert!(status.message.contains("outcome is unknown"), "{status:?}");
     until("the leader steps down", || (!quorum.leads(leader)).then_some(())).await;
-    let refused = quorum.client(leader).await.administer(topic("no", 600)).await.expect("answers");
+    let refused = quorum.client(leader).await.administer(topic("no", TIMEOUT_MS)).await.expect("answers");
     let status = refused.into_inner().status.expect("a status");
     assert_eq!(status.error_code, i32::from(ErrorCode::NotController.code()));
     assert!(status.message.contains("nothing was done"), "{status:?}");
@@ -188,7 +189,7 @@ async fn a_wiped_controller_is_admitted_again() {
     let mut quorum = Quorum::new(3, &[]);
     quorum.start_all();
     let active = quorum.active().await;
-    quorum.agreed().await;
+    let before = quorum.agreed().await;
     let wiped = *quorum.ports.keys().find(|id| **id != active).expect("another");
     quorum.stop(wiped).await;
     std::fs::remove_dir_all(quorum.data.path().join(wiped.to_string())).expect("wiped");
@@ -196,7 +197,9 @@ async fn a_wiped_controller_is_admitted_again() {
     until("it counts again", || {
         let status = quorum.running[&active].status();
         let voter = status.voters.iter().find(|it| it.id.0 == wiped)?;
-        (voter.counts && voter.match_end == Some(status.committed)).then_some(())
+        // Until the admission is committed, the status may still describe the old directory.
+        (status.committed.0 > before && voter.counts && voter.match_end == Some(status.committed))
+            .then_some(())
     })
     .await;
     quorum.agreed().await;
@@ -216,9 +219,9 @@ async fn the_quorum_is_described_and_foreign_callers_are_rejected() {
     let end = quorum.agreed().await;
     let mut client = quorum.client(active).await;
     // The leader learns a follower's log end from its next fetch.
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     let metadata = loop {
-        let metadata = client.administer(order(wire::DescribeQuorum {}, 5000)).await.expect("answers");
+        let metadata = client.administer(order(wire::DescribeQuorum {}, TIMEOUT_MS)).await.expect("answers");
         let metadata = response::<wire::DescribeQuorum>(metadata);
         if metadata.voters.iter().all(|it| it.log_end_offset == end) || tokio::time::Instant::now() > deadline
         {
