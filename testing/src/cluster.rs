@@ -22,6 +22,8 @@ use crate::script::When;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The first controller starts an election immediately, since there is no leader to disrupt.
 const FIRST_ELECTION_DELAY: Duration = Duration::from_millis(1);
+/// How many events of each broker and controller a failed test prints.
+const PRINTED_EVENTS: usize = 30;
 
 /// Short timers for tests, and topic defaults that tolerate the loss of one node in three.
 const TEST_DEFAULTS: &str = "broker.heartbeat.interval.ms=200\nbroker.session.timeout.ms=1500\n\
@@ -113,7 +115,7 @@ struct Node {
     panics: PanicScope,
 }
 
-/// An embedded cluster, which stops when dropped.
+/// An embedded cluster, which stops when dropped. If the test panics, it prints each running node's latest events.
 pub struct TestCluster {
     nodes: BTreeMap<i32, Node>,
     set: Vec<(String, String)>,
@@ -226,12 +228,22 @@ impl TestCluster {
             };
             return Err(StartError::Node { id: *id, reason });
         }
-        self.wait_for_metadata(ids).await
+        // Each broker has seen its own unfencing, so they then list each other.
+        self.wait_for_metadata_of(ids).await
     }
 
-    /// Waits until these ready brokers list each other. Each has seen its own unfencing, so the highest metadata
-    /// offset covers them all.
-    async fn wait_for_metadata(&self, ids: &[i32]) -> Result<(), StartError> {
+    /// Waits until every running broker has the metadata that any of them has now. Call it after a client has
+    /// seen a change, such as a new topic or ISR, if the next step depends on the other brokers knowing it.
+    ///
+    /// # Errors
+    /// A broker is still behind after 30 s, for example because a fault holds its metadata.
+    pub async fn wait_for_metadata(&self) -> Result<(), StartError> {
+        let running = self.nodes.iter().filter(|(_, node)| node.running.is_some());
+        let ids: Vec<i32> = running.map(|(id, _)| *id).collect();
+        self.wait_for_metadata_of(&ids).await
+    }
+
+    async fn wait_for_metadata_of(&self, ids: &[i32]) -> Result<(), StartError> {
         let offset = |id: &i32| {
             let state = self.node(*id).running.as_ref()?.broker.surface().state();
             state.pointer("/broker/metadata_offset")?.as_i64()
@@ -352,6 +364,21 @@ impl TestCluster {
         self.boot(&[id]).await
     }
 
+    fn print_events(&self) {
+        for (id, node) in &self.nodes {
+            let Some(running) = &node.running else { continue };
+            for (role, handler) in
+                [("controller", running.controller.surface()), ("broker", running.broker.surface())]
+            {
+                let events = handler.events(0, usize::MAX);
+                eprintln!("latest events of minikafka {role} {id}:");
+                for event in &events[events.len().saturating_sub(PRINTED_EVENTS)..] {
+                    eprintln!("  {} {}", event["time_ms"], event["text"].as_str().unwrap_or_default());
+                }
+            }
+        }
+    }
+
     fn shut_down(&mut self) {
         self.stop_proxies.request();
         // Stopping blocks, so it must run outside the test's runtime.
@@ -379,6 +406,9 @@ impl Running {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.print_events();
+        }
         self.shut_down();
         match self.check() {
             Ok(()) => {}

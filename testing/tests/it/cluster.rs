@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 use minikafka_client::{NewTopic, OffsetSpec, Persisted, Producer, QuotaEntity, QuotaFilter, Record};
 use minikafka_testing::{ApiKey, ErrorCode, FaultKind, KafkaApi, TestCluster, Then};
 
-/// Longer than any timeout configured here.
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::harness::{TIMEOUT, create_topic, long_timers, short_timers, until_all_know};
 
 async fn producer(cluster: &TestCluster) -> Producer {
     let client = cluster
@@ -15,9 +14,7 @@ async fn producer(cluster: &TestCluster) -> Producer {
         .and_then(minikafka_client::ClientBuilder::build)
         .expect("a client");
     // One partition led by broker 1, so that it is known whose calls are counted.
-    let topic = NewTopic::new("t").assign(0, [1]);
-    let made = client.admin().create_topics(&[topic], false).await.expect("answered");
-    made.into_iter().for_each(|(_, result)| assert!(result.is_ok(), "{result:?}"));
+    create_topic(cluster, NewTopic::new("t").assign(0, [1])).await;
     client.producer()
 }
 
@@ -30,7 +27,7 @@ async fn send(producer: &Producer, value: &'static str) -> Result<i64, minikafka
 #[tokio::test]
 async fn three_nodes_start_serve_and_lose_one() {
     let begun = Instant::now();
-    let mut cluster = TestCluster::start(3).await.expect("it starts");
+    let mut cluster = short_timers().nodes(3).start().await.expect("it starts");
     println!("three nodes were ready after {} ms", begun.elapsed().as_millis());
     let client = cluster.client().build().expect("a client");
     let producer = client.producer();
@@ -48,7 +45,7 @@ async fn three_nodes_start_serve_and_lose_one() {
 
 #[tokio::test]
 async fn the_second_call_is_refused_and_made_again() {
-    let cluster = TestCluster::start(1).await.expect("it starts");
+    let cluster = long_timers().start().await.expect("it starts");
     let producer = producer(&cluster).await;
     let refused =
         cluster.when(ApiKey::Produce).at(1).call(2).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
@@ -60,7 +57,7 @@ async fn the_second_call_is_refused_and_made_again() {
 
 #[tokio::test]
 async fn a_write_with_a_lost_response_is_stored_once() {
-    let cluster = TestCluster::start(1).await.expect("it starts");
+    let cluster = long_timers().start().await.expect("it starts");
     let producer = producer(&cluster).await;
     assert_eq!(send(&producer, "first").await.expect("stored"), 0);
     let lost = cluster.when(ApiKey::Produce).call(1).then(Then::LoseAnswer);
@@ -79,7 +76,7 @@ async fn a_write_with_a_lost_response_is_stored_once() {
 #[tokio::test]
 async fn kafka_api_names_old_apis_and_those_that_api_key_lacks() {
     assert_eq!(ApiKey::from_code(48), None);
-    let cluster = TestCluster::start(1).await.expect("it starts");
+    let cluster = long_timers().start().await.expect("it starts");
     let producer = producer(&cluster).await;
     let refused = cluster.when(KafkaApi::Produce).call(1).then(Then::Refuse(ErrorCode::NotEnoughReplicas));
     assert_eq!(send(&producer, "v").await.expect("stored"), 0);
@@ -109,31 +106,34 @@ async fn an_unknown_key_is_named() {
 /// Metadata refreshes of a former producer must not recreate the topic.
 #[tokio::test]
 async fn a_deleted_topic_stays_deleted() {
-    let cluster = TestCluster::start(1).await.expect("it starts");
-    let set = cluster.client().set("request.timeout.ms", "400");
-    let set = set.and_then(|set| set.set("default.api.timeout.ms", "1000")).expect("known keys");
-    let client = set.build().expect("a client");
+    let cluster = long_timers().start().await.expect("it starts");
+    let client = cluster.client().build().expect("a client");
     let producer = client.producer();
     for topic in ["gone", "kept"] {
         producer.send(Record::to(topic).value("v")).await.expect("queued").await.expect("created and stored");
     }
     let deleted = client.admin().delete_topics(&["gone".to_owned()]).await.expect("answered");
     assert!(deleted.iter().all(|(_, outcome)| outcome.is_ok()), "{deleted:?}");
+    until_all_know(&cluster, "the topic is gone", async || {
+        client.admin().list_topics().await.expect("listed") == ["kept"]
+    })
+    .await;
     producer.send(Record::to("new").value("v")).await.expect("queued").await.expect("created and stored");
-    assert!(
-        client.admin().list_offsets(&[("never-was".to_owned(), 0, OffsetSpec::Latest)]).await[0].1.is_err()
-    );
+    // Only the call that must fail has a short timeout.
+    let short = cluster.client().set("request.timeout.ms", "400");
+    let short = short.and_then(|it| it.set("default.api.timeout.ms", "1000")).expect("known keys");
+    let admin = short.build().expect("a client").admin();
+    assert!(admin.list_offsets(&[("never-was".to_owned(), 0, OffsetSpec::Latest)]).await[0].1.is_err());
     assert_eq!(client.admin().list_topics().await.expect("listed"), ["kept", "new"]);
     // A new write recreates the topic with a different id.
     let recreated = producer.send(Record::to("gone").value("v")).await.expect("queued");
-    let stored =
-        tokio::time::timeout(Duration::from_secs(10), recreated).await.expect("in time").expect("stored");
+    let stored = tokio::time::timeout(TIMEOUT, recreated).await.expect("in time").expect("stored");
     assert_eq!(stored.offset.map(|offset| offset.0), Some(0));
 }
 
 #[tokio::test]
 async fn a_panic_fails_its_own_cluster_only() {
-    let mut cluster = TestCluster::start(1).await.expect("it starts");
+    let mut cluster = short_timers().start().await.expect("it starts");
     let other = TestCluster::start(1).await.expect("it starts");
     cluster.faults(1).inject_panic(FaultKind::Heartbeats);
     let stopped = async {
@@ -151,7 +151,7 @@ async fn a_panic_fails_its_own_cluster_only() {
 
 #[tokio::test]
 async fn a_node_restarts_with_its_records_after_an_expected_panic() {
-    let mut cluster = TestCluster::start(1).await.expect("it starts");
+    let mut cluster = short_timers().start().await.expect("it starts");
     let producer = producer(&cluster).await;
     assert_eq!(send(&producer, "before").await.expect("stored"), 0);
     cluster.faults(1).inject_panic(FaultKind::Metadata);
@@ -165,7 +165,7 @@ async fn a_node_restarts_with_its_records_after_an_expected_panic() {
 async fn records_round_trip_at_the_limits_of_the_java_clients_ranges() {
     use futures::StreamExt;
 
-    let cluster = TestCluster::start(1).await.expect("it starts");
+    let cluster = long_timers().start().await.expect("it starts");
     let mut builder = cluster.client();
     for (keys, value) in [
         (["batch.size", "fetch.max.bytes", "max.partition.fetch.bytes"], 0),

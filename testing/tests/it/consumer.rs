@@ -1,25 +1,23 @@
 //! Tests the consumer of assigned partitions against a real broker.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{ClientBuilder, NewTopic, Record, Start};
 use minikafka_model::Offset;
-use minikafka_testing::TestCluster;
 use tokio::time::timeout;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::harness::{TIMEOUT, create_topic, long_timers};
 
 #[tokio::test]
 async fn partitions_take_turns_when_a_fetch_holds_only_one_batch() {
     const BATCHES: usize = 20;
-    let cluster = TestCluster::start(1).await.expect("it starts");
+    let cluster = long_timers().start().await.expect("it starts");
     let builder = cluster.client().set("linger.ms", "0").and_then(|it| it.set("fetch.max.bytes", "1"));
     let client = builder.and_then(ClientBuilder::build).expect("a client");
-    let topics = ["a", "b"].map(|name| NewTopic::new(name).partitions(3));
-    let created = client.admin().create_topics(&topics, false).await.expect("a response");
-    created.into_iter().for_each(|(_, result)| assert!(result.is_ok(), "{result:?}"));
+    for name in ["a", "b"] {
+        create_topic(&cluster, NewTopic::new(name).partitions(3)).await;
+    }
 
     // The empty partition stays first in every request, and must not pull its topic along.
     let mut consumer = client.consumer().assign("a", 0, Start::At(Offset::ZERO));

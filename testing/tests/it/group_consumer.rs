@@ -13,6 +13,8 @@ use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
+use crate::harness::{create_topic, long_timers};
+
 const MANUAL: (&str, &str) = ("enable.auto.commit", "false");
 
 /// A group and a topic of the same name. The first of its two partitions has three records.
@@ -25,7 +27,7 @@ struct Fixture {
 }
 
 async fn each_protocol(script: impl FnOnce(&TestCluster), test: impl AsyncFn(Fixture)) {
-    let cluster = TestCluster::builder()
+    let cluster = long_timers()
         .nodes(1)
         .set("offsets.topic.num.partitions", "1")
         .set("group.initial.rebalance.delay.ms", "0")
@@ -58,12 +60,7 @@ async fn each_protocol(script: impl FnOnce(&TestCluster), test: impl AsyncFn(Fix
             builder,
             events: Arc::default(),
         };
-        fixture
-            .client
-            .admin()
-            .create_topics(&[NewTopic::new(name).partitions(2)], false)
-            .await
-            .expect("created");
+        create_topic(&cluster, NewTopic::new(name).partitions(2)).await;
         for _ in 0..3 {
             fixture.write(name, 0).await;
         }
@@ -234,6 +231,11 @@ async fn new_topics_and_partitions_are_assigned() {
                 if partition > 0 {
                     let more = MorePartitions { topic: topic.clone(), total: 2, assignment: None };
                     f.client.admin().create_partitions(&[more], false).await.expect("added");
+                    until(async || {
+                        let described = f.client.admin().describe_topics(&topics[1..]).await;
+                        described.expect("described")[0].partitions.len() == 2
+                    })
+                    .await;
                 }
                 f.write(topic, partition).await;
                 let record = consumer.next().await.expect("not ended").expect("a record");

@@ -4,5 +4,6 @@ mod causes;
 mod cluster;
 mod consumer;
 mod group_consumer;
+mod harness;
 mod released_api;
 mod transactions;

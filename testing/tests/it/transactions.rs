@@ -12,6 +12,8 @@ use minikafka_client::{
 use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
 use tokio::time::{sleep, timeout};
 
+use crate::harness::{create_topic, long_timers};
+
 /// A topic, a group and a transactional id of the same name.
 struct Fixture<'a> {
     name: &'static str,
@@ -19,7 +21,7 @@ struct Fixture<'a> {
 }
 
 async fn each_protocol(test: impl AsyncFn(&Fixture<'_>)) {
-    let builder = TestCluster::builder()
+    let builder = long_timers()
         .set("offsets.topic.num.partitions", "1")
         .set("transaction.state.log.num.partitions", "1")
         .set("group.initial.rebalance.delay.ms", "0");
@@ -27,7 +29,7 @@ async fn each_protocol(test: impl AsyncFn(&Fixture<'_>)) {
     for name in ["1", "2"] {
         let fixture = Fixture { name, cluster };
         let topic = NewTopic::new(name).partitions(1).config("max.message.bytes", "1000");
-        fixture.client(&[]).admin().create_topics(&[topic], false).await.expect("created");
+        create_topic(cluster, topic).await;
         println!("transaction version {name}");
         timeout(Duration::from_secs(120), Box::pin(test(&fixture))).await.expect("finished");
         cluster.forget_script();
