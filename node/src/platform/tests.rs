@@ -21,10 +21,11 @@ fn preallocation_keeps_the_size() {
 fn usage_is_reported_for_existing_processes() {
     let (own, missing) = (std::process::id(), i32::MAX.unsigned_abs());
     assert!(process_exists(own) && !process_exists(missing) && !process_exists(0));
-    for usage in [native::process_usage, portable::process_usage] {
-        assert!(usage(own).expect("it exists").resident_bytes > 1 << 20);
-        assert_eq!(usage(missing), None);
-    }
+    let has_ps = Command::new("ps").output().is_ok();
+    let is_plausible = |usage: super::stats::ProcessUsage| usage.resident_bytes > 1 << 20;
+    assert_eq!(native::process_usage(own).map(is_plausible), Some(true));
+    assert_eq!(portable::process_usage(own).map(is_plausible), has_ps.then_some(true));
+    assert_eq!([native::process_usage(missing), portable::process_usage(missing)], [None, None]);
     for (line, millis) in [("8   1:02.50", 62_500), ("8 1-01:00:01", 90_001_000)] {
         assert_eq!(portable::parse_usage(line).map(|it| it.cpu.as_millis()), Some(millis));
     }

@@ -201,8 +201,11 @@ mod tests {
     use super::*;
     use crate::layout::HOST;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn health_follows_the_response() {
+        // A paused clock stands still during a blocking task, so a busy machine cannot exceed `HEALTH_TIMEOUT`.
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(60)));
         for (response, expected) in [
             ("HTTP/1.1 200 OK\r\n\r\n{}", Health::Ready),
             ("HTTP/1.1 503 No\r\n\r\n{\"because\":[\"fenced\"]}", Health::NotReady(vec!["fenced".into()])),
