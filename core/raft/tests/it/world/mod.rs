@@ -184,6 +184,7 @@ impl World {
         let kept = node.disk.synced + if silent { 0 } else { (draw % (unsynced as u64 + 1)) as usize };
         node.disk.entries.truncate(kept);
         node.disk.synced = kept;
+        node.persist_at = None;
         self.wire.retain(|it| it.from != id);
         for other in self.ids().into_iter().filter(|other| *other != id) {
             if !silent && !self.cut.contains(&(id, other)) {
