@@ -75,6 +75,11 @@ impl PipelineHistory {
         self.inputs[number as usize].position = Some((partition, offset));
     }
 
+    /// The key of an input record.
+    pub fn key(&self, number: u32) -> Option<u32> {
+        self.inputs.get(number as usize).map(|input| input.key)
+    }
+
     /// The partition and offset of an input record.
     pub fn position(&self, number: u32) -> Option<(i32, Offset)> {
         self.inputs.get(number as usize)?.position

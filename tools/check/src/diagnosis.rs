@@ -211,14 +211,30 @@ impl Evidence<'_> {
         }
     }
 
+    /// The record of the same key that awaited its retry when `number` was first written, which may be `number`
+    /// itself. Of two records that have changed places, the history can report either.
+    fn retried_around(&self, number: u32) -> Option<u32> {
+        let history = &self.judgement.history;
+        let written_ms = self.writes(number).first()?.time_ms;
+        let mut same_key = (0..=number).rev().filter(|it| history.key(*it) == history.key(number));
+        same_key.find(|it| match self.writes(*it)[..] {
+            [first, .., last] => {
+                first.error.is_some() && (first.time_ms..=last.time_ms).contains(&written_ms)
+            }
+            _ => false,
+        })
+    }
+
     pub(crate) fn reordered(&self, number: u32) -> Finding {
-        let (record, writes) = (self.record(number), self.writes(number));
-        let was_retried = writes.len() > 1 && writes[0].error.is_some();
-        if was_retried && !self.profile().idempotent {
+        if !self.profile().idempotent
+            && let Some(retried) = self.retried_around(number)
+        {
+            let record = self.record(retried);
             let evidence =
                 format!("the write of {record} was retried, and later records of its key overtook it");
             return finding("retry-reorders", evidence, "set enable.idempotence=true");
         }
+        let record = self.record(number);
         finding(
             "out-of-order",
             format!("{record} is out of order among the records of its key, or on another partition"),

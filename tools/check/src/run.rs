@@ -36,16 +36,22 @@ pub async fn run(options: &Options, mut on_progress: impl FnMut(&ScenarioReport)
         scenarios = reports.inspect(&mut on_progress).collect().await;
         scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
     }
-    let verdict = scenarios.iter().map(|it| it.status).max().filter(|it| *it != Status::NotApplicable);
+    let verdict = verdict(&scenarios);
     scenarios.insert(0, baseline);
     Report {
-        verdict: verdict.unwrap_or(Status::Inconclusive),
+        verdict,
         guarantee: if options.exactly_once { "exactly-once" } else { "at-least-once" },
         ordered: options.ordered,
         seed: options.seed,
         duration_ms: started.elapsed().as_millis() as u64,
         scenarios,
     }
+}
+
+/// The worst result of the scenarios after the baseline. If none was applicable, nothing has been shown.
+fn verdict(scenarios: &[ScenarioReport]) -> Status {
+    let worst = scenarios.iter().map(|it| it.status).max();
+    worst.filter(|it| *it != Status::NotApplicable).unwrap_or(Status::Inconclusive)
 }
 
 fn evidence_files(options: &Options, name: &str) -> [PathBuf; 2] {
@@ -193,3 +199,7 @@ impl ScenarioReport {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "run_tests.rs"]
+mod tests;

@@ -1,0 +1,445 @@
+//! Tables from request logs and output to diagnoses and verdicts.
+//!
+//! The input is records 0 and 1 of one key, at those offsets of `in-0`, and the aborted record 2.
+
+use std::time::Duration;
+
+use minikafka_history::{Expectation, GroupOffsets, PipelineHistory};
+use minikafka_model::Offset;
+use minikafka_request_rules::{Commit, LoggedRequest, RuleAction};
+use minikafka_wire::ApiKey;
+
+use super::*;
+use crate::diagnosis::token_not_refreshed;
+use crate::options::Template;
+use crate::trial::Judgement;
+
+const BOTH: &[u32] = &[0, 1];
+/// The name of the destination that `--results` reads.
+const RESULTS: &str = "";
+
+fn request(api: ApiKey) -> LoggedRequest {
+    LoggedRequest { api: api.name().to_owned(), broker: 3, executed: true, ..LoggedRequest::default() }
+}
+
+fn write_to(topic: &str, records: &[u32]) -> LoggedRequest {
+    LoggedRequest {
+        topics: vec![topic.to_owned()],
+        records: records.to_vec(),
+        acks: Some(-1),
+        idempotent: true,
+        ..request(ApiKey::Produce)
+    }
+}
+
+fn write(records: &[u32]) -> LoggedRequest {
+    write_to("out", records)
+}
+
+/// A write without idempotence.
+fn plain_write(acks: i16, records: &[u32]) -> LoggedRequest {
+    LoggedRequest { acks: Some(acks), idempotent: false, ..write(records) }
+}
+
+fn txn_write(records: &[u32]) -> LoggedRequest {
+    LoggedRequest { transactional_id: Some("t".to_owned()), ..write(records) }
+}
+
+fn commit_of(topic: &str, partition: i32, offset: i64) -> LoggedRequest {
+    let commits = vec![Commit { topic: topic.to_owned(), partition, offset }];
+    LoggedRequest { group: Some("g".to_owned()), commits, ..request(ApiKey::OffsetCommit) }
+}
+
+fn commit(offset: i64) -> LoggedRequest {
+    commit_of("in", 0, offset)
+}
+
+fn txn_commit(offset: i64) -> LoggedRequest {
+    LoggedRequest { api: ApiKey::TxnOffsetCommit.name().to_owned(), ..commit(offset) }
+}
+
+fn abort() -> LoggedRequest {
+    LoggedRequest { aborts: true, ..request(ApiKey::EndTxn) }
+}
+
+fn discarded(request: LoggedRequest) -> LoggedRequest {
+    LoggedRequest { executed: false, fault: Some(RuleAction::Hold), ..request }
+}
+
+fn rejected(request: LoggedRequest) -> LoggedRequest {
+    LoggedRequest { executed: false, error: Some("POLICY_VIOLATION".to_owned()), ..request }
+}
+
+fn response_lost(request: LoggedRequest) -> LoggedRequest {
+    LoggedRequest { fault: Some(RuleAction::LoseResponse), ..request }
+}
+
+/// The strictest guarantee: exactly once and in order.
+fn options() -> Options {
+    Options {
+        program: PathBuf::new(),
+        command: Vec::new(),
+        input: "in".to_owned(),
+        outputs: vec!["out".to_owned(), "audit".to_owned()],
+        dead_letters: vec!["dead".to_owned()],
+        other_topics: Vec::new(),
+        partitions: 1,
+        results: None,
+        setup: None,
+        template: Template { key: "{key}".to_owned(), value: "{id}".to_owned(), headers: Vec::new() },
+        exactly_once: true,
+        ordered: true,
+        oauth: false,
+        scenarios: Vec::new(),
+        jobs: 1,
+        seed: 0,
+        timeout: Duration::from_secs(30),
+        report_dir: PathBuf::new(),
+    }
+}
+
+/// What a trial has observed.
+struct Case {
+    options: Options,
+    scenario: Option<Scenario>,
+    requests: Vec<LoggedRequest>,
+    /// The destinations that got every record in the baseline, and their records now.
+    outputs: Vec<(&'static str, &'static [u32])>,
+    dead_letter: Option<u32>,
+    committed: i64,
+}
+
+/// The requests in the order of their arrival, and the records that are in `out` at the end.
+fn case(requests: &[LoggedRequest], output: &'static [u32]) -> Case {
+    let timed = (0..).zip(requests).map(|(index, it)| LoggedRequest { time_ms: 100 * index, ..it.clone() });
+    Case {
+        options: options(),
+        scenario: Some(Scenario::RollingRestart),
+        requests: timed.collect(),
+        outputs: vec![("out", output)],
+        dead_letter: None,
+        committed: 2,
+    }
+}
+
+impl Case {
+    fn during(self, scenario: Scenario) -> Self {
+        Self { scenario: Some(scenario), ..self }
+    }
+
+    fn baseline(self) -> Self {
+        Self { scenario: None, ..self }
+    }
+
+    fn at_least_once(mut self) -> Self {
+        self.options.exactly_once = false;
+        self
+    }
+
+    fn unordered(mut self) -> Self {
+        self.options.ordered = false;
+        self
+    }
+
+    fn and_in(mut self, destination: &'static str, records: &'static [u32]) -> Self {
+        self.outputs.push((destination, records));
+        self
+    }
+
+    fn judgement(&self) -> Judgement {
+        let mut history = PipelineHistory::default();
+        for aborted in [false, false, true] {
+            let number = history.sent(0, aborted);
+            history.acknowledged(number, 0, Offset(number.into()));
+        }
+        let mut profile = Profile::of(&self.requests, &self.options);
+        profile.copies = self.outputs.len() as u32;
+        for (destination, records) in &self.outputs {
+            profile.destinations.insert((*destination).to_owned());
+            records.iter().for_each(|number| history.output(*number, destination, 0));
+        }
+        if let Some(number) = self.dead_letter {
+            history.dead_letter(number);
+        }
+        let committed = GroupOffsets::from([(0, Offset(self.committed))]);
+        let report = history.check(&Expectation {
+            records: 0..2,
+            committed: &committed,
+            copies: profile.copies,
+            destinations: &profile.destinations,
+            keys_stay_together: self.options.ordered,
+        });
+        Judgement { history, report, committed, profile, records: 2 }
+    }
+
+    fn evaluate(&self) -> ScenarioReport {
+        let mut report = ScenarioReport::default();
+        report.evaluate(&Evidence {
+            options: &self.options,
+            scenario: self.scenario,
+            judgement: &self.judgement(),
+            requests: &self.requests,
+        });
+        report
+    }
+}
+
+fn mistakes(report: &ScenarioReport) -> Vec<&str> {
+    report.findings.iter().map(|it| it.mistake).collect()
+}
+
+/// Each row has the only mistake to be named, and a part of its evidence.
+fn assert_broken<const N: usize>(rows: [(&str, &str, Case); N]) {
+    for (mistake, evidence, mut case) in rows {
+        let report = case.evaluate();
+        assert_eq!((report.status, mistakes(&report)), (Status::Broken, vec![mistake]), "{evidence}");
+        assert!(report.findings[0].evidence.contains(evidence), "{evidence}: {:?}", report.findings);
+        // The logs of several brokers are collected in any order.
+        case.requests.reverse();
+        assert_eq!(case.evaluate().findings, report.findings);
+    }
+}
+
+#[test]
+fn the_mistake_behind_a_lost_record_is_named() {
+    assert_broken([
+        (
+            "commit-before-write",
+            "group g committed offset 2, but record 1 (offset 1 of in-0) was never written",
+            case(&[write(&[0]), commit(1), commit(2)], &[0]),
+        ),
+        ("commit-before-write", "was in flight", case(&[discarded(write(BOTH)), commit(2)], &[])),
+        ("commit-before-write", "the application committed offset 2", case(&[], &[])),
+        (
+            "commit-before-write",
+            "for audit was never written",
+            case(&[write(BOTH), commit(2)], BOTH).and_in("audit", &[]),
+        ),
+        (
+            "commit-before-write",
+            "for the results was never written",
+            case(&[write(BOTH), commit(2)], BOTH).and_in(RESULTS, &[0]),
+        ),
+        ("acks-0", "never reached a broker", case(&[plain_write(0, &[0]), commit(2)], &[0])),
+        ("acks-0", "sent with acks=0", case(&[rejected(plain_write(0, BOTH)), commit(2)], &[])),
+        ("acks-1", "broker 3 alone acknowledged", case(&[plain_write(1, BOTH), commit(2)], &[])),
+        (
+            "acks-1",
+            "and then failed",
+            case(&[rejected(plain_write(1, BOTH)), plain_write(1, BOTH), commit(2)], &[]),
+        ),
+        (
+            "backpressure-ignored",
+            "dropped while the producer was throttled",
+            case(&[write(&[0]), commit(2)], &[0]).during(Scenario::Throttled),
+        ),
+        (
+            "delivery-error-ignored",
+            "after the write of record 0 (offset 0 of in-0) was rejected with POLICY_VIOLATION",
+            case(&[rejected(write(BOTH)), commit(2)], &[]).at_least_once(),
+        ),
+        ("delivery-error-ignored", "although the write", case(&[commit(2), rejected(write(BOTH))], &[])),
+        (
+            "delivery-error-ignored",
+            "for audit was rejected",
+            case(&[rejected(write_to("audit", BOTH)), write(BOTH), commit(2)], BOTH).and_in("audit", &[]),
+        ),
+        (
+            "delivery-error-ignored",
+            "the write of record 1",
+            case(&[write(&[0]), rejected(write_to("dead", &[1])), commit(2)], &[0]),
+        ),
+        (
+            "offsets-outside-transaction",
+            "outside the transaction of record 0",
+            case(&[txn_write(BOTH), commit(2), abort()], &[]),
+        ),
+        (
+            "no-rewind-after-abort",
+            "was not written again",
+            case(&[txn_write(&[0]), abort(), txn_write(&[1]), txn_commit(2)], &[1]),
+        ),
+    ]);
+}
+
+#[test]
+fn the_evidence_is_the_first_successful_commit_beyond_the_record() {
+    let others = [
+        commit(0),
+        rejected(commit(7)),
+        discarded(commit(7)),
+        commit_of("in", 1, 7),
+        commit_of("other", 0, 7),
+    ];
+    assert_broken(others.map(|other| {
+        ("commit-before-write", "committed offset 1,", case(&[other, commit(1), commit(2)], &[]))
+    }));
+}
+
+#[test]
+fn the_mistake_behind_a_duplicate_is_named() {
+    let twice = &[0, 1, 0, 1];
+    let two_transactions = [txn_write(BOTH), txn_commit(2), txn_write(BOTH), txn_commit(2)];
+    assert_broken([
+        (
+            "results-not-idempotent",
+            "it was read again",
+            Case { outputs: vec![(RESULTS, twice)], ..case(&[commit(2)], &[]) },
+        ),
+        (
+            "not-idempotent",
+            "the retry was stored too",
+            case(&[response_lost(plain_write(-1, BOTH)), plain_write(-1, BOTH), commit(2)], twice),
+        ),
+        (
+            "no-transaction",
+            "is in the output 2 times",
+            case(&[plain_write(-1, BOTH), plain_write(-1, BOTH), commit(2)], twice),
+        ),
+        (
+            "no-transaction",
+            "it was written again",
+            case(&[response_lost(write(BOTH)), write(BOTH), commit(2)], twice),
+        ),
+        (
+            "offsets-outside-transaction",
+            "its offset is committed separately",
+            case(&[txn_write(BOTH), txn_write(BOTH), commit(2)], twice).during(Scenario::Zombie),
+        ),
+        ("zombie-not-fenced", "paused instance", case(&two_transactions, twice).during(Scenario::Zombie)),
+        ("processed-twice", "transactions that all committed", case(&two_transactions, twice)),
+    ]);
+}
+
+#[test]
+fn the_mistake_behind_a_reordered_or_aborted_record_is_named() {
+    let first = || plain_write(-1, &[0]);
+    let second = || plain_write(-1, &[1]);
+    assert_broken([
+        (
+            "retry-reorders",
+            "record 0 (offset 0 of in-0) was retried",
+            case(&[rejected(first()), second(), first(), commit(2)], &[1, 0]),
+        ),
+        ("out-of-order", "is out of order", case(&[second(), first(), commit(2)], &[1, 0])),
+        (
+            "out-of-order",
+            "among the records of its key",
+            case(&[rejected(write(&[0])), write(&[1]), write(&[0]), commit(2)], &[1, 0]),
+        ),
+        ("read-uncommitted", "record 2", case(&[txn_write(&[0, 1, 2]), txn_commit(2)], &[0, 1, 2])),
+    ]);
+}
+
+#[test]
+fn each_kind_of_damage_is_counted_and_gets_one_finding() {
+    let report = case(&[write(&[1]), write(&[1, 2]), commit(2)], &[1, 1, 2]).evaluate();
+    assert_eq!(mistakes(&report), ["commit-before-write", "no-transaction", "read-uncommitted"]);
+    assert_eq!([report.lost, report.duplicated, report.aborted, report.reordered], [1, 1, 1, 0]);
+}
+
+#[test]
+fn correct_behaviour_is_not_accused() {
+    for (what, case) in [
+        ("a commit after the write", case(&[write(BOTH), commit(2)], BOTH)),
+        ("a retried write", case(&[rejected(write(BOTH)), write(BOTH), commit(2)], BOTH)),
+        ("a retried commit", case(&[write(BOTH), rejected(commit(2)), commit(2)], BOTH)),
+        ("an idempotent retry", case(&[response_lost(write(BOTH)), write(BOTH), commit(2)], BOTH)),
+        ("a rewind", case(&[txn_write(BOTH), abort(), txn_write(BOTH), txn_commit(2)], BOTH)),
+        (
+            "a fenced zombie",
+            case(&[txn_write(BOTH), txn_commit(2), rejected(txn_write(BOTH))], BOTH).during(Scenario::Zombie),
+        ),
+        ("a replay", case(&[write(BOTH), write(BOTH), commit(2)], &[0, 1, 0, 1]).at_least_once()),
+        ("aborted input", case(&[write(&[0, 1, 2]), commit(2)], &[0, 1, 2]).at_least_once()),
+        ("any order", case(&[write(&[1]), write(&[0]), commit(2)], &[1, 0]).unordered()),
+        ("two outputs", case(&[write(BOTH), write_to("audit", BOTH), commit(2)], BOTH).and_in("audit", BOTH)),
+        ("a retry topic", case(&[write_to("retry", BOTH), commit(2), write(BOTH)], BOTH)),
+        (
+            "a dead letter",
+            Case { dead_letter: Some(1), ..case(&[write(&[0]), write_to("dead", &[1]), commit(2)], &[0]) },
+        ),
+        ("an upsert", Case { outputs: vec![(RESULTS, BOTH)], ..case(&[commit(2)], &[]) }),
+    ] {
+        let report = case.evaluate();
+        assert_eq!((report.status, report.details()), (Status::Held, Vec::new()), "{what}");
+    }
+}
+
+#[test]
+fn without_proof_of_a_mistake_there_is_only_a_reason() {
+    use Status::{Held, Inconclusive};
+    for (status, reason, case) in [
+        (Inconclusive, "a bug in minikafka", case(&[write(BOTH), commit(2)], &[0])),
+        (Inconclusive, "went to topic retry", case(&[write_to("retry", BOTH), commit(2)], &[])),
+        (
+            Inconclusive,
+            "2 input records were not committed",
+            Case { committed: 0, ..case(&[rejected(write(BOTH))], &[]) },
+        ),
+        (Inconclusive, "even without a fault", case(&[write(&[0]), commit(2)], &[0]).baseline()),
+        (Held, "nothing was written to audit", case(&[write(BOTH), commit(2)], BOTH).baseline()),
+    ] {
+        let report = case.evaluate();
+        assert_eq!((report.status, mistakes(&report)), (status, Vec::new()), "{reason}");
+        assert!(report.reason.as_ref().is_some_and(|it| it.contains(reason)), "{reason}: {report:?}");
+    }
+}
+
+#[test]
+fn a_scenario_that_ends_early_is_broken_only_if_the_application_is_stuck() {
+    for (error, status, named) in [
+        (Error::Stuck(token_not_refreshed(&options())), Status::Broken, vec!["token-not-refreshed"]),
+        (Error::NotApplicable("no group"), Status::NotApplicable, Vec::new()),
+        (Error::Inconclusive("the fault missed".to_owned()), Status::Inconclusive, Vec::new()),
+        (Error::input("no leader"), Status::Inconclusive, Vec::new()),
+    ] {
+        let mut report = ScenarioReport::default();
+        report.end_with(&error);
+        assert_eq!((report.status, mistakes(&report)), (status, named), "{error}");
+    }
+}
+
+#[test]
+fn a_scenario_is_skipped_only_if_its_trigger_cannot_occur() {
+    use Scenario::{LeaderKilled, Rebalance, Throttled, TooFewReplicas, WriteRejected, WriteRetried, Zombie};
+    for (request, is_member, expected) in [
+        (write(BOTH), true, &[][..]),
+        (write(BOTH), false, &[Rebalance, Zombie]),
+        (txn_write(BOTH), false, &[Rebalance]),
+        (plain_write(1, BOTH), true, &[TooFewReplicas]),
+        (plain_write(0, BOTH), true, &[WriteRetried, TooFewReplicas]),
+        (commit(2), true, &[WriteRejected, WriteRetried, TooFewReplicas, LeaderKilled, Throttled]),
+    ] {
+        let profile = Profile { is_member, ..Profile::of(&[request], &options()) };
+        let skipped = Scenario::ALL.into_iter().filter(|it| check_applicable(*it, &profile).is_err());
+        assert_eq!(skipped.collect::<Vec<_>>(), expected, "{profile:?}");
+    }
+}
+
+#[test]
+fn the_verdict_is_the_worst_applicable_result() {
+    use Status::{Broken, Held, Inconclusive, NotApplicable};
+    // The first result is the baseline's.
+    for (results, expected, summary) in [
+        (&[Held, Held, NotApplicable][..], Held, "held in 1 of 1 scenario "),
+        (&[Held, Inconclusive, Held], Inconclusive, "1 of 2 scenarios had no verdict"),
+        (&[Held, Inconclusive, Broken, Held], Broken, "BROKEN in 1 of 3 scenarios"),
+        (&[Held, NotApplicable], Inconclusive, "no scenario was applicable"),
+        (&[Inconclusive], Inconclusive, "the baseline failed"),
+    ] {
+        let scenarios: Vec<_> =
+            results.iter().map(|&status| ScenarioReport { status, ..Default::default() }).collect();
+        let verdict = verdict(&scenarios[1..]);
+        assert_eq!(verdict, expected, "{results:?}");
+        let report = Report {
+            verdict,
+            guarantee: "at-least-once",
+            ordered: false,
+            seed: 0,
+            duration_ms: 0,
+            scenarios,
+        };
+        assert!(report.to_string().contains(summary), "{summary}: {report}");
+    }
+}
