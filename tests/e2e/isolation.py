@@ -1,5 +1,6 @@
 """A pytest plugin that keeps tests from depending on each other, on the machine and on the developer."""
 
+import gc
 import os
 import pathlib
 import signal
@@ -91,9 +92,16 @@ def empty_working_directory(tmp_path_factory):
     os.chdir(before)
 
 
+def pytest_collection_finish():
+    """Keeps the garbage collection after each test cheap."""
+    gc.freeze()
+
+
 @pytest.fixture(autouse=True)
 def release_ports():
     earlier = set(ports.claimed)
     yield
+    # A librdkafka client reconnects until it is collected, and the next cluster on its ports is another test's.
+    gc.collect()
     for base in set(ports.claimed) - earlier - {cluster.base for cluster in Cluster.running}:
         ports.release(base)
