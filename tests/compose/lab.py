@@ -79,7 +79,8 @@ class Compose:
 
     def states(self):
         """The line of `ps` for each node, which begins with the container's name."""
-        lines, prefix = self("ps").splitlines(), self.environment.get("MINIKAFKA_PREFIX", "")
+        # docker-compose 1.29 wraps its own table at the width of the terminal.
+        lines, prefix = self.run("docker", "ps", "--format", "{{.Names}} {{.Status}}")[1].splitlines(), self.environment["MINIKAFKA_PREFIX"]
         return {node: next((line for line in lines if line.split()[:1] == [prefix + node]), "") for node in self.nodes}
 
     def healthy(self, nodes=None, within=180):
