@@ -23,6 +23,8 @@ def main(command):
         os.environ[VARIABLE] = "1"
         command = command[1:]
     elif has("namespaces"):
+        # Inside, every user appears as root, and pytest would use root's temporary directory.
+        os.environ["LOGNAME"] = os.environ.get("LOGNAME") or f"user-{os.getuid()}"
         flags = "-n" if os.geteuid() == 0 and os.system("unshare -n true 2>/dev/null") == 0 else "-rn"
         command = ["unshare", flags, sys.executable, __file__, "--inside", *command]
     os.execvp(command[0], command)
