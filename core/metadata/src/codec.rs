@@ -7,11 +7,16 @@ use minikafka_model::{BrokerEpoch, BrokerId, ProducerId, TopicId, TopicPartition
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::level::{MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld};
 use crate::partition::{PartitionChange, PartitionState};
 use crate::record::{BrokerChange, ConfigResource, Record, RegisterBroker, type_name_of};
 
-/// The newest version of every record type that this program writes and reads.
+/// The version of every record, with the exception below.
 const VERSION: u8 = 1;
+/// The version of a FeatureLevelRecord that finalizes `minikafka.version`; the payload is the same. Releases
+/// up to 0.2.0 ignore an unknown feature, but stop at an unknown version. So they never open the logs of a
+/// finalized cluster, even if no newer node is left to refuse them.
+const FINALIZING_VERSION: u8 = 2;
 const HEADER: usize = 2 + 1 + 4;
 /// The longest payload that a request can add. Earlier releases wrote longer ones, so readers accept any.
 pub const MAX_RECORD_BYTES: usize = 16 << 20;
@@ -33,10 +38,7 @@ pub enum CodecError {
         position: usize,
     },
     /// A newer version of a known type.
-    #[error(
-        "metadata {name} at byte {position} has version {version}; this version of minikafka reads up to \
-         {VERSION}"
-    )]
+    #[error("metadata {name} at byte {position} has version {version}, which needs a newer minikafka")]
     NewerVersion {
         /// The type.
         name: &'static str,
@@ -44,6 +46,9 @@ pub enum CodecError {
         /// The byte position of the record.
         position: usize,
     },
+    /// The record finalizes a level that this release does not support.
+    #[error("this node is too old: {0}")]
+    NewerLevel(NodeTooOld),
     /// The bytes end inside a record.
     #[error("metadata records end inside the record at byte {position}")]
     Truncated {
@@ -65,7 +70,7 @@ pub fn encode_records(records: &[Record]) -> Bytes {
     let mut out = BytesMut::with_capacity(records.len() * 64);
     for record in records {
         out.put_u16(record.type_number());
-        out.put_u8(VERSION);
+        out.put_u8(version_of(record));
         let payload = payload(record);
         out.put_u32(u32::try_from(payload.len()).expect("a record is far smaller than 4 GiB"));
         out.put_slice(&payload);
@@ -76,6 +81,13 @@ pub fn encode_records(records: &[Record]) -> Bytes {
 /// The number of bytes that a record takes in an entry or a snapshot.
 pub fn encoded_len(record: &Record) -> usize {
     HEADER + payload(record).len()
+}
+
+fn version_of(record: &Record) -> u8 {
+    match record {
+        Record::FeatureLevel { name, level: 1.. } if name == MINIKAFKA_VERSION => FINALIZING_VERSION,
+        _ => VERSION,
+    }
 }
 
 fn bytes_of(value: &impl Serialize) -> Vec<u8> {
@@ -133,7 +145,7 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
     if !matches!(number, 0..=5 | 9 | 11 | 12 | 14 | 15 | 17..=20 | 22 | 28) {
         return Err(unknown);
     }
-    if version != VERSION {
+    if !matches!((number, version), (_, VERSION) | (12, FINALIZING_VERSION)) {
         return Err(CodecError::NewerVersion { name, version, position });
     }
     let damaged = CodecError::Damaged { name, position };
@@ -164,6 +176,9 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
         }
         12 => {
             let (name, level) = value::<(String, u16)>(payload).ok_or(damaged)?;
+            if name == MINIKAFKA_VERSION && level > MAX_LEVEL {
+                return Err(CodecError::NewerLevel(NodeTooOld { max_level: MAX_LEVEL, finalized: level }));
+            }
             Record::FeatureLevel { name, level }
         }
         14 => {
@@ -209,6 +224,17 @@ mod tests {
         assert!(error.to_string().contains("DelegationTokenRecord (type 10)"), "{error}");
         let error = decode_records(&Bytes::from_static(&[9, 9, 1, 0, 0, 0, 0])).unwrap_err();
         assert!(error.to_string().contains("type 2313"), "{error}");
+    }
+
+    #[test]
+    fn a_finalized_level_stops_every_release_that_lacks_it() {
+        let encode = |name: &str, level| encode_records(&[Record::FeatureLevel { name: name.into(), level }]);
+        // Release 0.2.0 reads only version 1.
+        assert_eq!(encode("transaction.version", 2)[2], 1);
+        assert_eq!(encode(MINIKAFKA_VERSION, MAX_LEVEL)[2], 2);
+        assert!(decode_records(&encode(MINIKAFKA_VERSION, MAX_LEVEL)).is_ok());
+        let newer = decode_records(&encode(MINIKAFKA_VERSION, MAX_LEVEL + 1));
+        assert!(matches!(newer, Err(CodecError::NewerLevel(_))), "{newer:?}");
     }
 
     #[test]

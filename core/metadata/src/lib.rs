@@ -14,6 +14,7 @@ mod codec;
 mod delta;
 mod error;
 mod image;
+mod level;
 mod partition;
 mod plan;
 pub mod quota;
@@ -26,6 +27,7 @@ pub use codec::{CodecError, MAX_RECORD_BYTES, decode_records, encode_records, en
 pub use delta::{BrokerDelta, Delta, PartitionDelta};
 pub use error::{ApplyError, Violation};
 pub use image::{Image, Position, TopicImage};
+pub use level::{MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld, SHARE_UPDATES_LEVEL};
 pub use partition::{PartitionChange, PartitionState, Recovery};
 pub use plan::{LocalPlan, LocalReplica, local_plan};
 pub use record::{

@@ -1,0 +1,45 @@
+//! The levels of `minikafka.version`, the feature that holds back new kinds of data during an upgrade.
+//!
+//! Nodes always read every kind that they know, and write one only once its level is finalized. To add a
+//! level, give it a constant and an accessor here, and raise [`MAX_LEVEL`].
+
+use crate::image::Image;
+
+/// The feature's name. At level 0, nodes write only what release 0.2.0 reads.
+pub const MINIKAFKA_VERSION: &str = "minikafka.version";
+/// From this level on, an acknowledgement in a share group is stored as a change to the previous state.
+pub const SHARE_UPDATES_LEVEL: u16 = 1;
+/// The highest level that this release supports. It supports all lower ones too.
+pub const MAX_LEVEL: u16 = SHARE_UPDATES_LEVEL;
+
+impl Image {
+    /// The finalized level of `minikafka.version`. It never falls.
+    pub fn level(&self) -> u16 {
+        self.feature(MINIKAFKA_VERSION)
+    }
+
+    /// Whether updates of share state may be written.
+    pub fn share_updates_enabled(&self) -> bool {
+        self.level() >= SHARE_UPDATES_LEVEL
+    }
+
+    /// Checks that a node which supports the levels up to `max_level` may join the cluster.
+    ///
+    /// # Errors
+    /// A higher level is finalized.
+    pub fn check_node_level(&self, max_level: u16) -> Result<(), NodeTooOld> {
+        let finalized = self.level();
+        if max_level < finalized { Err(NodeTooOld { max_level, finalized }) } else { Ok(()) }
+    }
+}
+
+/// A node does not support the finalized level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it supports {MINIKAFKA_VERSION} up to {max_level}, but the cluster has finalized level {finalized}; start \
+     it with a newer release"
+)]
+pub struct NodeTooOld {
+    pub max_level: u16,
+    pub finalized: u16,
+}
