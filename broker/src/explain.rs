@@ -99,6 +99,14 @@ impl Explainer {
         }
     }
 
+    /// Asks every node for its version, for `cluster info`.
+    pub(crate) async fn versions(&self) -> Value {
+        let _permit = self.diagnostics.queries.acquire().await;
+        let image = self.metadata.image();
+        let versions = minikafka_proto::collect_versions(&self.peers(&image), &self.security, &image).await;
+        serde_json::to_value(versions).unwrap_or_default()
+    }
+
     fn peers(&self, image: &Image) -> Vec<Peer> {
         let listener = &self.settings.inter_broker_listener;
         let address = |broker: &minikafka_metadata::BrokerRegistration| {

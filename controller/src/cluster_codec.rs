@@ -29,6 +29,10 @@ pub(crate) fn directory(bytes: &[u8]) -> Result<DirectoryId, Bad> {
     uuid(bytes, "directory_id").map(DirectoryId)
 }
 
+fn max_level(caller: Option<&wire::Caller>) -> u16 {
+    caller.map_or(0, |caller| u16::try_from(caller.max_feature_level).unwrap_or(u16::MAX))
+}
+
 pub(crate) fn register_broker(
     broker: BrokerId,
     cluster: &ClusterId,
@@ -53,6 +57,7 @@ pub(crate) fn register_broker(
         rack: it.rack,
         log_dirs: dirs.collect::<Result<_, Bad>>()?,
         previous_epoch: it.previous_broker_epoch.map(BrokerEpoch),
+        max_level: max_level(it.caller.as_ref()),
     })
 }
 
@@ -65,6 +70,7 @@ pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result
         want_shut_down: it.want_shutdown,
         offline_log_dirs: dirs.collect::<Result<_, Bad>>()?,
         cannot_append: it.cannot_append,
+        max_level: max_level(it.caller.as_ref()),
     })
 }
 

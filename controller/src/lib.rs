@@ -22,6 +22,7 @@ mod run;
 mod server;
 mod settings;
 mod shared;
+mod voter_levels;
 
 pub use directory::DirectoryProblem;
 pub use minikafka_quorum::{

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, ControllerId, DirectoryId};
-use minikafka_node::{Shutdown, Transport};
+use minikafka_node::{Shutdown, Transport, WarningLimiter};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::raft_client::RaftClient;
 use minikafka_proto::raft::raft_server::Raft;
@@ -20,6 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::raft_codec;
+use crate::shared::{FromPeers, Shared};
 
 /// The capacity of a peer's send queue. When it is full new messages are dropped, and Raft retransmits.
 const QUEUE: usize = 256;
@@ -32,20 +34,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between pings on a silent connection.
 const KEEPALIVE: Duration = Duration::from_secs(1);
+/// The number of different refusals that are logged per period. A refused peer keeps reconnecting.
+const MAX_REFUSALS_LOGGED: usize = 16;
 /// HTTP/2 windows and frames wide enough for snapshots (measured: small ones cost a fifth and more).
 pub(crate) const WINDOW: u32 = 8 << 20;
 pub(crate) const FRAME: u32 = 256 << 10;
-
-/// An event from the transport for the Raft thread.
-#[derive(Debug)]
-pub(crate) enum FromPeers {
-    /// A message from a peer.
-    Message(ControllerId, Message),
-    /// A connection to this peer was established.
-    Opened(ControllerId),
-    /// The peer's process closed its connection.
-    Closed(ControllerId),
-}
 
 /// The callback for transport events. Must not block.
 pub(crate) type Inbox = Arc<dyn Fn(FromPeers) + Send + Sync>;
@@ -155,6 +148,7 @@ impl Link {
             directory_id: bytes::Bytes::copy_from_slice(&self.identity.directory.0.to_bytes()),
             protocol_level: PROTOCOL_LEVEL,
             to: self.peer.0,
+            max_feature_level: MAX_LEVEL.into(),
         };
         let hello = Envelope { trace_parent: String::new(), body: Some(Body::Hello(hello)) };
         sender.try_send(hello).map_err(|_| "the stream did not open".to_owned())?;
@@ -185,7 +179,8 @@ impl Link {
 /// The incoming side: the gRPC service.
 pub(crate) struct RaftService {
     identity: Identity,
-    voters: Vec<ControllerId>,
+    shared: Arc<Shared>,
+    refusals: WarningLimiter,
     inbox: Inbox,
     shutdown: Shutdown,
 }
@@ -193,15 +188,16 @@ pub(crate) struct RaftService {
 impl RaftService {
     pub(crate) fn new(
         identity: Identity,
-        voters: Vec<ControllerId>,
+        shared: Arc<Shared>,
         inbox: Inbox,
         shutdown: Shutdown,
     ) -> RaftService {
-        RaftService { identity, voters, inbox, shutdown }
+        let refusals = WarningLimiter::new(MAX_REFUSALS_LOGGED, 1);
+        RaftService { identity, shared, refusals, inbox, shutdown }
     }
 
-    /// Validates a handshake. Returns the peer's id, or an error that names both sides.
-    fn check(&self, hello: &Hello) -> Result<ControllerId, String> {
+    /// Validates a handshake. Returns the peer's id and feature level, or an error that names both sides.
+    fn check(&self, hello: &Hello) -> Result<(ControllerId, u16), String> {
         let ours = &self.identity;
         let (them, us) = (hello.node_id, ours.id);
         if hello.protocol_level != PROTOCOL_LEVEL {
@@ -223,12 +219,15 @@ impl RaftService {
             ));
         }
         let id = ControllerId(them);
-        if id == us || !self.voters.contains(&id) {
+        if id == us || !self.shared.endpoints.contains_key(&id) {
             return Err(format!(
                 "controller {them} is not another voter of controller {us} (controller.quorum.voters)"
             ));
         }
-        Ok(id)
+        let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
+        let supported = self.shared.picture.load().image.check_node_level(max_level);
+        supported.map_err(|why| format!("controller {them} is too old: {why}"))?;
+        Ok((id, max_level))
     }
 }
 
@@ -245,10 +244,12 @@ impl Raft for RaftService {
         let Some(Envelope { body: Some(Body::Hello(hello)), .. }) = incoming.message().await? else {
             return Err(Status::failed_precondition("a Raft stream must begin with a handshake"));
         };
-        let peer = self.check(&hello).map_err(|reason| {
-            tracing::warn!("[RaftManager id={}] refused a connection: {reason}", self.identity.id);
+        let (peer, max_level) = self.check(&hello).map_err(|reason| {
+            let id = self.identity.id;
+            self.refusals.warn(&reason, format_args!("[RaftManager id={id}] refused a connection: {reason}"));
             Status::failed_precondition(reason)
         })?;
+        let report = self.shared.voter_levels.report(peer, max_level);
         let (inbox, shutdown) = (self.inbox.clone(), self.shutdown.clone());
         tokio::spawn(async move {
             let listening = async {
@@ -265,6 +266,7 @@ impl Raft for RaftService {
                 }
             };
             let ended = tokio::select! { reason = listening => reason, () = shutdown.wait() => None };
+            drop(report);
             inbox(FromPeers::Closed(peer));
             if let Some(reason) = ended {
                 tracing::warn!(

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use minikafka_quorum::{Engine, Input, Output, QuorumError};
 
-use crate::peers::{FromPeers, Peers};
-use crate::shared::{Picture, Reply, Shared, Work};
+use crate::peers::Peers;
+use crate::shared::{FromPeers, Picture, Reply, Shared, Work};
 
 /// The most inputs that share one sync of the log.
 const MAX_INPUTS: usize = 512;
@@ -72,6 +72,9 @@ impl RaftThread {
         let now = self.shared.clock.now();
         for (broker, contact) in self.shared.contacts.lock().iter() {
             self.engine.broker_contact(contact.at, *broker, contact.epoch);
+        }
+        for (voter, max_level) in self.shared.voter_levels.current() {
+            self.engine.set_voter_level(voter, max_level);
         }
         self.engine.poll(now)?;
         // After the queued commands, or the broker's last heartbeat would unfence it again.

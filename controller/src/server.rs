@@ -38,6 +38,7 @@ use crate::peers::{FRAME, Identity, Inbox, Peers, RaftService, WINDOW};
 use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
 use crate::shared::{Picture, QUEUE, Reply, Shared, Work, WorkQueue};
+use crate::voter_levels::VoterLevels;
 
 /// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -330,6 +331,7 @@ fn share(settings: &ControllerSettings, clock: Clock, engine: &Engine<Reply>) ->
         feed: Arc::clone(engine.feed()),
         feed_end: watch::Sender::new(engine.feed().end()),
         contacts: Mutex::default(),
+        voter_levels: VoterLevels::default(),
         confirmed: watch::Sender::default(),
         events: EventRing::new(EventRing::<ControllerEvent>::CAPACITY, settings.event_order.clone()),
         metrics: ControllerMetrics::default(),
@@ -385,7 +387,7 @@ fn start_network(
             let _lost = to_engine.put(Work::Peer(update));
         });
         let peers = Peers::start(&identity, &voters, &diagnostics.security.controllers, &inbox, &stop);
-        let raft = RaftService::new(identity, voters.keys().copied().collect(), inbox, stop.clone());
+        let raft = RaftService::new(identity, Arc::clone(&shared), inbox, stop.clone());
         let _waits = bound.send(Ok((address, peers)));
         if let Some(detector) = detector {
             tokio::spawn(detector.run());

@@ -13,18 +13,29 @@ use minikafka_model::{
 };
 use minikafka_node::{Clock, EventRing, Faults};
 use minikafka_quorum::{ControllerEvent, Engine, Feed, Outcome, Request, Stats};
-use minikafka_raft::Status;
+use minikafka_raft::{Message, Status};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::counters::ControllerMetrics;
-use crate::peers::FromPeers;
+use crate::voter_levels::VoterLevels;
 
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const QUEUE: usize = 8192;
 
 /// The channel for the outcome of one command.
 pub(crate) type Reply = oneshot::Sender<Outcome>;
+
+/// An event from the transport for the Raft thread.
+#[derive(Debug)]
+pub(crate) enum FromPeers {
+    /// A message from a peer.
+    Message(ControllerId, Message),
+    /// A connection to this peer was established.
+    Opened(ControllerId),
+    /// The peer's process closed its connection.
+    Closed(ControllerId),
+}
 
 /// Something for the Raft thread.
 #[derive(Debug)]
@@ -114,6 +125,7 @@ pub(crate) struct Shared {
     /// Wakes the brokers' streams when the feed changes.
     pub(crate) feed_end: watch::Sender<MetadataOffset>,
     pub(crate) contacts: Mutex<BTreeMap<BrokerId, Contact>>,
+    pub(crate) voter_levels: VoterLevels,
     /// The applied metadata offset that each broker reported to this controller.
     pub(crate) confirmed: watch::Sender<BTreeMap<BrokerId, MetadataOffset>>,
     pub(crate) events: EventRing<ControllerEvent>,

@@ -66,7 +66,7 @@ pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
 pub use transport::Transport;
-pub use version::{print_version_or_help, version};
+pub use version::{ClusterVersions, NodeVersion, print_version_or_help, version};
 pub use volume::VolumeSpace;
 pub use warning_limiter::WarningLimiter;
 

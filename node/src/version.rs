@@ -1,9 +1,30 @@
-//! What the binaries print for `--version` and `--help`.
+//! The version of a node: what it reports to `cluster info`, and prints for `--version` and `--help`.
 
 use std::io::{self, Write};
 
+use serde::{Deserialize, Serialize};
+
 /// The newest data format in `docs/formats.md`.
-const DATA_FORMAT: u32 = 5;
+const DATA_FORMAT: u32 = 6;
+
+/// One node in the response to a `versions` query.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeVersion {
+    /// Its role and id, such as `broker 1`.
+    pub node: String,
+    /// `None` if it did not respond, or runs a release up to 0.2.0.
+    pub release: Option<String>,
+    /// The highest level of `minikafka.version` that it supports; `None` if it did not respond.
+    pub max_level: Option<u16>,
+}
+
+/// The response to a `versions` query.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterVersions {
+    /// The finalized level of `minikafka.version`.
+    pub finalized_level: u16,
+    pub nodes: Vec<NodeVersion>,
+}
 
 /// Returns what `--version` prints after the program's name.
 pub fn version(commit: Option<&str>) -> String {

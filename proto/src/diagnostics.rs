@@ -11,9 +11,9 @@ use minikafka_explain::{
     diagnose_stability, merge_clients, offsets_query, problems, representative_partitions, severity,
     troubled_partitions,
 };
-use minikafka_metadata::{ConfigResource, Image};
+use minikafka_metadata::{ConfigResource, Image, MAX_LEVEL};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
-use minikafka_node::{NodeSecurity, Transport};
+use minikafka_node::{ClusterVersions, NodeSecurity, NodeVersion, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -65,6 +65,16 @@ struct GroupQuery {
 #[derive(Serialize, Deserialize)]
 struct ClientsQuery {
     clients: bool,
+}
+
+/// A node's state together with its version, which releases up to 0.2.0 omit.
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    release: Option<String>,
+    #[serde(default)]
+    max_level: u16,
+    #[serde(flatten)]
+    state: T,
 }
 
 /// Queries all nodes and returns the body of `/v1/explain`.
@@ -155,6 +165,22 @@ pub async fn collect_clients(peers: &[Peer], security: &NodeSecurity, cluster: &
         Node::Controller(_) => None,
     });
     serde_json::to_value(merge_clients(brokers, reports)).unwrap_or_default()
+}
+
+/// Asks every node for its version. This needs no active controller.
+pub async fn collect_versions(peers: &[Peer], security: &NodeSecurity, image: &Image) -> ClusterVersions {
+    let request = diagnostics_request(image.cluster(), &PartitionQuery::without_partition());
+    let responses =
+        join_all(peers.iter().map(|peer| request_diagnostics(peer, security, request.clone()))).await;
+    let version = |(peer, response): (&Peer, Result<Versioned<Value>, String>)| NodeVersion {
+        node: peer.node.to_string(),
+        max_level: response.as_ref().ok().map(|it| it.max_level),
+        release: response.ok().and_then(|it| it.release),
+    };
+    ClusterVersions {
+        finalized_level: image.level(),
+        nodes: peers.iter().zip(responses).map(version).collect(),
+    }
 }
 
 fn leaderless(image: &Image) -> Vec<String> {
@@ -355,7 +381,9 @@ pub fn read_trace(request: &StepsRequest) -> Option<TraceId> {
 
 /// Facts as they travel.
 pub fn diagnostics_response(diagnostics: &NodeDiagnostics) -> FactsResponse {
-    FactsResponse { facts: serde_json::to_string(diagnostics).unwrap_or_default() }
+    let release = Some(env!("CARGO_PKG_VERSION").to_owned());
+    let response = Versioned { release, max_level: MAX_LEVEL, state: diagnostics };
+    FactsResponse { facts: serde_json::to_string(&response).unwrap_or_default() }
 }
 
 /// Steps as they travel.

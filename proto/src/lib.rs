@@ -14,8 +14,8 @@ pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};
 pub use diagnostics::{
     DIAGNOSTICS_TIMEOUT, Peer, check_caller, collect_clients, collect_reports, collect_trace,
-    diagnostics_response, explain, is_clients_query, partition_diagnostics, read_group, read_query,
-    read_trace, read_transaction_query, steps_response,
+    collect_versions, diagnostics_response, explain, is_clients_query, partition_diagnostics, read_group,
+    read_query, read_trace, read_transaction_query, steps_response,
 };
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
@@ -43,6 +43,7 @@ pub mod witness {
 }
 
 /// The inter-node protocol level. Every handshake carries it, and a peer with another level is refused.
+/// Raising it rules out a rolling upgrade, so prefer a new level of `minikafka.version`.
 pub const PROTOCOL_LEVEL: u32 = 4;
 
 /// A header of `FollowMetadata`: the term of the broker's last applied entry.

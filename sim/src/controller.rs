@@ -140,6 +140,10 @@ impl Controller {
 
     fn receive(&mut self, from: Node, message: Message) -> Result<(), QuorumError> {
         let now = self.cx.now();
+        if let Node::Controller(peer) = from {
+            let is_connected = !matches!(message, Message::PeerClosed);
+            self.engine.set_voter_level(peer, is_connected.then_some(minikafka_metadata::MAX_LEVEL));
+        }
         let input = match (from, message) {
             (Node::Controller(from), Message::Raft(message)) => quorum::Input::Message { from, message },
             (Node::Controller(peer), Message::PeerOpened) => quorum::Input::PeerOpened(peer),

@@ -38,7 +38,12 @@ def ask(brokers, names, jobs=6):
 
 
 def normal(answer):
-    return json.loads(json.dumps(answer))
+    """Leaves out the feature that Kafka lacks. test_rolling_upgrade.py checks that one."""
+    answer = json.loads(json.dumps(answer))
+    for features in ("SupportedFeatures", "FinalizedFeatures"):
+        if isinstance(answer, dict) and features in answer:
+            answer[features] = [it for it in answer[features] if it["Name"] != "minikafka.version"]
+    return answer
 
 
 # Features that stand for something we have; the others belong to groups, share groups, streams and Kafka's own quorum.

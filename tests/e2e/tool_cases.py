@@ -188,7 +188,7 @@ def only_ours(case, expected, found):
         absent = set(re.findall(r"(?m)^\t(\w+\(\d+\)): UNSUPPORTED", found))
         keep = lambda line: re.split(": ", line.strip(), maxsplit=1)[0] not in absent
     elif case.tool == "kafka-features.sh" and expected.startswith("Feature: "):
-        ours = set(re.findall(r"(?m)^Feature: (\S+)", found))
+        ours = set(re.findall(r"(?m)^Feature: (\S+)", found)) - {"minikafka.version"}
         keep = lambda line: not line.startswith("Feature: ") or line.split()[1] in ours
     else:
         return expected, found

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode};
 use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
@@ -126,6 +127,7 @@ impl Controllers {
             node_id: broker.0,
             directory_id: directory.0.to_bytes().to_vec().into(),
             protocol_level: PROTOCOL_LEVEL,
+            max_feature_level: MAX_LEVEL.into(),
             trace_parent: String::new(),
         };
         let voter = voters.first().cloned().unwrap_or(Voter { id: None, address: String::new() });

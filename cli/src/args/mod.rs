@@ -429,7 +429,7 @@ pub(crate) struct Consume {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
-    /// Show the cluster id, controller and brokers
+    /// Show the cluster id, the brokers and each node's version
     Info(ClusterInfo),
 }
 

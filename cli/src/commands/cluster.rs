@@ -1,22 +1,63 @@
 //! `minikafka cluster info`.
 
+use std::time::Duration;
+
+use futures::{StreamExt, future, stream};
 use minikafka_client::{ClusterDescription, ClusterNode};
-use minikafka_command::{Outcome, Output, connect, print_line, run};
+use minikafka_command::{Connection, Outcome, Output, connect, print_line, run};
+use minikafka_node::ClusterVersions;
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout};
 
 use crate::args::ClusterInfo;
 use crate::table::Table;
 
-/// Prints the cluster id, controller and brokers.
+/// The versions are left out if they take longer.
+const VERSIONS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How many brokers are asked at once, so that a paused one causes no delay.
+const CONCURRENT_QUERIES: usize = 3;
+
+/// Prints the cluster id, the brokers and the nodes' versions.
 pub(crate) fn info(args: &ClusterInfo) -> Outcome {
     run(async {
+        let started = Instant::now();
         let client = connect(&args.connection, &[]).await?;
         let cluster = client.admin().describe_cluster().await?;
+        let left = args.connection.timeout.unwrap_or(Duration::MAX).saturating_sub(started.elapsed());
+        let versions =
+            timeout(left.min(VERSIONS_TIMEOUT), versions(&args.connection, &cluster)).await.ok().flatten();
         print_line(&match args.connection.output {
-            Output::Table => table(&cluster),
-            Output::Json => object(&cluster).to_string(),
+            Output::Table => table(&cluster) + &versions.as_ref().map(versions_table).unwrap_or_default(),
+            Output::Json => object(&cluster, versions.as_ref()).to_string(),
         })
     })
+}
+
+/// Tries every broker, because during an upgrade only some know the query. Apache Kafka does not.
+async fn versions(connection: &Connection, cluster: &ClusterDescription) -> Option<ClusterVersions> {
+    // A pipe cannot be read a second time.
+    if connection.command_config.as_ref().is_some_and(|path| !path.is_file()) {
+        return None;
+    }
+    let brokers = connection.brokers().ok()?;
+    let running = cluster.nodes.values().filter(|node| node.fenced != Some(true));
+    let queries = running.map(|node| {
+        let broker = brokers.at(&node.broker.address.to_string());
+        async move { broker.query_async::<ClusterVersions>("versions", &[]).await.ok() }
+    });
+    stream::iter(queries).buffer_unordered(CONCURRENT_QUERIES).filter_map(future::ready).next().await
+}
+
+fn versions_table(versions: &ClusterVersions) -> String {
+    let mut table = Table::new(["NODE", "RELEASE", "HIGHEST LEVEL"]);
+    for node in &versions.nodes {
+        let (release, level) = match node.max_level {
+            Some(level) => (node.release.as_deref().unwrap_or("0.2.0 or older"), level.to_string()),
+            None => ("no response", "-".to_owned()),
+        };
+        table.add_row([node.node.as_str(), release, level.as_str()]);
+    }
+    format!("\n\nFinalized minikafka.version: {}\n{}", versions.finalized_level, table.render())
 }
 
 fn state(node: &ClusterNode) -> &'static str {
@@ -42,7 +83,7 @@ fn table(cluster: &ClusterDescription) -> String {
     format!("Cluster: {}\n{}", cluster.cluster_id.as_deref().unwrap_or("unknown"), table.render())
 }
 
-fn object(cluster: &ClusterDescription) -> Value {
+fn object(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> Value {
     let brokers: Vec<Value> = cluster
         .nodes
         .iter()
@@ -60,5 +101,6 @@ fn object(cluster: &ClusterDescription) -> Value {
         "cluster_id": cluster.cluster_id,
         "controller": cluster.controller.map(|id| id.0),
         "brokers": brokers,
+        "versions": versions,
     })
 }

@@ -49,6 +49,15 @@ pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> 
     }
 }
 
+/// All nodes run this binary, so old data takes the highest feature level unless the user has said otherwise.
+/// The key stays out of the configuration files, because an earlier release would refuse them.
+fn auto_finalize(args: &Up) -> Option<(&'static str, String)> {
+    const KEY: &str = "minikafka.auto.finalize.enable";
+    let is_given = args.set.iter().any(|(key, _)| key == KEY)
+        || std::env::var_os("KAFKA_MINIKAFKA_AUTO_FINALIZE_ENABLE").is_some();
+    (!is_given).then(|| (KEY, "true".to_owned()))
+}
+
 async fn end_of_input() {
     let (sender, closed) = tokio::sync::oneshot::channel();
     // The runtime would wait for a blocking task when it shuts down.
@@ -67,7 +76,7 @@ impl Supervisor<'_> {
         let Self { cluster, json, .. } = *self;
         let mut processes = Vec::new();
         for node in cluster.nodes() {
-            cluster.start(node, &[])?;
+            cluster.start(node, auto_finalize(args).as_slice())?;
             processes.push(Process::new(node, cluster.pid(node).unwrap_or_default()));
         }
         let (data, processes) = (cluster.data_dir(), &processes);

@@ -172,6 +172,7 @@ pub(crate) fn caller(node: i32) -> Option<wire::Caller> {
         node_id: node,
         directory_id: vec![node as u8; 16].into(),
         protocol_level: PROTOCOL_LEVEL,
+        max_feature_level: minikafka_metadata::MAX_LEVEL.into(),
         trace_parent: String::new(),
     })
 }

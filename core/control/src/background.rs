@@ -1,11 +1,12 @@
 //! Periodic controller tasks: fencing expired brokers, unclean elections and preferred leader elections.
 
-use minikafka_metadata::{Image, METADATA_VERSION};
+use minikafka_metadata::{Image, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION};
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 
 use crate::control::{Control, Decision};
 use crate::draft::{DecisionContext, Draft, Exclusion};
 use crate::election::{ElectionKind, PartitionUpdate};
+use crate::node_levels::NodeLevels;
 use crate::reason::Reason;
 use crate::response::{Background, Response};
 
@@ -19,7 +20,7 @@ impl Control {
     /// # Panics
     /// If the decision violates a metadata invariant, so that it is never written.
     pub fn tick(&mut self, at: &DecisionContext) -> Option<Decision> {
-        let first = self.begin_cluster(at);
+        let first = self.begin_cluster(at).or_else(|| self.auto_finalize(at));
         first.or_else(|| self.sweep(at)).or_else(|| self.unclean_elections(at)).or_else(|| self.rebalance(at))
     }
 
@@ -37,9 +38,21 @@ impl Control {
     fn begin_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
         let active = self.active.as_mut().filter(|active| is_new(&active.image))?;
         let mut draft = active.draft(&self.config, at);
-        draft.set_features_of_new_cluster();
+        draft.set_features_of_new_cluster(&self.voters);
         self.config.rules.initial_records().iter().for_each(|record| draft.put(record.clone()));
         Some(active.settle(at, draft, Response::Background(Background::NewCluster)))
+    }
+
+    fn auto_finalize(&mut self, at: &DecisionContext) -> Option<Decision> {
+        if !self.config.auto_finalize {
+            return None;
+        }
+        let active = self.active.as_mut().filter(|active| active.image.level() < MAX_LEVEL)?;
+        let nodes = NodeLevels { voters: &self.voters, sessions: &active.sessions };
+        nodes.require(&active.image, MAX_LEVEL).ok()?;
+        let mut draft = active.draft(&self.config, at);
+        draft.set_feature(MINIKAFKA_VERSION, MAX_LEVEL);
+        Some(active.settle(at, draft, Response::Background(Background::Finalized)))
     }
 
     fn sweep(&mut self, at: &DecisionContext) -> Option<Decision> {

@@ -2,21 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use minikafka_metadata::Record;
 use minikafka_metadata::quota::{CLIENT_ID, EntityName, IP, QuotaEntity, QuotaType, QuotaValue, USER};
+use minikafka_metadata::{MINIKAFKA_VERSION, Record};
 use minikafka_model::ErrorCode;
 
 use crate::command::{AlterClientQuotas, QuotaAlteration};
 use crate::draft::Draft;
+use crate::node_levels::NodeLevels;
 use crate::response::{Refusal, Response};
 use crate::size_limits::MAX_STRING_BYTES;
+
+/// The lowest level at which every node is known to read quota records.
+const QUOTAS_LEVEL: u16 = 1;
 
 fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
 impl Draft<'_> {
-    pub(crate) fn alter_client_quotas(&mut self, it: &AlterClientQuotas) -> Response {
+    pub(crate) fn alter_client_quotas(&mut self, it: &AlterClientQuotas, nodes: NodeLevels<'_>) -> Response {
+        let readable = self.check_quotas_readable(nodes);
         let entities: Vec<_> = it.entries.iter().map(entity).collect();
         let mut counts = BTreeMap::new();
         for entity in entities.iter().flatten() {
@@ -27,7 +32,11 @@ impl Draft<'_> {
             if counts[entity] > 1 {
                 return invalid(format!("The request alters the quotas of {entity} more than once."));
             }
-            for (kind, value) in changes(entry)? {
+            let changes = changes(entry)?;
+            if changes.values().any(Option::is_some) {
+                readable.clone()?;
+            }
+            for (kind, value) in changes {
                 if !it.validate_only && self.image.client_quotas().get(entity, kind) != value {
                     self.put(Record::ClientQuota { entity: entity.clone(), kind, value });
                 }
@@ -35,6 +44,19 @@ impl Draft<'_> {
             Ok(())
         };
         Response::AlteredClientQuotas(it.entries.iter().zip(&entities).map(alter).collect())
+    }
+
+    /// A node at level 0 may run the release before 0.2.0, which exits at a quota record. The two have the same
+    /// handshake, but a quota in the metadata shows that no such node is running.
+    fn check_quotas_readable(&self, nodes: NodeLevels<'_>) -> Result<(), Refusal> {
+        if self.image.level() >= QUOTAS_LEVEL || !self.image.client_quotas().is_empty() {
+            return Ok(());
+        }
+        nodes.require(&self.image, QUOTAS_LEVEL).map_err(|old| {
+            let text =
+                format!("The first quota needs nodes that support {MINIKAFKA_VERSION} {QUOTAS_LEVEL}. {old}");
+            Refusal::new(ErrorCode::UnsupportedVersion, text)
+        })
     }
 }
 

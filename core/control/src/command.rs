@@ -88,6 +88,8 @@ pub struct RegisterBroker {
     pub log_dirs: Vec<DirectoryId>,
     /// The epoch noted at its last clean shutdown; none after an unclean one.
     pub previous_epoch: Option<BrokerEpoch>,
+    /// The highest level of `minikafka.version` that it supports.
+    pub max_level: u16,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,6 +106,8 @@ pub struct Heartbeat {
     pub offline_log_dirs: Vec<DirectoryId>,
     /// It lacks the disk space or the file descriptors to append records.
     pub cannot_append: bool,
+    /// The highest level of `minikafka.version` that it supports.
+    pub max_level: u16,
 }
 
 /// A member of a proposed ISR.

@@ -32,6 +32,8 @@ pub struct ControlConfig {
     pub mutation_burst: Duration,
     /// The level of `eligible.leader.replicas.version` that a new cluster gets; an old one keeps its own.
     pub elr_of_new_cluster: u16,
+    /// `minikafka.auto.finalize.enable`.
+    pub auto_finalize: bool,
     /// The configuration keys.
     pub rules: Arc<dyn ConfigRules>,
     /// Seeded bugs, enabled only in tests.
@@ -53,6 +55,7 @@ impl ControlConfig {
             mutation_burst: config
                 .get(keys::CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS)
                 .saturating_mul(int(keys::CONTROLLER_QUOTA_WINDOW_NUM).unsigned_abs()),
+            auto_finalize: config.get(keys::MINIKAFKA_AUTO_FINALIZE_ENABLE),
             ..ControlConfig::new(id, Arc::new(KeyRules::new(Arc::clone(config))))
         }
     }
@@ -70,6 +73,7 @@ impl ControlConfig {
             rebalance_interval: Duration::from_secs(300),
             mutation_burst: Duration::from_secs(11),
             elr_of_new_cluster: 1,
+            auto_finalize: false,
             rules,
             faults: Faults::default(),
         }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use minikafka_metadata::quota::Buckets;
 use minikafka_metadata::{Image, Position, Record};
-use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, Mono, seeded_bug};
+use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, ErrorCode, Mono, seeded_bug};
 
 use crate::command::{BrokerIdentity, Command};
 use crate::config::ControlConfig;
 use crate::draft::{DecisionContext, Draft};
 use crate::event::ControlEvent;
+use crate::node_levels::{NodeLevels, VoterLevels};
 use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
@@ -37,6 +38,7 @@ impl Decision {
 pub struct Control {
     pub(crate) config: ControlConfig,
     pub(crate) active: Option<Active>,
+    pub(crate) voters: VoterLevels,
 }
 
 /// The state of an active controller.
@@ -59,7 +61,7 @@ const SWEEPS_IN_A_SESSION: u32 = 8;
 impl Control {
     /// A controller that is not active.
     pub fn new(config: ControlConfig) -> Control {
-        Control { config, active: None }
+        Control { config, active: None, voters: VoterLevels::new() }
     }
 
     /// Activates the controller as quorum leader. `image` must be the committed log up to the start of its
@@ -112,6 +114,12 @@ impl Control {
         }
     }
 
+    /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is not
+    /// connected. Every other voter must have been named before [`Control::activate`].
+    pub fn set_voter_level(&mut self, voter: ControllerId, max_level: Option<u16>) {
+        self.voters.insert(voter, max_level);
+    }
+
     /// Expires the session of this broker epoch at the next tick, because the process appears to have exited.
     /// A wrong report is as safe as a session timeout, and the broker's next heartbeat unfences it.
     pub fn broker_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
@@ -147,7 +155,7 @@ impl Control {
             return Decision::refused(Refusal::bare(ErrorCode::RequestTimedOut));
         }
         let mut draft = active.draft(&self.config, at);
-        let response = draft.decide(&mut active.sessions, &mut active.mutations, command);
+        let response = draft.decide(&self.voters, &mut active.sessions, &mut active.mutations, command);
         match active.snapshot_size.admit(&active.image, &draft) {
             Ok(()) => active.settle(at, draft, response),
             Err(refusal) => Decision::refused(refusal),
@@ -173,7 +181,13 @@ impl Active {
 }
 
 impl Draft<'_> {
-    fn decide(&mut self, sessions: &mut Sessions, mutations: &mut Buckets, command: Command) -> Response {
+    fn decide(
+        &mut self,
+        voters: &VoterLevels,
+        sessions: &mut Sessions,
+        mutations: &mut Buckets,
+        command: Command,
+    ) -> Response {
         match command {
             Command::RegisterBroker(it) => self.register_broker(sessions, it),
             Command::Heartbeat(it) => self.heartbeat(sessions, &it),
@@ -191,14 +205,14 @@ impl Draft<'_> {
             Command::IncrementalAlterConfigs(it) => self.incremental_alter_configs(it),
             Command::AlterConfigs(it) => self.alter_configs(it),
             Command::UnregisterBroker(broker) => self.unregister_broker(sessions, broker),
-            Command::UpdateFeatures(it) => self.update_features(it),
+            Command::UpdateFeatures(it) => self.update_features(it, NodeLevels { voters, sessions }),
             Command::CreateAcls(acls) => self.create_acls(acls),
             Command::DeleteAcls(filters) => self.delete_acls(filters),
             Command::AlterScramCredentials(changes) => self.alter_scram_credentials(changes),
-            Command::AlterClientQuotas(it) => self.alter_client_quotas(&it),
+            Command::AlterClientQuotas(it) => self.alter_client_quotas(&it, NodeLevels { voters, sessions }),
             Command::OnBehalfOf { client, command } => {
                 self.within_quota(&client, mutations, |draft, mutations| {
-                    draft.decide(sessions, mutations, *command)
+                    draft.decide(voters, sessions, mutations, *command)
                 })
             }
         }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{
-    ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record, TRANSACTION_VERSION,
+    ConfigResource, ELIGIBLE_LEADER_REPLICAS, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION, Record,
+    TRANSACTION_VERSION,
 };
 use minikafka_model::{BrokerId, ErrorCode};
 
@@ -11,6 +12,7 @@ use crate::command::{FeatureUpdate, Overrides, UpdateFeatures, UpgradeType};
 use crate::draft::{Draft, Exclusion, MIN_ISR};
 use crate::election::PartitionUpdate;
 use crate::event::ControlEvent;
+use crate::node_levels::{NodeLevels, VoterLevels};
 use crate::reason::Reason;
 use crate::response::{FeatureResult, Refusal, Response};
 
@@ -40,8 +42,11 @@ pub const FEATURES: [FeatureRange; 2] = [
 /// Only clients act on this feature. Brokers serve both transaction protocols at every level.
 const TRANSACTIONS: FeatureRange = FeatureRange { name: TRANSACTION_VERSION, min: 0, max: 2 };
 
-/// The feature records that [`crate::Control::tick`] writes for a new cluster, for use in tests. `elr` is the
-/// level of `eligible.leader.replicas.version`.
+/// The only feature whose range differs between releases, so the only one that nodes report.
+const MINIKAFKA: FeatureRange = FeatureRange { name: MINIKAFKA_VERSION, min: 0, max: MAX_LEVEL };
+
+/// The records of Kafka's features that [`crate::Control::tick`] writes for a new cluster, for use in tests.
+/// `elr` is the level of `eligible.leader.replicas.version`.
 pub fn bootstrap_records(elr: u16) -> Vec<Record> {
     vec![
         Record::FeatureLevel { name: METADATA_VERSION.to_owned(), level: METADATA_VERSION_LEVEL },
@@ -51,12 +56,12 @@ pub fn bootstrap_records(elr: u16) -> Vec<Record> {
 }
 
 impl Draft<'_> {
-    pub(crate) fn update_features(&mut self, it: UpdateFeatures) -> Response {
+    pub(crate) fn update_features(&mut self, it: UpdateFeatures, nodes: NodeLevels<'_>) -> Response {
         // If a feature is listed more than once, the last update wins.
         let wanted: BTreeMap<String, FeatureUpdate> =
             it.updates.into_iter().map(|update| (update.name.clone(), update)).collect();
         for update in wanted.values() {
-            if let Err(problem) = self.check_feature(update) {
+            if let Err(problem) = self.check_feature(update, nodes) {
                 return Response::Refused(Refusal::new(
                     ErrorCode::InvalidUpdateVersion,
                     format!(
@@ -79,7 +84,7 @@ impl Draft<'_> {
         Response::UpdatedFeatures(results)
     }
 
-    fn check_feature(&self, update: &FeatureUpdate) -> Result<(), String> {
+    fn check_feature(&self, update: &FeatureUpdate, nodes: NodeLevels<'_>) -> Result<(), String> {
         let FeatureUpdate { name, level, kind } = update;
         let invalid = |why: String| Err(format!("Invalid update version {level} for feature {name}. {why}"));
         let controller = self.config.id;
@@ -89,7 +94,8 @@ impl Draft<'_> {
         let Ok(wanted) = u16::try_from(*level) else {
             return invalid("A feature version cannot be less than 0.".to_owned());
         };
-        let Some(range) = FEATURES.iter().chain([&TRANSACTIONS]).find(|range| range.name == name) else {
+        let Some(range) = FEATURES.iter().chain([&TRANSACTIONS, &MINIKAFKA]).find(|range| range.name == name)
+        else {
             return invalid(format!("Local controller {controller} does not support this feature."));
         };
         if !(range.min..=range.max).contains(&wanted) {
@@ -119,16 +125,29 @@ impl Draft<'_> {
             };
             return Err(format!("Unsupported metadata.version downgrade from {current} to {wanted}. {why}"));
         }
+        if name == MINIKAFKA_VERSION && wanted < current {
+            return invalid(format!(
+                "It cannot be lowered, because the logs may hold records of level {current}."
+            ));
+        }
+        if name == MINIKAFKA_VERSION && wanted > current {
+            return nodes.require(&self.image, wanted).or_else(|old| invalid(old.to_string()));
+        }
         Ok(())
     }
 
-    pub(crate) fn set_features_of_new_cluster(&mut self) {
+    pub(crate) fn set_features_of_new_cluster(&mut self, voters: &VoterLevels) {
         self.set_feature(METADATA_VERSION, METADATA_VERSION_LEVEL);
         self.set_feature(ELIGIBLE_LEADER_REPLICAS, self.config.elr_of_new_cluster);
         self.set_feature(TRANSACTION_VERSION, TRANSACTIONS.max);
+        // The first election needs every vote, so the voters have reported. No broker is known yet.
+        let level = voters.values().map(|level| level.unwrap_or(0)).fold(MAX_LEVEL, u16::min);
+        if level > 0 {
+            self.set_feature(MINIKAFKA_VERSION, level);
+        }
     }
 
-    fn set_feature(&mut self, name: &str, level: u16) {
+    pub(crate) fn set_feature(&mut self, name: &str, level: u16) {
         let before = self.image.feature(name);
         self.put(Record::FeatureLevel { name: name.to_owned(), level });
         self.emit(ControlEvent::FeatureLevel { feature: name.to_owned(), level });

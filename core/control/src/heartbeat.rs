@@ -52,6 +52,7 @@ impl Draft<'_> {
         session.metadata_offset = session.metadata_offset.max(it.metadata_offset);
         let space = SpaceReport::after(session.space, it.cannot_append, self.at.now.mono);
         session.space = Some(space);
+        session.max_level = Some(it.max_level);
         let session = *session;
         self.avoided_leaders = sessions.unable_to_append();
         // Until then the broker would act on the roles of its previous incarnation.

@@ -28,6 +28,7 @@ mod heartbeat;
 mod isr_edit;
 mod key_rules;
 mod mutation_quota;
+mod node_levels;
 mod placement;
 mod producer_ids;
 mod reason;

@@ -21,6 +21,9 @@ const RESERVED_DIRECTORY_IDS: u128 = 100;
 
 impl Draft<'_> {
     pub(crate) fn register_broker(&mut self, sessions: &mut Sessions, it: RegisterBroker) -> Response {
+        // A broker that was killed and rolled back must wait for the session of its newer predecessor to
+        // expire. It counts as old from its first attempt.
+        sessions.cap_level(it.broker, it.max_level);
         if let Err(refusal) = self.check_registration(sessions, &it) {
             self.emit(ControlEvent::RegistrationRefused {
                 broker: it.broker,
@@ -54,6 +57,9 @@ impl Draft<'_> {
                 ),
             ));
         }
+        self.image.check_node_level(it.max_level).map_err(|why| {
+            Refusal::new(ErrorCode::UnsupportedVersion, format!("broker {} is too old: {why}", it.broker))
+        })?;
         let other = self.image.broker(it.broker).filter(|known| known.incarnation != it.incarnation);
         // A broker in controlled shutdown is about to exit, so its successor need not wait.
         if let Some(known) = other.filter(|known| !known.in_controlled_shutdown) {

@@ -97,6 +97,8 @@ pub enum Background {
     UncleanElections,
     /// Moved leaderships back to preferred leaders.
     PreferredElections,
+    /// Finalized the highest level of `minikafka.version`.
+    Finalized,
 }
 
 /// The response to a heartbeat.

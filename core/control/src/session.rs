@@ -37,6 +37,8 @@ pub(crate) struct Session {
     pub(crate) crashed: bool,
     /// `None` until the first heartbeat.
     pub(crate) space: Option<SpaceReport>,
+    /// The highest level of `minikafka.version` that it supports; `None` until the first heartbeat.
+    pub(crate) max_level: Option<u16>,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +61,7 @@ impl Sessions {
                     shutdown_offset: None,
                     crashed: false,
                     space: None,
+                    max_level: None,
                 };
                 (broker.id, session)
             })
@@ -89,6 +92,7 @@ impl Sessions {
             shutdown_offset: None,
             crashed: false,
             space: None,
+            max_level: None,
         };
         let session = self.by_broker.entry(broker).or_insert(fresh);
         if session.epoch < epoch {
@@ -109,6 +113,13 @@ impl Sessions {
     pub(crate) fn mark_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.by_broker.get_mut(&broker).filter(|session| session.epoch == epoch) {
             session.crashed = true;
+        }
+    }
+
+    /// Lowers the level that a broker has reported, until its next heartbeat.
+    pub(crate) fn cap_level(&mut self, broker: BrokerId, max_level: u16) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.max_level = session.max_level.map(|reported| reported.min(max_level));
         }
     }
 

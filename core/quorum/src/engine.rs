@@ -211,8 +211,12 @@ impl<R> Engine<R> {
         let mut events = Vec::new();
         let voter = Voter::open(&directory, &mut rng, now, &mut events)?;
         let config = &directory.config;
+        let mut control = Control::new(config.control.clone());
+        for voter in config.voters.iter().filter(|voter| **voter != config.id) {
+            control.set_voter_level(*voter, None);
+        }
         let mut engine = Engine {
-            queue: EventQueue::new(Control::new(config.control.clone()), config.limits.uncommitted_bytes),
+            queue: EventQueue::new(control, config.limits.uncommitted_bytes),
             directory,
             reserve,
             next_restore: now.mono,
@@ -264,6 +268,12 @@ impl<R> Engine<R> {
     /// Records the arrival of a heartbeat, so that a busy or stalled controller fences no live broker.
     pub fn broker_contact(&mut self, arrived: Mono, broker: BrokerId, epoch: BrokerEpoch) {
         self.queue.control.contact(arrived, broker, epoch);
+    }
+
+    /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is not
+    /// connected.
+    pub fn set_voter_level(&mut self, voter: ControllerId, max_level: Option<u16>) {
+        self.queue.control.set_voter_level(voter, max_level);
     }
 
     /// Fences this incarnation of a broker at the next poll, if this controller is active.

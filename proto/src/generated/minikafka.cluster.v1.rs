@@ -12,6 +12,9 @@ pub struct Caller {
     pub protocol_level: u32,
     #[prost(string, tag = "5")]
     pub trace_parent: ::prost::alloc::string::String,
+    /// the highest minikafka.version that it supports
+    #[prost(uint32, tag = "6")]
+    pub max_feature_level: u32,
 }
 /// In every response. With NOT_CONTROLLER it names the active controller and its endpoint, if known.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

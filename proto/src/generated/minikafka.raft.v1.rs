@@ -12,6 +12,9 @@ pub struct Hello {
     pub protocol_level: u32,
     #[prost(int32, tag = "5")]
     pub to: i32,
+    /// the highest minikafka.version that it supports
+    #[prost(uint32, tag = "6")]
+    pub max_feature_level: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {

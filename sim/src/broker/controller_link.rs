@@ -160,6 +160,7 @@ impl Broker {
                         want_shut_down: it.want_shut_down,
                         offline_log_dirs: Vec::new(),
                         cannot_append: self.rt.logs.shortage().is_some(),
+                        max_level: minikafka_metadata::MAX_LEVEL,
                     };
                     self.call(Call::Heartbeat, Command::Heartbeat(heartbeat));
                 }
@@ -196,6 +197,7 @@ impl Broker {
             rack: None,
             log_dirs: vec![identity.directory],
             previous_epoch: identity.previous_epoch,
+            max_level: minikafka_metadata::MAX_LEVEL,
         })
     }
 

@@ -52,6 +52,11 @@ impl Brokers {
         Brokers { servers: servers.split(',').map(bare_address).collect::<Vec<_>>().join(","), connector }
     }
 
+    /// Other brokers with the same security settings.
+    pub fn at(&self, servers: &str) -> Brokers {
+        Brokers::new(servers, self.connector.clone())
+    }
+
     pub(crate) fn plaintext(servers: &str) -> Brokers {
         Brokers { servers: servers.to_owned(), connector: Connector::default() }
     }

@@ -1,6 +1,8 @@
 //! ApiVersions: lists the supported APIs and features.
 
-use minikafka_metadata::{ELIGIBLE_LEADER_REPLICAS, Image, METADATA_VERSION, TRANSACTION_VERSION};
+use minikafka_metadata::{
+    ELIGIBLE_LEADER_REPLICAS, Image, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION, TRANSACTION_VERSION,
+};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::api::advertised;
 use minikafka_wire::api_versions::{
@@ -10,8 +12,12 @@ use minikafka_wire::api_versions::{
 use crate::kafka::client::Client;
 
 /// The supported features, with their minimum and maximum levels.
-const FEATURES: &[(&str, i16, i16)] =
-    &[(ELIGIBLE_LEADER_REPLICAS, 0, 1), (METADATA_VERSION, 7, 33), (TRANSACTION_VERSION, 0, 2)];
+const FEATURES: &[(&str, i16, i16)] = &[
+    (ELIGIBLE_LEADER_REPLICAS, 0, 1),
+    (METADATA_VERSION, 7, 33),
+    (MINIKAFKA_VERSION, 0, MAX_LEVEL.cast_signed()),
+    (TRANSACTION_VERSION, 0, 2),
+];
 
 /// Builds the response and records the client's software name and version.
 pub(crate) fn handle(

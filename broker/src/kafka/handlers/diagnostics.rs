@@ -31,6 +31,7 @@ pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> 
     };
     let result = match of_cluster {
         Some(query) => explainer.query(query, params).await.map(|json| (json, Bytes::new())),
+        None if request.route == "versions" => Ok((explainer.versions().await, Bytes::new())),
         None => {
             let limit = explainer.diagnostics.clone();
             let _permit = limit.queries.acquire().await;
@@ -57,9 +58,9 @@ fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result
         "group" => Ok((json(broker.coordinator(&param::<String>(params, "id")?)), Bytes::new())),
         "offsets" => Ok((json(log_queries::offsets(broker, params)?), Bytes::new())),
         "log" => log_queries::read(broker, params).map(|(page, records)| (json(page), records)),
-        other => {
-            Err(format!("unknown route '{other}'; expected explain, trace, clients, group, offsets or log"))
-        }
+        other => Err(format!(
+            "unknown route '{other}'; expected explain, trace, clients, versions, group, offsets or log"
+        )),
     }
 }
 

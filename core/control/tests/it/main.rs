@@ -5,4 +5,5 @@ mod properties;
 mod seeded_bugs;
 mod size_limits;
 mod transcripts;
+mod upgrade;
 mod world;

@@ -409,6 +409,7 @@ pub(super) const BROKER_KEYS: &[KeyDef] = &[
 /// Keys specific to minikafka, sorted by name.
 #[rustfmt::skip]
 pub(super) const OWN_KEYS: &[KeyDef] = &[
+    key("minikafka.auto.finalize.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.cluster.id", String, None, NonEmpty, ReadOnly),
     key("minikafka.fast.failover.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.front.threads", Int, Some("1"), Between(1, 64), ReadOnly),

@@ -217,6 +217,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The ISR size needed to accept acks=all writes and to commit records, capped at the replication \
       factor. A new cluster stores the controller's value as a dynamic default, which overrides static \
       values from then on."),
+    ("minikafka.auto.finalize.enable",
+     "Whether a controller finalizes the highest minikafka.version as soon as every node supports it. \
+      No node can be rolled back after that. minikafka up enables it."),
     ("minikafka.cluster.id",
      "The cluster id (also CLUSTER_ID in the environment). Required for a new data directory, and \
       must match an existing one."),

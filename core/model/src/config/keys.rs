@@ -67,6 +67,7 @@ keys! {
     METADATA_LOG_DIR: Text = "metadata.log.dir";
     METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS: i64 = "metadata.log.max.record.bytes.between.snapshots";
     METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS: Duration = "metadata.log.max.snapshot.interval.ms";
+    MINIKAFKA_AUTO_FINALIZE_ENABLE: bool = "minikafka.auto.finalize.enable";
     MINIKAFKA_CLUSTER_ID: Text = "minikafka.cluster.id";
     MINIKAFKA_FRONT_THREADS: usize = "minikafka.front.threads";
     MINIKAFKA_HTTP_LISTEN: Text = "minikafka.http.listen";

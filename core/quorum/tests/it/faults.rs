@@ -150,6 +150,7 @@ fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
         want_shut_down: false,
         offline_log_dirs: Vec::new(),
         cannot_append: false,
+        max_level: minikafka_metadata::MAX_LEVEL,
     });
     cluster.request(heartbeat.clone());
     cluster.disks[0].set_exhausted(Some(SimFault::NoSpace));
@@ -169,4 +170,10 @@ fn a_change_that_is_too_large_for_raft_is_refused() {
     assert_eq!(cluster.request(registration(3)).unwrap().unwrap_err().code, ErrorCode::PolicyViolation);
     assert!(cluster.request(Command::UnregisterBroker(BrokerId(0))).unwrap().is_ok());
     assert_eq!(cluster.engines[&0].image().brokers().len(), 2);
+}
+
+#[test]
+fn a_new_cluster_counts_a_voter_that_has_not_reported_as_old() {
+    let level = |voters| Cluster::new(voters, NO_SNAPSHOTS).engines[&0].image().level();
+    assert_eq!((level(1), level(3)), (minikafka_metadata::MAX_LEVEL, 0));
 }

@@ -11,7 +11,7 @@ use minikafka_control::{
     Background, BrokerIdentity, Command, Control, ControlConfig, Decision, DecisionContext, Faults,
     Heartbeat, RegisterBroker, Response, bootstrap_records,
 };
-use minikafka_metadata::{Image, Listener, Position, Record, decode_records, encode_records};
+use minikafka_metadata::{Image, Listener, MAX_LEVEL, Position, Record, decode_records, encode_records};
 use minikafka_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, IncarnationId, MetadataOffset, Mono, Now,
     Term, TopicPartition, Uuid, WallMs,
@@ -166,6 +166,7 @@ impl World {
             rack: None,
             log_dirs: vec![DirectoryId(Uuid(1000 + broker.0 as u128))],
             previous_epoch: None,
+            max_level: MAX_LEVEL,
         }
     }
 
@@ -177,6 +178,7 @@ impl World {
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
             cannot_append: self.full.contains(&broker),
+            max_level: MAX_LEVEL,
         }
     }
 
