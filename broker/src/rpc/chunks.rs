@@ -1,5 +1,7 @@
 //! Splits a fetch response into messages of at most 1 MiB of records, unless a single batch is larger.
 
+use bytes::Bytes;
+use minikafka_model::batch::BatchHeader;
 use minikafka_proto::replica::{FetchResponse, PartitionData};
 
 /// Maximum record bytes per message.
@@ -8,7 +10,7 @@ pub(crate) const MAX_BYTES: usize = 1 << 20;
 /// Splits one response. The final message has `last` set.
 pub(crate) fn messages(sequence: u64, partitions: Vec<PartitionData>) -> Vec<FetchResponse> {
     let empty = || FetchResponse { sequence, ..FetchResponse::default() };
-    if partitions.iter().flat_map(|it| &it.batches).map(bytes::Bytes::len).sum::<usize>() <= MAX_BYTES {
+    if partitions.iter().flat_map(|it| &it.batches).map(Bytes::len).sum::<usize>() <= MAX_BYTES {
         return vec![FetchResponse { partitions, last: true, ..empty() }];
     }
     let mut done = Vec::new();
@@ -18,7 +20,7 @@ pub(crate) fn messages(sequence: u64, partitions: Vec<PartitionData>) -> Vec<Fet
         let batches = std::mem::take(&mut partition.batches);
         let head = PartitionData { batches: Vec::new(), ..partition };
         let mut part = head.clone();
-        for batch in batches {
+        for batch in batches.into_iter().flat_map(pieces) {
             if bytes > 0 && bytes + batch.len() > MAX_BYTES {
                 if !part.batches.is_empty() {
                     current.partitions.push(std::mem::replace(&mut part, head.clone()));
@@ -36,20 +38,51 @@ pub(crate) fn messages(sequence: u64, partitions: Vec<PartitionData>) -> Vec<Fet
     done
 }
 
+/// Cuts a buffer between its batches into pieces that each fit a message.
+fn pieces(mut buffer: Bytes) -> impl Iterator<Item = Bytes> {
+    std::iter::from_fn(move || (!buffer.is_empty()).then(|| buffer.split_to(first_piece_len(&buffer))))
+}
+
+fn first_piece_len(buffer: &[u8]) -> usize {
+    let mut end = 0;
+    while buffer.len() > MAX_BYTES
+        && let Some(Ok(Some(size))) = buffer.get(end..).map(BatchHeader::size_of)
+    {
+        if end > 0 && end + size > MAX_BYTES {
+            return end;
+        }
+        end += size;
+    }
+    buffer.len()
+}
+
 #[cfg(test)]
 fn record_bytes(message: &FetchResponse) -> usize {
-    message.partitions.iter().flat_map(|it| &it.batches).map(bytes::Bytes::len).sum()
+    message.partitions.iter().flat_map(|it| &it.batches).map(Bytes::len).sum()
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
+    use minikafka_model::batch::{BatchBuilder, CompressionType};
 
     use super::*;
 
     fn partition(number: i32, sizes: &[usize]) -> PartitionData {
         let batches = sizes.iter().map(|size| Bytes::from(vec![0; *size])).collect();
         PartitionData { partition: number, batches, high_watermark: 7, ..PartitionData::default() }
+    }
+
+    #[test]
+    fn batches_that_were_read_together_are_sent_apart() {
+        let batches = [900_000, 900_000, 10, 2_000_000, 10].map(|size| {
+            let mut builder = BatchBuilder::new();
+            builder.push(1, None, Some(&vec![0; size]), &[]);
+            builder.build(CompressionType::None, None).expect("a batch")
+        });
+        let read = PartitionData { batches: vec![batches.concat().into()], ..PartitionData::default() };
+        let sizes: Vec<_> = messages(0, vec![read]).iter().map(record_bytes).collect();
+        let [a, b, c, d, e] = batches.map(|batch| batch.len());
+        assert_eq!(sizes, [a, b + c, d, e]);
     }
 
     #[test]
