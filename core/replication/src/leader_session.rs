@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset, TopicPartition, seeded_bug};
 
 use crate::effect::StreamId;
 use crate::follower::FetchState;
 use crate::follower_fetch::{FollowerFetch, FollowerFetchResult};
 use crate::outcome::Bounds;
 use crate::read::{ReadBatches, ReadLimit};
+use crate::seeded::SeededBug;
 
 /// How long a high watermark update waits to be sent along with records. Under load it needs no response of
 /// its own. On an idle partition it is sent after this delay (Kafka takes `replica.fetch.wait.max.ms`).
@@ -66,7 +67,7 @@ enum EntryState {
     Parked,
     /// The limit on in-flight reads is reached.
     Sent,
-    /// PendingRequest for the follower to send a new fetch state.
+    /// Waiting for the follower to send a new fetch state.
     Suspended,
 }
 
@@ -178,6 +179,7 @@ pub struct LeaderSession {
     next_sequence: u64,
     max_outstanding: usize,
     response: PartialResponse,
+    seeded: Option<SeededBug>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -188,12 +190,14 @@ struct PendingRequest {
     max_partition_bytes: usize,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 struct PartialResponse {
     bytes: usize,
     /// No more records fit in.
     full: bool,
     partitions: usize,
+    /// Partitions whose next batch did not fit. They go first in the next response, where no limit applies.
+    skipped: Vec<TopicPartition>,
 }
 
 impl LeaderSession {
@@ -224,7 +228,13 @@ impl LeaderSession {
             next_sequence: 0,
             max_outstanding: 1,
             response: PartialResponse::default(),
+            seeded: None,
         }
+    }
+
+    /// Enables a seeded bug. It has no effect without the `seeded-bugs` feature.
+    pub fn seed_bug(&mut self, bug: SeededBug) {
+        self.seeded = Some(bug);
     }
 
     /// The stream's id, as in [`Effect::WakeStream`](crate::Effect::WakeStream).
@@ -300,7 +310,7 @@ impl LeaderSession {
         self.updated.push_back(partition);
     }
 
-    /// OffsetUpdate a partition ready ([`Effect::WakeStream`](crate::Effect::WakeStream)).
+    /// Marks a partition ready ([`Effect::WakeStream`](crate::Effect::WakeStream)).
     pub fn wake(&mut self, partition: TopicPartition) {
         let Some(entry) = self.entries.get_mut(&partition) else { return };
         match &mut entry.state {
@@ -365,7 +375,16 @@ impl LeaderSession {
         }
     }
 
+    /// Partitions that have waited go before those that the last response served, so none starves (KIP-74).
     fn next_partition(&mut self, bytes_left: bool) -> Option<TopicPartition> {
+        if !bytes_left {
+            return self.next_updated();
+        }
+        seeded_bug!(self.seeded, OversizedBatchWaits => return self.next_updated().or_else(|| self.next_ready()));
+        self.next_ready().or_else(|| self.next_updated())
+    }
+
+    fn next_updated(&mut self) -> Option<TopicPartition> {
         while let Some(partition) = self.updated.pop_front() {
             if let Some(entry) = self.entries.get_mut(&partition)
                 && entry.updated
@@ -377,7 +396,11 @@ impl LeaderSession {
                 return Some(partition);
             }
         }
-        while bytes_left && let Some(partition) = self.ready.pop_front() {
+        None
+    }
+
+    fn next_ready(&mut self) -> Option<TopicPartition> {
+        while let Some(partition) = self.ready.pop_front() {
             if self.entries.get(&partition).is_some_and(|entry| entry.state == EntryState::Ready) {
                 return Some(partition);
             }
@@ -408,10 +431,17 @@ impl LeaderSession {
                 responds = false;
                 entry.state = if entry.is_at_limit(credit) { EntryState::Sent } else { EntryState::Ready };
             }
+            Served::Nothing if self.response.bytes > 0 => {
+                entry.state = EntryState::Ready;
+                self.response.skipped.push(partition);
+                self.response.full = self.requests.front().is_some_and(|request| {
+                    request.max_bytes.saturating_sub(self.response.bytes) < request.max_partition_bytes
+                });
+                return false;
+            }
+            // Limits do not apply to an empty response, so the log changed. Retry.
             Served::Nothing => {
                 responds = false;
-                // Limits do not apply to an empty response, so in that case the log changed. Retry.
-                self.response.full = self.response.bytes > 0;
                 entry.state = EntryState::Ready;
             }
             Served::News { bounds } => {
@@ -458,7 +488,9 @@ impl LeaderSession {
         }
         let sequence = request.sequence;
         self.requests.pop_front();
-        self.response = PartialResponse::default();
+        for partition in std::mem::take(&mut self.response).skipped.into_iter().rev() {
+            self.ready.push_front(partition);
+        }
         Some(sequence)
     }
 
@@ -517,6 +549,59 @@ mod tests {
         let (at, fetch) = session.next_turn(now).expect("a turn");
         session.record_served(at, served);
         fetch
+    }
+
+    /// Serves partitions with endless backlogs of batches of these sizes. Returns the longest run of responses
+    /// that each was missing from.
+    fn longest_waits(batch_sizes: &[usize], max_bytes: usize, credit: usize) -> Vec<u64> {
+        let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), credit);
+        let start = |index| (TopicPartition { partition: PartitionIndex(index), ..AT }, fetch(0));
+        let mut copied: Vec<_> = (0..).map(start).take(batch_sizes.len()).collect();
+        let mut served_until = vec![0; batch_sizes.len()];
+        let mut longest = served_until.clone();
+        for sequence in 0..50 {
+            let request = request(sequence, std::mem::take(&mut copied));
+            let request = SessionRequest { max_bytes, max_partition_bytes: 100, ..request };
+            session.request(Mono(0), request).expect("in order");
+            while let Some((at, FollowerFetch { limit, position, .. })) = session.next_turn(Mono(0)) {
+                let index = usize::try_from(at.partition.0).expect("an index");
+                let bytes = batch_sizes[index];
+                let served = if limit.max_bytes == 0 {
+                    Served::Later
+                } else if bytes > limit.max_bytes && !limit.at_least_one {
+                    Served::Nothing
+                } else {
+                    let end = position.plus(1);
+                    copied.push((at, fetch(end.0)));
+                    served_until[index] = sequence + 1;
+                    Served::Records { bytes, end, last_epoch: LeaderEpoch(0), bounds: bounds(0, 9999) }
+                };
+                session.record_served(at, served);
+            }
+            assert_eq!(session.finish(Mono(0)), Some(sequence));
+            for (longest, served_until) in longest.iter_mut().zip(&served_until) {
+                *longest = (sequence + 1 - served_until).max(*longest);
+            }
+        }
+        longest
+    }
+
+    #[test]
+    fn no_partition_starves_whatever_the_sizes_of_the_batches() {
+        const SIZES: [usize; 4] = [1, 100, 150, 5000];
+        for combination in 0..256 {
+            let sizes = [0, 2, 4, 6].map(|shift| SIZES[(combination >> shift) % 4]);
+            for (max_bytes, credit) in [(1, 1), (200, 1), (1000, 1), (200, 3), (1000, 3)] {
+                let waits = longest_waits(&sizes, max_bytes, credit);
+                let bound = (sizes.len() * credit) as u64;
+                assert!(waits.iter().all(|it| *it <= bound), "{sizes:?}, {max_bytes}, {credit}: {waits:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn small_batches_do_not_wait_behind_large_ones() {
+        assert_eq!(longest_waits(&[150, 150, 150, 1], 1000, 1), [2, 2, 2, 0]);
     }
 
     #[test]

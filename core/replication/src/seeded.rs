@@ -38,6 +38,14 @@ pub enum SeededBug {
     SequenceNotChecked,
     /// After a failed append a follower neither restores its log end nor adopts the leader's log start.
     FailedAppendIgnoresOffsets,
+    /// Partitions that have just been copied go first in each response, ahead of a batch that did not fit.
+    OversizedBatchWaits,
+    /// A leader fails its waiting writes although it also leads the next epoch.
+    EpochBumpResetsLeader,
+    /// A leader keeps its waiting writes although it has missed epochs, in which another broker may have led.
+    LeadershipContinuesOverGap,
+    /// A replica outside the ISR counts as caught up when it has what the leader had before it existed.
+    NewReplicaCreditedWithPast,
 }
 
 impl SeededBug {

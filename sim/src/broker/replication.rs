@@ -53,7 +53,11 @@ impl Broker {
         let fetcher = self.streams.fetchers.get_mut(&peer).filter(|it| it.stream == message.stream());
         match (message, fetcher) {
             (Message::OpenStream { stream, broker_epoch }, _) => {
-                self.streams.served.insert(stream, LeaderSession::new(stream, peer, broker_epoch, 2));
+                let mut session = LeaderSession::new(stream, peer, broker_epoch, 2);
+                if let Some(crate::setup::Bug::Replication(bug)) = self.cx.bug {
+                    session.seed_bug(bug);
+                }
+                self.streams.served.insert(stream, session);
             }
             (Message::Fetch { stream, request }, _) => {
                 if self
