@@ -216,7 +216,9 @@ impl TransactionCoordinator {
             }
             _ => match self.runtime.replicas.write_marker(at, marker, v2, WRITE_TIMEOUT) {
                 WriteStart::Done(outcome) => ready(outcome.code()).boxed(),
-                WriteStart::Waiting(done) => done
+                WriteStart::Held(_) => unreachable!("only batches of clients are held"),
+                WriteStart::Waiting(delayed) => delayed
+                    .done
                     .map(|done| done.as_ref().map_or(ErrorCode::NotLeaderOrFollower, HasErrorCode::code))
                     .boxed(),
             },

@@ -13,6 +13,7 @@ use super::transaction::TransactionCoordinator;
 const ENABLED: &str = "transaction.partition.verification.enable";
 
 /// The transactional batches of one request.
+#[derive(Clone)]
 pub(crate) struct TransactionalWrite {
     pub(crate) transactional_id: String,
     pub(crate) producer: Producer,

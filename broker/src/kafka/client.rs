@@ -7,6 +7,7 @@ use minikafka_explain::ClientIdentity;
 use minikafka_wire::{ApiKey, RequestFrame};
 
 use super::offload::Offload;
+use super::pipeline::Turn;
 use super::quota::Throttler;
 use crate::coordinator::ShareConnection;
 use crate::diagnostics::{Activity, Clients};
@@ -24,6 +25,7 @@ pub(crate) struct Client {
     /// The authenticated identity, such as `User:alice`.
     pub(crate) principal: Arc<str>,
     pub(crate) offload: Offload,
+    pub(crate) turn: Turn,
     pub(crate) activity: Activity,
     /// Whether the principal is final.
     pub(crate) handshakes_done: bool,
@@ -42,6 +44,7 @@ impl Client {
             software: None,
             principal,
             offload,
+            turn: Turn::default(),
             activity,
             handshakes_done: false,
             throttler: None,

@@ -1,5 +1,6 @@
 //! Serves one client connection. Requests start in arrival order, and each finishes its synchronous part
-//! before the next starts. Only waits overlap, and responses are sent in request order.
+//! before the next starts. Only waits overlap, as far as `pipeline.rs` allows. Responses are sent in request
+//! order.
 //!
 //! Produce requests that have arrived together start as one unit, so that their batches for a partition share
 //! an append. A connection that exceeds a quota starts no request until its throttle time has passed.
@@ -80,7 +81,7 @@ where
     client.handshakes_done = true;
     let (read, write) = tokio::io::split(stream);
     let mut connection = Connection {
-        responses: ResponseWriter::new(write, handler.unsent(), client.activity.clone()),
+        responses: ResponseWriter::new(write, handler.unsent(), client.activity.clone(), client.turn.clone()),
         gathered: Vec::new(),
         gathered_watches: Vec::new(),
         gathered_bytes: 0,
@@ -128,6 +129,11 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
                 self.append_gathered().await?;
             }
             let frame = received?;
+            if !self.responses.try_admit(is_produce(&frame), frames.arrived()) {
+                self.append_gathered().await?;
+                self.responses.admit(is_produce(&frame)).await?;
+                unmuted = Instant::now();
+            }
             // A muted connection reads one request, so that it notices when an idle client disconnects.
             while let Some(until) = self.client.throttler.as_ref().and_then(|it| it.muted_until()) {
                 self.append_gathered().await?;
@@ -147,8 +153,7 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
 
     async fn start(&mut self, frame: Bytes, watch: Stopwatch<'a>) -> Result<(), WriteEnd> {
         let (handler, size) = (self.handler, frame.len());
-        let is_produce = frame.starts_with(&ApiKey::Produce.code().to_be_bytes());
-        if is_produce && handler.interceptor().is_none() && handler.work(&frame).is_none() {
+        if is_produce(&frame) && handler.interceptor().is_none() && handler.work(&frame).is_none() {
             let reply = match handler.begin(self.client, frame) {
                 Ok(Begun::Produce(appends)) => {
                     // A failure with acks=0 closes the connection, and no later request may have been applied.
@@ -199,6 +204,10 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
     }
 }
 
+fn is_produce(frame: &[u8]) -> bool {
+    frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
+}
+
 /// Queues a reply. It waits for a deferred one, and for the end of the connection if the reply closes it.
 async fn respond<'a>(
     responses: &mut ResponseWriter<'a, impl AsyncWrite + Unpin>,
@@ -213,7 +222,7 @@ async fn respond<'a>(
         Ok(Reply::Now(frame)) => responses.push(Response::Ready(frame), watch),
         Ok(Reply::Later(wait)) => responses.push(Response::Waiting(wait), watch),
         Ok(Reply::Deferred(_)) => unreachable!("a deferred request has been awaited"),
-        Ok(Reply::Nothing) => watch.finish(),
+        Ok(Reply::Nothing) => responses.skip(watch),
         Err(reason) => return Err(responses.close(reason, watch).await),
     }
     Ok(())

@@ -17,6 +17,7 @@ mod item_limit;
 mod listener;
 mod offload;
 mod payload;
+mod pipeline;
 mod quota;
 mod reply;
 mod response_writer;

@@ -13,6 +13,7 @@ use minikafka_wire::Frame;
 use tokio::io::AsyncWrite;
 use tokio_util::io::poll_write_buf;
 
+use super::pipeline::{Turn, WriteWindow};
 use super::reply::CloseReason;
 use crate::diagnostics::Activity;
 use crate::metrics::Stopwatch;
@@ -38,23 +39,43 @@ pub(super) enum WriteEnd {
     Io(io::Error),
 }
 
+/// A response that is being written.
+struct Writing<'a> {
+    size: usize,
+    succeeded: bool,
+    watch: Stopwatch<'a>,
+}
+
 /// It has no task of its own, and makes progress whenever the connection waits in one of its methods.
 pub(super) struct ResponseWriter<'a, W> {
     to: W,
     queue: VecDeque<(Response, Stopwatch<'a>)>,
-    /// The responses that are being written, and the size and the stopwatch of each.
+    /// The responses that are being written.
     gathered: Frame,
-    writing: Vec<(usize, Stopwatch<'a>)>,
+    writing: Vec<Writing<'a>>,
     /// The bytes of the encoded responses of this connection, and of all connections.
     buffered: usize,
     unsent: &'a AtomicUsize,
     activity: Activity,
+    /// Either all unfinished requests are writes, and are counted here, or none is.
+    writes: WriteWindow,
+    turn: Turn,
 }
 
 impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
-    pub(super) fn new(to: W, unsent: &'a AtomicUsize, activity: Activity) -> Self {
+    pub(super) fn new(to: W, unsent: &'a AtomicUsize, activity: Activity, turn: Turn) -> Self {
         let (queue, gathered, writing) = Default::default();
-        ResponseWriter { to, queue, gathered, writing, buffered: 0, unsent, activity }
+        ResponseWriter {
+            to,
+            queue,
+            gathered,
+            writing,
+            buffered: 0,
+            unsent,
+            activity,
+            writes: WriteWindow::new(Instant::now()),
+            turn,
+        }
     }
 
     pub(super) fn push(&mut self, response: Response, watch: Stopwatch<'a>) {
@@ -62,6 +83,35 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             self.count(frame.len());
         }
         self.queue.push_back((response, watch));
+        self.turn.response_queued();
+    }
+
+    /// Finishes a request that has no response.
+    pub(super) fn skip(&mut self, watch: Stopwatch<'a>) {
+        if !self.writes.is_empty() {
+            self.writes.cancel();
+        }
+        watch.finish();
+    }
+
+    /// Admits a request if it may overlap the unfinished ones. Writes overlap only with each other: behind a
+    /// stalled one, a Metadata response would be stale when it is sent.
+    pub(super) fn try_admit(&mut self, is_write: bool, now: Instant) -> bool {
+        if !is_write {
+            return self.writes.is_empty();
+        }
+        let follows_other_request = self.writes.is_empty() && !self.turn.has_come();
+        !follows_other_request && self.writes.try_start(now)
+    }
+
+    /// Writes responses until [`ResponseWriter::try_admit`] admits the request.
+    pub(super) async fn admit(&mut self, is_write: bool) -> Result<(), WriteEnd> {
+        poll_fn(|context| match self.poll_write(context) {
+            Poll::Ready(end) => Poll::Ready(Err(end)),
+            Poll::Pending if self.try_admit(is_write, Instant::now()) => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
+        })
+        .await
     }
 
     /// Whether another request may start, after `started` ones whose responses are not queued yet.
@@ -118,10 +168,16 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
                 return Poll::Ready(WriteEnd::Io(error));
             }
             let now = Instant::now();
-            for (size, watch) in self.writing.drain(..) {
+            for Writing { size, succeeded, watch } in self.writing.drain(..) {
                 self.buffered -= size;
                 self.unsent.fetch_sub(size, Ordering::Relaxed);
                 watch.sent(now);
+                if !self.writes.is_empty() {
+                    self.writes.finish(now, succeeded);
+                }
+            }
+            if self.queue.is_empty() {
+                self.turn.all_responses_sent();
             }
         }
     }
@@ -146,12 +202,12 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             };
             let (_, watch) = self.queue.pop_front().expect("the response came from the queue");
             self.activity.responded(watch.api(), frame.len(), frame.error());
-            self.writing.push((frame.len(), watch));
+            self.writing.push(Writing { size: frame.len(), succeeded: frame.error().is_none(), watch });
             self.gathered.append(frame);
         }
         if !self.writing.is_empty() {
             let now = Instant::now();
-            self.writing.iter_mut().for_each(|(_, watch)| watch.end_remote(now));
+            self.writing.iter_mut().for_each(|it| it.watch.end_remote(now));
         }
     }
 

@@ -1,12 +1,13 @@
 //! Appends producers' batches to the leader's log.
 
 use std::fmt;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::StepKind;
 use minikafka_model::batch::{Batch, BatchRefusal, Checked, Marker, ProducerStamp};
-use minikafka_model::{ErrorCode, Mono, Ticket, TopicPartition, TraceId};
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Ticket, TopicPartition, TraceId};
 use minikafka_replication::{
     Acks, Effect, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, Replica, TransactionRefusal,
     VerificationGuard, WriteMarker, Written,
@@ -18,6 +19,7 @@ use crate::error_code::HasErrorCode;
 use crate::partition::Partition;
 
 /// A client's batch for one partition.
+#[derive(Debug)]
 pub(crate) struct Write {
     /// It was validated without the lock, but its error is reported under the lock so that errors keep Kafka's
     /// precedence.
@@ -32,10 +34,25 @@ struct Received {
     trace: Option<TraceId>,
     records: i32,
     bytes: usize,
+    timeout: Duration,
+}
+
+impl Received {
+    /// Restores a write that the replica has not taken.
+    fn hold(&self, produce: Produce) -> WriteStart {
+        WriteStart::Held(Box::new(Write { batch: produce.batch, acks: produce.acks, timeout: self.timeout }))
+    }
+}
+
+/// A batch that is in the log and waits for the in-sync replicas.
+#[derive(Debug)]
+pub(crate) struct DelayedWrite {
+    pub(crate) done: oneshot::Receiver<ProduceDone>,
+    leader_since: LeaderEpoch,
 }
 
 /// The replica's response to a write, and the receiver of its result if it waits.
-struct Attempt(Result<Produced, TransactionRefusal>, Option<oneshot::Receiver<ProduceDone>>);
+struct Attempt(Result<Produced, TransactionRefusal>, Option<DelayedWrite>);
 
 impl From<Attempt> for WriteStart {
     fn from(attempt: Attempt) -> WriteStart {
@@ -55,8 +72,9 @@ impl From<Attempt> for WriteStart {
 pub(crate) enum WriteStart {
     /// The write has finished.
     Done(WriteOutcome),
-    /// The batch is in the log and is waiting for the in-sync replicas.
-    Waiting(oneshot::Receiver<ProduceDone>),
+    Waiting(DelayedWrite),
+    /// Nothing has happened. Try again in the request's turn, after [`ReplicaManager::epoch_checkpointed`].
+    Held(Box<Write>),
 }
 
 /// The result of a write.
@@ -98,37 +116,73 @@ impl ReplicaManager {
         hosted.lock().replica.begin_verification(stamp, v2)
     }
 
-    /// Appends one batch. `guard` is that of a transactional batch.
+    /// Appends one batch. `guard` is that of a transactional batch. `is_early` means that the connection has
+    /// yet to respond to earlier requests.
     pub(crate) fn write_verified(
         &self,
         hosted: &Arc<Partition>,
         write: Write,
         guard: Option<VerificationGuard>,
+        is_early: bool,
     ) -> WriteStart {
         let now = self.clock.now();
         let (produce, received) = self.receive(hosted, now.mono, write);
         let (attempt, effects) = self.append(hosted, |replica, out| {
-            self.register(replica.produce_verified(now, produce, guard, out), received.ticket)
+            if replica.awaits_epoch_checkpoint() || (is_early && !replica.accepts_early(&produce, guard)) {
+                return ControlFlow::Break(received.hold(produce));
+            }
+            let produced = replica.produce_verified(now, produce, guard, out);
+            ControlFlow::Continue(self.register(replica, produced, received.ticket))
         });
-        let started = self.record(hosted, &received, attempt);
+        let started = match attempt {
+            ControlFlow::Break(held) => held,
+            ControlFlow::Continue(attempt) => self.record(hosted, &received, attempt),
+        };
         self.perform(hosted, effects);
         started
     }
 
-    /// Appends batches that need no guard in order, with one write if the replica accepts them all.
+    /// Appends early batches that need no guard in order, with one write if the replica accepts them all.
     pub(crate) fn write_all(&self, hosted: &Arc<Partition>, writes: Vec<Write>) -> Vec<WriteStart> {
         let now = self.clock.now();
-        let (produces, received): (Vec<_>, Vec<_>) =
+        let (mut produces, received): (Vec<_>, Vec<_>) =
             writes.into_iter().map(|write| self.receive(hosted, now.mono, write)).unzip();
         let (attempts, effects) = self.append(hosted, |replica, out| {
-            let results = replica.produce_all(now, produces, out).into_iter().zip(&received);
-            results.map(|(produced, received)| self.register(produced, received.ticket)).collect::<Vec<_>>()
+            let results = replica.produce_early(now, &mut produces, out).into_iter().zip(&received);
+            results.map(|(produced, it)| self.register(replica, produced, it.ticket)).collect::<Vec<_>>()
         });
+        let held = received[attempts.len()..].iter().zip(produces).map(|(it, produce)| it.hold(produce));
         let started =
             attempts.into_iter().zip(&received).map(|(attempt, it)| self.record(hosted, it, attempt));
-        let started = started.collect();
+        let started = started.chain(held).collect();
         self.perform(hosted, effects);
         started
+    }
+
+    /// Waits while the partition's leader writes the checkpoint of a new epoch.
+    pub(crate) async fn epoch_checkpointed(&self, at: TopicPartition) {
+        loop {
+            let written = self.epochs_written.notified();
+            if !self.get(at).is_some_and(|hosted| hosted.lock().replica.awaits_epoch_checkpoint()) {
+                return;
+            }
+            written.await;
+        }
+    }
+
+    /// Lets a write that has timed out wait until a later deadline. `None` means that the timeout stands.
+    pub(crate) fn resume_write(
+        &self,
+        at: TopicPartition,
+        expired: &DelayedWrite,
+        written: Written,
+        deadline: Mono,
+    ) -> Option<WriteStart> {
+        let ticket = self.purgatory.ticket();
+        self.with_replica(&self.get(at)?, |replica, _| {
+            let produced = replica.resume_write(expired.leader_since, written, ticket, deadline)?;
+            Some(self.register(replica, Ok(produced), ticket).into())
+        })
     }
 
     /// Appends a transaction marker with acks=all.
@@ -142,8 +196,10 @@ impl ReplicaManager {
         let Some(hosted) = self.partitions.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
         let (now, ticket) = (self.clock.now(), self.purgatory.ticket());
         let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline: now.mono.after(timeout) };
-        let (attempt, effects) =
-            self.append(&hosted, |replica, out| self.register(replica.write_marker(now, write, out), ticket));
+        let (attempt, effects) = self.append(&hosted, |replica, out| {
+            let produced = replica.write_marker(now, write, out);
+            self.register(replica, produced, ticket)
+        });
         self.perform(&hosted, effects);
         attempt.into()
     }
@@ -158,7 +214,7 @@ impl ReplicaManager {
         }
         (
             Produce { batch, acks, ticket, deadline: now.after(timeout) },
-            Received { ticket, trace, records, bytes },
+            Received { ticket, trace, records, bytes, timeout },
         )
     }
 
@@ -179,9 +235,17 @@ impl ReplicaManager {
     }
 
     /// Call it under the replica's lock, because another thread may complete the write right afterwards.
-    fn register(&self, produced: Result<Produced, TransactionRefusal>, ticket: Ticket) -> Attempt {
-        let receiver = matches!(produced, Ok(Produced::Waiting(_))).then(|| self.purgatory.write(ticket));
-        Attempt(produced, receiver)
+    fn register(
+        &self,
+        replica: &Replica,
+        produced: Result<Produced, TransactionRefusal>,
+        ticket: Ticket,
+    ) -> Attempt {
+        let delayed = matches!(produced, Ok(Produced::Waiting(_))).then(|| DelayedWrite {
+            done: self.purgatory.write(ticket),
+            leader_since: replica.leader_since().expect("writes wait only on a leader"),
+        });
+        Attempt(produced, delayed)
     }
 
     /// Counts and traces an append.

@@ -60,6 +60,7 @@ impl ReplicaManager {
         checkpoint: &EpochCheckpoint,
     ) -> Next {
         let (next, effects) = self.logs.write_epochs(self, hosted, epoch, checkpoint);
+        self.epochs_written.notify_waiters();
         // The held batches may start a further epoch, whose checkpoint then decides.
         self.perform(hosted, effects).unwrap_or(next)
     }

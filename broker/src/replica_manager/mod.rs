@@ -17,7 +17,7 @@ mod replicas;
 mod throttle;
 mod timers;
 
-pub(crate) use append::{Write, WriteOutcome, WriteStart};
+pub(crate) use append::{DelayedWrite, Write, WriteOutcome, WriteStart};
 pub(crate) use coordinator_log::CoordinatorLog;
 pub(crate) use purgatory::{Purgatory, StreamWakes};
 pub(crate) use read::{ReadRequest, ReadResult};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
+use minikafka_model::{ErrorCode, LeaderEpoch, Offset, Ticket, TopicPartition};
 use minikafka_replication::{
     Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
 };
@@ -105,6 +105,11 @@ impl ReplicaManager {
             ConsumerFetchResult::OutOfRange(_) => ReadResult::OutOfRange,
             ConsumerFetchResult::Refused(refused) => ReadResult::Refused(refused),
         }
+    }
+
+    /// Whether this broker has led the partition without a gap from `epoch` on.
+    pub(crate) fn has_led_since(&self, at: TopicPartition, epoch: LeaderEpoch) -> bool {
+        self.get(at).and_then(|hosted| hosted.lock().replica.leader_since()).is_some_and(|it| it <= epoch)
     }
 
     /// Reports a failed read: damage starts a repair, and a disk error takes the directory offline.

@@ -37,6 +37,8 @@ pub(crate) struct ReplicaManager {
     pub(super) flushes: FlushQueue,
     pub(super) maintenance_due: Notify,
     pub(super) directory_failed: Notify,
+    /// Wakes the writes that wait for an epoch checkpoint.
+    pub(super) epochs_written: Notify,
     timers: Timers,
 }
 
@@ -64,6 +66,7 @@ impl ReplicaManager {
             flushes: FlushQueue::default(),
             maintenance_due: Notify::new(),
             directory_failed: Notify::new(),
+            epochs_written: Notify::new(),
             timers: Timers::default(),
         }
     }

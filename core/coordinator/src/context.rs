@@ -1,9 +1,9 @@
 //! The inputs and outputs of one operation.
 
 use bytes::Bytes;
-use minikafka_metadata::Image;
+use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::batch::{BatchBuilder, Marker, ProducerStamp};
-use minikafka_model::{ErrorCode, LeaderEpoch, Now, Offset, Ticket};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, Ticket};
 
 use crate::batches::{KeyValue, Unwritten};
 use crate::log::ShardError;
@@ -27,8 +27,11 @@ pub struct Context<'a, R, E> {
     pub now: Now,
     /// The cluster metadata.
     pub image: &'a Image,
-    /// The leader epoch in which the shard was loaded.
+    /// The coordinator epoch: the leader epoch since which this broker has led the partition without a gap.
     pub epoch: LeaderEpoch,
+    /// The latest epoch of that leadership that the shard has seen.
+    pub leader_epoch: LeaderEpoch,
+    pub(crate) broker: BrokerId,
     /// The high watermark that the shard last saw.
     pub high_watermark: Offset,
     /// The records of an operation are appended atomically if they fit in a batch of this size.
@@ -48,6 +51,13 @@ pub struct Context<'a, R, E> {
 }
 
 impl<R, E> Context<'_, R, E> {
+    /// Whether this metadata of the shard's partition ends its leadership. The replica may not have applied
+    /// the metadata yet.
+    pub fn is_replaced_in(&self, state: &PartitionState) -> bool {
+        let continues = state.leader == Some(self.broker) && state.leader_epoch == self.leader_epoch.next();
+        state.leader_epoch > self.leader_epoch && !continues
+    }
+
     /// The offset that the next record will get.
     pub fn next_offset(&self) -> Offset {
         self.first_offset.plus(self.records.len() as i64)

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use minikafka_model::batch::{
-    Batch, BatchError, CheckRules, Marker, Received, RecordFormatError, TimestampType,
+    Batch, BatchError, BatchHeader, CheckRules, Marker, Received, RecordFormatError, TimestampType,
 };
-use minikafka_model::{LeaderEpoch, Now, Offset, Ticket};
+use minikafka_model::{BrokerId, LeaderEpoch, Now, Offset, Ticket};
 use minikafka_replication::{
     Acks, Effect, EpochEndResult, Produce, ProduceRefusal, Produced, Replica, TransactionRefusal, WriteMarker,
 };
@@ -30,9 +30,12 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShardError {
-    /// The replica no longer leads in the epoch in which the shard was loaded.
+    /// The leadership in which the shard was loaded has ended.
     #[error("the leader epoch ended")]
     NotLeader,
+    /// The replica is checkpointing its next epoch. The shard keeps its state, and repeats this append.
+    #[error("the leader epoch checkpoint is being written")]
+    AwaitsCheckpoint(Box<Append>),
     /// The log does not end where the shard expects.
     #[error("the log was changed outside the coordinator")]
     LogChanged,
@@ -81,7 +84,10 @@ pub trait PartitionLog {
 /// The state of a leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderLog {
+    /// The epoch since which the replica has led without a gap.
     pub epoch: LeaderEpoch,
+    /// This broker, and the epoch that it leads now.
+    pub current_leader: (BrokerId, LeaderEpoch),
     pub high_watermark: Offset,
     /// The log end offset.
     pub end: Offset,
@@ -92,14 +98,20 @@ pub struct LeaderLog {
 impl LeaderLog {
     /// Returns the state of a replica that leads. `max_message_bytes` is the topic's setting.
     pub fn of(replica: &Replica, max_message_bytes: usize) -> Option<LeaderLog> {
-        let (_, epoch) = replica.leader().filter(|_| replica.leads())?;
+        let (broker, epoch) = replica.leader().filter(|_| replica.leads())?;
         // A leader that lost the end of its log refuses this query. Loading it would move commits back.
         if let EpochEndResult::Refused(_) = replica.end_of_epoch(None, epoch) {
             return None;
         }
         let bounds = replica.bounds()?;
         let max_batch_bytes = max_message_bytes.min(replica.log()?.config().segment_bytes as usize);
-        Some(LeaderLog { epoch, high_watermark: bounds.high_watermark, end: bounds.log_end, max_batch_bytes })
+        Some(LeaderLog {
+            epoch: replica.leader_since()?,
+            current_leader: (broker, epoch),
+            high_watermark: bounds.high_watermark,
+            end: bounds.log_end,
+            max_batch_bytes,
+        })
     }
 }
 
@@ -115,7 +127,7 @@ pub fn read_step(reader: &LogReader, from: Offset) -> Result<Bytes, LogError> {
 /// A batch that is valid only at one position of one leader's log.
 #[derive(Debug)]
 pub struct Append {
-    /// The leader epoch in which the shard was loaded.
+    /// The [`LeaderLog::epoch`] in which the shard was loaded.
     pub epoch: LeaderEpoch,
     /// The offset of the first record.
     pub offset: Offset,
@@ -132,6 +144,17 @@ pub enum Content {
     Marker(Marker, bool),
 }
 
+impl Content {
+    pub(crate) fn is_transactional(&self) -> bool {
+        match self {
+            Content::Records(batch) => {
+                BatchHeader::parse(batch).is_ok_and(|header| header.is_transactional())
+            }
+            Content::Marker(..) => true,
+        }
+    }
+}
+
 impl Append {
     /// Appends the batch. As in Kafka, this succeeds below the minimum ISR, where the high watermark stops.
     ///
@@ -141,6 +164,9 @@ impl Append {
         let log = LeaderLog::of(replica, usize::MAX).filter(|log| log.epoch == self.epoch);
         if log.ok_or(ShardError::NotLeader)?.end != self.offset {
             return Err(ShardError::LogChanged);
+        }
+        if replica.awaits_epoch_checkpoint() {
+            return Err(ShardError::AwaitsCheckpoint(Box::new(self)));
         }
         // The ticket and the deadline are unused, because the write does not wait.
         let (acks, ticket, deadline) = (Acks::None, Ticket(0), now.mono);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::batch::{BatchHeader, Records, split_batches};
 use minikafka_model::group::CoordinatorState;
-use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Ticket, seeded_bug};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, Ticket, seeded_bug};
 
 use crate::batches::{Unwritten, pack};
 use crate::context::{Context, Outcome};
@@ -66,12 +66,14 @@ struct Held<R, W> {
 pub struct Shard<S: StateMachine, W> {
     config: ShardConfig<S::Config>,
     phase: Phase<S>,
-    /// The log as last seen, except that `end` also counts the records in `batches`.
+    /// The log as last seen, except that `end` also counts the records in `batches` and `delayed`.
     log: LeaderLog,
     loaded_end: Offset,
     /// When the high watermark last advanced or was at the log end.
     progressed: Mono,
     batches: Vec<Unwritten>,
+    /// Batches that wait for the checkpoint of the next leader epoch.
+    delayed: VecDeque<Append>,
     next_ticket: u64,
     parked: BTreeMap<Ticket, W>,
     /// Ordered by both offset and deadline.
@@ -89,6 +91,7 @@ impl<S: StateMachine, W> Shard<S, W> {
             phase: Phase::Inactive,
             log: LeaderLog {
                 epoch: LeaderEpoch(-1),
+                current_leader: (BrokerId(-1), LeaderEpoch(-1)),
                 high_watermark: Offset(0),
                 end: Offset(0),
                 max_batch_bytes: 0,
@@ -96,6 +99,7 @@ impl<S: StateMachine, W> Shard<S, W> {
             loaded_end: Offset(0),
             progressed: Mono(0),
             batches: Vec::new(),
+            delayed: VecDeque::new(),
             next_ticket: 0,
             parked: BTreeMap::new(),
             held: VecDeque::new(),
@@ -136,7 +140,8 @@ impl<S: StateMachine, W> Shard<S, W> {
     }
 
     /// Runs an operation and appends its records at once. Transactional records and markers need this: the
-    /// caller checks each against the replica's producer state, which must include the earlier ones.
+    /// caller checks each against the replica's producer state, which must include the earlier ones. While
+    /// one of them is delayed, the caller has to retry.
     pub fn submit_and_append(
         &mut self,
         now: Now,
@@ -145,6 +150,9 @@ impl<S: StateMachine, W> Shard<S, W> {
         waiter: W,
         request: S::Request,
     ) {
+        if self.delayed.iter().any(|append| append.content.is_transactional()) {
+            return self.outputs.push(Output::Respond(waiter, Err(ErrorCode::CoordinatorLoadInProgress)));
+        }
         self.submit(now, image, waiter, request);
         if let Err(error) = self.advance(now, image, log) {
             self.fail(now.mono, error);
@@ -229,10 +237,13 @@ impl<S: StateMachine, W> Shard<S, W> {
     }
 
     fn context<'a>(&self, now: Now, image: &'a Image) -> Context<'a, S::Response, S::Event> {
+        let (broker, leader_epoch) = self.log.current_leader;
         Context {
             now,
             image,
             epoch: self.log.epoch,
+            leader_epoch,
+            broker,
             high_watermark: self.log.high_watermark,
             max_batch_bytes: self.log.max_batch_bytes,
             load_committed: self.is_committed(self.loaded_end),
@@ -322,9 +333,9 @@ impl<S: StateMachine, W> Shard<S, W> {
         machine.tick(&mut cx);
         self.finish(cx)?;
         self.flush(log)?;
-        // A high watermark from a later epoch says nothing about the records of this one.
+        // A high watermark from a later leadership says nothing about the records of this one.
         let leader = log.leader().filter(|it| it.epoch == self.log.epoch).ok_or(ShardError::NotLeader)?;
-        if leader.end != self.log.end {
+        if leader.end != self.delayed.front().map_or(self.log.end, |append| append.offset) {
             return Err(ShardError::LogChanged);
         }
         if let Phase::Active(machine) = &mut self.phase
@@ -333,8 +344,7 @@ impl<S: StateMachine, W> Shard<S, W> {
             machine.committed(leader.high_watermark);
             self.progressed = now.mono;
         }
-        assert!(self.batches.is_empty(), "the high watermark counts only after all records are appended");
-        self.log = leader;
+        self.log = LeaderLog { end: self.log.end, ..leader };
         while let Some(held) = self.held.pop_front_if(|held| held.offset <= leader.high_watermark) {
             self.held_bytes -= S::response_bytes(&held.response);
             self.outputs.push(Output::Respond(held.waiter, Ok(held.response)));
@@ -351,8 +361,17 @@ impl<S: StateMachine, W> Shard<S, W> {
         for batch in self.batches.drain(..) {
             let offset = self.log.end.plus(-unwritten);
             unwritten -= batch.count();
-            log.append(Append { epoch: self.log.epoch, offset, content: batch.finish()? })?;
-            self.backoff = MIN_BACKOFF;
+            self.delayed.push_back(Append { epoch: self.log.epoch, offset, content: batch.finish()? });
+        }
+        while let Some(append) = self.delayed.pop_front() {
+            match log.append(append) {
+                Ok(()) => self.backoff = MIN_BACKOFF,
+                Err(ShardError::AwaitsCheckpoint(append)) => {
+                    self.delayed.push_front(*append);
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }
@@ -365,6 +384,7 @@ impl<S: StateMachine, W> Shard<S, W> {
     fn unload(&mut self, next: Phase<S>, error: ShardError) {
         self.phase = next;
         self.batches.clear();
+        self.delayed.clear();
         self.held_bytes = 0;
         let held = self.held.drain(..).map(|held| held.waiter);
         for waiter in held.chain(mem::take(&mut self.parked).into_values()) {

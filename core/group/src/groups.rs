@@ -319,7 +319,7 @@ impl StateMachine for Groups {
             Body::Delete => delete_group(op, group, offsets),
             Body::ShareHeartbeat(request) => Ok(group.share_heartbeat(op, &caller, request)),
             Body::ShareState { at, coordinator_epoch, request } => match (group, request) {
-                _ if op.cx.epoch < coordinator_epoch => Err(ErrorCode::NotCoordinator),
+                _ if op.cx.leader_epoch < coordinator_epoch => Err(ErrorCode::NotCoordinator),
                 (Group::Share(group), request) => group.serve_state(op, at, request),
                 (_, StateRequest::Write(_)) => Err(ErrorCode::FencedStateEpoch),
                 (_, StateRequest::Load { .. }) => Err(ErrorCode::GroupIdNotFound),

@@ -179,9 +179,13 @@ impl Leader {
         // must not lower the offset.
         progress.acknowledged = before.acknowledged.max(Some(acknowledged));
         progress.log_start = Some(fetch.log_start);
-        progress.asked = Some(now);
+        progress.record_fetch(now, fetch.position, log_end);
         progress.cannot_append = fetch.cannot_append && acknowledged < log_end;
-        progress.refresh_caught_up(&self.samples);
+        let is_member = self.isr.maximal_contains(fetch.broker);
+        seeded_bug!(replica.config, NewReplicaCreditedWithPast => let is_member = true);
+        if is_member {
+            progress.refresh_caught_up(&self.samples);
+        }
         let after = *progress;
 
         if after.log_start != before.log_start {

@@ -51,7 +51,9 @@ impl Leader {
     fn replicated_offset(&mut self, replica: &ReplicaState, now: Mono) -> Option<Offset> {
         let mut smallest = replica.flushed_end();
         for (follower, progress) in &mut self.followers {
-            progress.refresh_caught_up(&self.samples);
+            if self.isr.maximal_contains(*follower) {
+                progress.refresh_caught_up(&self.samples);
+            }
             seeded_bug!(replica.config, HighWatermarkOverCommittedIsr => if !self.isr.committed().contains(follower) { continue });
             // A follower joins by reaching the high watermark. If that ran ahead, no follower could catch up
             // with a busy leader that is alone in its ISR. Ineligible replicas do not count (KAFKA-15021).

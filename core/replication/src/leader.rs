@@ -24,6 +24,10 @@ pub(crate) type LogEnd = (Option<LeaderEpoch>, Offset);
 
 #[derive(Debug)]
 pub(crate) struct Leader {
+    /// The first epoch of this leadership, which lasts while this process leads each following epoch.
+    pub(crate) since: LeaderEpoch,
+    /// The log end offset when that epoch began.
+    pub(crate) leadership_start: Offset,
     /// The log end offset when this epoch began.
     pub(crate) epoch_start: Offset,
     /// False until the epoch's start offset is on disk.
@@ -59,6 +63,8 @@ impl Leader {
     pub(crate) fn new(replica: &ReplicaState, now: Mono, metadata: &PartitionMetadata) -> Leader {
         let followers = metadata.replicas.iter().filter(|id| **id != replica.broker_id);
         Leader {
+            since: metadata.leader_epoch,
+            leadership_start: replica.log.end_offset(),
             epoch_start: replica.log.end_offset(),
             accepts_writes: false,
             isr: Isr::committed_at(metadata.isr.clone(), metadata.partition_epoch),
@@ -78,6 +84,27 @@ impl Leader {
             reported_ends: BTreeMap::new(),
             seeking_successor_since: now,
         }
+    }
+
+    /// Takes over what clients depend on from the previous epoch of the same leadership.
+    pub(crate) fn inherit(&mut self, previous: &mut Leader) {
+        self.since = previous.since;
+        self.leadership_start = previous.leadership_start;
+        self.purgatory = std::mem::take(&mut previous.purgatory);
+        self.markers = std::mem::take(&mut previous.markers);
+    }
+
+    /// Ends what is bound to one epoch: the followers' fetches and a pending ISR change.
+    pub(crate) fn end_epoch(&mut self, out: &mut Vec<Effect>) {
+        self.wake_streams(out);
+        if self.isr.in_flight() {
+            out.push(Effect::WithdrawIsr);
+        }
+    }
+
+    /// Whether only the pending write of `leader-epoch-checkpoint` keeps this leader from accepting writes.
+    pub(crate) fn awaits_checkpoint(&self, replica: &ReplicaState) -> bool {
+        !self.accepts_writes && self.disk_full.is_none() && !replica.is_read_only()
     }
 
     /// Counts the committed ISR only, because the controller may yet reject a pending addition.

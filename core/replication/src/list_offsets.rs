@@ -78,7 +78,7 @@ impl Replica {
             Err(error) => return ListOffsetsResult::Refused(error),
         };
         let behind_epoch_start =
-            self.as_leader().is_some_and(|(leader, _)| replica.high_watermark < leader.epoch_start);
+            self.as_leader().is_some_and(|(leader, _)| replica.high_watermark < leader.leadership_start);
         let upto = replica.readable_end(isolation);
         let at_or_after = match spec {
             OffsetSpec::Earliest => {

@@ -180,7 +180,7 @@ pub enum ProduceDone {
     Committed(Written),
     /// REQUEST_TIMED_OUT (7): it stays in the log and may still be committed.
     TimedOut(Written),
-    /// NOT_LEADER_OR_FOLLOWER (6): leadership was lost or the leader epoch changed.
+    /// NOT_LEADER_OR_FOLLOWER (6): another broker leads, or may have led in between.
     LeadershipLost(Written),
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND (20): the high watermark has passed it, and the ISR is now too small.
     TooFewAfterAppend(Written),

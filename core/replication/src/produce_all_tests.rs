@@ -137,6 +137,32 @@ fn a_disk_that_fills_after_a_roll_refuses_only_what_it_has_not_stored() {
 }
 
 #[test]
+fn a_write_that_would_be_refused_is_left_with_those_behind_it() {
+    use Write::*;
+    for refused in [Plain(Acks::All), Corrupt, TooLarge, Transactional(0), Idempotent(7, 0, 5)] {
+        let (mut replica, _) = leader(if let Plain(_) = refused { &[1] } else { &[1, 2] });
+        if let Idempotent(..) = refused {
+            append(&mut replica, Idempotent(7, 0, 0), None);
+        }
+        let mut writes = produces(&[Plain(Acks::Leader), refused, Plain(Acks::Leader)]);
+        let results = replica.produce_early(NOW, &mut writes, &mut Vec::new());
+        assert!(matches!(results[..], [Ok(Produced::Done(_))]), "{refused:?}: {results:?}");
+        assert_eq!(writes.len(), 2);
+    }
+}
+
+#[test]
+fn a_write_resumes_only_in_its_leadership_and_with_enough_replicas() {
+    for (isr, leader_since, resumes) in [(&[1, 2][..], 0, true), (&[1, 2], -1, false), (&[1], 0, false)] {
+        let (mut replica, _) = leader(isr);
+        let produced = replica.produce(NOW, Write::Plain(Acks::Leader).produce(0), &mut Vec::new());
+        let Produced::Done(written) = produced else { panic!("{produced:?}") };
+        let resumed = replica.resume_write(LeaderEpoch(leader_since), written, Ticket(1), Mono(9));
+        assert_eq!(resumed, resumes.then_some(Produced::Waiting(written)));
+    }
+}
+
+#[test]
 fn pipelined_batches_cost_the_disk_operations_of_one() {
     let operations = |count: i32| {
         let (mut replica, disk) = leader(&[1, 2]);

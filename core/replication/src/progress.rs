@@ -1,5 +1,7 @@
-//! Follower progress as tracked by the leader. Unlike in Kafka, only the *acknowledged* log end offset
-//! counts, and the last caught-up time is derived from samples of the leader's log end offset.
+//! Follower progress as tracked by the leader.
+//!
+//! A replica outside the ISR catches up by Kafka's rule. For a member, the last caught-up time also follows
+//! from samples of the leader's log end offset, because pipelined writes can keep it several fetches behind.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -58,6 +60,8 @@ pub struct Progress {
     pub caught_up: Option<Mono>,
     /// Last fetch time.
     pub asked: Option<Mono>,
+    /// The leader's log end offset at that time.
+    pub leader_end_at_last_fetch: Option<Offset>,
     /// The follower is behind, and lacks the disk space or file descriptors to catch up.
     pub cannot_append: bool,
 }
@@ -73,12 +77,28 @@ impl Progress {
         let previous = self.broker_epoch.replace(broker_epoch);
         if previous != Some(broker_epoch) {
             self.acknowledged = None;
+            self.leader_end_at_last_fetch = None;
             self.caught_up = self.caught_up.filter(|_| previous.is_none());
         }
     }
 
-    /// A follower that has what the leader had at some time was caught up as of that time. Under steady load
-    /// it never has the leader's *current* log end, and must not be removed for that.
+    /// A fetch that continues at the log end shows that the follower is caught up. One that continues where
+    /// the log ended at its previous fetch shows that it was caught up then.
+    pub(crate) fn record_fetch(&mut self, now: Mono, position: Offset, leader_end: Offset) {
+        if position >= leader_end {
+            self.caught_up = self.caught_up.max(Some(now));
+        } else if self.leader_end_at_last_fetch.is_some_and(|end| position >= end) {
+            self.caught_up = self.caught_up.max(self.asked);
+        }
+        self.asked = Some(now);
+        self.leader_end_at_last_fetch = Some(leader_end);
+    }
+
+    /// A member of the ISR that has what the leader had at some time was caught up as of that time. Under
+    /// steady load it never has the leader's *current* log end, and must not be removed for that.
+    ///
+    /// Other replicas get no such credit. The high watermark would wait for a new replica as soon as it had
+    /// copied the first records of a young log.
     pub(crate) fn refresh_caught_up(&mut self, samples: &CaughtUpSamples) {
         if let Some(acknowledged) = self.acknowledged {
             self.caught_up = self.caught_up.max(samples.covered_by(acknowledged));

@@ -227,6 +227,8 @@ impl Replica {
     /// Expires writes and checks for lagging ISR members. Call it at [`Replica::next_wake`].
     pub fn tick(&mut self, now: Mono, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, out| {
+            // A replica that was about to join may have stopped fetching.
+            leader.maybe_increment_high_watermark(replica, now, out);
             leader.expire_writes(replica, now, out);
             leader.maybe_shrink_isr(replica, now, out);
         });
@@ -276,9 +278,24 @@ impl Replica {
         self.as_leader().is_some()
     }
 
-    /// Whether this replica leads and takes writes.
+    /// Whether this replica leads and takes writes. It stays true from one epoch of a leadership to the next,
+    /// although writes then [wait](Replica::awaits_epoch_checkpoint) briefly.
     pub fn leads(&self) -> bool {
-        self.as_leader().is_some_and(|(leader, _)| leader.accepts_writes)
+        self.as_leader().is_some_and(|(leader, replica)| {
+            leader.accepts_writes
+                || (leader.since < replica.leader_epoch && leader.awaits_checkpoint(replica))
+        })
+    }
+
+    /// The epoch since which this replica has led without a gap. State that is valid only while no other
+    /// broker leads lasts for as long as this value does.
+    pub fn leader_since(&self) -> Option<LeaderEpoch> {
+        self.as_leader().map(|(leader, _)| leader.since)
+    }
+
+    /// Whether the runtime must hold writes until it has performed [`Effect::WriteEpochs`].
+    pub fn awaits_epoch_checkpoint(&self) -> bool {
+        self.as_leader().is_some_and(|(leader, replica)| leader.awaits_checkpoint(replica))
     }
 
     /// The current leader and leader epoch, for `CurrentLeader` in responses (KIP-951).

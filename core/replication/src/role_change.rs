@@ -84,8 +84,8 @@ impl Replica {
 }
 
 impl Role {
-    /// A new leader epoch resets the role even if the leader is unchanged (KAFKA-7164). Another broker may
-    /// have led in between, and followers may have truncated what they acknowledged before.
+    /// A new leader epoch resets the followers' progress even if the leader is unchanged (KAFKA-7164). They
+    /// may have truncated what they acknowledged before.
     fn apply_metadata(
         &mut self,
         replica: &mut ReplicaState,
@@ -106,10 +106,10 @@ impl Role {
             return Ok(());
         }
 
-        self.step_down(replica, ProduceDone::LeadershipLost, out);
         if leads {
             self.make_leader(replica, now.mono, metadata, out);
         } else {
+            self.step_down(replica, ProduceDone::LeadershipLost, out);
             self.make_follower(replica, now, metadata, out)?;
         }
         out.push(Effect::AskChanged);
@@ -133,9 +133,18 @@ impl Role {
         metadata: &PartitionMetadata,
         out: &mut Vec<Effect>,
     ) {
+        let mut leader = Leader::new(replica, now, metadata);
+        match self.as_leader_mut().filter(|_| replica.leadership_continues(metadata)) {
+            Some(previous) => {
+                previous.end_epoch(out);
+                leader.inherit(previous);
+                // A DeleteRecords request may wait for the follower that was removed.
+                replica.wake_all_consumers(out);
+            }
+            None => self.step_down(replica, ProduceDone::LeadershipLost, out),
+        }
         replica.leader_epoch = metadata.leader_epoch;
         replica.fetch_generation += 1;
-        let mut leader = Leader::new(replica, now, metadata);
         seeded_bug!(replica.config, ProgressKept => if let Role::Leader(old) = self { leader.followers = old.followers.clone() });
 
         let records_epoch = !replica.is_read_only();
@@ -200,10 +209,7 @@ impl Role {
         if let Some(leader) = self.as_leader_mut() {
             seeded_bug!(replica.config, AckOnLeadershipLoss => let outcome = ProduceDone::Committed);
             leader.fail_waiting_writes(outcome, out);
-            leader.wake_streams(out);
-            if leader.isr.in_flight() {
-                out.push(Effect::WithdrawIsr);
-            }
+            leader.end_epoch(out);
             invariant!("I4", leader.purgatory.len() == 0, "writes still wait on a former leader");
         }
         replica.wake_all_consumers(out);
@@ -221,6 +227,17 @@ impl Role {
 }
 
 impl ReplicaState {
+    /// Whether a leader that is named again has led all along, as when a reassignment removes a follower.
+    /// Failing its waiting writes would only make their producers store them twice.
+    ///
+    /// After a gap in the epochs another broker may have led, and acted for the same producers and groups.
+    fn leadership_continues(&self, metadata: &PartitionMetadata) -> bool {
+        let is_next_epoch = metadata.leader_epoch == self.leader_epoch.next();
+        seeded_bug!(self.config, EpochBumpResetsLeader => return false);
+        seeded_bug!(self.config, LeadershipContinuesOverGap => return !self.is_read_only());
+        is_next_epoch && metadata.recovery == Recovery::Recovered && !self.is_read_only()
+    }
+
     fn apply_assignment(&mut self, metadata: &PartitionMetadata, is_new_epoch: bool) {
         // Removing a replica raises the leader epoch.
         let skipped_changes =

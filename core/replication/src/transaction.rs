@@ -31,7 +31,7 @@ pub enum TransactionRefusal {
     /// The write was not verified, or its transaction has ended since.
     #[error("the batch is not part of an ongoing transaction")]
     NotOngoing,
-    /// The guard is from an earlier leader epoch, or too old. A retry is verified again.
+    /// The guard is from an earlier leadership, or too old. A retry is verified again.
     #[error("the partition changed while the transaction was being verified; retry the write")]
     GuardExpired,
     /// A producer with an open transaction sent a batch outside it.
@@ -113,7 +113,7 @@ impl Replica {
         let (replica, leader) = self.writable_leader()?;
         replica.unfenced_producer(guard.producer, guard.epoch)?;
         seeded_bug!(replica, TransactionBug::GuardNotChecked => return Ok(()));
-        match leader.markers.ended(&guard).filter(|_| guard.leader_epoch == replica.leader_epoch) {
+        match leader.markers.ended(&guard).filter(|_| guard.leader_epoch >= leader.since) {
             Some(false) => Ok(()),
             Some(true) => Err(TransactionRefusal::NotOngoing),
             None => Err(TransactionRefusal::GuardExpired),
@@ -138,7 +138,7 @@ impl Replica {
     }
 
     /// Passes the batches that [`Replica::produce`] does not append anyway, so that it reports why.
-    fn check_batch(
+    pub(crate) fn check_batch(
         &self,
         batch: &BatchHeader,
         guard: Option<VerificationGuard>,

@@ -142,6 +142,19 @@ fn the_marker_of_the_previous_transaction_leaves_a_version_2_guard_valid() {
 }
 
 #[test]
+fn a_guard_and_the_marker_that_ends_it_outlast_an_epoch_of_the_same_leader() {
+    for (ended, expected) in [(false, OK), (true, ErrorCode::InvalidTxnState)] {
+        let mut it = Partition::new();
+        let guard = it.guard(stamp(0, 0), V1);
+        if ended {
+            it.mark(abort(0), V1);
+        }
+        it.elect(1, &[1]);
+        assert_eq!(it.write(stamp(0, 0), guard), expected);
+    }
+}
+
+#[test]
 fn a_guard_expires_when_the_leader_may_have_forgotten_its_marker() {
     for new_epoch in [true, false] {
         let mut it = Partition::new();
@@ -149,7 +162,7 @@ fn a_guard_expires_when_the_leader_may_have_forgotten_its_marker() {
         for id in 7..if new_epoch { 8 } else { 5000 } {
             it.mark(Marker { producer: ProducerId(id), ..abort(0) }, V1);
         }
-        it.elect(new_epoch.into(), &[1]);
+        it.elect(if new_epoch { 2 } else { 0 }, &[1]);
         assert_eq!(it.write(stamp(0, 0), guard), ErrorCode::NotEnoughReplicas);
         assert_eq!(it.verified(stamp(0, 0), V1), OK);
     }

@@ -36,7 +36,7 @@ impl VerificationGuard {
     }
 }
 
-/// The markers that a leader has written in its epoch.
+/// The markers that a leader has written since it began to lead.
 #[derive(Debug, Default)]
 pub(crate) struct RecentMarkers {
     /// The offset of each producer's last marker, and the highest epoch in which a transaction has ended.

@@ -84,12 +84,12 @@ impl Transactions {
     }
 }
 
-/// Whether the metadata has a later leader epoch for this id's partition. The next coordinator may lack the
+/// Whether the metadata has a later leadership for this id's partition. The next coordinator may lack the
 /// topics in such metadata, and would take them for deleted.
 fn is_replaced(cx: &TransactionContext, id: &str) -> bool {
     let partitions = cx.image.topic_by_name(TRANSACTION_TOPIC).map(|topic| &topic.partitions);
     let state = partitions.and_then(|all| all.get(&coordinator_partition(id, all.len())));
-    state.is_some_and(|state| state.leader_epoch > cx.epoch)
+    state.is_some_and(|state| cx.is_replaced_in(state))
 }
 
 impl StateMachine for Transactions {

@@ -71,6 +71,7 @@ struct Fetch {
     throttler: Option<Arc<Throttler>>,
     /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     follower: Option<BrokerId>,
+    has_waited: bool,
 }
 
 /// The result of reading every partition once.
@@ -122,6 +123,7 @@ pub(crate) fn handle(
     }
     let fetch = Fetch {
         follower,
+        has_waited: false,
         responder,
         listener: Arc::clone(listener),
         handler: Arc::clone(handler),
@@ -229,10 +231,17 @@ impl Fetch {
         read: usize,
     ) -> Option<ReadResult> {
         let left = usize::try_from(max).unwrap_or(0).saturating_sub(read);
-        let response = self
-            .handler
-            .replicas
-            .read_counting(&self.read_params(at, wanted, left, read == 0), self.throttler.is_none());
+        let replicas = &self.handler.replicas;
+        let mut request = self.read_params(at, wanted, left, read == 0);
+        let mut response = replicas.read_counting(&request, self.throttler.is_none());
+        // A fetch that was accepted stays valid while this broker leads each following epoch.
+        if let ReadResult::Refused(NotServed::FencedEpoch { ours }) = response
+            && self.has_waited
+            && replicas.has_led_since(at, LeaderEpoch(wanted.params.current_leader_epoch))
+        {
+            request.params.leader_epoch = Some(ours);
+            response = replicas.read_counting(&request, self.throttler.is_none());
+        }
         match &response {
             ReadResult::Refused(_) | ReadResult::NotHosted => {}
             _ if self.follower.is_some_and(|id| !follows(image, at, id)) => {
@@ -338,7 +347,8 @@ impl Fetch {
     }
 
     /// Reads again whenever a partition changes, until there is enough data or the deadline passes.
-    async fn wait(self, mut round: Round, deadline: Instant) -> FetchResponse {
+    async fn wait(mut self, mut round: Round, deadline: Instant) -> FetchResponse {
+        self.has_waited = true;
         let mut waiting = self.handler.replicas.watch_partitions();
         loop {
             let mut parked = true;

@@ -53,6 +53,7 @@ impl PartitionLog for MemoryLog {
         let high_watermark = Offset(self.frozen_at.unwrap_or(self.end));
         Some(LeaderLog {
             epoch: LeaderEpoch(self.epoch),
+            current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
             high_watermark,
             end: Offset(self.end),
             max_batch_bytes: 1 << 20,

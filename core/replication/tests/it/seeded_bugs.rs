@@ -29,12 +29,19 @@ const TRANSCRIPTS: &[(&str, &str)] = &transcripts! {
     "idempotence.txt",
     "consumers.txt",
     "split-brain.txt",
+    "follower-removed.txt",
+    "new-replica.txt",
 };
 
 #[test]
 fn every_seeded_bug_changes_a_transcript() {
     let mut missed = Vec::new();
-    for bug in SeededBug::ALL {
+    let others = [
+        SeededBug::EpochBumpResetsLeader,
+        SeededBug::LeadershipContinuesOverGap,
+        SeededBug::NewReplicaCreditedWithPast,
+    ];
+    for bug in SeededBug::ALL.iter().chain(&others) {
         let changed: Vec<&str> = TRANSCRIPTS
             .iter()
             .filter(|(_, transcript)| {

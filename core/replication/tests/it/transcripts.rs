@@ -43,6 +43,8 @@ transcripts! {
     kafka_13837_not_assigned: "kafka-13837-not-assigned.txt",
     idempotence: "idempotence.txt",
     full_followers: "full-followers.txt",
+    follower_removed: "follower-removed.txt",
+    new_replica: "new-replica.txt",
     held_epochs: "held-epochs.txt",
     log_start: "kafka-5634-log-start.txt",
     consumers: "consumers.txt",

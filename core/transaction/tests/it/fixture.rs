@@ -45,7 +45,13 @@ impl MemoryLog {
 impl PartitionLog for MemoryLog {
     fn leader(&self) -> Option<LeaderLog> {
         let (end, high_watermark) = (Offset(self.end), Offset(self.frozen_at.unwrap_or(self.end)));
-        Some(LeaderLog { epoch: LeaderEpoch(self.epoch), high_watermark, end, max_batch_bytes: 1 << 20 })
+        Some(LeaderLog {
+            epoch: LeaderEpoch(self.epoch),
+            current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
+            high_watermark,
+            end,
+            max_batch_bytes: 1 << 20,
+        })
     }
 
     fn read(&mut self, from: Offset) -> Result<Bytes, ShardError> {

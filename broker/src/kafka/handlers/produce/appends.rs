@@ -4,18 +4,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use minikafka_model::batch::{CheckRules, CompressionType};
-use minikafka_model::{ErrorCode, WallMs};
+use minikafka_model::{ErrorCode, TopicPartition, WallMs};
 use minikafka_replication::Acks;
 
 use super::response::ResponseBuilder;
 use super::slot::{Slot, State};
 use crate::kafka::batch_budget::BatchBudget;
 use crate::kafka::offload::{Offload, TIME_SLICE, Work};
+use crate::kafka::pipeline::Turn;
 use crate::kafka::reply::{CloseReason, Reply};
 use crate::replica_manager::{Write, WriteOutcome};
 
 /// Gives each partition that several requests write to one append, in request order. What is left after a time
-/// slice, or from an expensive batch on, is appended by [`Appends::start`] of each request in turn.
+/// slice, or from an expensive or held batch on, is appended by [`Appends::start`] of each request in order.
 pub(crate) fn append_together(requests: &mut [Appends]) {
     let [first, _, ..] = requests else { return };
     let handler = Arc::clone(&first.builder.handler);
@@ -49,9 +50,18 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
                 batches.iter().zip(handler.replicas.write_all(&hosted, writes))
             {
                 requests[request].slots[slot].state = started.into();
+                requests[request].appended_early |= request > 0;
             }
         }
     }
+}
+
+/// Why a request has stopped before its last batch.
+enum Pause {
+    /// The time slice is over, or the batch is too expensive for a network thread.
+    Busy,
+    /// The batch waits for the request's turn, or for the epoch checkpoint of its partition.
+    Held(TopicPartition),
 }
 
 /// Validates and appends the batches of a request, in order.
@@ -63,6 +73,9 @@ pub(crate) struct Appends {
     timeout: Duration,
     budget: BatchBudget,
     builder: ResponseBuilder,
+    pub(super) turn: Turn,
+    /// Whether a batch may have been appended before the request's turn.
+    appended_early: bool,
 }
 
 impl Appends {
@@ -71,77 +84,91 @@ impl Appends {
         acks: Option<Acks>,
         timeout: Duration,
         builder: ResponseBuilder,
+        turn: Turn,
     ) -> Appends {
-        let size = |slot: &Slot| if let State::Payload(records, _) = &slot.state { records.len() } else { 0 };
+        let size = |slot: &Slot| if let State::Payload(records) = &slot.state { records.len() } else { 0 };
         let budget = BatchBudget::new(slots.iter().map(size).sum());
-        Appends { slots, next: 0, acks, timeout, budget, builder }
+        Appends { slots, next: 0, acks, timeout, budget, builder, turn, appended_early: false }
     }
 
     pub(crate) fn has_response(&self) -> bool {
         self.acks != Some(Acks::None)
     }
 
-    /// Appends what is cheap, and leaves the network thread for the rest.
+    /// Appends what is cheap and need not wait, and defers the rest.
     pub(crate) fn start(mut self, offload: &Offload) -> Result<Reply, CloseReason> {
-        if self.append_for_one_slice(true) {
-            return self.finish();
-        }
+        self.appended_early |= !self.turn.has_come();
+        let Err(mut pause) = self.append_for_one_slice(true) else { return self.finish() };
         let offload = offload.clone();
         Ok(Reply::Deferred(Box::pin(async move {
             loop {
+                if let Pause::Held(at) = pause {
+                    self.turn.wait().await;
+                    self.builder.handler.replicas.epoch_checkpointed(at).await;
+                    return self.start(&offload);
+                }
                 // Other connections get their turn between two batches.
                 let (offloaded, _permit) = offload.start(Work::Codec).await;
-                if self.append_for_one_slice(false) {
-                    return Ok(self.finish()?.holding(offloaded));
+                match self.append_for_one_slice(false) {
+                    Ok(()) => return Ok(self.finish()?.holding(offloaded)),
+                    Err(next) => pause = next,
                 }
             }
         })))
     }
 
-    /// Returns whether all slots are done.
-    fn append_for_one_slice(&mut self, inline: bool) -> bool {
+    fn append_for_one_slice(&mut self, inline: bool) -> Result<(), Pause> {
         let mut started = None;
         while let Some(slot) = self.slots.get(self.next) {
-            if let State::Payload(..) = slot.state {
+            if let (State::Payload(_) | State::Held(_), Some(at)) = (&slot.state, slot.at) {
                 let now = Instant::now();
-                if now >= *started.get_or_insert(now) + TIME_SLICE || !self.append_next(inline) {
-                    return false;
+                if now >= *started.get_or_insert(now) + TIME_SLICE {
+                    return Err(Pause::Busy);
+                }
+                self.slots[self.next].state = self.append_next(at, inline)?;
+                if let State::Held(_) = self.slots[self.next].state {
+                    return Err(Pause::Held(at));
                 }
             }
             self.next += 1;
         }
-        true
+        Ok(())
     }
 
-    /// Returns false if the batch is too expensive to validate `inline`.
-    fn append_next(&mut self, inline: bool) -> bool {
-        let (slot, handler) = (&mut self.slots[self.next], &self.builder.handler);
-        let State::Payload(records, guard) = &mut slot.state else { return true };
-        slot.state = match (self.acks, slot.at.and_then(|at| handler.replicas.get(at))) {
-            (None, _) => State::Failed(ErrorCode::InvalidRequiredAcks, None),
-            (_, None) => State::Ended(WriteOutcome::NotHosted),
-            (Some(acks), Some(hosted)) => {
-                let (rules, now) = (hosted.settings().rules, handler.clock.wall());
-                let validated = if inline {
-                    let Some(validated) = self.budget.check_inline(records, &rules, now) else {
-                        return false;
-                    };
-                    Ok(validated)
-                } else {
-                    self.budget.check(std::mem::take(records), &rules, now)
-                };
-                match validated.map(|batch| Write { batch, acks, timeout: self.timeout }) {
-                    Ok(write) => handler.replicas.write_verified(&hosted, write, *guard).into(),
-                    Err(over) => State::Failed(ErrorCode::MessageTooLarge, Some(over.to_string())),
-                }
+    /// Returns the new state of the next slot. After a pause the slot is unchanged.
+    fn append_next(&mut self, at: TopicPartition, inline: bool) -> Result<State, Pause> {
+        const NOT_HOSTED: State = State::Ended(WriteOutcome::NotHosted);
+        let slot = &mut self.slots[self.next];
+        let handler = &self.builder.handler;
+        let is_early = !self.turn.has_come();
+        let Some(acks) = self.acks else { return Ok(State::Failed(ErrorCode::InvalidRequiredAcks, None)) };
+        let Some(hosted) = handler.replicas.get(at) else {
+            return if is_early { Err(Pause::Held(at)) } else { Ok(NOT_HOSTED) };
+        };
+        let write = if let State::Payload(records) = &mut slot.state {
+            let rules = hosted.settings().rules;
+            let now = handler.clock.wall();
+            let validated = if inline {
+                Ok(self.budget.check_inline(records, &rules, now).ok_or(Pause::Busy)?)
+            } else {
+                self.budget.check(std::mem::take(records), &rules, now)
+            };
+            match validated {
+                Ok(batch) => Write { batch, acks, timeout: self.timeout },
+                Err(over) => return Ok(State::Failed(ErrorCode::MessageTooLarge, Some(over.to_string()))),
+            }
+        } else {
+            match std::mem::replace(&mut slot.state, NOT_HOSTED) {
+                State::Held(write) => *write,
+                decided => return Ok(decided),
             }
         };
-        true
+        Ok(handler.replicas.write_verified(&hosted, write, slot.guard, is_early).into())
     }
 
     /// Validates the batch of a slot, unless that is too expensive for a network thread.
     fn take_write(&mut self, slot: usize, rules: &CheckRules, now: WallMs) -> Option<Write> {
-        let State::Payload(records, _) = &mut self.slots[slot].state else { return None };
+        let State::Payload(records) = &mut self.slots[slot].state else { return None };
         Some(Write {
             acks: self.acks?,
             timeout: self.timeout,
@@ -151,13 +178,14 @@ impl Appends {
 
     fn finish(self) -> Result<Reply, CloseReason> {
         let has_response = self.has_response();
+        let early_timeout = (self.appended_early && self.acks == Some(Acks::All)).then_some(self.timeout);
         let Appends { slots, builder, .. } = self;
         let responder = builder.responder;
         if !has_response {
             return builder.finish_without_response(&slots);
         }
         if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
-            return Ok(responder.later(builder.wait(slots)));
+            return Ok(responder.later(builder.wait(slots, early_timeout)));
         }
         responder.now(&builder.response(slots))
     }

@@ -27,8 +27,8 @@ use crate::metadata_cache::MetadataCache;
 use crate::replica_manager::ReplicaManager;
 pub(crate) use appends::{Appends, append_together};
 use response::ResponseBuilder;
-use slot::{Slot, State};
-use validation::validate;
+use slot::State;
+use validation::{all_exist, validate};
 
 /// First version whose clients handle TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 11;
@@ -78,11 +78,18 @@ pub(crate) fn handle(
     access: Option<&Access>,
     handler: &Arc<ProduceHandler>,
 ) -> Begun {
-    if request.items() <= MAX_INLINE_ITEMS {
+    let view = ClusterView { image: &handler.metadata.load(), listener: &client.listener };
+    let is_small = request.items() <= MAX_INLINE_ITEMS;
+    if is_small && all_exist(&request.topic_data, responder.version, &view) {
         return begin(request, responder, client, access, handler);
     }
     let (client, access, handler) = (client.clone(), access.cloned(), Arc::clone(handler));
     Begun::Reply(Reply::Deferred(Box::pin(async move {
+        // A missing partition may exist by then.
+        client.turn.wait().await;
+        if is_small {
+            return begin(request, responder, &client, access.as_ref(), &handler).into_reply(&client.offload);
+        }
         let (offloaded, _permit) = client.offload.start(Work::Request).await;
         let begun = begin(request, responder, &client, access.as_ref(), &handler);
         Ok(begun.into_reply(&client.offload)?.holding(offloaded))
@@ -100,7 +107,7 @@ fn begin(
     let ProduceRequest { transactional_id, acks, timeout_ms, topic_data } = request;
     let (topics, slots) = validate(topic_data, transactional_id.is_some(), responder.version, &view, access);
     let idempotent = slots.iter().find_map(|slot| match &slot.state {
-        State::Payload(records, _) => Some(BatchHeader::parse(records).ok()?.producer_id.is_some()),
+        State::Payload(records) => Some(BatchHeader::parse(records).ok()?.producer_id.is_some()),
         _ => None,
     });
     let names = topics.iter().map(|it| view.topic_name(&it.name, it.topic_id));
@@ -119,29 +126,29 @@ fn begin(
         activity: client.activity.clone(),
         handler: Arc::clone(handler),
     };
-    let mut appends = Appends::new(slots, acks, timeout, builder);
+    let mut appends = Appends::new(slots, acks, timeout, builder, client.turn.clone());
     let Some(id) = transactional_id.filter(|_| acks.is_some()) else { return Begun::Produce(appends) };
     let (offload, transactions) = (client.offload.clone(), Arc::clone(&handler.transactions));
     Begun::Reply(Reply::Deferred(Box::pin(async move {
-        verify(&mut appends.slots, id, responder.version, &transactions).await;
+        verify(&mut appends, id, responder.version, &transactions).await;
         appends.start(&offload)
     })))
 }
 
-/// Gives each transactional batch its guard, or fails it.
+/// Gives each transactional batch its guard, or fails it. A failure counts only in the request's turn.
 async fn verify(
-    slots: &mut [Slot],
+    appends: &mut Appends,
     transactional_id: String,
     version: i16,
     coordinator: &TransactionCoordinator,
 ) {
-    let (mut states, mut producers, mut batches) = (Vec::new(), Vec::new(), Vec::new());
-    for slot in slots {
-        if let (Some(at), State::Payload(records, _)) = (slot.at, &slot.state)
+    let (mut slots, mut producers, mut batches) = (Vec::new(), Vec::new(), Vec::new());
+    for slot in &mut appends.slots {
+        if let (Some(at), State::Payload(records)) = (slot.at, &slot.state)
             && let Ok(header) = BatchHeader::parse(records)
             && header.is_transactional()
         {
-            states.push(&mut slot.state);
+            slots.push(slot);
             producers.push(Producer::new(header.producer_id.map_or(-1, |id| id.0), header.producer_epoch.0));
             batches.push((at, header.base_sequence));
         }
@@ -149,20 +156,21 @@ async fn verify(
     producers.dedup();
     let guards = if let [producer] = producers[..] {
         let (v2, knows_abortable) = (version >= TRANSACTION_V2, version >= KNOWS_ABORTABLE);
-        coordinator
-            .verify(TransactionalWrite { transactional_id, producer, batches, v2, knows_abortable })
-            .await
+        let write = TransactionalWrite { transactional_id, producer, batches, v2, knows_abortable };
+        let is_early = !appends.turn.has_come();
+        let mut guards = coordinator.verify(write.clone()).await;
+        if is_early && guards.iter().any(Result::is_err) {
+            appends.turn.wait().await;
+            guards = coordinator.verify(write).await;
+        }
+        guards
     } else {
         vec![Err(ErrorCode::InvalidProducerIdMapping); batches.len()]
     };
-    for (state, result) in states.into_iter().zip(guards) {
+    for (slot, result) in slots.into_iter().zip(guards) {
         match result {
-            Err(code) => *state = unverified(code),
-            Ok(granted) => {
-                if let State::Payload(_, guard) = state {
-                    *guard = Some(granted);
-                }
-            }
+            Ok(guard) => slot.guard = Some(guard),
+            Err(code) => slot.state = unverified(code),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode, Offset};
 use minikafka_replication::{ProduceDone, ProduceRefusal, Written};
@@ -121,7 +122,9 @@ impl ResponseBuilder {
                     _ => response,
                 }
             }
-            State::Payload(..) | State::Waiting(_) => failed(ErrorCode::UnknownServerError, None),
+            State::Payload(_) | State::Held(_) | State::Waiting(_) => {
+                failed(ErrorCode::UnknownServerError, None)
+            }
         };
         PartitionResponse { index: slot.index, ..response }
     }
@@ -171,13 +174,24 @@ impl ResponseBuilder {
         message.map(|message| message + &silent.unwrap_or_default())
     }
 
-    pub(super) async fn wait(self, mut slots: Vec<Slot>) -> ProduceResponse {
+    /// Waits for the in-sync replicas. The connection first polls this in the request's turn, from which the
+    /// `early_timeout` of a request that was appended before then counts.
+    pub(super) async fn wait(self, mut slots: Vec<Slot>, early_timeout: Option<Duration>) -> ProduceResponse {
+        let deadline = early_timeout.map(|timeout| self.handler.clock.mono().after(timeout));
         for slot in &mut slots {
-            if let State::Waiting(waiting) = &mut slot.state {
-                slot.state = match waiting.await {
-                    Ok(outcome) => State::Ended(WriteOutcome::Waited(outcome)),
+            let mut extension = slot.at.zip(deadline);
+            while let State::Waiting(delayed) = &mut slot.state {
+                let done = (&mut delayed.done).await;
+                slot.state = if let Ok(ProduceDone::TimedOut(written)) = done
+                    && let Some((at, deadline)) = extension.take()
+                    && let Some(resumed) = self.handler.replicas.resume_write(at, delayed, written, deadline)
+                {
+                    resumed.into()
+                } else if let Ok(outcome) = done {
+                    State::Ended(WriteOutcome::Waited(outcome))
+                } else {
                     // The sender is dropped only when the broker stops.
-                    Err(_) => State::Failed(ErrorCode::NotLeaderOrFollower, None),
+                    State::Failed(ErrorCode::NotLeaderOrFollower, None)
                 };
             }
         }

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use minikafka_model::{ErrorCode, TopicPartition};
-use minikafka_replication::{ProduceDone, VerificationGuard};
-use tokio::sync::oneshot;
+use minikafka_replication::VerificationGuard;
 
 use crate::error_code::HasErrorCode;
-use crate::replica_manager::{WriteOutcome, WriteStart};
+use crate::replica_manager::{DelayedWrite, Write, WriteOutcome, WriteStart};
 
 /// The progress of one partition.
 pub(super) struct Slot {
@@ -14,15 +13,19 @@ pub(super) struct Slot {
     pub(super) topic: usize,
     pub(super) index: i32,
     pub(super) at: Option<TopicPartition>,
+    /// Set once a transactional batch is verified.
+    pub(super) guard: Option<VerificationGuard>,
     pub(super) state: State,
 }
 
 pub(super) enum State {
     /// Passed all checks so far.
-    Payload(Bytes, Option<VerificationGuard>),
+    Payload(Bytes),
+    /// Validated, and waiting for its turn or an epoch checkpoint.
+    Held(Box<Write>),
     Failed(ErrorCode, Option<String>),
     Ended(WriteOutcome),
-    Waiting(oneshot::Receiver<ProduceDone>),
+    Waiting(DelayedWrite),
 }
 
 impl From<WriteStart> for State {
@@ -30,6 +33,7 @@ impl From<WriteStart> for State {
         match started {
             WriteStart::Done(outcome) => State::Ended(outcome),
             WriteStart::Waiting(waiting) => State::Waiting(waiting),
+            WriteStart::Held(write) => State::Held(write),
         }
     }
 }
@@ -39,7 +43,7 @@ impl State {
         match self {
             State::Failed(code, _) => *code,
             State::Ended(outcome) => outcome.code(),
-            State::Payload(..) | State::Waiting(_) => ErrorCode::None,
+            State::Payload(_) | State::Held(_) | State::Waiting(_) => ErrorCode::None,
         }
     }
 
@@ -49,7 +53,7 @@ impl State {
             State::Failed(_, Some(message)) => message.clone(),
             State::Failed(code, None) => reason(*code).to_owned(),
             State::Ended(outcome) => outcome.to_string(),
-            State::Payload(..) | State::Waiting(_) => String::new(),
+            State::Payload(_) | State::Held(_) | State::Waiting(_) => String::new(),
         }
     }
 }

@@ -17,6 +17,14 @@ const ZSTD: i16 = 7;
 /// Up to this many partitions are compared in pairs, which needs no allocation.
 const FEW_PARTITIONS: usize = 8;
 
+/// Whether this broker's metadata has every partition of the request.
+pub(super) fn all_exist(topic_data: &[TopicData], version: i16, view: &ClusterView<'_>) -> bool {
+    topic_data.iter().all(|data| {
+        let key = topic_key(version >= BY_ID, &data.name, data.topic_id);
+        data.partition_data.iter().all(|partition| view.partition(&key, partition.index).is_ok())
+    })
+}
+
 /// Runs the checks that need no replica, in Kafka's order. Returns the topics of the response, which have no
 /// results yet, and a slot for each partition.
 pub(super) fn validate(
@@ -50,7 +58,7 @@ pub(super) fn validate(
                     } else if internal {
                         State::Failed(ErrorCode::InvalidTopicException, None)
                     } else {
-                        State::Payload(records, None)
+                        State::Payload(records)
                     }
                 }
                 (Ok(_), Payload::Invalid) => State::Failed(ErrorCode::InvalidRecord, None),
@@ -58,7 +66,7 @@ pub(super) fn validate(
                     State::Failed(ErrorCode::CorruptMessage, Some(message))
                 }
             };
-            slots.push(Slot { topic, index: partition.index, at: at.ok(), state });
+            slots.push(Slot { topic, index: partition.index, at: at.ok(), guard: None, state });
         }
     }
     merge_repeated(&topics, &mut slots);
