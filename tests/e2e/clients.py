@@ -166,6 +166,11 @@ def elect(node, topic, partition=0, unclean=False):
     return ask(node, "ElectLeaders", 2, body)["ReplicaElectionResults"][0]["PartitionResult"][0]["ErrorCode"]
 
 
+def reassign(node, topic, replicas, partition=0):
+    body = {"TimeoutMs": 10000, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": partition, "Replicas": replicas}]}]}
+    return ask(node, "AlterPartitionReassignments", 0, body)["Responses"][0]["Partitions"][0]["ErrorCode"]
+
+
 class Raw:
     """One raw connection to a broker: shows exactly what the broker answers, retries nothing."""
 

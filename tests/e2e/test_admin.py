@@ -2,7 +2,7 @@
 import pathlib, threading
 
 import clients
-from clients import BROKER, TOPIC, ask, configure, described, elect
+from clients import BROKER, TOPIC, ask, configure, described, elect, reassign
 from cluster import LAB, Cluster, eventually
 
 SESSION = LAB["broker.session.timeout.ms"] / 1000
@@ -38,11 +38,6 @@ def test_preferred_election_gives_leadership_back(c, topic):
     assert elect(c.brokers[1], topic) == 0
     eventually("broker 2 leads", lambda: c.partition(topic, at=1)["leader"] == 2, 20)
     assert elect(c.brokers[3], topic, unclean=True) == 84, "there is a leader"
-
-
-def reassign(node, topic, replicas, partition=0):
-    body = {"TimeoutMs": 10000, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": partition, "Replicas": replicas}]}]}
-    return ask(node, "AlterPartitionReassignments", 0, body)["Responses"][0]["Partitions"][0]["ErrorCode"]
 
 
 def ongoing(node):

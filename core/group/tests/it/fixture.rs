@@ -31,6 +31,7 @@ pub(crate) struct MemoryLog {
     /// Keeps the high watermark from following the log end.
     pub(crate) frozen_at: Option<i64>,
     pub(crate) broken: bool,
+    pub(crate) awaits_checkpoint: bool,
     pub(crate) appends: usize,
 }
 
@@ -76,6 +77,9 @@ impl PartitionLog for MemoryLog {
     fn append(&mut self, append: Append) -> Result<(), ShardError> {
         if self.broken {
             return Err(ShardError::LogChanged);
+        }
+        if self.awaits_checkpoint {
+            return Err(ShardError::AwaitsCheckpoint(Box::new(append)));
         }
         assert_eq!((append.epoch.0, append.offset.0), (self.epoch, self.end));
         self.appends += 1;
@@ -196,12 +200,13 @@ impl Fixture {
         };
         let call = self.responses.len();
         self.responses.push(None);
-        self.shard.submit(
-            self.now(),
-            &self.image,
-            call,
-            Request { group_id: self.group.clone(), caller, body },
-        );
+        let is_checked = matches!(body, Body::TransactionalCommit(..) | Body::Marker { .. });
+        let request = Request { group_id: self.group.clone(), caller, body };
+        if is_checked {
+            self.shard.submit_and_append(self.now(), &self.image, &mut self.log, call, request);
+        } else {
+            self.shard.submit(self.now(), &self.image, call, request);
+        }
         call
     }
 

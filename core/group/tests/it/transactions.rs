@@ -41,6 +41,20 @@ impl Fixture {
 }
 
 #[test]
+fn records_wait_for_an_epoch_checkpoint_and_nothing_is_checked_past_a_waiting_marker() {
+    let mut f = Fixture::new(&[]);
+    f.pending(1, 5);
+    f.log.awaits_checkpoint = true;
+    let ended = f.send(marker(1, true));
+    assert!(f.is_waiting(ended));
+    assert_eq!(f.commit_as(1, commit("", -1, 0, 6)), ErrorCode::CoordinatorLoadInProgress);
+    f.log.awaits_checkpoint = false;
+    assert!(f.result(ended).is_ok());
+    f.fail_over();
+    assert_eq!(f.fetched(fetch(true)), Ok(5));
+}
+
+#[test]
 fn a_pending_offset_is_unstable_until_its_marker() {
     let mut f = Fixture::new(&[]);
     let all =
