@@ -28,6 +28,9 @@ jobs:
       options: --init --privileged
     steps:
       - uses: actions/checkout@v7
+        with:
+          # The full suite builds the previous release.
+          fetch-depth: ${{ inputs.full && '0' || '1' }}
       - uses: actions/setup-node@v7
         with:
           node-version: 20

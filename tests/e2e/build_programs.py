@@ -1,4 +1,4 @@
-"""Builds the Java, Go and Node.js programs of the slow tests, which may not run a compiler themselves."""
+"""Builds the programs of the slow tests, which may not run a compiler themselves."""
 
 import pathlib
 import sys
@@ -9,6 +9,7 @@ sys.path[:0] = [str(TESTS / it) for it in ("compatibility", "oracle/sequences", 
 import check_apps
 import kafka_cluster
 import kafka_tools
+import previous_release
 import programs
 from prerequisites import has
 
@@ -28,6 +29,7 @@ def main():
     if has("npm"):
         programs.kafkajs()
         check_apps.build("node")
+    previous_release.build()
 
 
 if __name__ == "__main__":

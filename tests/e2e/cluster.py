@@ -114,11 +114,11 @@ class Node:
     def gone(self, within=15):
         eventually(f"{self} has ended", lambda: not self.alive(), within)
 
-    def start(self):
+    def start(self, binary=BINARY):
         """Start it again from its own configuration, as a user would by hand."""
         assert not self.alive(), f"{self} still runs"
         log = open(self.data / "restarts.log", "ab")
-        self.child = subprocess.Popen([BINARY, self.role, "--config", self.config, *self.cluster.overrides],
+        self.child = subprocess.Popen([binary, self.role, "--config", self.config, *self.cluster.overrides],
                                       stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         self.pid = self.child.pid
 
@@ -175,7 +175,8 @@ class Cluster:
     # The fixture through which several tests share this cluster, if any.
     shared_by = None
 
-    def __init__(self, *flags, config=None, timers=LAB, data=None, base=None, within=40):
+    def __init__(self, *flags, config=None, timers=LAB, data=None, base=None, within=40, binary=BINARY):
+        self.binary = binary
         self.config = {**timers, **(config or {})}
         self.directory = tempfile.TemporaryDirectory(prefix="minikafka-e2e-") if data is None else None
         self.data = pathlib.Path(data or self.directory.name) / ("data" if data is None else "")
@@ -198,7 +199,7 @@ class Cluster:
 
     def up(self):
         begun = time.monotonic()
-        self.supervisor = subprocess.Popen([BINARY, "up", "--json", "--until-eof", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides],
+        self.supervisor = subprocess.Popen([self.binary, "up", "--json", "--until-eof", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides],
                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True)
         self.talk = []
         threading.Thread(target=self._listen, args=(self.supervisor,), daemon=True).start()

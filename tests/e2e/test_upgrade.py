@@ -9,6 +9,7 @@ from cases_share import ranges
 from clients import BROKER, TOPIC, ask, configure, produce_all, read_all
 from confluent_kafka import OFFSET_BEGINNING
 from group_support import Group, configs
+from test_rolling_upgrade import HIGHEST, level
 from upgrade_fixture import (
     AUTHORIZER,
     COMPACTED,
@@ -52,6 +53,7 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
                 check_transactions(c, commits=1 + len(added))
             if version >= 5:
                 assert read_all(c.bootstrap, "trimmed", start=OFFSET_BEGINNING, count=1) == [(1, b"kept")]
+            lab.eventually("`up` finalizes the highest level", lambda: level(c) == HIGHEST, 30)
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
     assert {path: path.read_text() for path in identities} == identities, "no node took a new directory id"
