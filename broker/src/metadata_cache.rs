@@ -5,12 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     latest: ArcSwap<Image>,
     for_clients: ArcSwap<Image>,
     has_client_quotas: AtomicBool,
+    client_quotas_changed: Notify,
 }
 
 impl MetadataCache {
@@ -21,6 +24,7 @@ impl MetadataCache {
             latest: ArcSwap::from(Arc::clone(&image)),
             for_clients: ArcSwap::from(image),
             has_client_quotas,
+            client_quotas_changed: Notify::new(),
         }
     }
 
@@ -45,10 +49,18 @@ impl MetadataCache {
         self.has_client_quotas.load(Ordering::Relaxed)
     }
 
+    /// Completes at the first change of a client quota after this call.
+    pub(crate) fn client_quotas_changed(&self) -> Notified<'_> {
+        self.client_quotas_changed.notified()
+    }
+
     /// Replaces the latest image, without changing Metadata responses yet.
     pub(crate) fn update(&self, image: &Image) {
         self.has_client_quotas.store(!image.client_quotas().is_empty(), Ordering::Relaxed);
-        self.latest.store(Arc::new(image.clone()));
+        let previous = self.latest.swap(Arc::new(image.clone()));
+        if !Arc::ptr_eq(previous.client_quotas(), image.client_quotas()) {
+            self.client_quotas_changed.notify_waiters();
+        }
     }
 
     /// Makes Metadata responses use the latest image.

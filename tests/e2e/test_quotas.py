@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import socket
 import subprocess
 import time
 
@@ -161,6 +162,86 @@ def test_a_muted_connection_is_released_when_its_client_leaves(broker, topic):
     assert connections() == 1
     connection.s.close()
     eventually("the broker closes it too", lambda: connections() == 0, 20)
+
+
+def stored(broker, topic):
+    body = {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": [{"Timestamp": -1}]}]}
+    return acl_cases.values(connect(broker).call("ListOffsets", 1, body), "Offset")[0]
+
+
+def muted_write(broker, topic, acks=1):
+    """Returns a connection that has stored one record, and whose second write waits for 100 s."""
+    limit(broker, topic, {PRODUCE: 1000})
+    connection = connect(broker)
+    assert throttle_seconds(connection, topic, 100_000, topic) > 80
+    connection.send("Produce", 12, write(topic, 1, acks), client=topic)
+    return connection
+
+
+def test_usage_is_forgotten_after_the_window_and_a_changed_quota_unmutes(broker, topic):
+    for number, value in enumerate([10**9, None]):
+        connection = muted_write(broker, topic)
+        limit(broker, "another", {PRODUCE: 1 + number})
+        assert stored(broker, topic) == 2 * number + 1
+        limit(broker, topic, {PRODUCE: value})
+        eventually("the write is stored", lambda n=number: stored(broker, topic) == 2 * n + 2, 20)
+        assert connection.answer("Produce", 12)["ThrottleTimeMs"] == 0
+
+    limit(broker, topic, {PRODUCE: 10_000})
+    assert max(throttle_seconds(connect(broker), topic, 100_000, topic) for _ in range(12)) > 30
+    eventually("no debt", lambda: throttle_seconds(connect(broker), topic, 1, topic) == 0, 20, every=0.1)
+
+
+@pytest.mark.parametrize("acks", [1, 0])
+def test_a_muted_write_is_dropped_if_its_client_gives_up_on_the_response(broker, topic, acks):
+    connection = muted_write(broker, topic, acks)
+    connection.send("Produce", 12, write(topic, 100_000, acks), client=topic)
+    connection.s.shutdown(socket.SHUT_WR)
+    connection.s.settimeout(20)
+    if acks:
+        assert connection.s.recv(1) == b""
+    limit(broker, topic, {PRODUCE: None})
+    assert connection.s.recv(1) == b""
+    assert stored(broker, topic) == (1 if acks else 3)
+
+
+def test_a_connection_that_is_muted_beyond_the_idle_limit_runs_nothing_more():
+    with small_cluster({"connections.max.idle.ms": 1500}) as c:
+        c.create("t", [[1]])
+        assert muted_write(c.brokers[1], "t", acks=0).s.recv(1) == b""
+        assert stored(c.brokers[1], "t") == 1
+
+
+def test_a_client_without_an_id_is_exempt_from_the_default_of_client_ids(broker, topic):
+    limit(broker, {"client-id": DEFAULT}, {PRODUCE: 1000})
+    throttled = [throttle_seconds(connect(broker), topic, 100_000, it) > 0 for it in ("", None, "named")]
+    assert throttled == [False, False, True]
+
+
+@pytest.mark.parametrize(
+    ("assignments", "partition_bytes"),
+    [([[0, 1], [2]], 42_000), pytest.param([[0, 1, 2, 3]], 1 << 20, marks=pytest.mark.slow)],
+)
+def test_every_consumer_and_partition_gets_a_share_of_a_quota(cluster, topic, assignments, partition_bytes):
+    broker, seen = cluster.brokers[1], set()
+    cluster.create(topic, [[1]] * 4)
+    config = {"bootstrap.servers": broker.kafka, "client.id": topic}
+    producer = Producer(config | {"batch.size": 25_000})
+    for number in range(1000):
+        producer.produce(topic, b"v" * 20_000, partition=number % 4)
+    assert producer.flush(60) == 0
+    limit(broker, topic, {FETCH: 100_000})
+    config |= {"group.id": topic, "enable.auto.commit": False, "max.partition.fetch.bytes": partition_bytes}
+    with contextlib.ExitStack() as stack:
+        consumers = [stack.enter_context(contextlib.closing(Consumer(config))) for _ in assignments]
+        for consumer, partitions in zip(consumers, assignments, strict=True):
+            consumer.assign([TopicPartition(topic, it, 0) for it in partitions])
+
+        def all_advance():
+            seen.update(it.partition() for c in consumers for it in c.consume(100, 0.05) if it.offset() >= 2)
+            return len(seen) == sum(map(len, assignments))
+
+        eventually("every partition advances", all_advance, 30)
 
 
 def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):

@@ -318,6 +318,13 @@ impl Activity {
         });
     }
 
+    /// Forgets a throttle time that ended early.
+    pub(crate) fn quota_changed(&self, kind: QuotaType) {
+        self.update(|state, _| {
+            state.throttled.remove(&kind);
+        });
+    }
+
     /// Records a write that failed for a reason that the state of the cluster does not show.
     pub(crate) fn write_failed(
         &self,

@@ -21,6 +21,7 @@ use super::frame_reader::{FrameEnd, FrameReader};
 use super::handlers::produce::{Appends, Begun, append_together};
 use super::intercept::{Interception, Interceptor};
 use super::offload::{TIME_SLICE, Work};
+use super::quota::hold;
 use super::reply::{CloseReason, Reply};
 use super::response_writer::{Response, ResponseWriter, WriteEnd};
 use crate::metrics::Stopwatch;
@@ -134,10 +135,9 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
                 self.responses.admit(is_produce(&frame)).await?;
                 unmuted = Instant::now();
             }
-            // A muted connection reads one request, so that it notices when an idle client disconnects.
-            while let Some(until) = self.client.throttler.as_ref().and_then(|it| it.muted_until()) {
+            if let Some(throttler) = self.client.throttler.as_ref().filter(|it| it.is_muted()).cloned() {
                 self.append_gathered().await?;
-                self.responses.until(pin!(tokio::time::sleep_until(until))).await?;
+                self.responses.until(Box::pin(hold(&frame, &throttler, &mut frames)).as_mut()).await??;
                 (busy_since, unmuted) = (None, Instant::now());
             }
             let watch = self.handler.watch(&frame, frames.arrived().max(unmuted));

@@ -50,6 +50,16 @@ impl Context {
             Context::Refused(_) => &[],
         }
     }
+
+    /// Reads this partition first, and the others in cyclic order. A session has its own order.
+    pub(crate) fn start_at(&mut self, topic: &TopicKey, partition: i32) {
+        if let Context::Sessionless(wanted) | Context::Full(wanted) = self
+            && let Some(first) =
+                wanted.iter().position(|it| it.params.partition == partition && it.topic == *topic)
+        {
+            wanted.rotate_left(first);
+        }
+    }
 }
 
 /// The sessions of this broker.

@@ -9,6 +9,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Read-ahead size. Small requests that arrive together cost one system call.
 const READ_AHEAD: usize = 16 << 10;
+/// How far a waiting connection reads ahead to notice a disconnect. Two full requests of a default producer.
+const MAX_WATCHED: usize = 2 << 20;
 /// Initial allocation for a frame, unless the connection has already completed a larger one.
 const INITIAL_CAPACITY: usize = 64 << 10;
 
@@ -103,6 +105,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.arrived = Instant::now();
         self.largest = self.largest.max(wanted);
         Ok(frame.freeze())
+    }
+
+    /// Waits until the client disconnects, unless it sends too much first. Its frames can still be read.
+    pub(crate) async fn closed(&mut self) -> FrameEnd {
+        while self.ahead.len() < MAX_WATCHED {
+            match self.read_ahead().await {
+                Ok(0) => return FrameEnd::Closed,
+                Ok(_) => {}
+                Err(error) => return error.into(),
+            }
+        }
+        std::future::pending().await
     }
 
     async fn fill(&mut self) -> Result<(), FrameEnd> {

@@ -152,7 +152,12 @@ impl Components {
             forwarder,
             producer_ids,
             workers: Arc::default(),
-            quotas: Arc::new(QuotaManager::new(&self.settings, self.clock, Arc::clone(&self.diagnostics))),
+            quotas: Arc::new(QuotaManager::new(
+                &self.settings,
+                self.clock,
+                Arc::clone(&self.metadata),
+                Arc::clone(&self.diagnostics),
+            )),
             interceptor: Interceptor {
                 broker: self.id.0,
                 clock: self.clock,

@@ -292,9 +292,9 @@ impl Trial<'_> {
             Err(error) = self.use_up_quota() => return Err(error),
         }
         self.note(&format!("the application is throttled for {} ms", throttle_time.as_millis()));
-        // The connection stays muted. Without the quota, the backlog does not prolong the scenario.
-        admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, None)], false).await?;
         sleep(throttle_time).await;
+        // Without the quota, the backlog does not prolong the scenario.
+        admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, None)], false).await?;
         Ok(())
     }
 

@@ -23,7 +23,7 @@ use crate::diagnostics::Diagnostics;
 use crate::error_code::HasErrorCode;
 use crate::kafka::authorization::Access;
 use crate::kafka::client::Client;
-use crate::kafka::cluster_view::ClusterView;
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
 use crate::kafka::fetch_sessions::{Context, FetchSessions, RequestedPartition, by_topic};
 use crate::kafka::quota::Throttler;
 use crate::kafka::reply::{CloseReason, Reply, Responder};
@@ -99,7 +99,7 @@ pub(crate) fn handle(
     let refused = |code: ErrorCode| {
         responder.now(&FetchResponse { error_code: code.code(), ..FetchResponse::default() })
     };
-    let context = handler.sessions.enter(handler.clock.mono(), responder.version, &request);
+    let mut context = handler.sessions.enter(handler.clock.mono(), responder.version, &request);
     if let Context::Refused(code) = context {
         return refused(code);
     }
@@ -118,7 +118,11 @@ pub(crate) fn handle(
         return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
     let throttler = client.throttler.clone().filter(|it| it.quota(QuotaType::Fetch).is_some());
-    if let Some(limit) = throttler.as_ref().map(|it| it.max_fetch_bytes()) {
+    if let Some(throttler) = &throttler {
+        if let Some((topic, partition)) = &*throttler.next_partition().lock() {
+            context.start_at(topic, *partition);
+        }
+        let limit = throttler.max_fetch_bytes();
         (request.min_bytes, request.max_bytes) = (request.min_bytes.min(limit), request.max_bytes.min(limit));
     }
     let fetch = Fetch {
@@ -376,7 +380,8 @@ impl Fetch {
             return throttled;
         }
         let image = self.handler.metadata.image();
-        if self.throttler.is_some() {
+        if let Some(throttler) = &self.throttler {
+            *throttler.next_partition().lock() = self.first_left_out(&responses);
             self.count_bytes_out(&image, &responses);
         }
         let node_endpoints = self.add_leader_hints(&image, &mut responses);
@@ -413,6 +418,21 @@ impl Fetch {
             throttler.try_charge_fetch(responses.iter().map(|it| it.records.len()).sum()).err()?;
         let session_id = if let Context::Incremental { id, .. } = self.context { id } else { 0 };
         Some(FetchResponse { throttle_time_ms, session_id, ..FetchResponse::default() })
+    }
+
+    /// The first partition that has records, but got no space in the response.
+    ///
+    /// Under a quota, the next fetch starts there. A client without a session rotates its partitions with each
+    /// request, so if every second request is refused, the same half of them would always come first.
+    fn first_left_out(&self, responses: &[PartitionResponse]) -> Option<(TopicKey, i32)> {
+        let (wanted, _) = self.context.wanted().iter().zip(responses).find(|(wanted, response)| {
+            let end = match self.isolation() {
+                Isolation::ReadCommitted => response.last_stable_offset,
+                Isolation::ReadUncommitted => response.high_watermark,
+            };
+            response.records.is_empty() && wanted.params.fetch_offset < end
+        })?;
+        Some((wanted.topic.clone(), wanted.params.partition))
     }
 
     /// A quota may discard what was read, so these records are counted only now.

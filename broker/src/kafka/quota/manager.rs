@@ -3,44 +3,45 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_metadata::quota::{Bucket, Buckets, Quota};
+use minikafka_metadata::quota::{Quota, Window, WindowConfig, Windows};
 use minikafka_model::config::keys;
 use minikafka_node::Clock;
 use parking_lot::Mutex;
 
 use crate::diagnostics::Diagnostics;
+use crate::metadata_cache::MetadataCache;
 use crate::settings::BrokerSettings;
 
 #[derive(Debug)]
 pub(crate) struct QuotaManager {
     pub(super) clock: Clock,
     pub(super) diagnostics: Arc<Diagnostics>,
-    /// How many seconds of its quota a client may use at once.
-    pub(super) burst: Duration,
-    /// The longest throttle time for `request_percentage`, so that a pause of the broker cannot stall a client.
-    pub(super) window: Duration,
-    /// A muted connection may not notice that its client is gone, so it is muted no longer than it may idle.
+    pub(super) metadata: Arc<MetadataCache>,
+    pub(super) config: WindowConfig,
+    /// `connections.max.idle.ms`, which also applies to a muted connection.
     pub(super) max_mute: Duration,
-    buckets: Mutex<Buckets>,
+    windows: Mutex<Windows>,
 }
 
 impl QuotaManager {
     pub(crate) fn new(
         settings: &BrokerSettings,
         clock: Clock,
+        metadata: Arc<MetadataCache>,
         diagnostics: Arc<Diagnostics>,
     ) -> QuotaManager {
-        let window = settings.config.get(keys::QUOTA_WINDOW_SIZE_SECONDS);
-        // Kafka measures over its complete windows, and one is always in progress.
-        let windows = u32::try_from(settings.config.get(keys::QUOTA_WINDOW_NUM) - 1).unwrap_or(1).max(1);
-        let (burst, max_mute) = (window.saturating_mul(windows), settings.connection_idle);
-        QuotaManager { clock, diagnostics, burst, window, max_mute, buckets: Mutex::new(Buckets::new(burst)) }
+        let config = WindowConfig {
+            samples: u32::try_from(settings.config.get(keys::QUOTA_WINDOW_NUM)).unwrap_or(1),
+            sample_length: settings.config.get(keys::QUOTA_WINDOW_SIZE_SECONDS),
+        };
+        let windows = Mutex::new(Windows::new(config));
+        QuotaManager { clock, diagnostics, metadata, config, max_mute: settings.connection_idle, windows }
     }
 
-    pub(super) fn with_bucket<T>(&self, quota: &Quota, charge: impl FnOnce(&mut Bucket) -> T) -> T {
-        let (now, mut buckets) = (self.clock.mono(), self.buckets.lock());
-        let result = charge(buckets.get(quota, now));
-        self.diagnostics.metrics.quotas.set_buckets(buckets.count());
+    pub(super) fn with_window<T>(&self, quota: &Quota, charge: impl FnOnce(&mut Window) -> T) -> T {
+        let mut windows = self.windows.lock();
+        let result = charge(windows.get(quota, self.clock.mono()));
+        self.diagnostics.metrics.quotas.set_buckets(windows.count());
         result
     }
 }

@@ -5,8 +5,10 @@
 
 mod manager;
 mod meter;
+mod mute;
 mod throttler;
 
 pub(crate) use manager::QuotaManager;
 pub(super) use meter::metered;
+pub(super) use mute::hold;
 pub(crate) use throttler::Throttler;

@@ -1,14 +1,16 @@
 //! The quotas of one connection's client.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use minikafka_metadata::quota::{ClientQuotas, Quota, QuotaType};
+use minikafka_metadata::quota::{ClientQuotas, Quota, QuotaType, Ticket};
 use minikafka_model::Mono;
+use parking_lot::Mutex;
+use tokio::time::timeout_at;
 
 use super::manager::QuotaManager;
 use crate::diagnostics::Activity;
+use crate::kafka::cluster_view::TopicKey;
 
 /// Charges a client's requests to its quotas, and mutes its connection.
 #[derive(Debug)]
@@ -16,12 +18,33 @@ pub(crate) struct Throttler {
     manager: Arc<QuotaManager>,
     /// What the quotas were resolved from. Each request has its own client id.
     source: Weak<ClientQuotas>,
+    user: String,
     client_id: String,
     quotas: [Option<Quota>; QuotaType::ALL.len()],
-    /// A [`Mono`], shared with the connection's earlier throttlers.
-    muted_until: Arc<AtomicU64>,
+    connection: Arc<ConnectionState>,
     activity: Activity,
 }
+
+/// What a connection keeps when its throttler is replaced.
+#[derive(Debug, Default)]
+struct ConnectionState {
+    mutes: Mutex<Vec<Mute>>,
+    ticket: Ticket,
+    next_partition: Mutex<Option<(TopicKey, i32)>>,
+}
+
+/// A throttle time. It holds only while the quota that caused it applies to the client.
+#[derive(Debug)]
+struct Mute {
+    quota: Quota,
+    client_id: String,
+    since: Mono,
+    until: Mono,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("muted by a quota for {} ms", .0.as_millis())]
+pub(super) struct MutedTooLong(Duration);
 
 fn millis(time: Duration) -> i32 {
     i32::try_from(time.as_millis()).unwrap_or(i32::MAX)
@@ -41,9 +64,10 @@ impl Throttler {
             _ => Arc::new(Throttler {
                 manager: Arc::clone(manager),
                 source: Arc::downgrade(configured),
+                user: user.to_owned(),
                 client_id: client_id.to_owned(),
                 quotas: QuotaType::ALL.map(|kind| configured.resolve(kind, user, client_id)),
-                muted_until: previous.map(|it| Arc::clone(&it.muted_until)).unwrap_or_default(),
+                connection: previous.map(|it| Arc::clone(&it.connection)).unwrap_or_default(),
                 activity: activity.clone(),
             }),
         }
@@ -59,8 +83,13 @@ impl Throttler {
 
     /// The size that a fetch should be limited to. A larger one waits longer than the burst.
     pub(crate) fn max_fetch_bytes(&self) -> i32 {
-        let burst = self.manager.burst.as_secs_f64();
+        let burst = self.manager.config.burst().as_secs_f64();
         self.quota(QuotaType::Fetch).map_or(i32::MAX, |quota| (quota.value.0 * burst) as i32)
+    }
+
+    /// The first partition whose records did not fit into the last fetch without a session.
+    pub(crate) fn next_partition(&self) -> &Mutex<Option<(TopicKey, i32)>> {
+        &self.connection.next_partition
     }
 
     /// Charges the records of a fetch to `consumer_byte_rate`, if they fit.
@@ -69,31 +98,66 @@ impl Throttler {
     /// The `throttle_time_ms` of a response without records. Nothing is charged. The connection is muted when
     /// the handler returns that response.
     pub(crate) fn try_charge_fetch(&self, bytes: usize) -> Result<(), i32> {
-        let Some(quota) = self.quota(QuotaType::Fetch).filter(|_| bytes > 0) else { return Ok(()) };
-        self.manager.with_bucket(quota, |bucket| bucket.try_charge(bytes as f64)).map_err(millis)
+        let Some(quota) = self.quota(QuotaType::Fetch) else { return Ok(()) };
+        self.manager
+            .with_window(quota, |it| it.try_charge(bytes as f64, &self.connection.ticket))
+            .map_err(millis)
     }
 
     /// Charges for work that is done, and returns the `throttle_time_ms`. A handler that charges fetched bytes
     /// states it in its response, which mutes the connection.
     pub(crate) fn charge(&self, kind: QuotaType, amount: f64) -> i32 {
         let Some(quota) = self.quota(kind) else { return 0 };
-        let time = self.manager.with_bucket(quota, |bucket| bucket.charge(amount));
-        millis(if kind == QuotaType::Request { time.min(self.manager.window) } else { time })
+        let time = self.manager.with_window(quota, |it| it.charge(amount));
+        // Limited, so that a pause of the broker cannot stall a client.
+        millis(if kind == QuotaType::Request { time.min(self.manager.config.sample_length) } else { time })
     }
 
     /// Mutes the connection, and records why.
     pub(super) fn throttle(&self, kind: QuotaType, throttle_time_ms: i32) {
         let time = Duration::from_millis(u64::try_from(throttle_time_ms).unwrap_or(0));
         let Some(quota) = self.quota(kind).filter(|_| !time.is_zero()) else { return };
-        let until = self.manager.clock.mono().after(time.min(self.manager.max_mute));
-        self.muted_until.fetch_max(until.0, Ordering::Relaxed);
+        let since = self.manager.clock.mono();
+        let mute =
+            Mute { quota: quota.clone(), client_id: self.client_id.clone(), since, until: since.after(time) };
+        self.connection.mutes.lock().push(mute);
         self.manager.diagnostics.metrics.quotas.throttled(kind, time);
-        self.activity.throttled(quota, time, until);
+        self.activity.throttled(quota, time, since.after(time.min(self.manager.max_mute)));
     }
 
-    /// When the connection may start its next request, if that is in the future.
-    pub(in crate::kafka) fn muted_until(&self) -> Option<tokio::time::Instant> {
-        let (until, clock) = (Mono(self.muted_until.load(Ordering::Relaxed)), self.manager.clock);
-        (until > Mono(0) && until > clock.mono()).then(|| clock.instant(until))
+    /// Whether the connection must wait before it starts its next request.
+    pub(in crate::kafka) fn is_muted(&self) -> bool {
+        self.longest_mute().is_some()
+    }
+
+    /// Waits until each throttle time has passed, or its quota has changed.
+    pub(super) async fn unmuted(&self) -> Result<(), MutedTooLong> {
+        let QuotaManager { clock, metadata, max_mute, .. } = &*self.manager;
+        loop {
+            let changed = metadata.client_quotas_changed();
+            let Some((since, until)) = self.longest_mute() else { return Ok(()) };
+            let limit = since.after(*max_mute);
+            if timeout_at(clock.instant(until.min(limit)), changed).await.is_err() && until > limit {
+                return Err(MutedTooLong(*max_mute));
+            }
+        }
+    }
+
+    /// Forgets the mutes that no longer hold, and returns the start and end of the one that ends last.
+    fn longest_mute(&self) -> Option<(Mono, Mono)> {
+        let mut mutes = self.connection.mutes.lock();
+        mutes.retain(|Mute { quota, client_id, until, .. }| {
+            if *until <= self.manager.clock.mono() {
+                return false;
+            }
+            let current =
+                self.manager.metadata.load().client_quotas().resolve(quota.kind, &self.user, client_id);
+            let applies = current.as_ref() == Some(quota);
+            if !applies {
+                self.activity.quota_changed(quota.kind);
+            }
+            applies
+        });
+        mutes.iter().max_by_key(|it| it.until).map(|it| (it.since, it.until))
     }
 }

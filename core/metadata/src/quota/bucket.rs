@@ -1,45 +1,68 @@
-//! The token bucket that turns the usage of one quota into throttle times.
+//! The token bucket that turns partition mutations into throttle times (KIP-599).
 
 use std::time::Duration;
 
 use minikafka_model::Mono;
 
-use super::table::QuotaValue;
+use super::table::{Quota, QuotaValue};
+use super::usage::{MAX_THROTTLE, Usage, UsageTable, throttle_time};
 
-/// The longest throttle time that a response can state, in seconds.
-const MAX_THROTTLE: f64 = i32::MAX as f64 / 1000.0;
+/// One bucket for each group of clients and quota type.
+#[derive(Debug)]
+pub struct Buckets {
+    burst: Duration,
+    table: UsageTable<Bucket>,
+}
+
+impl Buckets {
+    /// A client that has been idle may use `burst` times its quota at once.
+    pub fn new(burst: Duration) -> Buckets {
+        Buckets { burst, table: UsageTable::new() }
+    }
+
+    /// The number of buckets.
+    pub fn count(&self) -> usize {
+        self.table.count()
+    }
+
+    /// Returns a client's bucket as it is at `now`.
+    pub fn get(&mut self, quota: &Quota, now: Mono) -> &mut Bucket {
+        self.table.get(quota, now, || Bucket::new(quota.value, self.burst, now))
+    }
+}
 
 /// Counts usage in seconds of the quota. It drains in real time, and a client waits for what exceeds the burst.
 ///
 /// Throttle times are rounded down to milliseconds. The remainder stays in the bucket, so the rate is exact.
 #[derive(Debug, Clone, Copy)]
 pub struct Bucket {
-    pub(super) rate: QuotaValue,
+    rate: QuotaValue,
     burst: f64,
     used: f64,
-    /// The unused allowance since an amount above the burst was first refused.
-    saved: Option<f64>,
     updated: Mono,
 }
 
-fn throttle_time(seconds: f64) -> Duration {
-    Duration::from_millis((seconds.min(MAX_THROTTLE) * 1000.0) as u64)
-}
+impl Usage for Bucket {
+    const TABLE_BYTES: usize = 4 << 20;
+    const ENTRY_BYTES: usize = 200;
 
-impl Bucket {
-    pub(super) fn new(rate: QuotaValue, burst: Duration, now: Mono) -> Bucket {
-        Bucket { rate, burst: burst.as_secs_f64(), used: 0.0, saved: None, updated: now }
+    fn rate(&self) -> QuotaValue {
+        self.rate
     }
 
-    pub(super) fn drain(&mut self, now: Mono) {
-        let left = self.used - now.since(self.updated).as_secs_f64();
-        self.used = left.max(0.0);
-        self.saved = self.saved.map(|saved| saved - left.min(0.0));
+    fn advance(&mut self, now: Mono) {
+        self.used = (self.used - now.since(self.updated).as_secs_f64()).max(0.0);
         self.updated = self.updated.max(now);
     }
 
-    pub(super) fn is_unused(&self) -> bool {
+    fn is_unused(&self) -> bool {
         self.used <= 0.0
+    }
+}
+
+impl Bucket {
+    fn new(rate: QuotaValue, burst: Duration, now: Mono) -> Bucket {
+        Bucket { rate, burst: burst.as_secs_f64(), used: 0.0, updated: now }
     }
 
     /// How long the client must wait for what it has used.
@@ -53,23 +76,17 @@ impl Bucket {
         self.throttle_time()
     }
 
-    /// Charges only if the amount fits. One above the burst fits once the client has waited for the excess, so
-    /// that a large batch cannot block a consumer for ever.
+    /// Charges only if the amount fits. One above the burst fits into an empty bucket.
     ///
     /// # Errors
     /// The time after which it fits.
+    #[deprecated(note = "fetches are measured by `Window::try_charge`")]
     pub fn try_charge(&mut self, amount: f64) -> Result<(), Duration> {
-        let cost = amount / self.rate.0;
-        let is_oversized = cost > self.burst;
-        let saved = if is_oversized { *self.saved.get_or_insert(0.0) } else { 0.0 };
-        let wait = throttle_time(self.used + cost - saved - self.burst);
+        let wait = throttle_time(self.used + (amount / self.rate.0).min(self.burst) - self.burst);
         if !wait.is_zero() {
             return Err(wait);
         }
-        self.used += cost - saved;
-        if is_oversized {
-            (self.used, self.saved) = (self.used.max(self.burst), None);
-        }
+        self.charge(amount);
         Ok(())
     }
 }
@@ -89,9 +106,9 @@ mod tests {
         let mut bucket = bucket(1000.0);
         assert_eq!(bucket.charge(10_000.0), Duration::ZERO);
         assert_eq!(bucket.charge(2500.0), Duration::from_millis(2500));
-        bucket.drain(Mono(0).after(Duration::from_secs(2)));
+        bucket.advance(Mono(0).after(Duration::from_secs(2)));
         assert_eq!(bucket.throttle_time(), Duration::from_millis(500));
-        bucket.drain(Mono(0).after(Duration::from_secs(3600)));
+        bucket.advance(Mono(0).after(Duration::from_secs(3600)));
         assert_eq!(bucket.charge(11_000.0), Duration::from_secs(1), "idle time earns one burst at most");
     }
 
@@ -99,7 +116,7 @@ mod tests {
     fn rate(mut send: impl FnMut(&mut Bucket) -> (f64, Duration)) -> f64 {
         let (mut bucket, mut now, mut total) = (bucket(1000.0), Mono(0), 0.0);
         while total < 200_000.0 {
-            bucket.drain(now);
+            bucket.advance(now);
             let (amount, wait) = send(&mut bucket);
             total += amount;
             now = now.after(wait + Duration::from_micros(10));
@@ -111,15 +128,12 @@ mod tests {
     fn the_rate_holds_for_any_request_size() {
         for size in [0.3, 7.0, 900.0, 10_000.0, 35_000.0] {
             let written = rate(|bucket| (size, bucket.charge(size)));
-            let read = rate(|bucket| {
-                bucket.try_charge(size).map_or_else(|wait| (0.0, wait), |()| (size, Duration::ZERO))
-            });
             assert!((written - 1000.0).abs() < 1.0, "{written} in writes of {size}");
-            assert!((read - 1000.0).abs() < 1.0, "{read} in reads of {size}");
         }
     }
 
     #[test]
+    #[expect(deprecated)]
     fn a_refused_amount_is_not_charged() {
         let mut bucket = bucket(1000.0);
         assert_eq!(bucket.try_charge(8000.0), Ok(()));
@@ -129,19 +143,9 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_above_the_burst_passes_after_its_throttle_time() {
-        let mut bucket = bucket(1000.0);
-        assert_eq!(bucket.try_charge(15_000.0), Err(Duration::from_secs(5)));
-        bucket.drain(Mono(0).after(Duration::from_secs(3600)));
-        assert_eq!(bucket.try_charge(15_000.0), Ok(()));
-        assert_eq!(bucket.try_charge(15_000.0), Err(Duration::from_secs(15)), "the wait pays for one only");
-    }
-
-    #[test]
     fn extreme_rates_give_times_that_fit_a_response() {
         let longest = Duration::from_millis(i32::MAX as u64);
         assert!((longest / 2..=longest).contains(&bucket(f64::MIN_POSITIVE).charge(1e9)));
-        assert!(bucket(f64::MIN_POSITIVE).try_charge(1e9).is_err_and(|wait| wait <= longest));
         assert_eq!(bucket(f64::MAX).charge(1e9), Duration::ZERO);
     }
 }

@@ -2,11 +2,14 @@
 //! long a client that exceeds it must wait.
 
 mod bucket;
-mod buckets;
 mod entity;
+mod fetch_queue;
 mod table;
+mod usage;
+mod window;
 
-pub use bucket::Bucket;
-pub use buckets::Buckets;
+pub use bucket::{Bucket, Buckets};
 pub use entity::{CLIENT_ID, EntityName, IP, QuotaEntity, USER};
+pub use fetch_queue::Ticket;
 pub use table::{ClientQuotas, Quota, QuotaType, QuotaValue};
+pub use window::{Window, WindowConfig, Windows};

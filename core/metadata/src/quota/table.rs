@@ -83,13 +83,16 @@ impl ClientQuotas {
     }
 
     /// Finds the most specific quota of a client. Any entity with a user precedes those without, and a name
-    /// precedes the default.
+    /// precedes the default. As in Kafka, a client without an id matches no entity with a client id.
     pub fn resolve(&self, kind: QuotaType, user: &str, client_id: &str) -> Option<Quota> {
         let candidates =
             |name: &str| [EntityName::Named(name.to_owned()), EntityName::Default, EntityName::Absent];
-        let mut entities = candidates(user).into_iter().flat_map(|user| {
-            candidates(client_id).map(|client_id| QuotaEntity { user: user.clone(), client_id })
-        });
+        let mut entities = candidates(user)
+            .into_iter()
+            .flat_map(|user| {
+                candidates(client_id).map(|client_id| QuotaEntity { user: user.clone(), client_id })
+            })
+            .filter(|entity| !client_id.is_empty() || entity.client_id == EntityName::Absent);
         let (value, entity) = entities.find_map(|entity| Some((self.get(&entity, kind)?, entity)))?;
         let own = |part: &EntityName, name: &str| match part {
             EntityName::Absent => EntityName::Absent,
@@ -145,6 +148,17 @@ mod tests {
             quotas.set(&entity, QuotaType::Fetch, None);
         }
         assert!(quotas.is_empty());
+    }
+
+    #[test]
+    fn a_client_without_an_id_has_only_the_quota_of_its_user() {
+        let mut quotas = ClientQuotas::default();
+        for user in ["u", "*", "-"] {
+            quotas.set(&entity(user, "*"), QuotaType::Fetch, Some(QuotaValue(1.0)));
+        }
+        assert_eq!(quotas.resolve(QuotaType::Fetch, "u", ""), None);
+        quotas.set(&entity("*", "-"), QuotaType::Fetch, Some(QuotaValue(1.0)));
+        assert_eq!(quotas.resolve(QuotaType::Fetch, "u", "").map(|it| it.group), Some(entity("u", "-")));
     }
 
     #[test]

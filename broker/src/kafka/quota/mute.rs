@@ -1,0 +1,43 @@
+//! Holds the next request of a muted connection.
+
+use std::io;
+use std::pin::pin;
+
+use bytes::Bytes;
+use minikafka_wire::produce::ProduceRequest;
+use minikafka_wire::{ApiKey, RequestFrame};
+use tokio::io::AsyncRead;
+
+use super::throttler::{MutedTooLong, Throttler};
+use crate::kafka::frame_reader::{FrameEnd, FrameReader};
+use crate::kafka::item_limit::MAX_DECODED_OVERHEAD;
+
+/// Waits until `request` may start.
+///
+/// A write whose client disconnects meanwhile is dropped. That client has timed out and sends it again, so it
+/// would be stored a second time, behind newer records. With acks=0, a client disconnects without giving up.
+pub(in crate::kafka) async fn hold(
+    request: &Bytes,
+    throttler: &Throttler,
+    frames: &mut FrameReader<impl AsyncRead + Unpin>,
+) -> Result<(), FrameEnd> {
+    let mut unmuted = pin!(throttler.unmuted());
+    let result = tokio::select! {
+        biased;
+        end = frames.closed() => {
+            if is_write_with_response(request) {
+                return Err(end);
+            }
+            unmuted.await
+        }
+        result = &mut unmuted => result,
+    };
+    result.map_err(|error: MutedTooLong| io::Error::new(io::ErrorKind::TimedOut, error).into())
+}
+
+fn is_write_with_response(request: &Bytes) -> bool {
+    RequestFrame::parse(request.clone()).is_ok_and(|frame| {
+        frame.key == ApiKey::Produce
+            && frame.decode_within::<ProduceRequest>(MAX_DECODED_OVERHEAD).is_ok_and(|it| it.acks != 0)
+    })
+}

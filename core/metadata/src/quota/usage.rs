@@ -1,0 +1,135 @@
+//! The usage of all clients, in bounded memory. Clients choose their ids, so there can be any number.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_model::Mono;
+
+use super::entity::QuotaEntity;
+use super::table::{Quota, QuotaType, QuotaValue};
+
+/// The longest throttle time that a response can state, in seconds.
+pub(super) const MAX_THROTTLE: f64 = i32::MAX as f64 / 1000.0;
+/// How often a full table is searched for unused entries.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Rounds down to milliseconds. A negative time becomes zero.
+pub(super) fn throttle_time(seconds: f64) -> Duration {
+    Duration::from_millis((seconds.min(MAX_THROTTLE) * 1000.0) as u64)
+}
+
+/// What the clients that share a quota have used of it.
+pub(super) trait Usage {
+    /// The memory for the entries of one quota type.
+    const TABLE_BYTES: usize;
+    /// The memory of an entry, without the names.
+    const ENTRY_BYTES: usize;
+
+    fn rate(&self) -> QuotaValue;
+
+    /// Forgets the usage that no longer counts at `now`.
+    fn advance(&mut self, now: Mono);
+
+    fn is_unused(&self) -> bool;
+}
+
+/// One entry for each group of clients and quota type.
+///
+/// An unused entry is dropped when memory is short. If all are in use, further clients of a default quota share
+/// one. A configured entity always gets its own, so the metadata bounds those.
+#[derive(Debug)]
+pub(super) struct UsageTable<U>([Groups<U>; QuotaType::ALL.len()]);
+
+#[derive(Debug)]
+struct Groups<U> {
+    entries: BTreeMap<QuotaEntity, U>,
+    bytes: usize,
+    next_sweep: Mono,
+}
+
+fn size<U: Usage>(group: &QuotaEntity) -> usize {
+    U::ENTRY_BYTES + group.components().map(|(_, name)| name.map_or(0, str::len)).sum::<usize>()
+}
+
+impl<U: Usage> UsageTable<U> {
+    pub(super) fn new() -> Self {
+        UsageTable(QuotaType::ALL.map(|_| Groups { entries: BTreeMap::new(), bytes: 0, next_sweep: Mono(0) }))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.iter().map(|groups| groups.entries.len()).sum()
+    }
+
+    /// Returns a client's usage as it is at `now`. A changed quota starts afresh, so that nobody is throttled
+    /// for what the old value allowed.
+    pub(super) fn get(&mut self, quota: &Quota, now: Mono, new: impl Fn() -> U) -> &mut U {
+        let groups = &mut self.0[quota.kind as usize];
+        let has_own =
+            groups.entries.contains_key(&quota.group) || groups.make_space(size::<U>(&quota.group), now);
+        let group = if has_own { &quota.group } else { &quota.entity };
+        if !groups.entries.contains_key(group) {
+            groups.bytes += size::<U>(group);
+            groups.entries.insert(group.clone(), new());
+        }
+        let usage = groups.entries.get_mut(group).expect("it exists or was just inserted");
+        if usage.rate() != quota.value {
+            *usage = new();
+        }
+        usage.advance(now);
+        usage
+    }
+}
+
+impl<U: Usage> Groups<U> {
+    fn make_space(&mut self, bytes: usize, now: Mono) -> bool {
+        if self.bytes + bytes > U::TABLE_BYTES && now >= self.next_sweep {
+            self.next_sweep = now.after(SWEEP_INTERVAL);
+            self.entries.retain(|_, usage| {
+                usage.advance(now);
+                !usage.is_unused()
+            });
+            self.bytes = self.entries.keys().map(size::<U>).sum();
+        }
+        self.bytes + bytes <= U::TABLE_BYTES
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quota::{Bucket, Buckets, EntityName};
+
+    /// The default quota of client ids, for one of them.
+    fn quota(client_id: &str, rate: f64) -> Quota {
+        let entity = |client_id| QuotaEntity { user: EntityName::Absent, client_id };
+        let (entity, group) = (entity(EntityName::Default), entity(EntityName::Named(client_id.to_owned())));
+        Quota { kind: QuotaType::Produce, value: QuotaValue(rate), entity, group }
+    }
+
+    fn charge(buckets: &mut Buckets, quota: &Quota, second: u64, amount: f64) -> u64 {
+        buckets.get(quota, Mono(second * 1_000_000)).charge(amount).as_secs()
+    }
+
+    #[test]
+    fn groups_and_types_are_separate_and_a_new_value_clears_the_debt() {
+        let mut buckets = Buckets::new(Duration::from_secs(10));
+        assert_eq!(charge(&mut buckets, &quota("a", 1.0), 0, 100.0), 90);
+        assert_eq!(charge(&mut buckets, &quota("b", 1.0), 0, 1.0), 0);
+        assert_eq!(charge(&mut buckets, &Quota { kind: QuotaType::Request, ..quota("a", 1.0) }, 0, 1.0), 0);
+        assert_eq!(charge(&mut buckets, &quota("a", 1.0), 50, 1.0), 41);
+        assert_eq!(charge(&mut buckets, &quota("a", 2.0), 50, 1.0), 0);
+    }
+
+    #[test]
+    fn a_flood_of_client_ids_neither_grows_the_table_nor_clears_a_debt() {
+        let mut buckets = Buckets::new(Duration::from_secs(10));
+        assert_eq!(charge(&mut buckets, &quota("debtor", 1.0), 0, 1000.0), 990);
+        let flood = (0..1000).map(|id| charge(&mut buckets, &quota(&format!("{id:30000}"), 1.0), 0, 1.0));
+        assert!(flood.last() > Some(800), "the clients without a bucket share one");
+        assert!(buckets.count() <= Bucket::TABLE_BYTES / 30_000 + 2, "{}", buckets.count());
+
+        assert_eq!(charge(&mut buckets, &quota(&"new".repeat(10_000), 1.0), 2, 1.0), 0);
+        assert_eq!(buckets.count(), 3, "the drained buckets are gone");
+        assert_eq!(charge(&mut buckets, &quota("debtor", 1.0), 2, 0.0), 988);
+    }
+}

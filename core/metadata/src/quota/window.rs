@@ -1,0 +1,288 @@
+//! Kafka's sliding window, which turns the usage of one quota into throttle times.
+//!
+//! Usage is added to samples, and forgotten when its sample leaves the window. So a throttle time depends only
+//! on the last few seconds, however far the quota was exceeded before.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use minikafka_model::Mono;
+
+use super::fetch_queue::{FetchQueue, Ticket};
+use super::table::{Quota, QuotaValue};
+use super::usage::{Usage, UsageTable, throttle_time};
+
+/// The shape of a window.
+#[derive(Debug, Clone, Copy)]
+pub struct WindowConfig {
+    /// `quota.window.num`.
+    pub samples: u32,
+    /// `quota.window.size.seconds`.
+    pub sample_length: Duration,
+}
+
+impl WindowConfig {
+    /// How much of its quota an idle client may use at once. One sample is always in progress.
+    pub fn burst(self) -> Duration {
+        self.sample_length.saturating_mul(self.samples.saturating_sub(1).max(1))
+    }
+
+    /// How long a sample counts after its last use.
+    fn span(self) -> Duration {
+        self.sample_length.saturating_mul(self.samples)
+    }
+}
+
+/// One window for each group of clients and quota type.
+#[derive(Debug)]
+pub struct Windows {
+    config: WindowConfig,
+    table: UsageTable<Window>,
+}
+
+impl Windows {
+    /// Creates an empty table.
+    pub fn new(config: WindowConfig) -> Windows {
+        Windows { config, table: UsageTable::new() }
+    }
+
+    /// The number of windows.
+    pub fn count(&self) -> usize {
+        self.table.count()
+    }
+
+    /// Returns a client's window as it is at `now`.
+    pub fn get(&mut self, quota: &Quota, now: Mono) -> &mut Window {
+        self.table.get(quota, now, || Window::new(quota.value, self.config, now))
+    }
+}
+
+/// The recent usage of the clients that share a quota. Costs are in seconds of the quota.
+#[derive(Debug)]
+pub struct Window {
+    rate: QuotaValue,
+    config: WindowConfig,
+    now: Mono,
+    samples: VecDeque<Sample>,
+    refused: FetchQueue,
+    /// When a fetch above the burst was first refused. Its client may time out and reconnect while it waits.
+    oversized_since: Option<Mono>,
+}
+
+#[derive(Debug)]
+struct Sample {
+    start: Mono,
+    last_use: Mono,
+    cost: f64,
+}
+
+impl Usage for Window {
+    const TABLE_BYTES: usize = 16 << 20;
+    const ENTRY_BYTES: usize = 600;
+
+    fn rate(&self) -> QuotaValue {
+        self.rate
+    }
+
+    fn advance(&mut self, now: Mono) {
+        self.now = self.now.max(now);
+        while self.samples.front().is_some_and(|it| now.since(it.last_use) >= self.config.span()) {
+            self.samples.pop_front();
+        }
+        self.refused.expire(now);
+    }
+
+    fn is_unused(&self) -> bool {
+        self.samples.is_empty() && self.refused.is_empty()
+    }
+}
+
+impl Window {
+    fn new(rate: QuotaValue, config: WindowConfig, now: Mono) -> Window {
+        let refused = FetchQueue::new(config.span());
+        Window { rate, config, now, samples: VecDeque::new(), refused, oversized_since: None }
+    }
+
+    /// Charges for work that is done, and returns the throttle time.
+    pub fn charge(&mut self, amount: f64) -> Duration {
+        self.record(amount / self.rate.0, None);
+        self.wait_for(0.0, None)
+    }
+
+    /// Charges for a fetch only if it fits. A refused one takes a place in the queue.
+    ///
+    /// # Errors
+    /// The throttle time.
+    pub fn try_charge(&mut self, amount: f64, ticket: &Ticket) -> Result<(), Duration> {
+        if amount <= 0.0 {
+            self.refused.serve(0.0, Some(ticket));
+            return Ok(());
+        }
+        let full_cost = amount / self.rate.0;
+        let cost = full_cost.min(self.config.burst().as_secs_f64());
+        let is_oversized = full_cost > cost;
+        if is_oversized && let Err(wait) = self.pay_by_waiting(full_cost - cost) {
+            self.refused.join(cost, ticket, self.now.after(wait));
+            return Err(wait);
+        }
+        let wait = self.wait_for(cost, Some(ticket));
+        if !wait.is_zero() {
+            self.refused.join(cost, ticket, self.now.after(wait));
+            return Err(wait);
+        }
+        if is_oversized {
+            self.oversized_since = None;
+        }
+        self.record(cost, Some(ticket));
+        Ok(())
+    }
+
+    /// A batch above the burst never fits, so its client pays for the excess in advance. That starts when the
+    /// present usage has been paid for.
+    fn pay_by_waiting(&mut self, excess: f64) -> Result<(), Duration> {
+        let start = self.now.after(throttle_time(self.used()).min(self.config.span()));
+        let paid = self.oversized_since.get_or_insert(start).after(throttle_time(excess));
+        let wait = throttle_time(paid.since(self.now).as_secs_f64());
+        if wait.is_zero() { Ok(()) } else { Err(wait) }
+    }
+
+    fn record(&mut self, cost: f64, ticket: Option<&Ticket>) {
+        if cost <= 0.0 {
+            return;
+        }
+        self.refused.serve(cost, ticket);
+        match self.samples.back_mut() {
+            Some(sample) if self.now.since(sample.start) < self.config.sample_length => {
+                sample.cost += cost;
+                sample.last_use = self.now;
+            }
+            _ => self.samples.push_back(Sample { start: self.now, last_use: self.now, cost }),
+        }
+    }
+
+    /// The time that would bring the average rate down to the quota. A client that only gives way to another
+    /// one tries again within a sample.
+    fn wait_for(&self, cost: f64, ticket: Option<&Ticket>) -> Duration {
+        let excess = self.used() + cost - self.length();
+        let for_others = throttle_time(excess + self.refused.reserved(cost, ticket, self.now));
+        throttle_time(excess).max(for_others.min(self.config.sample_length))
+    }
+
+    fn used(&self) -> f64 {
+        self.samples.iter().map(|it| it.cost).sum()
+    }
+
+    /// The seconds since the oldest sample started. Missing samples count as complete and empty.
+    fn length(&self) -> f64 {
+        let elapsed = self.samples.front().map_or(0.0, |it| self.now.since(it.start).as_secs_f64());
+        let in_progress = elapsed % self.config.sample_length.as_secs_f64();
+        elapsed.max(self.config.burst().as_secs_f64() + in_progress)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn window(rate: f64) -> Window {
+        let config = WindowConfig { samples: 11, sample_length: Duration::from_secs(1) };
+        Window::new(QuotaValue(rate), config, Mono(0))
+    }
+
+    fn at(window: &mut Window, millis: u64) -> &mut Window {
+        window.advance(Mono(millis * 1000));
+        window
+    }
+
+    #[test]
+    fn usage_counts_in_full_until_its_sample_leaves_the_window() {
+        let mut window = window(1000.0);
+        assert_eq!(window.charge(10_000.0), Duration::ZERO);
+        assert_eq!(at(&mut window, 500).charge(110_000.0), Duration::from_millis(109_500));
+        assert_eq!(at(&mut window, 5250).charge(1000.0), Duration::from_millis(110_750));
+        assert_eq!(at(&mut window, 11_250).charge(0.0), Duration::from_millis(109_750));
+        assert_eq!(at(&mut window, 11_500).charge(9000.0), Duration::ZERO);
+        assert!(at(&mut window, 22_500).is_unused());
+    }
+
+    /// Runs consumers with a backlog for 1,000 s, each with its fetch size and its pause after a fetch in ms.
+    /// Returns their total rate and the longest time that each went without records, in seconds.
+    fn consume(consumers: &[(f64, u64)]) -> (f64, Vec<u64>) {
+        let mut window = window(1000.0);
+        let mut states: Vec<_> = consumers.iter().map(|it| (0, 0, 0, Ticket::default(), *it)).collect();
+        let mut total = 0.0;
+        while let Some((due, served, longest, ticket, (size, pause))) =
+            states.iter_mut().filter(|it| it.0 < 1_000_000).min_by_key(|it| it.0)
+        {
+            *longest = u64::max(*longest, *due - *served);
+            match at(&mut window, *due).try_charge(*size, ticket) {
+                Ok(()) => {
+                    total += *size;
+                    *served = *due;
+                    *due += *pause;
+                }
+                Err(wait) => *due += wait.as_millis() as u64 + 5,
+            }
+        }
+        (total / 1000.0, states.iter().map(|it| it.2 / 1000).collect())
+    }
+
+    #[test]
+    fn the_rate_holds_for_any_fetch_size() {
+        for size in [70.0, 900.0, 2000.0, 35_000.0] {
+            let (rate, _) = consume(&[(size, 1)]);
+            assert!((800.0..1050.0).contains(&rate), "{rate} in fetches of {size}");
+        }
+    }
+
+    #[test]
+    fn no_consumer_starves_whatever_the_sizes_and_rates_of_the_others() {
+        let kinds = [(100.0, 1), (100.0, 100), (2000.0, 1), (4000.0, 300), (10_000.0, 1), (15_000.0, 1)];
+        for number in 0..216 {
+            let consumers = [number / 36, number / 6 % 6, number % 6].map(|it| kinds[it]);
+            let (rate, longest) = consume(&consumers);
+            assert!(longest.iter().all(|it| *it <= 90), "{consumers:?} waited {longest:?}");
+            assert!((450.0..1400.0).contains(&rate), "{consumers:?} got {rate}");
+        }
+    }
+
+    #[test]
+    fn a_trickle_passes_a_waiting_fetch() {
+        let (_, longest) = consume(&[(9000.0, 1), (9000.0, 1), (1.0, 100)]);
+        assert_eq!(longest[2], 0);
+    }
+
+    #[test]
+    fn a_place_is_given_up_with_the_connection_the_backlog_or_after_a_silence() {
+        for case in ["closed", "empty", "silent"] {
+            let mut window = window(1000.0);
+            let [small, large] = [Ticket::default(), Ticket::default()];
+            assert_eq!(window.try_charge(2000.0, &small), Ok(()));
+            assert_eq!(window.try_charge(10_000.0, &large), Err(Duration::from_secs(2)));
+            assert_eq!(window.try_charge(2000.0, &small), Err(Duration::from_secs(1)));
+            match case {
+                "closed" => drop(large),
+                "empty" => assert_eq!(window.try_charge(0.0, &large), Ok(())),
+                _ => window.advance(Mono(13_000_000)),
+            }
+            assert_eq!(at(&mut window, 0).try_charge(2000.0, &small), Ok(()), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_batch_above_the_burst_passes_after_its_throttle_time_on_any_connection() {
+        let mut window = window(1000.0);
+        let mut fetch = |millis| at(&mut window, millis).try_charge(15_000.0, &Ticket::default());
+        assert_eq!(fetch(0), Err(Duration::from_secs(5)));
+        assert_eq!(fetch(3_600_000), Ok(()));
+        assert_eq!(fetch(3_600_000), Err(Duration::from_secs(15)), "the wait pays for one only");
+    }
+
+    #[test]
+    fn extreme_rates_give_times_that_fit_a_response() {
+        let longest = Duration::from_millis(i32::MAX as u64);
+        assert!((longest / 2..=longest).contains(&window(f64::MIN_POSITIVE).charge(1e9)));
+        assert!(window(f64::MIN_POSITIVE).try_charge(1e9, &Ticket::default()).is_err_and(|it| it <= longest));
+        assert_eq!(window(f64::MAX).charge(1e9), Duration::ZERO);
+    }
+}
