@@ -130,9 +130,13 @@ async fn change(
     }
     let client = connect(connection, &[]).await?;
     client.admin().alter_configs(&resource, changes, validate_only).await?;
-    for (key, change) in changes {
-        warnings::for_change(&client.admin(), &resource, key, change).await;
-    }
+    let warn = async {
+        for (key, change) in changes {
+            warnings::for_change(&client.admin(), &resource, key, change).await;
+        }
+    };
+    // The change has succeeded, with or without its warnings.
+    let _ = tokio::time::timeout(client.config().default_api_timeout, warn).await;
     match connection.output {
         Output::Table => {
             let could = if validate_only { "could be " } else { "" };

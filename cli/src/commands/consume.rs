@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
-use minikafka_client::{Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Start};
+use minikafka_client::{
+    Admin, Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Positions, Start,
+};
 use minikafka_command::{
     ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect_as, errln, run,
     run_member, written,
@@ -16,6 +19,11 @@ use serde_json::{Value, json};
 
 use super::template::Template;
 use crate::args::{Consume, Position};
+
+/// The default of `--timeout` for a read to the end. It outlasts a failover.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a read without an end looks for added partitions.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Consumes until a limit from the flags is reached or the user interrupts.
 pub(crate) fn consume(args: &Consume) -> Outcome {
@@ -59,6 +67,9 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
     }
     let mut consumer = builder.start();
     let positions = consumer.positions();
+    if args.partition.is_empty() && args.to.is_none() && !args.exit_eof {
+        tokio::spawn(assign_added(client.admin(), args.topic.name().clone(), positions.clone()));
+    }
     let mut out = io::BufWriter::new(io::stdout());
     let mut left = args.max.unwrap_or(u64::MAX);
     while left > 0 {
@@ -90,6 +101,8 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
             None => break,
         };
         if ends.get(&record.partition.0).is_some_and(|end| record.offset >= *end) {
+            // Its later records would hide that another partition has stalled.
+            positions.pause(&record.topic, record.partition.0);
             continue;
         }
         if written(out.write_all(&line(args, template, &record)))? == Written::Closed {
@@ -98,6 +111,18 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
         left -= 1;
     }
     written(out.flush()).map(|_| ())
+}
+
+/// Reads the partitions that are added to the topic from their beginning.
+async fn assign_added(admin: Admin, topic: String, positions: Positions) {
+    loop {
+        tokio::time::sleep(DISCOVERY_INTERVAL).await;
+        let Ok(found) = admin.describe_topics(std::slice::from_ref(&topic)).await else { continue };
+        let count = found.first().map_or(0, |it| it.partitions.len());
+        for partition in positions.assigned().len()..count {
+            positions.assign(&topic, partition as i32, Start::Earliest);
+        }
+    }
 }
 
 async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: Interrupts) -> Outcome {
@@ -124,7 +149,7 @@ async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: 
     let outcome = tokio::select! {
         biased;
         _ = interrupts.recv() => interrupted(),
-        outcome = read_as_member(args, &mut consumer, template) => outcome,
+        outcome = read_as_member(args, &client, &mut consumer, template) => outcome,
         () = owned_by_others(&client, &member, args.topic.name(), count), if args.exit_eof => Ok(()),
     };
     let closed = consumer.close().await.map_err(Failure::from);
@@ -153,7 +178,12 @@ async fn owned_by_others(client: &Client, member: &Group, topic: &str, count: us
     }
 }
 
-async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: &Template) -> Outcome {
+async fn read_as_member(
+    args: &Consume,
+    client: &Client,
+    consumer: &mut GroupConsumer,
+    template: &Template,
+) -> Outcome {
     let (group, mut out) = (consumer.group(), io::stdout());
     let mut left = args.max.unwrap_or(u64::MAX);
     while left > 0 {
@@ -161,6 +191,7 @@ async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: 
             biased;
             next = consumer.next() => next,
             () = group.caught_up(), if args.exit_eof => None,
+            failure = member_stalled(args, client, &group), if args.exit_eof => return Err(failure),
         };
         let record = match next {
             Some(Ok(record)) => record,
@@ -184,10 +215,10 @@ async fn read_as_member(args: &Consume, consumer: &mut GroupConsumer, template: 
 
 /// Fails a read that should reach the end of the log when nothing has arrived for `--timeout`.
 async fn stalled(args: &Consume, client: &Client) -> Failure {
-    let bounded = args.exit_eof || args.to == Some(Position::End);
-    let Some(limit) = args.connection.timeout.filter(|_| bounded) else {
+    if !args.exit_eof && args.to != Some(Position::End) {
         return std::future::pending().await;
-    };
+    }
+    let limit = args.connection.timeout.unwrap_or(STALL_TIMEOUT);
     // An empty partition may wait for the fetch in flight and then for its own.
     tokio::time::sleep(limit + 2 * client.config().fetch_max_wait).await;
     Failure::of(
@@ -198,6 +229,20 @@ async fn stalled(args: &Consume, client: &Client) -> Failure {
             limit.as_millis()
         ),
     )
+}
+
+/// Like [`stalled`], but a rebalance does not count, because it waits for other members.
+async fn member_stalled(args: &Consume, client: &Client, group: &Group) -> Failure {
+    loop {
+        tokio::time::sleep(client.config().retry_backoff).await;
+        let assigned = group.positions().assigned();
+        if !assigned.is_empty() {
+            let failure = stalled(args, client).await;
+            if group.positions().assigned() == assigned {
+                return failure;
+            }
+        }
+    }
 }
 
 /// Whether the consumer has moved past the problem.

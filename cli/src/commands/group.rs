@@ -2,17 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use futures::{StreamExt, stream};
 use minikafka_client::{Admin, Error, GroupListing, ResetTo, TopicPartition};
-use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
+use minikafka_command::{Failure, Kind, Outcome, Output, call_each, connect, print_line, run};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde::Serialize;
 
 use crate::args::{Group, GroupDelete, GroupReset, Position};
 use crate::table::Table;
-
-/// How many groups `list` describes at a time.
-const CONCURRENCY: usize = 32;
 
 #[derive(Serialize)]
 struct Document<T> {
@@ -104,20 +100,24 @@ pub(crate) fn group(args: &Group) -> Outcome {
 }
 
 async fn list(admin: &Admin, output: Output) -> Outcome {
-    let summary = async |listing: GroupListing| {
-        // The group may have been deleted meanwhile, or be of a type that cannot be described.
-        let details = description(admin, &listing.id).await.ok();
-        Summary {
-            group: listing.id,
-            protocol: listing.group_type,
-            state: listing.state,
-            coordinator: listing.coordinator.0,
-            members: details.as_ref().map(|details| details.members.len()),
-            lag: details.and_then(|details| details.lag),
-        }
+    let listings = admin.list_groups().await?;
+    let details = call_each(&listings, |listing| async move {
+        let (group, timeout) = description(admin, &listing.id).await?;
+        timeout.map_or(Ok((group.members.len(), group.lag)), Err)
+    })
+    .await;
+    // After other errors, the group has been deleted meanwhile or cannot be described.
+    let timeout = details.iter().filter_map(|it| it.as_ref().err()).find(|it| it.is_retriable()).cloned();
+    let summary = |(listing, details): (GroupListing, Option<(usize, Option<i64>)>)| Summary {
+        group: listing.id,
+        protocol: listing.group_type,
+        state: listing.state,
+        coordinator: listing.coordinator.0,
+        members: details.map(|(members, _)| members),
+        lag: details.and_then(|(_, lag)| lag),
     };
     let groups: Vec<Summary> =
-        stream::iter(admin.list_groups().await?).map(summary).buffered(CONCURRENCY).collect().await;
+        listings.into_iter().zip(details.into_iter().map(Result::ok)).map(summary).collect();
     let rows = groups.iter().map(|it| {
         [
             it.group.clone(),
@@ -132,12 +132,14 @@ async fn list(admin: &Admin, output: Output) -> Outcome {
         output,
         &table(["GROUP", "PROTOCOL", "STATE", "COORDINATOR", "MEMBERS", "LAG"], rows),
         List { groups },
-    )
+    )?;
+    timeout.map_or(Ok(()), |error| Err(error.into()))
 }
 
-async fn description(admin: &Admin, id: &str) -> Result<Description, Error> {
+/// Also returns the timeout, if one has left the lag unknown.
+async fn description(admin: &Admin, id: &str) -> Result<(Description, Option<Error>), Error> {
     let group = admin.describe_group(id).await?;
-    let lags = admin.group_lag(&group).await?;
+    let (lags, timeout) = admin.group_lag_and_timeout(&group).await?;
     let lag = lags
         .iter()
         .filter(|it| it.committed.is_some())
@@ -160,7 +162,7 @@ async fn description(admin: &Admin, id: &str) -> Result<Description, Error> {
         epoch: it.epoch,
         partitions: it.assignment.len(),
     });
-    Ok(Description {
+    let description = Description {
         group: group.id,
         protocol: if group.is_share_group { "share".to_owned() } else { group.protocol.to_string() },
         state: group.state,
@@ -170,11 +172,12 @@ async fn description(admin: &Admin, id: &str) -> Result<Description, Error> {
         lag,
         members: members.collect(),
         partitions: partitions.collect(),
-    })
+    };
+    Ok((description, timeout))
 }
 
 async fn describe(admin: &Admin, id: &str, output: Output) -> Outcome {
-    let group = description(admin, id).await.map_err(|error| failure(id, error))?;
+    let (group, _) = description(admin, id).await.map_err(|error| failure(id, error))?;
     let Description { state, protocol, coordinator, .. } = &group;
     let mut parts = vec![format!(
         "Group {id}: {state}, {protocol} protocol, coordinator {coordinator}, lag {}",
@@ -288,8 +291,9 @@ async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
         })
     };
     let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
-    for group in &args.groups {
-        match delete_one(group).await {
+    let results = call_each(&args.groups, |group| delete_one(group.as_str())).await;
+    for (group, result) in args.groups.iter().zip(results) {
+        match result {
             Ok(()) => deleted.push(group),
             Err(error) if outcome.is_ok() => outcome = Err(failure(group, error)),
             Err(error) => {

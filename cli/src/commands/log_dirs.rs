@@ -1,7 +1,7 @@
 //! `minikafka log-dirs`: shows the disk usage of brokers and replicas.
 
 use minikafka_client::LogDir;
-use minikafka_command::{Failure, Outcome, Output, connect, print_line, run};
+use minikafka_command::{Failure, Outcome, Output, call_each, connect, print_line, run};
 use minikafka_model::BrokerId;
 use serde_json::{Value, json};
 
@@ -21,8 +21,10 @@ pub(crate) fn log_dirs(args: &LogDirs) -> Outcome {
         };
         let mut found: Vec<(BrokerId, LogDir)> = Vec::new();
         let mut failure = None;
-        for broker in brokers {
-            match client.admin().describe_log_dirs(broker).await {
+        let admin = client.admin();
+        let results = call_each(&brokers, |broker| admin.describe_log_dirs(*broker)).await;
+        for (broker, result) in brokers.into_iter().zip(results) {
+            match result {
                 Ok(dirs) => found.extend(dirs.into_iter().map(|dir| (broker, dir))),
                 Err(error) => failure = failure.or(Some(Failure::from(error))),
             }

@@ -8,7 +8,9 @@ use minikafka_command::reassignment::{
     Assignment, Partition, Plan, PlanEntry, clear_throttles, current_assignment, join, live_brokers, name,
     set_throttles, topics,
 };
-use minikafka_command::{Failure, Kind, Outcome, Output, connect, errln, print_line, read_text, run};
+use minikafka_command::{
+    Failure, Kind, Outcome, Output, call_each, connect, errln, print_line, read_text, run,
+};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -155,10 +157,11 @@ struct Move {
 /// Compares the size of each new replica with that of the largest one.
 async fn progress(admin: &Admin, ongoing: BTreeMap<Partition, Reassignment>) -> Outcome<Vec<Move>> {
     let mut sizes = BTreeMap::<BrokerId, BTreeMap<Partition, i64>>::new();
-    for id in live_brokers(admin).await?.into_keys() {
-        if ongoing.values().any(|it| it.replicas.contains(&id))
-            && let Ok(directories) = admin.describe_log_dirs(id).await
-        {
+    let mut brokers = Vec::from_iter(live_brokers(admin).await?.into_keys());
+    brokers.retain(|id| ongoing.values().any(|it| it.replicas.contains(id)));
+    let results = call_each(&brokers, |id| admin.describe_log_dirs(*id)).await;
+    for (id, result) in brokers.into_iter().zip(results) {
+        if let Ok(directories) = result {
             let replicas = directories.into_iter().flat_map(|directory| directory.replicas);
             sizes.insert(id, replicas.map(|it| ((it.topic, it.partition), it.size)).collect());
         }

@@ -1,16 +1,18 @@
 //! `minikafka produce`: writes each line of standard input as a record.
 
 use std::io::{self, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use minikafka_client::{Client, Delivery, ProduceError, Record, Stored, TopicView};
+use futures::FutureExt;
+use minikafka_client::{Client, Delivery, GaveUp, ProduceError, Record, Stored, TopicView};
 use minikafka_command::{
     ClientKind, Failure, LineError, Lines, Outcome, Output, Written, connect_as, errln, run, written,
 };
 use minikafka_model::{ErrorCode, TraceId};
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use super::{topic, trace};
 use crate::args::Produce;
@@ -74,9 +76,12 @@ async fn write_lines(args: &Produce, trace_id: Option<TraceId>, client: &Client)
     let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size);
     let (deliveries, to_watch) = mpsc::channel::<Delivery>(MAX_PENDING);
     let show = if args.verbose { Some(args.connection.output) } else { None };
-    let watching = tokio::spawn(watch(to_watch, show));
+    let expired = Arc::new(Notify::new());
+    let watching = tokio::spawn(watch(to_watch, show, Arc::clone(&expired)));
     let mut failure = None;
     while let Some(line) = lines.next_line().await {
+        // Created first, so that it reports a timeout during any wait below.
+        let timeout = expired.notified();
         let sent = match line {
             Ok(line) => producer.send(record(args, trace_id, line)).await.map_err(Failure::from),
             Err(error @ LineError::TooLong { .. }) => Err(Failure::error(error).hint(
@@ -95,6 +100,12 @@ async fn write_lines(args: &Produce, trace_id: Option<TraceId>, client: &Client)
                 break;
             }
         }
+        // Each further buffer of input would wait for a timeout of its own.
+        if timeout.now_or_never().is_some() {
+            errln!("note: records time out while more are waiting, so the rest of the input is not read");
+            producer.clone().close(Duration::ZERO).await;
+            break;
+        }
     }
     drop(deliveries);
     producer.flush().await;
@@ -107,8 +118,12 @@ async fn write_lines(args: &Produce, trace_id: Option<TraceId>, client: &Client)
     failure.or(first).map_or(Ok(()), Err)
 }
 
-/// Awaits the deliveries in input order.
-async fn watch(mut deliveries: mpsc::Receiver<Delivery>, show: Option<Output>) -> Outcome<Tally> {
+/// Awaits the deliveries in input order, and signals those that time out.
+async fn watch(
+    mut deliveries: mpsc::Receiver<Delivery>,
+    show: Option<Output>,
+    expired: Arc<Notify>,
+) -> Outcome<Tally> {
     let mut tally = Tally::default();
     while let Some(delivery) = deliveries.recv().await {
         match delivery.await {
@@ -121,6 +136,9 @@ async fn watch(mut deliveries: mpsc::Receiver<Delivery>, show: Option<Output>) -
                 }
             }
             Err(error) => {
+                if matches!(error.gave_up(), GaveUp::Deadline { .. }) {
+                    expired.notify_waiters();
+                }
                 tally.failed += 1;
                 print_failure(&error, tally.failed);
                 tally.first.get_or_insert_with(|| error.into());

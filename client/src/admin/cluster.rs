@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use minikafka_model::BrokerId;
 use minikafka_wire::ApiKey;
 use minikafka_wire::describe_cluster::DescribeClusterRequest;
@@ -104,13 +105,12 @@ impl Admin {
                 }
             })
             .await?;
-        let mut found = Vec::new();
-        for broker in view.brokers.into_values() {
+        let offers = view.brokers.into_values().map(|broker| async move {
             let offered = self.shared.pool.broker(broker.id, &broker.address, Lane::Control).await;
             let offered = offered.map(|connection| connection.offered().clone());
-            found.push((broker, offered));
-        }
-        Ok(found)
+            (broker, offered)
+        });
+        Ok(join_all(offers).await)
     }
 }
 

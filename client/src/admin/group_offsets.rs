@@ -104,6 +104,18 @@ impl Admin {
     /// # Errors
     /// The group's offsets or the metadata cannot be fetched.
     pub async fn group_lag(&self, group: &GroupDescription) -> Result<Vec<PartitionLag>, Error> {
+        Ok(self.group_lag_and_timeout(group).await?.0)
+    }
+
+    /// Like [`Admin::group_lag`], and also returns the error of a leader that did not respond in time. A caller
+    /// with many groups would otherwise wait for that leader once for each.
+    ///
+    /// # Errors
+    /// The group's offsets or the metadata cannot be fetched.
+    pub async fn group_lag_and_timeout(
+        &self,
+        group: &GroupDescription,
+    ) -> Result<(Vec<PartitionLag>, Option<Error>), Error> {
         let (mut offsets, shared) = if group.is_share_group {
             let shared = self.share_group_offsets(&group.id).await?;
             (start_offsets(&shared), shared)
@@ -121,6 +133,11 @@ impl Admin {
         let lookups: Vec<_> =
             available.into_iter().map(|(topic, index)| (topic, index, OffsetSpec::Latest)).collect();
         let mut ends: BTreeMap<_, _> = self.list_offsets(&lookups).await.into_iter().collect();
+        let timeout = ends
+            .values()
+            .filter_map(|it| it.as_ref().err())
+            .find(|it| matches!(it, Error::TimedOut { .. }))
+            .cloned();
         let lags = owners.into_iter().map(|(key, member_id)| PartitionLag {
             committed: offsets.remove(&key),
             share_lag: shared.get(&key).and_then(|it| it.lag),
@@ -129,7 +146,7 @@ impl Admin {
             partition: key.1,
             member_id,
         });
-        Ok(lags.collect())
+        Ok((lags.collect(), timeout))
     }
 
     /// Computes the offsets of a reset without committing them. Each is limited to the range of its log.

@@ -202,7 +202,8 @@ impl Admin {
         let connection = self.shared.broker(leader.id, Lane::Control).await?;
         let requested = [(place.clone(), None, epoch)];
         let responses =
-            request_epoch_ends(&connection, &requested, self.shared.config.request_timeout).await?;
+            request_epoch_ends(&connection, &requested, self.shared.config.request_timeout.min(limit))
+                .await?;
         responses.into_iter().next().map_or_else(|| Err(left_out(&place, leader.id)), |(_, result)| result)
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct Batch {
     pub(crate) created: Instant,
     /// Bytes of `buffer.memory` that it holds.
     pub(crate) reserved: usize,
-    /// The number of send attempts.
+    /// The number of attempts that count towards `retries`.
     pub(crate) tries: u32,
     /// The broker that was tried last, and how often in a row.
     pub(crate) tried: Option<BrokerId>,
@@ -139,9 +139,7 @@ impl Batch {
         let bytes = self.encode(compression).ok()?;
         let half = |first: u32| {
             let order = (self.order.0, self.order.1 + first);
-            let mut batch = Batch::new(self.topic.clone(), self.partition, order, self.created, 0);
-            batch.tries = self.tries;
-            batch
+            Batch::new(self.topic.clone(), self.partition, order, self.created, 0)
         };
         let mut halves = [half(0), half(at)];
         for (index, record) in (0_u32..).zip(Records::of(&bytes).ok()?) {

@@ -94,6 +94,9 @@ impl Accumulator {
     ) {
         let outcome = match reported {
             BatchResponse::Stored { base, append_time } => {
+                if self.rules.acks == Acks::None {
+                    self.fail_overtaken(&batch, view, settled);
+                }
                 return self.stored(&batch, BatchResult::Stored { base, append_time }, settled);
             }
             BatchResponse::Refused { error, .. } if error.code == ErrorCode::DuplicateSequenceNumber => {
@@ -115,7 +118,7 @@ impl Accumulator {
             AttemptOutcome::Refused { error, .. } => refreshes_metadata(error.code),
             _ => true,
         };
-        let retry_decision = self.retry_decision(&batch, &outcome);
+        let retry_decision = self.retry_decision(&mut batch, &outcome);
         let pause_for = self.pause_after(&batch, &outcome);
         batch.outcome.note(Attempt { at: SystemTime::now(), broker: Some(broker), outcome });
         match retry_decision {
@@ -133,6 +136,17 @@ impl Accumulator {
                 settled.released += batch.reserved;
                 self.fail(&batch, why, view);
             }
+        }
+    }
+
+    /// Without sequences, a batch that found no connection cannot be sent once a later one has found one.
+    fn fail_overtaken(&mut self, sent: &Batch, view: &ClusterView, settled: &mut Settled) {
+        let Some(queue) = self.queues.get_mut(&(sent.partition, sent.topic.clone())) else { return };
+        let count = queue.again.partition_point(|it| it.order < sent.order);
+        let overtaken: Vec<Batch> = queue.again.drain(..count).collect();
+        for batch in overtaken {
+            settled.released += batch.reserved;
+            self.fail(&batch, GaveUp::Retries, view);
         }
     }
 
@@ -167,9 +181,20 @@ impl Accumulator {
         }
     }
 
-    fn retry_decision(&mut self, batch: &Batch, outcome: &AttemptOutcome) -> RetryDecision {
+    /// As in the Java client, neither a split nor a wait for a connection uses up a retry.
+    fn retry_decision(&mut self, batch: &mut Batch, outcome: &AttemptOutcome) -> RetryDecision {
         let error = match outcome {
+            AttemptOutcome::Refused { error, .. }
+                if matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+                    && batch.count() > 1 =>
+            {
+                return RetryDecision::Split;
+            }
             AttemptOutcome::Refused { error, .. } => Some(error),
+            AttemptOutcome::NotSent(error) if error.is_retriable() && self.rules.retries > 0 => {
+                batch.tries -= 1;
+                return RetryDecision::Again { pause: true };
+            }
             AttemptOutcome::NotSent(Error::Unsupported { .. }) => {
                 return RetryDecision::GiveUp(GaveUp::Refused);
             }
@@ -194,9 +219,6 @@ impl Accumulator {
                 if batch.stamp.is_some() =>
             {
                 self.out_of_order(batch)
-            }
-            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge if batch.count() > 1 => {
-                RetryDecision::Split
             }
             code if is_retriable(code) => RetryDecision::Again { pause: true },
             _ => RetryDecision::GiveUp(GaveUp::Refused),

@@ -189,6 +189,19 @@ async fn a_batch_that_is_too_large_is_sent_in_parts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn splitting_uses_no_retries() {
+    for retries in ["0", "1"] {
+        let broker = Scripted::start(1).await;
+        broker.model().max_message_bytes = 100;
+        let producer = broker.client(&[("retries", retries), ("batch.size", "1000")]).producer();
+        for stored in send_all(&producer, 0..300).await {
+            stored.expect("stored");
+        }
+        assert_eq!(broker.values(0), numbers(0..300));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn acks_0_expects_no_response() {
     let broker = Scripted::start(1).await;
     let producer = broker.client(&[("acks", "0")]).producer();

@@ -3,6 +3,7 @@
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
+mod bulk;
 mod cause;
 mod client_file;
 mod connect;
@@ -16,6 +17,7 @@ mod output;
 mod permission;
 pub mod reassignment;
 
+pub use bulk::call_each;
 pub use cause::explained;
 pub use client_file::ClientKind;
 pub use connect::{connect, connect_as, describe_permitted, run};

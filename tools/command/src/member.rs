@@ -1,4 +1,4 @@
-//! Runs a command that is a member of a consumer group.
+//! Runs a command that has work to finish after a signal, such as a member of a consumer group.
 
 use std::io;
 use std::time::Duration;

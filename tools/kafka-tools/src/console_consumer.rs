@@ -5,9 +5,10 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
+use jiff::{Span, SpanRelativeTo, Timestamp};
 use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
 use minikafka_command::{ClientKind, Interrupts, LEAVE_GRACE, run_member};
-use minikafka_model::{ErrorCode, Offset};
+use minikafka_model::{ErrorCode, Offset, WallMs};
 
 use crate::cause;
 use crate::connect::{Settings, properties};
@@ -138,18 +139,21 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     cause::set_groups(&groups);
     match groups[..] {
         [] => {}
-        [group] => {
-            settings.push(("group.id".to_owned(), group.to_owned()));
-            if start == Start::Earliest {
-                settings.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
-            }
-        }
+        [group] => settings.push(("group.id".to_owned(), group.to_owned())),
         _ => {
             return usage(format!(
                 "The group ids provided in different places do not match. Detected group ids: '{}'",
                 groups.join("', '")
             ));
         }
+    }
+    // This also applies when retention overtakes the consumer.
+    if args.has("from-beginning") {
+        settings.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
+    }
+    if matches!(start, Start::Time(_)) && groups.is_empty() {
+        file.retain(|(key, _)| key != "auto.offset.reset");
+        settings.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
     }
     // Defaults that the user's settings override.
     file.insert(0, ("client.id".to_owned(), "console-consumer".to_owned()));
@@ -226,8 +230,15 @@ fn start(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Start, S
             )),
         },
         None if reset == Some("earliest") => Ok(Start::Earliest),
-        None => Ok(Start::Latest),
+        None => Ok(reset.and_then(by_duration).map_or(Start::Latest, Start::Time)),
     }
+}
+
+/// The time that a policy such as `by_duration:PT1H` starts at (KIP-1106).
+fn by_duration(policy: &str) -> Option<WallMs> {
+    let span: Span = policy.strip_prefix("by_duration:")?.parse().ok()?;
+    let age = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    Some(WallMs(Timestamp::now().checked_sub(age).ok()?.as_millisecond().max(0)))
 }
 
 /// Assigns newly discovered partitions. Returns whether any matching topic exists.

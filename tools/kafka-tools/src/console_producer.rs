@@ -1,15 +1,16 @@
 //! `kafka-console-producer.sh`.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_client::{AttemptOutcome, Client, Delivery, EnqueueError, Error, GaveUp, ProduceError, Record};
-use minikafka_command::{ClientKind, Failure, Kind, LineError, Lines};
+use minikafka_command::{ClientKind, Failure, Interrupts, Kind, LineError, Lines, run_member};
 use minikafka_model::ErrorCode;
 use tokio::sync::mpsc;
 
 use crate::cause;
-use crate::connect::{Settings, block_on, check_addresses, properties};
+use crate::connect::{Settings, check_addresses, properties};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
 use crate::tool::{Stop, err, finish, help_or_version, out, require};
@@ -64,8 +65,10 @@ const SETTINGS: &[(&str, &str, &str)] = &[
 ];
 
 const READER: &str = "org.apache.kafka.tools.LineMessageReader";
-/// Reading pauses while this many deliveries are pending.
-const MAX_PENDING: usize = 4096;
+/// Reading pauses while this many deliveries are pending. The default `buffer.memory` normally fills first.
+const MAX_PENDING: usize = 1 << 20;
+/// How long buffered records may take after a signal: the default `delivery.timeout.ms`.
+const FLUSH_GRACE: Duration = Duration::from_secs(120);
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
@@ -157,10 +160,11 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     }
     let settings = settings(args)?;
     let topic = args.value("topic")?.unwrap_or_default();
-    block_on(async {
+    run_member(FLUSH_GRACE, async |interrupts| {
         let client = settings.client(ClientKind::Producer)?;
-        send(&client, topic, &reader, args.has("sync")).await
+        send(&client, topic, &reader, args.has("sync"), interrupts).await
     })
+    .map_err(|error| Stop::Terse(error.to_string()))?
 }
 
 /// Parses lines into records, like Kafka's `LineMessageReader`.
@@ -236,13 +240,18 @@ impl Reader {
             let (headers, after) = self.cut(rest, &self.headers_delimiter, "headers delimiter", number)?;
             rest = after;
             let wanted = headers.filter(|text| self.null_marker.as_deref() != Some(*text));
-            for pair in wanted.into_iter().flat_map(|text| text.split(self.headers_separator.as_str())) {
+            let separator = self.headers_separator.as_str();
+            for pair in wanted.into_iter().flat_map(|text| text.trim_end_matches(separator).split(separator))
+            {
                 match pair.split_once(self.headers_key_separator.as_str()) {
                     Some((key, value)) => {
                         let key = Bytes::copy_from_slice(key.as_bytes());
                         record.headers.push(minikafka_client::Header { key, value: self.bytes(value) });
                     }
-                    None if self.ignore_error => {}
+                    None if self.ignore_error => {
+                        let key = Bytes::copy_from_slice(pair.as_bytes());
+                        record.headers.push(minikafka_client::Header { key, value: None });
+                    }
                     None => {
                         let text =
                             format!("No header key separator found in pair '{pair}' on line number {number}");
@@ -261,7 +270,14 @@ impl Reader {
     }
 }
 
-async fn send(client: &Client, topic: &str, reader: &Reader, one_by_one: bool) -> Result<(), Stop> {
+/// Delivers every record that was read, also after a signal or an invalid line.
+async fn send(
+    client: &Client,
+    topic: &str,
+    reader: &Reader,
+    one_by_one: bool,
+    mut interrupts: Interrupts,
+) -> Result<(), Stop> {
     let (producer, acks) = (client.producer(), client.config().acks);
     let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size);
     let (deliveries, mut to_watch) = mpsc::channel::<Delivery>(MAX_PENDING);
@@ -272,46 +288,50 @@ async fn send(client: &Client, topic: &str, reader: &Reader, one_by_one: bool) -
             }
         }
     });
-    let mut number = 0;
-    let mut failure = None;
-    while let Some(line) = lines.next_line().await {
-        number += 1;
-        let line = match &line {
-            Ok(line) => String::from_utf8_lossy(line),
-            Err(error @ LineError::TooLong { .. }) => {
-                err(Exception::kafka("RecordTooLargeException", error.to_string()));
-                continue;
-            }
-            Err(error) => {
-                failure = Some(Exception::new("java.io.IOException", error.to_string()));
-                break;
-            }
-        };
-        let record = match reader.record(topic, line.trim_end_matches('\r'), number) {
-            Ok(record) => record,
-            Err(exception) => {
-                failure = Some(exception);
-                break;
-            }
-        };
-        match producer.send(record).await {
-            Ok(delivery) if one_by_one => {
-                if let Err(error) = delivery.await {
-                    report(delivery_exception(&error), Failure::from(error).with_acks(acks)).await;
+    let after_failure = || if one_by_one { Err(Stop::Exit(1)) } else { Ok(()) };
+    let reading = async {
+        let mut number = 0;
+        while let Some(line) = lines.next_line().await {
+            number += 1;
+            let line = match &line {
+                Ok(line) => String::from_utf8_lossy(line),
+                Err(error @ LineError::TooLong { .. }) => {
+                    err(Exception::kafka("RecordTooLargeException", error.to_string()));
+                    after_failure()?;
+                    continue;
+                }
+                Err(error) => {
+                    return Err(Stop::from(Exception::new("java.io.IOException", error.to_string())));
+                }
+            };
+            match producer.send(reader.record(topic, line.trim_end_matches('\r'), number)?).await {
+                Ok(delivery) if one_by_one => {
+                    if let Err(error) = delivery.await {
+                        report(delivery_exception(&error), Failure::from(error).with_acks(acks)).await;
+                        after_failure()?;
+                    }
+                }
+                Ok(delivery) => {
+                    if deliveries.send(delivery).await.is_err() {
+                        break;
+                    }
+                }
+                Err(error) => {
+                    report(enqueue_exception(topic, &error, client), error.into()).await;
+                    after_failure()?;
                 }
             }
-            Ok(delivery) => {
-                if deliveries.send(delivery).await.is_err() {
-                    break;
-                }
-            }
-            Err(error) => report(enqueue_exception(topic, &error, client), error.into()).await,
         }
-    }
+        Ok(())
+    };
+    let result = tokio::select! {
+        result = reading => result,
+        code = interrupts.recv() => Err(Stop::Exit(code)),
+    };
     drop(deliveries);
     producer.flush().await;
     let _ = watching.await;
-    failure.map_or(Ok(()), |exception| Err(exception.into()))
+    result
 }
 
 /// Prints a record's failure and explains a timeout at once, because the input may never end.

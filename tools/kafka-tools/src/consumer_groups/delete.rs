@@ -1,6 +1,7 @@
 //! `--delete` and `--delete-offsets`.
 
 use minikafka_client::Admin;
+use minikafka_command::call_each;
 
 use super::output::{Table, print_error};
 use super::selection;
@@ -10,8 +11,10 @@ use crate::tool::{Stop, out, out_lines};
 
 pub(super) async fn groups(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
-    for group in selection::groups(admin, args).await? {
-        match admin.delete_group(&group).await {
+    let groups = selection::groups(admin, args).await?;
+    let results = call_each(&groups, |group| admin.delete_group(group)).await;
+    for (group, result) in groups.iter().zip(results) {
+        match result {
             Ok(()) => deleted.push(format!("'{group}'")),
             Err(error) => failures.push((group, Exception::of_call("deleteConsumerGroups", &error))),
         }

@@ -32,11 +32,12 @@ pub(super) async fn describe(admin: &Admin, args: &ParsedOptions) -> Result<(), 
         } else if args.has("state") {
             state(&group, verbose);
         } else {
-            offsets(
-                &group,
-                admin.group_lag(&group).await.map_err(failed("listConsumerGroupOffsets"))?,
-                verbose,
-            );
+            let (rows, timeout) =
+                admin.group_lag_and_timeout(&group).await.map_err(failed("listConsumerGroupOffsets"))?;
+            offsets(&group, rows, verbose);
+            if let Some(error) = timeout {
+                return Err(failed("listOffsets")(error).into());
+            }
         }
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_client::{Admin, ErrorCode, GroupDescription, GroupListing};
+use minikafka_command::call_each;
 
 use super::describe::assignment;
 use super::output::{Table, failed, or_dash, print_error};
@@ -222,6 +223,7 @@ fn state(group: &GroupDescription, verbose: bool) {
 
 async fn delete(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
     let (listed, mut deleted, mut failures) = (all_groups(admin).await?, Vec::new(), Vec::new());
+    let mut empty = Vec::new();
     for id in selected(admin, args).await? {
         let result = match listed.iter().find(|group| group.id == id) {
             None => Err(Exception::new(NOT_FOUND, format!("Group '{id}' is not a share group."))),
@@ -229,13 +231,18 @@ async fn delete(admin: &Admin, args: &ParsedOptions) -> Result<(), Stop> {
                 "org.apache.kafka.common.errors.GroupNotEmptyException",
                 format!("Share group '{id}' is not EMPTY."),
             )),
-            Some(_) => {
-                admin.delete_group(&id).await.map_err(|it| Exception::of_call("deleteShareGroups", &it))
-            }
+            Some(_) => Ok(()),
         };
         match result {
-            Ok(()) => deleted.push(format!("'{id}'")),
+            Ok(()) => empty.push(id),
             Err(exception) => failures.push((id, exception)),
+        }
+    }
+    let results = call_each(&empty, |id| admin.delete_group(id)).await;
+    for (id, result) in empty.into_iter().zip(results) {
+        match result {
+            Ok(()) => deleted.push(format!("'{id}'")),
+            Err(error) => failures.push((id, Exception::of_call("deleteShareGroups", &error))),
         }
     }
     let deleted = deleted.join(", ");
