@@ -11,6 +11,7 @@ import kafka_cluster
 import kafka_tools
 import previous_release
 import programs
+import schedule_runner
 from prerequisites import has
 
 
@@ -20,6 +21,7 @@ def main():
         kafka_tools.install()
     if has("mvn") and has("javac"):
         programs.java_classpath()
+        schedule_runner.java_classpath()
         check_apps.build("java")
     if has("go"):
         programs.go("kafka-go", "read")

@@ -1,0 +1,66 @@
+"""Stock clients fare no worse than they did on Kafka in the recorded schedules of tests/oracle/sequences."""
+
+import pytest
+from compare_schedules import RESULTS, compare, differences, recorded
+from isolation import require
+from schedule_generator import Client
+from schedule_history import Record, longest_stall, measure
+
+PRODUCER = Client("writer", "librdkafka", "transactional", ["a"], "writer")
+MEMBER = Client("member", "librdkafka", "classic", ["a"], "classic-group")
+
+
+def assert_no_worse(seeds):
+    found = [line for lines in compare(RESULTS, seeds, jobs=len(seeds)) for line in lines]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.cpu_bound
+def test_librdkafka_fares_no_worse_than_on_kafka():
+    # A slow network with large records and a new replica; moves and added partitions; a paused follower.
+    assert_no_worse([8, 20, 6])
+
+
+@pytest.mark.slow
+@pytest.mark.cpu_bound
+def test_java_fares_no_worse_than_on_kafka():
+    require("java", "javac", "mvn")
+    assert_no_worse([0, 11])
+
+
+def test_kafka_was_recorded_with_this_generator():
+    assert set(recorded(RESULTS)) >= set(range(40))
+
+
+def test_a_difference_counts_only_if_it_repeats():
+    kafka = {"writer stall a": 4}
+    lost = {"writer lost": 1, "writer stall a": 5}
+    stalled = {"writer stall a": 9}
+    assert differences(7, kafka, iter([lost] * 3)) == ["seed 7: writer lost: [1, 1, 1], Kafka 0"]
+    assert differences(7, kafka, iter([stalled] * 3)) == ["seed 7: writer stall a: [9, 9, 9], Kafka 4"]
+    assert differences(7, kafka, iter([lost, lost, stalled])) == []
+
+
+def test_a_stall_is_a_wait_without_progress():
+    assert longest_stall([(0, 0.1), (20, 20.1)]) == 0
+    assert longest_stall([(0, 2), (0, 4), (0, 7)]) == 3
+    assert longest_stall([(0, 6), (4, 5)]) == 5
+
+
+def test_each_kind_of_harm_is_measured():
+    def record(outcome, offsets, *deliveries):
+        by_group = {MEMBER.client_id: list(deliveries)} if deliveries else {}
+        return Record(PRODUCER, "a", 0, 1, 10, outcome, 10, offsets, by_group)
+
+    records = [
+        record("acknowledged", [1, 2], (10.1, 1), (10.2, 2)),
+        record("acknowledged", [0], (10.3, 0), (10.4, 0)),
+        record("acknowledged", []),
+        record("acknowledged", [3]),
+        record("aborted", [4], (10.5, 4)),
+        record("failed", []),
+        record(None, []),
+    ]
+    harms = [f"writer {it}" for it in ("lost", "repeated", "reordered", "unfinished")]
+    harms += [f"classic-group {it}" for it in ("lost", "repeated", "reordered", "aborted")]
+    assert measure([PRODUCER, MEMBER], records) == dict.fromkeys(harms, 1)

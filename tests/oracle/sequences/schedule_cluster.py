@@ -1,0 +1,154 @@
+"""One controller and three brokers, of Kafka or of minikafka, with the same settings and the same faults."""
+
+import contextlib
+import pathlib
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+
+import kafka_cluster
+from cluster import BINARY
+from ports import free_base, release
+from schedule_generator import BROKERS
+from schedule_proxy import DelayProxy
+from waiting import eventually
+
+CONTROLLER = 9
+# The offsets of the blocks of ports.
+INTERNAL, PROXY = 100, 200
+CONFIG = {
+    "auto.create.topics.enable": "false",
+    "auto.leader.rebalance.enable": "false",
+    "broker.heartbeat.interval.ms": 500,
+    "broker.session.timeout.ms": 6000,
+    "group.consumer.heartbeat.interval.ms": 1000,
+    "group.consumer.min.heartbeat.interval.ms": 1000,
+    "group.initial.rebalance.delay.ms": 500,
+    "group.share.heartbeat.interval.ms": 1000,
+    "group.share.min.heartbeat.interval.ms": 1000,
+    "group.share.min.record.lock.duration.ms": 6000,
+    "group.share.record.lock.duration.ms": 6000,
+    "message.max.bytes": 5_000_000,
+    "offsets.topic.num.partitions": 1,
+    "quota.window.num": 4,
+    # With this, a backlog of a few MB takes as many fetches as a large one does by default.
+    "replica.fetch.max.bytes": 65_536,
+    "replica.lag.time.max.ms": 10_000,
+    "transaction.state.log.num.partitions": 1,
+}
+KAFKA_CONFIG = {"log.cleaner.dedupe.buffer.size": 2 << 20, "share.coordinator.state.topic.num.partitions": 1}
+MINIKAFKA_CONFIG = {"minikafka.cluster.id": kafka_cluster.CLUSTER_ID}
+
+
+class ScheduleCluster:
+    def __init__(self, is_kafka: bool, directory: pathlib.Path, base: int) -> None:
+        self.is_kafka = is_kafka
+        self.directory = directory
+        self.base = base
+        self.processes: dict[int, subprocess.Popen] = {}
+        # The brokers that have started and are not paused.
+        self.responsive: set[int] = set()
+        self.proxies = [DelayProxy(base + PROXY + it, base + INTERNAL + it) for it in BROKERS]
+        self.bootstrap = ",".join(f"127.0.0.1:{base + it}" for it in BROKERS)
+
+    def address(self, node: int) -> tuple[str, int]:
+        return "127.0.0.1", self.base + node
+
+    def properties(self, node: int) -> dict[str, object]:
+        port = self.base + node
+        common = {
+            **CONFIG,
+            **(KAFKA_CONFIG if self.is_kafka else MINIKAFKA_CONFIG),
+            "node.id": node,
+            "log.dirs": self.directory / str(node) / "data",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": f"{CONTROLLER}@127.0.0.1:{self.base + CONTROLLER}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        }
+        if node == CONTROLLER:
+            return common | {"process.roles": "controller", "listeners": f"CONTROLLER://127.0.0.1:{port}"}
+        return common | {
+            "process.roles": "broker",
+            "inter.broker.listener.name": "INTERNAL",
+            "listeners": f"PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{port + INTERNAL}",
+            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{port + PROXY}",
+        }
+
+    def launch(self, node: int) -> None:
+        file = self.directory / str(node) / "server.properties"
+        is_new = not file.exists()
+        file.parent.mkdir(exist_ok=True)
+        file.write_text("".join(f"{key}={value}\n" for key, value in self.properties(node).items()))
+        with file.with_name("server.log").open("ab") as log:
+            if self.is_kafka:
+                java = [*kafka_cluster.JAVA, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+                if is_new:
+                    tool = ["kafka.tools.StorageTool", "format", "-t", kafka_cluster.CLUSTER_ID, "-c", file]
+                    subprocess.run([*java, *tool], stdout=log, stderr=log, check=True)
+                command = [*java, "kafka.Kafka", file]
+            else:
+                command = [BINARY, "controller" if node == CONTROLLER else "broker", "--config", file]
+            self.processes[node] = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            )
+
+    def await_broker(self, node: int) -> None:
+        def is_ready() -> bool:
+            self.check_processes()
+            return kafka_cluster.is_ready(self.address(node))
+
+        eventually(f"broker {node} has started", is_ready, 180, 0.2)
+        self.responsive.add(node)
+
+    def check_processes(self) -> None:
+        for node, process in self.processes.items():
+            if process.poll() is not None:
+                log = (self.directory / str(node) / "server.log").read_text()
+                raise RuntimeError(f"node {node} exited with status {process.returncode}:\n{log[-2000:]}")
+
+    def start(self, node: int) -> None:
+        self.launch(node)
+        self.await_broker(node)
+
+    def stop(self, node: int, number: int = signal.SIGTERM) -> None:
+        self.responsive.discard(node)
+        self.processes[node].send_signal(number)
+        self.processes[node].wait(120)
+        del self.processes[node]
+
+    def kill(self, node: int) -> None:
+        self.stop(node, signal.SIGKILL)
+
+    def pause(self, node: int) -> None:
+        self.responsive.discard(node)
+        self.processes[node].send_signal(signal.SIGSTOP)
+
+    def resume(self, node: int) -> None:
+        self.processes[node].send_signal(signal.SIGCONT)
+        self.responsive.add(node)
+
+    def set_delay(self, milliseconds: int) -> None:
+        """Delays the traffic between brokers in each direction."""
+        for proxy in self.proxies:
+            proxy.delay = milliseconds / 1000
+
+    def close(self) -> None:
+        for node in list(self.processes):
+            self.kill(node)
+        for proxy in self.proxies:
+            proxy.close()
+        release(self.base)
+
+
+@contextlib.contextmanager
+def running_cluster(is_kafka: bool) -> Iterator[ScheduleCluster]:
+    with (
+        tempfile.TemporaryDirectory(prefix="schedule-") as directory,
+        contextlib.closing(ScheduleCluster(is_kafka, pathlib.Path(directory), free_base())) as cluster,
+    ):
+        for node in (CONTROLLER, *BROKERS):
+            cluster.launch(node)
+        for node in BROKERS:
+            cluster.await_broker(node)
+        yield cluster
