@@ -2,13 +2,18 @@
 //!
 //! A round changes a log only while the metadata is current, the topic still has the settings that the round
 //! started with, and the replica is not known to be damaged.
+//!
+//! Only compaction can free the space of an internal topic. So on a full disk those logs are urgent: they are
+//! rolled and compacted at once, and their copies may use the reserve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use minikafka_metadata::TRANSACTION_TOPIC;
 use minikafka_model::config::{Key, keys};
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{Mono, Offset, TopicPartition, seeded_bug};
-use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round};
+use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round, Shortage};
 
 use super::{Hosted, LogManager, Logs, lock};
 use crate::config::{LogManagerConfig, SeededBug};
@@ -48,15 +53,16 @@ pub struct CleanerStats {
     pub uncleanable: usize,
 }
 
-/// The `log.cleaner.*` keys that can change at run time.
+/// The `log.cleaner.*` keys that can change at run time, and the state of the disk.
 struct Limits {
     backoff: Duration,
+    disk_full: bool,
     buffer_bytes: usize,
     bytes_per_second: u64,
 }
 
 impl Limits {
-    fn resolve(config: &LogManagerConfig, image: &RegisteredImage) -> Limits {
+    fn resolve(config: &LogManagerConfig, image: &RegisteredImage, disk_full: bool) -> Limits {
         let rate_key = keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND;
         let dynamic = image.dynamic_configs(config.broker);
         let number = |key: Key<i64>| config.defaults.int_now(key.name(), dynamic).max(0).unsigned_abs();
@@ -66,9 +72,14 @@ impl Limits {
             .unwrap_or_else(|| config.defaults.get(rate_key));
         Limits {
             backoff: Duration::from_millis(number(keys::LOG_CLEANER_BACKOFF_MS)).max(MIN_BACKOFF),
+            disk_full,
             buffer_bytes: number(keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE).try_into().unwrap_or(usize::MAX),
             bytes_per_second: if rate >= 1.0 { rate as u64 } else { u64::MAX },
         }
+    }
+
+    fn backoff(&self, is_urgent: bool) -> Duration {
+        if is_urgent { self.backoff.min(MAX_PAUSE) } else { self.backoff }
     }
 }
 
@@ -94,7 +105,7 @@ impl Failures {
 
 #[derive(Debug)]
 pub(super) struct Cleaner<H> {
-    /// The logs that were due at the last search, the dirtiest last.
+    /// The logs that were due at the last search, the urgent and the dirtiest last.
     queue: Vec<TopicPartition>,
     running: Option<Running<H>>,
     /// A round ended with a full buffer, so the next search follows without a backoff.
@@ -119,7 +130,7 @@ impl<H> Cleaner<H> {
     /// The time until the backoff or the throttle allows the next step.
     fn pause(&self, limits: &Limits, now: Mono) -> Duration {
         let pause = if self.running.is_none() && self.queue.is_empty() && !self.behind {
-            limits.backoff
+            limits.backoff(limits.disk_full)
         } else {
             Duration::from_micros(self.last_step_bytes * 1_000_000 / limits.bytes_per_second)
         };
@@ -138,20 +149,23 @@ impl<H: Clone> LogManager<H> {
         if !self.cleaner_enabled() {
             return None;
         }
-        let Some(limits) = self.with_logs(|logs| Limits::resolve(&self.config, &logs.image)) else {
+        let Some(limits) =
+            self.with_logs(|logs| Limits::resolve(&self.config, &logs.image, self.is_disk_full()))
+        else {
             return Some(MAX_PAUSE);
         };
         let cleaner = &mut *lock(&self.cleaner);
         if cleaner.pause(&limits, rt.now().mono).is_zero() {
             cleaner.last_step_bytes = 0;
             if let Some(running) = cleaner.running.take() {
-                self.continue_round(rt, cleaner, running, &limits);
+                let hosted = running.hosted.clone();
+                self.with_reserve(rt, &hosted, || self.continue_round(rt, cleaner, running, &limits));
             } else if lock(&self.lease).current(rt.now().mono).is_none() {
                 return Some(limits.backoff.min(MAX_PAUSE));
             } else if let Some(at) = cleaner.queue.pop() {
                 cleaner.running = self.start_round(rt, cleaner, at, &limits);
             } else {
-                self.search(rt, cleaner, limits.backoff);
+                self.search(rt, cleaner, &limits);
             }
             cleaner.last_step = rt.now().mono;
             let mut stats = lock(&self.cleaner_stats);
@@ -164,6 +178,37 @@ impl<H: Clone> LogManager<H> {
 
     fn cleaner_enabled(&self) -> bool {
         self.config.defaults.get(keys::LOG_CLEANER_ENABLE)
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.shortage() == Some(Shortage::Space)
+    }
+
+    fn is_urgent(&self, hosted: &Hosted<H>) -> bool {
+        hosted.is_internal() && self.is_disk_full()
+    }
+
+    /// The size in bytes of the largest log that may have to be compacted from the reserve.
+    pub(super) fn largest_internal_log(&self, rt: &impl Runtime<Handle = H>) -> u64 {
+        let internal =
+            self.with_logs(|logs| Vec::from_iter(logs.compacted().filter(|it| it.is_internal()).cloned()));
+        let internal = internal.filter(|_| self.cleaner_enabled()).unwrap_or_default();
+        internal.iter().filter_map(|it| it.with_log(rt, |log| log.size())).max().unwrap_or(0)
+    }
+
+    /// Runs `work`, and lends it the reserve if the log is that of an internal topic.
+    fn with_reserve<T>(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        if hosted.is_internal()
+            && let Some(dir) = hosted.with_log(rt, |log| log.dir().to_owned())
+        {
+            return self.reserve.lend(&dir, work);
+        }
+        work()
     }
 
     /// Abandons the current round and removes its temporary file.
@@ -182,17 +227,22 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    fn search(&self, rt: &impl Runtime<Handle = H>, cleaner: &mut Cleaner<H>, backoff: Duration) {
+    fn search(&self, rt: &impl Runtime<Handle = H>, cleaner: &mut Cleaner<H>, limits: &Limits) {
         let compacted: Vec<_> =
             self.with_logs(|logs| logs.compacted().cloned().collect()).unwrap_or_default();
         cleaner.failed.retain(|at, _| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
         let (mut due, mut max_ratio) = (Vec::new(), 0.0);
-        for hosted in &compacted {
-            match self.close_segments(rt, hosted).and_then(|()| self.assess(rt, hosted)) {
+        let now = rt.now().mono;
+        let only_urgent = limits.disk_full
+            && !cleaner.behind
+            && now.since(self.cleaner_stats().last_search) < limits.backoff;
+        for hosted in compacted.iter().filter(|it| !only_urgent || it.is_internal()) {
+            let closed = self.with_reserve(rt, hosted, || self.close_segments(rt, hosted));
+            match closed.and_then(|()| self.assess(rt, hosted)) {
                 Ok(backlog) => {
                     max_ratio = backlog.dirty_ratio.max(max_ratio);
                     if backlog.due {
-                        due.push((backlog.dirty_ratio, hosted.at));
+                        due.push((self.is_urgent(hosted), backlog.dirty_ratio, hosted.at));
                     } else {
                         cleaner.failed.remove(&hosted.at);
                     }
@@ -200,10 +250,15 @@ impl<H: Clone> LogManager<H> {
                 Err(error) => self.round_failed(rt, cleaner, hosted, &error),
             }
         }
-        due.retain(|(_, at)| cleaner.failed.get(at).is_none_or(|it| it.may_retry(backoff, rt.now().mono)));
-        due.sort_by(|a, b| a.0.total_cmp(&b.0));
-        cleaner.queue = due.into_iter().map(|(_, at)| at).collect();
+        due.retain(|(is_urgent, _, at)| {
+            cleaner.failed.get(at).is_none_or(|it| it.may_retry(limits.backoff(*is_urgent), rt.now().mono))
+        });
+        due.sort_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
+        cleaner.queue = due.into_iter().map(|(.., at)| at).collect();
         cleaner.behind = false;
+        if only_urgent {
+            return;
+        }
         let mut stats = lock(&self.cleaner_stats);
         stats.searches += 1;
         stats.last_search = rt.now().mono;
@@ -217,7 +272,10 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
     ) -> Result<(), CompactionError> {
         let config = hosted.settings.compaction.ok_or(CompactionError::Interrupted)?;
-        self.with_cleanable_log(rt, hosted, |log, _| log.roll_for_compaction(&config, rt.now().wall))??;
+        self.with_cleanable_log(rt, hosted, |log, _| match self.is_urgent(hosted) {
+            true => log.roll_for_space(rt.now().wall),
+            false => log.roll_for_compaction(&config, rt.now().wall),
+        })??;
         Ok(self.run_task(rt, hosted, Task::SyncSealed)?)
     }
 
@@ -234,6 +292,9 @@ impl<H: Clone> LogManager<H> {
         })?;
         if !rt.update(&hosted.handle, |replica, _| replica.all_replicas_in_sync()) {
             candidate.keep_markers();
+        }
+        if self.is_urgent(hosted) {
+            candidate.make_urgent();
         }
         candidate.assess()
     }
@@ -336,6 +397,12 @@ impl<H: Clone> LogManager<H> {
             let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
             rt.emit(LogEvent::CompactionFailed { topic, partition, reason: error.to_string() });
         }
+    }
+}
+
+impl<H> Hosted<H> {
+    fn is_internal(&self) -> bool {
+        [OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&&*self.topic)
     }
 }
 

@@ -138,7 +138,9 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<LogManager<H>, DirectoryError> {
         let reserve = Reserve::for_logs(disk, path, config.reserve_bytes);
         let (store, inventory) = Store::open(reserve.disk(), path, cluster, config.broker)?;
-        space::scale_reserve(&reserve, &config, inventory.partitions.len());
+        space::scale_reserve(&reserve, &config, inventory.partitions.len(), 0);
+        // The sizes of the internal topics are not known yet.
+        reserve.keep_held_bytes();
         reserve.check(now);
         let checkpoint = MetadataCheckpoint::read(&*store.disk, path, store.identity.previous_epoch)?;
         let mut tasks = Tasks::default();

@@ -12,6 +12,8 @@ use crate::runtime::Runtime;
 
 /// The reserve grows by its smallest size for this many replicas, which make the checkpoints longer.
 const REPLICAS_PER_RESERVE: u64 = 256;
+/// It also grows for compacted copies of the internal topics, by at most this many times its smallest size.
+const MAX_COMPACTION_RESERVES: u64 = 64;
 /// With less free space than this many reserves, deleted data is removed without the configured delays.
 const LOW_SPACE_RESERVES: u64 = 32;
 /// The time between passes over all logs while the disk is full, and otherwise.
@@ -27,8 +29,18 @@ pub(super) struct Space {
     released: bool,
 }
 
-pub(super) fn scale_reserve(reserve: &Reserve, config: &LogManagerConfig, replicas: usize) {
-    reserve.set_extra_bytes(config.reserve_bytes * replicas as u64 / REPLICAS_PER_RESERVE);
+/// `internal_bytes` is the size of the largest log of an internal topic. The reserve holds more than half of
+/// that, which is enough to compact a log that is mostly garbage. It doubles, because growing takes a sync.
+pub(super) fn scale_reserve(
+    reserve: &Reserve,
+    config: &LogManagerConfig,
+    replicas: usize,
+    internal_bytes: u64,
+) {
+    let unit = config.reserve_bytes;
+    let doublings = internal_bytes.checked_div(unit).and_then(u64::checked_ilog2);
+    let for_compaction = doublings.map_or(0, |it| MAX_COMPACTION_RESERVES.min(1 << it));
+    reserve.set_extra_bytes(unit * replicas as u64 / REPLICAS_PER_RESERVE + unit * for_compaction);
 }
 
 impl<H: Clone> LogManager<H> {
@@ -49,7 +61,7 @@ impl<H: Clone> LogManager<H> {
     pub(super) fn manage_space(&self, rt: &impl Runtime<Handle = H>) {
         let (now, space) = (rt.now().mono, &mut *lock(&self.space));
         if let Some(replicas) = self.with_logs(|logs| logs.hosted.len()) {
-            scale_reserve(&self.reserve, &self.config, replicas);
+            scale_reserve(&self.reserve, &self.config, replicas, self.largest_internal_log(rt));
         }
         self.reserve.check(now);
         let shortage = self.describe_shortage();

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -35,6 +35,11 @@ impl Priority {
     }
 }
 
+/// The other indexes and the producer snapshots can be left out, and must not use up the space for the copy.
+pub(super) fn is_needed_for_compaction(path: &Path) -> bool {
+    name(path) == "cleaned.tmp" || name(path).contains(".txn")
+}
+
 fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
@@ -48,6 +53,7 @@ impl Disk for ReservingDisk {
         let open = || reserve.disk.open(path, mode);
         let opened = match (mode, priority) {
             (OpenMode::Read, _) => return open(),
+            (_, Priority::Deferrable) if reserve.is_lent_to(path) => reserve.spend_loan(0, open),
             (OpenMode::ReadWrite, _) | (_, Priority::Deferrable) => open(),
             (OpenMode::Create | OpenMode::CreateNew, _) => reserve.spend(0, open),
         };
@@ -56,7 +62,7 @@ impl Disk for ReservingDisk {
                 reserve.append_failed(error, 0);
             }
         })?;
-        Ok(Arc::new(ReservingFile { file, reserve: Arc::clone(reserve), priority }))
+        Ok(Arc::new(ReservingFile { file, path: path.to_owned(), reserve: Arc::clone(reserve), priority }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -110,6 +116,7 @@ impl Disk for ReservingDisk {
 #[derive(Debug)]
 struct ReservingFile {
     file: Arc<dyn File>,
+    path: PathBuf,
     reserve: Arc<Reserve>,
     priority: Priority,
 }
@@ -118,6 +125,9 @@ impl ReservingFile {
     fn write(&self, bytes: usize, mut write: impl FnMut() -> io::Result<()>) -> io::Result<()> {
         if self.priority == Priority::Essential {
             return self.reserve.spend(bytes as u64, write);
+        }
+        if self.priority == Priority::Deferrable && self.reserve.is_lent_to(&self.path) {
+            return self.reserve.spend_loan(bytes as u64, write);
         }
         self.reserve.admit(self.priority).and_then(|()| write()).inspect_err(|error| {
             if self.priority == Priority::Records {
@@ -139,8 +149,10 @@ impl File for ReservingFile {
     fn write_vectored_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
         self.write(parts.iter().map(|part| part.len()).sum(), || match self.priority {
             // An attempt consumes the slices.
-            Priority::Essential => self.file.write_vectored_at(&mut parts.to_vec(), at),
-            Priority::Records | Priority::Deferrable => self.file.write_vectored_at(parts, at),
+            Priority::Essential | Priority::Deferrable => {
+                self.file.write_vectored_at(&mut parts.to_vec(), at)
+            }
+            Priority::Records => self.file.write_vectored_at(parts, at),
         })
     }
 

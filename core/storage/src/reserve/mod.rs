@@ -51,6 +51,8 @@ pub struct Reserve {
     priority_of: fn(&Path) -> Priority,
     /// A partition directory that is being created from the reserve.
     essential_dir: Mutex<Option<PathBuf>>,
+    /// A partition directory that is being compacted from the reserve.
+    borrower: Mutex<Option<PathBuf>>,
     /// The smallest size of the reserve. The other amounts are fractions of it.
     base: u64,
     state: Mutex<State>,
@@ -100,6 +102,7 @@ impl Reserve {
             path,
             priority_of,
             essential_dir: Mutex::default(),
+            borrower: Mutex::default(),
             base,
             state: Mutex::new(State { target: base, incomplete: true, ..State::default() }),
             restricted: AtomicBool::new(false),
@@ -121,6 +124,22 @@ impl Reserve {
         let created = create();
         set(None);
         created
+    }
+
+    /// Lets the compacted copies and the transaction indexes in `dir` use the reserve while `compact` runs.
+    /// Some of it is kept for checkpoints. Calls must not overlap.
+    pub fn lend<T>(&self, dir: &Path, compact: impl FnOnce() -> T) -> T {
+        let set = |dir| *self.borrower.lock().unwrap_or_else(PoisonError::into_inner) = dir;
+        set(Some(dir.to_owned()));
+        let compacted = compact();
+        set(None);
+        compacted
+    }
+
+    fn is_lent_to(&self, file: &Path) -> bool {
+        let borrower = self.borrower.lock().unwrap_or_else(PoisonError::into_inner);
+        borrower.as_deref().is_some_and(|dir| file.parent() == Some(dir))
+            && disk::is_needed_for_compaction(file)
     }
 
     fn priority(&self, path: &Path) -> Priority {
@@ -145,6 +164,14 @@ impl Reserve {
     pub fn set_extra_bytes(&self, bytes: u64) {
         let target = self.base + bytes.checked_div(self.base).unwrap_or(0) * self.base;
         self.update(|state| state.incomplete |= std::mem::replace(&mut state.target, target) != target);
+    }
+
+    /// Keeps a longer file as it is, until the next [`Reserve::set_extra_bytes`].
+    pub fn keep_held_bytes(&self) {
+        self.update(|state| {
+            let held = self.with_file(state, |_, size| Ok(size)).unwrap_or(0);
+            state.target = state.target.max(held);
+        });
     }
 
     /// Whether the file had its size when it was last changed.
@@ -221,11 +248,25 @@ impl Reserve {
     }
 
     /// Runs an essential operation that takes about `bytes`, and releases space for as long as it lacks some.
-    fn spend<T>(&self, bytes: u64, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    fn spend<T>(&self, bytes: u64, operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        self.spend_down_to(0, bytes, operation)
+    }
+
+    /// The same for an operation that the reserve is lent to.
+    fn spend_loan<T>(&self, bytes: u64, operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        self.spend_down_to(self.base / 4, bytes, operation)
+    }
+
+    fn spend_down_to<T>(
+        &self,
+        floor: u64,
+        bytes: u64,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut amount = bytes.max(1).next_multiple_of(self.step());
         loop {
             match operation() {
-                Err(error) if is_out_of_space(&error) && self.release(amount) => {
+                Err(error) if is_out_of_space(&error) && self.release(amount, floor) => {
                     amount = amount.saturating_mul(2);
                 }
                 outcome => return outcome,
@@ -233,12 +274,13 @@ impl Reserve {
         }
     }
 
-    /// Returns whether the file had anything left.
-    fn release(&self, bytes: u64) -> bool {
+    /// Returns whether the file had more than `floor` left.
+    fn release(&self, bytes: u64, floor: u64) -> bool {
         self.update(|state| {
             state.incomplete = true;
-            let shorten =
-                |file: &dyn File, size: u64| file.set_len(size.saturating_sub(bytes)).map(|()| size > 0);
+            let shorten = |file: &dyn File, size: u64| {
+                file.set_len(size.saturating_sub(bytes).max(floor.min(size))).map(|()| size > floor)
+            };
             self.with_file(state, shorten).unwrap_or(false)
         })
     }

@@ -127,3 +127,20 @@ fn the_size_follows_the_extra_bytes() {
         assert_eq!((it.check(1), it.held()), (None, size));
     }
 }
+
+#[test]
+fn a_loan_is_for_the_compacted_copy_and_leaves_space_for_checkpoints() {
+    let it = Fixture::new();
+    let write = |name: &str, bytes: u64| {
+        let file = it.reserve.disk().open(&Path::new("/data").join(name), OpenMode::Create);
+        file.and_then(|file| file.write_at(&vec![1; bytes as usize], 0)).is_ok()
+    };
+    it.leave(0);
+    assert!(!it.reserve.lend(Path::new("/other"), || write("cleaned.tmp", 100)));
+    it.reserve.lend(Path::new("/data"), || {
+        assert!(!write("0.index", 100) && !it.append(100));
+        assert!(write("0.txnindex", 100) && write("cleaned.tmp", BYTES / 2));
+        assert!(!write("cleaned.tmp", BYTES));
+    });
+    assert_eq!(it.held(), BYTES / 4);
+}

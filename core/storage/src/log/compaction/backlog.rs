@@ -13,6 +13,10 @@ use crate::log::transactions::aborted_within;
 use crate::log::{Cleaned, Log, LogReader};
 use crate::segment::Segment;
 
+/// On a full disk, a smaller active segment is not worth a roll, nor a lower dirty ratio a round.
+const URGENT_SEGMENT_BYTES: u64 = 4096;
+const URGENT_DIRTY_RATIO: f64 = 0.05;
+
 /// A snapshot of a log, to be assessed without its lock.
 #[derive(Debug)]
 pub struct Candidate {
@@ -21,7 +25,8 @@ pub struct Candidate {
     pub(super) now: WallMs,
     pub(super) high_watermark: Offset,
     pub(super) keep_markers: bool,
-    last_stable: Offset,
+    pub(super) last_stable: Offset,
+    is_urgent: bool,
     recovery_point: Offset,
     cleaned: Cleaned,
 }
@@ -79,6 +84,14 @@ impl Log {
         if now.0.saturating_sub(since) > config.max_lag_ms { self.roll_now(now) } else { Ok(()) }
     }
 
+    /// Rolls the active segment if compacting it could free space on a full disk.
+    ///
+    /// # Errors
+    /// As [`Log::roll_now`].
+    pub fn roll_for_space(&mut self, now: WallMs) -> Result<(), LogError> {
+        if self.newest().size() >= URGENT_SEGMENT_BYTES { self.roll_now(now) } else { Ok(()) }
+    }
+
     /// Takes the snapshot that a compaction round starts from.
     pub fn compaction_candidate(
         &self,
@@ -93,6 +106,7 @@ impl Log {
             now,
             high_watermark,
             keep_markers: false,
+            is_urgent: false,
             last_stable: self.last_stable_offset(high_watermark),
             recovery_point,
             cleaned,
@@ -107,6 +121,13 @@ impl Candidate {
         self.keep_markers = true;
     }
 
+    /// Frees what it can, for a full disk. That includes the records before an open transaction in its
+    /// segment, because the marker needs space too.
+    pub fn make_urgent(&mut self) {
+        self.is_urgent = true;
+        self.config.min_dirty_ratio = self.config.min_dirty_ratio.min(URGENT_DIRTY_RATIO);
+    }
+
     /// Determines the backlog. It reads from the disk only if a compaction lag is set.
     ///
     /// # Errors
@@ -118,15 +139,18 @@ impl Candidate {
 
     fn into_backlog(self) -> Result<Backlog, LogError> {
         // A record may supersede another only if no abort, truncation (KAFKA-13194) or power loss can remove it.
-        let limit = self.last_stable.min(self.recovery_point);
+        let limit =
+            self.recovery_point.min(if self.is_urgent { self.high_watermark } else { self.last_stable });
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
         let (mut sources, mut total, mut dirty) = (Vec::new(), 0, 0);
         let mut overdue = false;
         let expired = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
-        for pair in segments.windows(2).take_while(|pair| pair[1].base <= limit) {
+        for pair in
+            segments.windows(2).take_while(|pair| pair[0].base < self.last_stable && pair[1].base <= limit)
+        {
             let (segment, end) = (Arc::clone(&pair[0]), pair[1].base);
-            if end > first_dirty {
+            if end.min(self.last_stable) > first_dirty {
                 if self.is_too_recent(&segment)? {
                     break;
                 }

@@ -88,6 +88,8 @@ pub struct Round {
     sources: VecDeque<Source>,
     /// Retention has deleted the sources below this offset.
     first_segment: Offset,
+    /// No key is mapped from this offset on.
+    last_stable: Offset,
     shortage: Option<Shortage>,
     rules: Rules,
     phase: Phase,
@@ -107,6 +109,7 @@ impl Log {
             rules: Rules::new(&backlog, &self.producers, KeyMap::new(buffer_bytes, seed)),
             sources: backlog.sources.into(),
             first_segment: self.first_segment(),
+            last_stable: backlog.candidate.last_stable,
             shortage: None,
             phase: if backlog.expiry_only { Phase::AllowGaps } else { Phase::Map },
             replaced: Removal::default(),
@@ -206,12 +209,20 @@ impl Round {
             Some((position, header)) => Place::of(position, &header),
             None => Place { position: segment.size(), offset: from },
         };
-        match self.scan(index, place, max_bytes, Rules::map)? {
+        let last_stable = self.last_stable;
+        let scanned = self.scan(index, place, max_bytes, |rules, header, bytes| {
+            if header.base_offset < last_stable {
+                return rules.map(header, bytes);
+            }
+            rules.mapped_end = rules.mapped_end.max(last_stable);
+            Ok(false)
+        })?;
+        match scanned {
             Scanned::Paused(_) => {}
             // A gap at the end of a segment counts as cleaned (KAFKA-8764).
             Scanned::End => self.rules.mapped_end = self.sources[index].end,
             Scanned::Stopped => {
-                self.stats.buffer_full = true;
+                self.stats.buffer_full = self.rules.mapped_end < last_stable;
                 self.sources.retain(|source| source.segment.base < self.rules.mapped_end);
                 return Ok(Phase::AllowGaps);
             }

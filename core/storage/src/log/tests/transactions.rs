@@ -321,3 +321,22 @@ fn no_fault_during_compaction_changes_the_committed_values() {
         }
     }
 }
+
+#[test]
+fn an_urgent_round_compacts_up_to_an_open_transaction() {
+    let (disk, mut log) = log_of("0a 0a 2a 0b 1a 2- 0b |");
+    let assess = |log: &Log| {
+        let mut candidate = log.compaction_candidate(EAGER, log.end_offset(), now());
+        candidate.make_urgent();
+        candidate.assess().unwrap()
+    };
+    assert!(assess(&log).due);
+    let round = log.start_round(assess(&log), 4096, 0);
+    finish(&mut log, round).unwrap();
+    assert!(!assess(&log).due);
+    let mut log = reopen(&disk, unclean(log.end_offset().0));
+    assert_eq!(seen(&log), (4, vec![1, 3]));
+    write(&mut log, "1- |").unwrap();
+    compact(&mut log, false).unwrap();
+    assert_eq!(seen(&log), (8, vec![1, 6]));
+}
