@@ -78,6 +78,7 @@ impl Controller {
                 elr_of_new_cluster: u16::from(cx.setup.elr),
                 rebalance_interval: ms(2500),
                 unclean_interval: ms(1000),
+                auto_finalize: true,
                 ..ControlConfig::of(id, &NODE_CONFIG)
             },
         };
@@ -142,7 +143,8 @@ impl Controller {
         let now = self.cx.now();
         if let Node::Controller(peer) = from {
             let is_connected = !matches!(message, Message::PeerClosed);
-            self.engine.set_voter_level(peer, is_connected.then_some(minikafka_metadata::MAX_LEVEL));
+            let level = if now < self.cx.workload.upgraded_at { 0 } else { minikafka_metadata::MAX_LEVEL };
+            self.engine.set_voter_level(peer, is_connected.then_some(level));
         }
         let input = match (from, message) {
             (Node::Controller(from), Message::Raft(message)) => quorum::Input::Message { from, message },

@@ -100,6 +100,8 @@ pub(crate) struct Workload {
     pub(crate) writes_continuously: bool,
     pub(crate) has_transactions: bool,
     pub(crate) has_share_group: bool,
+    /// Until then the feature level stays 0, at which a share group stores only snapshots.
+    pub(crate) upgraded_at: minikafka_model::Mono,
     /// Whether the topics are compacted.
     pub(crate) compacts: bool,
     /// Whether consumer groups run.
@@ -121,6 +123,11 @@ impl Workload {
             writes_continuously: true,
             has_transactions: (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed),
             has_share_group,
+            upgraded_at: minikafka_model::Mono(0).after(ms(if has_share_group && seed % 5 < 2 {
+                7000
+            } else {
+                0
+            })),
             compacts: seed.is_multiple_of(3),
             has_groups: seed.is_multiple_of(5) || has_share_group,
             has_operator,

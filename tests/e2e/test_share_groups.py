@@ -14,6 +14,7 @@ import uuid
 
 import confluent_kafka
 import pytest
+from clients import TOPIC, ask, configure, elect
 from cluster import BINARY, Cluster, eventually, probe
 from config_support import covers
 
@@ -192,7 +193,7 @@ def test_deliveries_survive_a_restart_of_every_broker(c, g):
 
 
 def test_a_member_above_its_quota_acquires_nothing(c, g):
-    def configure(*words):
+    def set_quota(*words):
         entity = ["--alter", "--entity-type", "clients", "--entity-name", "probe"]
         subprocess.check_output(
             [BINARY, "kafka-configs.sh", "--bootstrap-server", c.bootstrap, *entity, *words]
@@ -204,7 +205,7 @@ def test_a_member_above_its_quota_acquires_nothing(c, g):
         return ranges(response) and response["ThrottleTimeMs"] > 0
 
     first, second = g.join(), g.join()
-    configure("--add-config", "consumer_byte_rate=1000")
+    set_quota("--add-config", "consumer_byte_rate=1000")
     try:
         eventually("records arrive with a throttle time", is_throttled, 30)
         g.produce(1)
@@ -213,7 +214,7 @@ def test_a_member_above_its_quota_acquires_nothing(c, g):
             "its locks would expire while it waits"
         )
     finally:
-        configure("--delete-config", "consumer_byte_rate")
+        set_quota("--delete-config", "consumer_byte_rate")
 
 
 def join_two_partitions(c, g, batches):
@@ -272,6 +273,154 @@ def test_a_group_reads_on_while_the_high_watermark_trails_an_election(c, g):
     eventually("the ISRs grow", lambda: has_isr(1, 2), 30)
     member.connection, member.session = g.x.new(c.partition(g.topic.name)["leader"] - 1), 0
     assert member.acquire() == [[2, 3, 1]]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
+def test_an_added_partition_is_read_from_its_beginning(c, g, is_stopped):
+    g.configure(auto_offset_reset="latest")
+    g.produce(5)
+    member = g.join()
+    if is_stopped:
+        member.leave()
+    topics = [{"Name": g.topic.name, "Count": 3, "Assignments": [{"BrokerIds": [3, 1, 2]}]}]
+    ask(c.brokers[1], "CreatePartitions", 3, {"Topics": topics, "TimeoutMs": 10_000})
+    g.x.ready(g.topic.name, str(g.topic.id), 3)
+    g.produce(100, partition=2)
+    if is_stopped:
+        old = coordinator(c).id
+        reassign(c, "__consumer_offsets", [id for id in c.brokers if id != old])
+        reassign(c, "__consumer_offsets", list(c.brokers))
+        member = g.join()
+    member.connection = g.x.new(2)
+    assert member.acquire(partition=2) == [[0, 99, 1]]
+    g.join().fetch(MaxWaitMs=0)
+    eventually("an original partition starts at its end", lambda: start_offset(g, 0) == 5, 30)
+
+
+def start_offset(g, partition):
+    return g.offsets([partition])["Topics"][0]["Partitions"][0]["StartOffset"]
+
+
+def reassign(c, topic, replicas):
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Replicas": replicas}]}]
+    ask(c.brokers[1], "AlterPartitionReassignments", 0, {"TimeoutMs": 10_000, "Topics": topics})
+    eventually(
+        "the replicas have moved",
+        lambda: all(sorted(c.partition(topic, at=id)["isr"]) == sorted(replicas) for id in c.brokers),
+        30,
+    )
+
+
+def test_a_partition_starts_with_its_first_fetch_although_another_fills_that(c, g):
+    g.topic = topic_on(c, g, [[1], [1]])
+    g.produce(1, 1)
+    member = g.join()
+    member.acquire(MaxRecords=1)
+    # A fetch in this session epoch begins with partition 0.
+    while member.session < 13:
+        member.fetch(MaxRecords=0)
+    assert member.poll(partition=1, MaxRecords=1) == [[1, 1, 1]]
+    eventually("partition 1 has a start", lambda: start_offset(g, 1) == 0, 30)
+
+
+def test_a_reset_to_minus_one_applies_the_configured_start(g):
+    g.produce(3)
+    for offset in (2, -1):
+        assert results(g.reset(offset))[0]["ErrorCode"] == 0
+        assert start_offset(g, 0) == offset
+    assert g.join().acquire() == [[0, 2, 1]]
+
+
+def test_moving_a_follower_disturbs_no_lock_and_no_waiting_fetch(c, g):
+    g.topic = topic_on(c, g, [[1, 2]])
+    g.produce(4)
+    holder, waiter = g.join(), g.join()
+    waiter.connection = g.x.new(timeout=90)
+    assert holder.acquire() == [[0, 3, 1]]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(waiter.poll, MaxWaitMs=600_000)
+        for offset, follower in enumerate((3, 2)):
+            reassign(c, g.topic.name, [1, follower])
+            assert acknowledged(holder, (offset, offset, ACCEPT)) == 0
+        g.produce(1)
+        assert waiting.result() == [[4, 4, 1]]
+
+
+def test_an_acknowledgement_stores_only_its_change(c, g):
+    def stored_bytes():
+        return sum(it.stat().st_size for it in coordinator(c).data.glob("**/__consumer_offsets-0/*.log"))
+
+    g.produce(2000)
+    member = g.join()
+    member.acquire()
+    assert acknowledged(member, (0, 999, *[RELEASE, *[ACCEPT] * 9] * 100)) == 0
+    before = stored_bytes()
+    for offset in range(1000, 1100):
+        assert acknowledged(member, (offset, offset, ACCEPT if offset % 10 else RELEASE)) == 0
+    assert 0 < stored_bytes() - before < 100 * 200
+
+
+@pytest.mark.parametrize(("limit", "code"), [("max_message_bytes", 0), ("internal_segment_bytes", -1)])
+def test_a_large_state_stops_no_delivery(c, g, limit, code):
+    def set_limit(value):
+        assert configure(coordinator(c), TOPIC, "__consumer_offsets", **{limit: value})[0] == 0
+        # Every broker has applied the limit once it knows a later topic.
+        g.x.topic()
+
+    g.produce(4000)
+    first = g.join()
+    set_limit(65_536)
+    try:
+        first.acquire()
+        assert acknowledged(first, (0, 3999, *[RELEASE, ACCEPT] * 2000)) == code
+        first.leave()
+        second = g.join()
+        assert acknowledged(second, *([low, high, ACCEPT] for low, high, _ in second.acquire())) == 0
+        assert g.lag() == 0
+        if code:
+            eventually("a warning", lambda: "it is too large" in c.brokers[1].log(), 10)
+    finally:
+        set_limit(None)
+
+
+@pytest.mark.parametrize("added", [50, pytest.param(200, marks=pytest.mark.slow)])
+def test_the_records_after_an_unclean_election_are_delivered(c, g, added):
+    g.topic = topic_on(c, g, [[1, 2]], min_insync_replicas=1)
+    g.produce(10)
+    member = g.join()
+    c.brokers[2].stop()
+    g.produce(100)
+    assert member.acquire() == [[0, 109, 1]]
+    assert acknowledged(member, (0, 109, ACCEPT)) == 0
+    c.brokers[1].stop()
+    c.brokers[2].start()
+    c.brokers[2].ready()
+    eventually("an unclean election", lambda: elect(c.brokers[2], g.topic.name, unclean=True) == 0, 30)
+    g.x.conns.pop(1).s.close()
+    records = batch(added, ts=int(time.time() * 1000))
+    eventually("a write", lambda: g.x.produce(g.topic, records, at=1)["ErrorCode"] == 0, 30)
+    member.connection, member.session = g.x.new(1), 0
+    assert member.acquire() == [[10, 9 + added, 1]]
+
+
+def test_members_take_turns_when_one_batch_fills_the_window(g):
+    def work(member):
+        held = []
+        while not done.is_set():
+            held = member.poll(*([low, high, ACCEPT] for low, high, _ in held), MaxWaitMs=500)
+            served.extend(member.id for _ in held)
+            if len(served) == 45:
+                done.set()
+
+    g.configure(partition_max_record_locks=150)
+    g.produce(*[150] * 45)
+    members, served, done = [g.join() for _ in range(3)], [], threading.Event()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        workers = pool.map(work, members)
+        done.wait(60)
+        done.set()
+        list(workers)
+    assert min(served.count(it.id) for it in members) >= 5
 
 
 @pytest.mark.parametrize(

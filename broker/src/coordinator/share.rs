@@ -5,11 +5,14 @@ use std::fmt;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use minikafka_group::share::{ShareLeader, ShareOutput, ShareSettings, StartAt, StateCall, StateRequest};
+use minikafka_group::share::{
+    STATE_TOO_LARGE, ShareLeader, ShareOutput, ShareSettings, StartAt, StateCall, StateRequest,
+};
 use minikafka_group::{Body, Caller};
 use minikafka_model::config::keys;
 use minikafka_model::metric::broker as metric;
@@ -17,7 +20,7 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicParti
 use minikafka_node::Scrape;
 use minikafka_proto::replica::transaction_call::Operation;
 use minikafka_proto::replica::{HighWatermarks, ShareState, TransactionResult};
-use minikafka_replication::{Isolation, ListOffsetsResult, OffsetSpec};
+use minikafka_replication::{Isolation, ListOffsetsResult, NotServed, OffsetSpec};
 use minikafka_wire::consumer_offsets::SharePartitionState;
 use minikafka_wire::embedded;
 use parking_lot::Mutex;
@@ -30,6 +33,7 @@ use crate::fetcher::FetcherContext;
 
 /// Keeps a call for high watermarks far below the size limit of a message.
 const PARTITIONS_PER_CALL: usize = 10_000;
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 type Leader = ShareLeader<oneshot::Sender<ErrorCode>>;
 type StateResult = Result<Option<SharePartitionState>, ErrorCode>;
@@ -44,6 +48,7 @@ pub(crate) struct SharePartitionManager {
     queued_calls: tokio::sync::Mutex<mpsc::UnboundedReceiver<StateCall>>,
     timer_changed: Notify,
     last_connection: AtomicU64,
+    next_warning: Mutex<Mono>,
 }
 
 impl fmt::Debug for SharePartitionManager {
@@ -83,6 +88,7 @@ impl SharePartitionManager {
             queued_calls: queued.into(),
             timer_changed: Notify::new(),
             last_connection: AtomicU64::new(0),
+            next_warning: Mutex::default(),
         }
     }
 
@@ -101,12 +107,10 @@ impl SharePartitionManager {
         self.groups.config().share_settings(group, &self.context.metadata.load())
     }
 
-    /// Returns the epoch in which this broker leads a partition.
-    pub(crate) fn leader_epoch(&self, at: TopicPartition) -> Result<LeaderEpoch, ErrorCode> {
-        match self.context.replicas.get(at).and_then(|hosted| hosted.lock().replica.leader()) {
-            Some((leader, epoch)) if leader == self.context.id => Ok(epoch),
-            _ => Err(ErrorCode::NotLeaderOrFollower),
-        }
+    /// Returns the epoch since which this broker has led a partition without a gap.
+    pub(crate) fn leader_since(&self, at: TopicPartition) -> Result<LeaderEpoch, ErrorCode> {
+        let since = self.context.replicas.get(at).and_then(|hosted| hosted.lock().replica.leader_since());
+        since.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// Runs one step of the state machine, and delivers its outputs.
@@ -143,6 +147,7 @@ impl SharePartitionManager {
     }
 
     async fn call(&self, mut call: StateCall) {
+        let is_write = call.write.is_some();
         let result = async {
             let (group, at, leader_epoch) = (&*call.group, call.at, call.leader_epoch);
             let request = match call.write.take() {
@@ -167,11 +172,46 @@ impl SharePartitionManager {
                 .ok_or(ErrorCode::NetworkException)
                 .and_then(decode_result)
         };
-        let result = result.await;
-        if let Err(code) = result {
-            tracing::debug!("Share group {:?} cannot load or store {:?}: {code}", call.group, call.at);
+        let mut result = result.await;
+        let mut epochs = Vec::new();
+        match result {
+            Ok(None) => {}
+            Ok(Some(_)) => {
+                let hosted = self.context.replicas.get(call.at);
+                match hosted.and_then(|it| it.lock().replica.epoch_starts(call.leader_epoch)) {
+                    Some(starts) => epochs = starts,
+                    None => result = Err(ErrorCode::NotLeaderOrFollower),
+                }
+            }
+            Err(code) if code == STATE_TOO_LARGE || (is_write && call.keeps_failing) => {
+                self.warn(&call, code)
+            }
+            Err(code) => {
+                tracing::debug!("Share group {:?} cannot load or store {:?}: {code}", call.group, call.at);
+            }
         }
-        self.update(|leader, now| leader.complete(now, &call, result));
+        self.update(|leader, now| leader.complete_with(now, &call, result, &epochs));
+    }
+
+    fn warn(&self, call: &StateCall, code: ErrorCode) {
+        let now = self.context.clock.mono();
+        let mut next_warning = self.next_warning.lock();
+        let image = self.context.metadata.load();
+        let Some(topic) = image.topic_name(call.at.topic).filter(|_| *next_warning <= now) else { return };
+        *next_warning = now.after(WARNING_INTERVAL);
+        let reason = match code {
+            STATE_TOO_LARGE => "it is too large. Raise segment.bytes and max.message.bytes of \
+                                __consumer_offsets to 1 MiB"
+                .to_owned(),
+            _ => {
+                format!("{code}. Retrying; check the group's coordinator with `minikafka explain --cluster`")
+            }
+        };
+        let StateCall { group, at, .. } = call;
+        tracing::warn!(
+            "Share group {group:?} cannot store its state of {topic}-{}: {reason}",
+            at.partition.0
+        );
     }
 
     fn coordinator_of(&self, group: &str) -> Option<(BrokerId, LeaderEpoch)> {
@@ -186,7 +226,10 @@ impl SharePartitionManager {
         let hosted = replicas.get(call.at).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let look_up = |spec| {
             let replica = &hosted.lock().replica;
-            replica.list_offsets_with(Some(call.leader_epoch), spec, false, Isolation::ReadUncommitted)
+            if replica.leader_since() != Some(call.leader_epoch) {
+                return ListOffsetsResult::Refused(NotServed::NotLeader);
+            }
+            replica.list_offsets_with(None, spec, false, Isolation::ReadUncommitted)
         };
         // It comes first, so that no record falls between it and a search that finds nothing.
         let latest = look_up(OffsetSpec::Latest);

@@ -36,6 +36,8 @@ pub struct Context<'a, R, E> {
     pub high_watermark: Offset,
     /// The records of an operation are appended atomically if they fit in a batch of this size.
     pub max_batch_bytes: usize,
+    /// A larger record gets a batch of its own. The shard fails if that exceeds this size.
+    pub segment_bytes: usize,
     /// Whether everything that was loaded is known to be committed.
     pub load_committed: bool,
     /// Whether the high watermark has been stuck for longer than the write timeout.

@@ -93,6 +93,8 @@ pub struct LeaderLog {
     pub end: Offset,
     /// The size limit of a batch.
     pub max_batch_bytes: usize,
+    /// The size limit of a batch with a single record.
+    pub segment_bytes: usize,
 }
 
 impl LeaderLog {
@@ -104,13 +106,14 @@ impl LeaderLog {
             return None;
         }
         let bounds = replica.bounds()?;
-        let max_batch_bytes = max_message_bytes.min(replica.log()?.config().segment_bytes as usize);
+        let segment_bytes = replica.log()?.config().segment_bytes as usize;
         Some(LeaderLog {
             epoch: replica.leader_since()?,
             current_leader: (broker, epoch),
             high_watermark: bounds.high_watermark,
             end: bounds.log_end,
-            max_batch_bytes,
+            max_batch_bytes: max_message_bytes.min(segment_bytes),
+            segment_bytes,
         })
     }
 }

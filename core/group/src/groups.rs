@@ -95,8 +95,8 @@ impl Groups {
         let Group::Share(group) = group else {
             return self.offsets.of_group(id).map(|(topic, index, it)| (topic, index, it.offset)).collect();
         };
-        let named = group.states.iter().filter_map(|((topic, index), state)| {
-            Some((&**self.image.topic_name(TopicId(*topic))?, *index, state.start_offset))
+        let named = group.states.iter().filter_map(|((topic, index), stored)| {
+            Some((&**self.image.topic_name(TopicId(*topic))?, *index, stored.state.start_offset))
         });
         Vec::from_iter(BTreeSet::from_iter(named))
     }

@@ -11,8 +11,8 @@ use minikafka_model::batch::Marker;
 use minikafka_wire::codec::Codec;
 use minikafka_wire::consumer_offsets::{
     ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
-    OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey,
-    SharePartitionState, TargetAssignment, TargetAssignmentMetadata,
+    OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey, ShareUpdateKey,
+    TargetAssignment, TargetAssignmentMetadata,
 };
 use minikafka_wire::{WireError, embedded};
 
@@ -23,9 +23,9 @@ use crate::group::Group;
 use crate::offsets::Offsets;
 use crate::record::{
     CLASSIC_GROUP, CONSUMER_GROUP, CURRENT, LEGACY_OFFSET, MEMBER, OFFSET, REGEX, SHARE_GROUP, SHARE_MEMBER,
-    SHARE_PARTITION, TARGET, TARGET_EPOCH, newest_version,
+    SHARE_PARTITION, SHARE_UPDATE, TARGET, TARGET_EPOCH, newest_version,
 };
-use crate::share::{ShareGroup, ShareMember};
+use crate::share::{ShareGroup, ShareMember, StateRecords};
 
 /// A record of `__consumer_offsets` that cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,7 @@ struct GroupRecords {
     regexes: BTreeMap<String, ResolvedRegex>,
     share: Option<ShareGroupMetadata>,
     share_members: BTreeMap<String, ShareMemberMetadata>,
-    share_states: BTreeMap<Partition, SharePartitionState>,
+    share_states: BTreeMap<Partition, StateRecords>,
 }
 
 fn decode<T: Codec>(kind: i16, value: Option<Bytes>) -> Result<Option<T>, ReplayError> {
@@ -111,7 +111,8 @@ impl Loader {
             | REGEX
             | SHARE_MEMBER
             | SHARE_GROUP
-            | SHARE_PARTITION) => {
+            | SHARE_PARTITION
+            | SHARE_UPDATE) => {
                 let GroupKey { group } = embedded::decode(key, false)?;
                 let records = self.groups.entry(group.clone()).or_default();
                 // Without the copy, a member's metadata would keep the entire read buffer alive.
@@ -147,10 +148,20 @@ impl GroupRecords {
             SHARE_MEMBER => set_item(&mut self.share_members, key, decode(kind, value)?)?,
             SHARE_PARTITION => {
                 let SharePartitionKey { topic_id, partition, .. } = embedded::decode(key, false)?;
+                let key = (topic_id, partition);
                 match decode(kind, value)? {
-                    Some(state) => self.share_states.insert((topic_id, partition), state),
-                    None => self.share_states.remove(&(topic_id, partition)),
-                };
+                    Some(state) => self.share_states.entry(key).or_default().replay_snapshot(state),
+                    None => drop(self.share_states.remove(&key)),
+                }
+            }
+            SHARE_UPDATE => {
+                let ShareUpdateKey { topic_id, partition, slot, .. } = embedded::decode(key, false)?;
+                let key = (topic_id, partition);
+                if let Some(update) = decode(kind, value)? {
+                    self.share_states.entry(key).or_default().replay_update(slot, update);
+                } else if let Some(records) = self.share_states.get_mut(&key) {
+                    records.remove_update(slot);
+                }
             }
             _ => set_item(&mut self.regexes, key, decode(kind, value)?)?,
         }
@@ -158,13 +169,16 @@ impl GroupRecords {
     }
 
     fn assemble(self) -> Group {
-        if let Some(metadata) = self.share {
+        if let Some(ShareGroupMetadata { epoch, metadata_hash, unstarted }) = self.share {
             let members =
                 self.share_members.into_iter().map(|(id, it)| (id, ShareMember::from(it))).collect();
+            let states = self.share_states.into_iter().filter_map(|(key, it)| Some((key, it.assemble()?)));
             return Group::Share(ShareGroup {
-                metadata,
+                epoch,
+                metadata_hash,
                 members,
-                states: self.share_states,
+                states: states.collect(),
+                unstarted: from_ids(&unstarted),
                 hashed_version: None,
             });
         }

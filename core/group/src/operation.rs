@@ -75,9 +75,21 @@ impl Operation<'_, '_> {
 
     /// Checks that `bytes` of records fit in a batch. Kafka has no better error code for this.
     pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ErrorCode> {
+        if self.batch_size(bytes) <= self.cx.max_batch_bytes {
+            Ok(())
+        } else {
+            Err(ErrorCode::UnknownServerError)
+        }
+    }
+
+    /// Whether the log accepts a record with this value, in a batch that may exceed `max.message.bytes`.
+    pub(crate) fn fits_segment(&self, value: &impl Codec) -> bool {
+        embedded::encode(value, 0, true).is_ok_and(|it| self.batch_size(it.len()) <= self.cx.segment_bytes)
+    }
+
+    fn batch_size(&self, record_bytes: usize) -> usize {
         const HEADERS: usize = 256;
-        let fits = bytes + self.group_id.len() + HEADERS <= self.cx.max_batch_bytes;
-        if fits { Ok(()) } else { Err(ErrorCode::UnknownServerError) }
+        record_bytes + self.group_id.len() + HEADERS
     }
 
     /// Generates a classic member id: `prefix`, a dash and a random UUID.

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use minikafka_model::Uuid;
-use minikafka_wire::consumer_offsets::{GroupItemKey, GroupKey, OffsetKey, SharePartitionKey};
+use minikafka_wire::consumer_offsets::{
+    GroupItemKey, GroupKey, OffsetKey, SharePartitionKey, ShareUpdateKey,
+};
 use minikafka_wire::{WireError, embedded};
 
 pub(crate) const LEGACY_OFFSET: i16 = 0;
@@ -18,6 +20,7 @@ pub(crate) const SHARE_GROUP: i16 = 11;
 pub(crate) const REGEX: i16 = 16;
 /// Kafka keeps this state in a topic of its own. The number is far from those that it uses here.
 pub(crate) const SHARE_PARTITION: i16 = 1000;
+pub(crate) const SHARE_UPDATE: i16 = 1001;
 
 /// The newest value version of a record type. It is also the only flexible one.
 pub(crate) fn newest_version(kind: i16) -> i16 {
@@ -35,6 +38,8 @@ pub(crate) enum Key<'a> {
     Item(i16, &'a str),
     /// A topic id and a partition.
     SharePartition((Uuid, i32)),
+    /// The same, and a slot.
+    ShareUpdate((Uuid, i32), i16),
 }
 
 impl Key<'_> {
@@ -46,6 +51,9 @@ impl Key<'_> {
             }
             Key::SharePartition((topic_id, partition)) => {
                 embedded::encode(&SharePartitionKey { group, topic_id, partition }, SHARE_PARTITION, false)
+            }
+            Key::ShareUpdate((topic_id, partition), slot) => {
+                embedded::encode(&ShareUpdateKey { group, topic_id, partition, slot }, SHARE_UPDATE, false)
             }
             Key::Group(kind) => embedded::encode(&GroupKey { group }, kind, false),
             Key::Item(kind, item) => {

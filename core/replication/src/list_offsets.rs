@@ -102,6 +102,13 @@ impl Replica {
         })
     }
 
+    /// The first offset of each epoch of the log, if this replica has led without a gap from `since` on and
+    /// has not lost the end of its log.
+    pub fn epoch_starts(&self, since: LeaderEpoch) -> Option<Vec<(LeaderEpoch, Offset)>> {
+        let replica = self.state().filter(|it| self.leader_since() == Some(since) && !it.has_lost_tail())?;
+        Some(replica.log.epochs().entries().iter().map(|it| (it.epoch, it.start)).collect())
+    }
+
     /// OffsetForLeaderEpoch for one partition.
     pub fn end_of_epoch(&self, leader_epoch: Option<LeaderEpoch>, epoch: LeaderEpoch) -> EpochEndResult {
         match self.readable_state(leader_epoch, false) {

@@ -83,7 +83,7 @@ impl Broker {
             Input::Message(_, Message::GroupResponse { stream, result, .. })
                 if self.shares.awaits(stream) =>
             {
-                self.shares.complete(&self.cx, stream, *result);
+                self.complete_share_call(stream, *result);
             }
             Input::Message(from, message @ Message::GroupRequest { .. }) => {
                 self.receive_from_client(from, &message);

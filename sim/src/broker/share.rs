@@ -41,17 +41,22 @@ impl Shares {
         self.calls.contains_key(&stream)
     }
 
-    pub(super) fn complete(&mut self, cx: &Context, stream: StreamId, result: Result<Response, ErrorCode>) {
-        let call = self.calls.remove(&stream).expect("it is awaited");
-        self.leader.complete(cx.now(), &call, result.and_then(Response::try_into));
-    }
-
     pub(super) fn disconnect(&mut self, cx: &Context, stream: StreamId) {
         self.leader.disconnect(cx.now(), stream.0);
     }
 }
 
 impl Broker {
+    pub(super) fn complete_share_call(&mut self, stream: StreamId, result: Result<Response, ErrorCode>) {
+        let call = self.shares.calls.remove(&stream).expect("it is awaited");
+        let epochs = self.rt.get(call.at).and_then(|it| it.replica.borrow().epoch_starts(call.leader_epoch));
+        let result = match result.and_then(Response::try_into) {
+            Ok(Some(_)) if epochs.is_none() => Err(ErrorCode::NotLeaderOrFollower),
+            result => result,
+        };
+        self.shares.leader.complete_with(self.cx.now(), &call, result, &epochs.unwrap_or_default());
+    }
+
     pub(super) fn serve_share(&mut self, client: Node, stream: StreamId, request: &ShareRequest) {
         let response = self.try_serve_share(client, stream, request).unwrap_or(Some(ShareResponse::Failed));
         if let Some(response) = response {
@@ -68,9 +73,8 @@ impl Broker {
         let (now, at) = (self.cx.now(), request.at);
         let key = SessionKey::new(Some(SHARE_GROUP), Some(&request.member), stream.0)?;
         self.shares.leader.enter(now, &key, request.session_epoch)?;
-        let leader =
-            self.rt.get(at).and_then(|it| it.replica.borrow().leader()).filter(|(id, _)| *id == self.id);
-        let (_, epoch) = leader.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let since = self.rt.get(at).and_then(|it| it.replica.borrow().leader_since());
+        let epoch = since.ok_or(ErrorCode::NotLeaderOrFollower)?;
         if request.acknowledgements.is_empty() {
             self.shares.leader.change_session(now, &key, &[at], &[])?;
             return Ok(Some(ShareResponse::Acquired(epoch, self.acquire(&key, at, epoch)?)));
@@ -94,7 +98,7 @@ impl Broker {
         let handle = self.rt.get(at).expect("this broker leads it");
         let limit = ReadLimit { max_bytes: 4000, at_least_one: true };
         let fetch = ConsumerFetch {
-            leader_epoch: Some(epoch),
+            leader_epoch: None,
             position,
             last_epoch: None,
             follower_may_serve: false,

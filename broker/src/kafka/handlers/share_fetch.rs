@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::{Either, ready};
-use minikafka_group::share::{Acknowledgements, CLOSE_SESSION, OPEN_SESSION, SessionKey, ShareSettings};
+use minikafka_group::share::{
+    Acknowledgements, CLOSE_SESSION, OPEN_SESSION, STATE_TOO_LARGE, SessionKey, ShareSettings,
+};
 use minikafka_metadata::quota::QuotaType;
 use minikafka_model::acl::Operation;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, TopicPartition, Uuid};
@@ -205,7 +207,7 @@ impl ShareRequest {
             self.check(at)?;
             let (acknowledgements, (sender, receiver)) =
                 (Acknowledgements::new(batches, is_renew)?, oneshot::channel());
-            let leadership = (self.shares.leader_epoch(at), &self.settings);
+            let leadership = (self.shares.leader_since(at), &self.settings);
             self.shares.update(|it, now| {
                 it.acknowledge(now, (&self.key, at), leadership, &acknowledgements, sender);
             });
@@ -266,6 +268,10 @@ fn message(code: ErrorCode) -> Option<String> {
         }
         ErrorCode::InvalidRequest => {
             "The acknowledgements are malformed, or name records that were not delivered."
+        }
+        STATE_TOO_LARGE => {
+            "The group's state in this partition is too large for __consumer_offsets; see the broker's log. \
+             The acknowledgements may still take effect."
         }
         _ => return None,
     };

@@ -121,8 +121,8 @@ pub(crate) fn alter(
         let partition = |alter::RequestPartition { partition_index, start_offset }| {
             let (code, message) = match find(image, &topic_name, partition_index) {
                 None => (ErrorCode::UnknownTopicOrPartition, Some(UNKNOWN_PARTITION)),
-                Some(_) if start_offset < 0 => {
-                    (ErrorCode::InvalidRequest, Some("StartOffset can't be negative."))
+                Some(_) if start_offset < -1 => {
+                    (ErrorCode::InvalidRequest, Some("StartOffset can't be less than -1."))
                 }
                 Some(at) => {
                     offsets.push((at, Offset(start_offset)));

@@ -21,6 +21,8 @@ const FIRST_READ_BYTES: usize = 1 << 20;
 const MIN_READ_BYTES: usize = 16 << 10;
 /// The `ShareAcquireMode` in which `MaxRecords` is a strict limit (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
+/// How long a fetch leaves records to another one, which may be waiting for more bytes or for its connection.
+const MAX_YIELD: Duration = Duration::from_millis(20);
 
 /// Batches that have been read and not locked yet.
 struct Read {
@@ -41,6 +43,26 @@ struct Round<'a> {
     wait_at: Vec<(TopicPartition, Offset)>,
     /// Set if a position has moved although nothing was acquired.
     repeat: bool,
+    /// Whether to acquire records although it is another member's turn.
+    overtake: bool,
+    /// Set if records were left to another member.
+    has_yielded: bool,
+}
+
+/// A waiting fetch's claim to its turn.
+struct Queued<'a>(&'a ShareRequest);
+
+impl<'a> Queued<'a> {
+    fn new(share: &'a ShareRequest) -> Queued<'a> {
+        share.shares.update(|leader, _| leader.enqueue(&share.key));
+        Queued(share)
+    }
+}
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        self.0.shares.update(|leader, _| leader.dequeue(&self.0.key));
+    }
 }
 
 /// Returns the partitions that have acquired records or an error, after at most `max_wait_ms`.
@@ -59,6 +81,9 @@ pub(super) async fn read(
         sleep_until(deadline).await;
         return Responses::new();
     }
+    start_loads(share, partitions);
+    let mut queued = None;
+    let mut yield_until = None;
     loop {
         // Members that share a quota would add up their throttle times, until no acknowledgement is in time.
         if share.charge(0) > 0 {
@@ -67,6 +92,7 @@ pub(super) async fn read(
         let (sender, moved) = oneshot::channel();
         let is_open = share.shares.update(|leader, _| leader.park(&share.key, sender));
         let (mut round, is_last) = (Round::new(share, request), !is_open || Instant::now() >= deadline);
+        round.overtake = is_last || yield_until.is_some_and(|until| Instant::now() >= until);
         let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(round.bytes_left);
         if is_last || min_bytes <= 1 || round.has_bytes(partitions, min_bytes) {
             let responses = round.acquire_all(partitions);
@@ -74,6 +100,10 @@ pub(super) async fn read(
                 return responses;
             }
         }
+        queued.get_or_insert_with(|| Queued::new(share));
+        yield_until = round
+            .has_yielded
+            .then(|| yield_until.unwrap_or_else(|| deadline.min(Instant::now() + MAX_YIELD)));
         let mut watcher = share.fetch.replicas.watch_partitions();
         let is_parked =
             !round.repeat && round.wait_at.iter().all(|(at, position)| watcher.park(*at, *position));
@@ -84,7 +114,18 @@ pub(super) async fn read(
             moved = moved => if moved.is_err() {
                 return Responses::new();
             },
-            () = sleep_until(deadline) => {}
+            () = sleep_until(yield_until.unwrap_or(deadline)) => {}
+        }
+    }
+}
+
+/// The first load decides where `latest` is. It must not wait until busier partitions or a quota let a fetch
+/// reach the partition, or the records written meanwhile would be skipped. A read reports the errors.
+fn start_loads(share: &ShareRequest, partitions: &[TopicPartition]) {
+    let ShareRequest { key, settings, shares, .. } = share;
+    for at in shares.update(|leader, _| leader.unloaded(key, partitions)) {
+        if let Ok(since) = share.check(at).and_then(|()| shares.leader_since(at)) {
+            _ = shares.update(|leader, now| leader.position(now, (key, at), (since, settings)));
         }
     }
 }
@@ -106,6 +147,8 @@ impl<'a> Round<'a> {
                 .min(unsent),
             wait_at: Vec::new(),
             repeat: false,
+            overtake: false,
+            has_yielded: false,
         }
     }
 
@@ -140,7 +183,12 @@ impl<'a> Round<'a> {
     fn read(&mut self, at: TopicPartition) -> Result<Option<Read>, ErrorCode> {
         let ShareRequest { key, settings, shares, fetch, .. } = self.share;
         self.share.check(at)?;
-        let leader_epoch = shares.leader_epoch(at)?;
+        let leader_epoch = shares.leader_since(at)?;
+        // If the replica has been a follower meanwhile, its log may have other records.
+        let check_leadership = || match shares.leader_since(at) {
+            Ok(since) if since == leader_epoch => Ok(()),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        };
         let position =
             shares.update(|leader, now| leader.position(now, (key, at), (leader_epoch, settings)))?;
         let Some((from, record_bytes)) = position else { return Ok(None) };
@@ -159,7 +207,7 @@ impl<'a> Round<'a> {
                 Isolation::ReadUncommitted
             },
             params: ConsumerFetch {
-                leader_epoch: Some(leader_epoch),
+                leader_epoch: None,
                 position: from,
                 last_epoch: None,
                 follower_may_serve: false,
@@ -168,6 +216,7 @@ impl<'a> Round<'a> {
         };
         match fetch.replicas.read_counting(&request, false) {
             ReadResult::Records { records, aborted, stop, bounds, .. } => {
+                check_leadership()?;
                 self.wait_at.push((at, from.max(bounds.high_watermark)));
                 let aborted: Vec<_> =
                     aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
@@ -179,12 +228,7 @@ impl<'a> Round<'a> {
             ReadResult::OutOfRange => {
                 let hosted = fetch.replicas.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;
                 let bounds = hosted.lock().replica.bounds().ok_or(ErrorCode::KafkaStorageError)?;
-                // A follower may have truncated its log since the read.
-                shares
-                    .leader_epoch(at)
-                    .ok()
-                    .filter(|it| *it == leader_epoch)
-                    .ok_or(ErrorCode::NotLeaderOrFollower)?;
+                check_leadership()?;
                 shares.update(|leader, now| {
                     leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end);
                 });
@@ -205,6 +249,10 @@ impl<'a> Round<'a> {
             self.repeat = true;
             return None;
         }
+        if !shares.update(|leader, _| leader.take_turn((key, at), self.overtake)) {
+            self.has_yielded = true;
+            return None;
+        }
         let fetched = (read.leader_epoch, read.from, &read.batches[..]);
         let acquired = shares.update(|leader, now| leader.acquire(now, (key, at), fetched, self.limits));
         if acquired.count == 0 {
@@ -218,7 +266,7 @@ impl<'a> Round<'a> {
             if acquired.is_isolated { 0 } else { self.limits.max_records - acquired.count };
         (self.bytes_left, self.limits.has_records) = (self.bytes_left.saturating_sub(bytes), true);
         Some(PartitionResponse {
-            // Locks hold within one leader epoch. Kafka names the leader only in errors.
+            // Locks hold while this epoch stays. Kafka names the leader only in errors.
             current_leader: LeaderIdAndEpoch {
                 leader_id: shares.broker().0,
                 leader_epoch: read.leader_epoch.0,

@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, split_batches};
-use minikafka_model::{Offset, ProducerId};
+use minikafka_model::{LeaderEpoch, Offset, ProducerId};
 
 /// One batch of the log.
 #[derive(Debug, Clone)]
 pub struct LogBatch {
     pub(super) offsets: Range<i64>,
+    pub(super) leader_epoch: Option<LeaderEpoch>,
     /// False for markers, aborted records and batches that compaction has emptied.
     pub(super) is_deliverable: bool,
     pub(super) bytes: Bytes,
@@ -26,7 +27,8 @@ impl LogBatch {
                     header.producer_id == Some(*producer) && (*first..*marker).contains(&header.base_offset)
                 });
             let is_deliverable = header.count > 0 && !header.is_control() && !is_aborted;
-            Some(LogBatch { offsets: header.base_offset.0..header.next_offset().0, is_deliverable, bytes })
+            let offsets = header.base_offset.0..header.next_offset().0;
+            Some(LogBatch { offsets, leader_epoch: header.leader_epoch, is_deliverable, bytes })
         };
         // Skipping an unreadable batch would archive its offsets as a gap.
         records.into_iter().flat_map(split_batches).map_while(|bytes| batch(bytes.ok()?)).collect()

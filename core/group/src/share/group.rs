@@ -6,7 +6,7 @@ use minikafka_metadata::Image;
 use minikafka_model::config::GroupKey;
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, MemberStatus, Rebalance, RebalanceCause};
 use minikafka_model::{ErrorCode, Mono};
-use minikafka_wire::consumer_offsets::{ShareGroupMetadata, ShareMemberMetadata, SharePartitionState};
+use minikafka_wire::consumer_offsets::{ShareGroupMetadata, ShareMemberMetadata};
 use minikafka_wire::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest as Request, ShareGroupHeartbeatResponse as Response,
     TopicPartitions,
@@ -14,6 +14,7 @@ use minikafka_wire::share_group_heartbeat::{
 use minikafka_wire::{embedded, share_group_describe};
 
 use super::assignor::assign;
+use super::stored::StoredState;
 use crate::consumer::partitions::{Partition, Partitions, by_id, hash_topics, named};
 use crate::limits::{MAX_NAME_BYTES, MAX_SHARE_MEMBER_ID_BYTES};
 use crate::message::{Caller, Rejection};
@@ -41,9 +42,12 @@ impl From<ShareMemberMetadata> for ShareMember {
 
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroup {
-    pub(crate) metadata: ShareGroupMetadata,
+    pub(crate) epoch: i32,
+    pub(crate) metadata_hash: i64,
     pub(crate) members: BTreeMap<String, ShareMember>,
-    pub(crate) states: BTreeMap<Partition, SharePartitionState>,
+    pub(crate) states: BTreeMap<Partition, StoredState>,
+    /// The partitions that start at `share.auto.offset.reset`, unless they have a state by now.
+    pub(crate) unstarted: Partitions,
     /// The topics version at which the hash of the subscribed topics was last checked.
     pub(crate) hashed_version: Option<u64>,
 }
@@ -114,7 +118,7 @@ impl ShareGroup {
             self.raise_epoch(op);
             return Ok(Response { member_id: Some(id), member_epoch: LEAVE, ..Response::default() });
         }
-        if epoch > self.metadata.epoch {
+        if epoch > self.epoch {
             let text = format!("Member {id} has an epoch above that of the group. It must rejoin.");
             return Err((ErrorCode::FencedMemberEpoch, text));
         }
@@ -122,7 +126,7 @@ impl ShareGroup {
         self.upsert(op, caller, request)?;
         self.follow_topics(op);
         let member = self.members.get_mut(&id).expect("it exists or was just added");
-        member.epoch = self.metadata.epoch;
+        member.epoch = self.epoch;
         member.session = Session::start(op, op.setting(&GroupKey::SHARE_SESSION_TIMEOUT));
         let topics = || by_id(&member.assigned).into_iter();
         let assignment = (is_full || epoch != member.epoch).then(|| Assignment {
@@ -168,7 +172,7 @@ impl ShareGroup {
         op.write_encoded(Key::Item(SHARE_MEMBER, &id), Ok(Some(value)));
         self.members.entry(id.clone()).or_default().metadata = metadata;
         if let Some(cause) = cause {
-            op.record_rebalance(self.metadata.epoch, cause, Some(&id), None);
+            op.record_rebalance(self.epoch, cause, Some(&id), None);
             self.raise_epoch(op);
         }
         Ok(())
@@ -177,7 +181,7 @@ impl ShareGroup {
     fn remove(&mut self, op: &mut Operation, id: &str, cause: RebalanceCause) {
         self.members.remove(id);
         op.tombstone(Key::Item(SHARE_MEMBER, id));
-        op.record_rebalance(self.metadata.epoch, cause, Some(id), None);
+        op.record_rebalance(self.epoch, cause, Some(id), None);
     }
 
     pub(crate) fn tick(&mut self, op: &mut Operation) {
@@ -194,22 +198,37 @@ impl ShareGroup {
         hash_topics(self.subscribed_topics(), op.cx.image)
     }
 
-    fn follow_topics(&mut self, op: &mut Operation) {
-        if self.hashed_version != Some(op.topics_version)
-            && self.hash_topics(op) != self.metadata.metadata_hash
-        {
-            op.record_rebalance(self.metadata.epoch, RebalanceCause::TopicsChanged, None, None);
+    pub(super) fn follow_topics(&mut self, op: &mut Operation) {
+        if self.hashed_version == Some(op.topics_version) {
+            return;
+        }
+        if self.hash_topics(op) != self.metadata_hash {
+            op.record_rebalance(self.epoch, RebalanceCause::TopicsChanged, None, None);
             self.raise_epoch(op);
+        } else if self.initialize_partitions(op) {
+            self.store_metadata(op);
         }
     }
 
+    pub(super) fn store_metadata(&mut self, op: &mut Operation) {
+        self.unstarted.retain(|key| !self.states.contains_key(key));
+        let ShareGroup { epoch, metadata_hash, .. } = *self;
+        let mut metadata = ShareGroupMetadata { epoch, metadata_hash, unstarted: by_id(&self.unstarted) };
+        // The next coordinator then takes them for added partitions, or for those of a new topic.
+        if !op.fits_segment(&metadata) {
+            metadata.unstarted.clear();
+        }
+        op.write(Key::Group(SHARE_GROUP), &metadata);
+    }
+
     fn raise_epoch(&mut self, op: &mut Operation) {
-        self.metadata =
-            ShareGroupMetadata { epoch: self.metadata.epoch + 1, metadata_hash: self.hash_topics(op) };
-        op.write(Key::Group(SHARE_GROUP), &self.metadata);
+        self.epoch += 1;
+        self.metadata_hash = self.hash_topics(op);
+        self.initialize_partitions(op);
+        self.store_metadata(op);
         self.assign(op.cx.image);
         if !self.members.is_empty() {
-            op.record_assignment(GroupType::Share, self.metadata.epoch, self.members.len());
+            op.record_assignment(GroupType::Share, self.epoch, self.members.len());
         }
     }
 
@@ -244,8 +263,8 @@ impl ShareGroup {
         };
         DescribedGroup {
             group_state: self.state().to_string(),
-            group_epoch: self.metadata.epoch,
-            assignment_epoch: self.metadata.epoch,
+            group_epoch: self.epoch,
+            assignment_epoch: self.epoch,
             assignor_name: "simple".to_owned(),
             members: self.members.iter().map(member).collect(),
             ..DescribedGroup::default()
@@ -265,7 +284,7 @@ impl ShareGroup {
         GroupStatus {
             group_type: GroupType::Share,
             state: self.state(),
-            epoch: self.metadata.epoch,
+            epoch: self.epoch,
             leader: None,
             members: self.members.iter().map(member).collect(),
             waits: Vec::new(),

@@ -2,6 +2,9 @@
 //!
 //! A fetch has two steps, so that the log is read without a lock on this state: [`ShareLeader::position`] says
 //! where to read, and [`ShareLeader::acquire`] locks the records that are still available.
+//!
+//! Every `leader_epoch` here is the first epoch of the replica's unbroken leadership. Moving a follower raises
+//! the partition's epoch but not that one, and so ends no lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -59,6 +62,12 @@ struct Session<W> {
     next_epoch: i32,
     partitions: BTreeSet<TopicPartition>,
     parked: Option<W>,
+    /// The broker's count of acquired records when the member last got some. The lowest has the next turn.
+    last_served: i64,
+    /// Whether its fetch waits for records, and claims its turn.
+    is_queued: bool,
+    /// Whether its fetch has left records to another member.
+    has_yielded: bool,
 }
 
 #[derive(Debug)]
@@ -103,7 +112,15 @@ impl<W> ShareLeader<W> {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
             let new = || Group { sessions: BTreeMap::new(), partitions: BTreeMap::new() };
-            let session = Session { connection: 0, next_epoch: 0, partitions: BTreeSet::new(), parked: None };
+            let session = Session {
+                connection: 0,
+                next_epoch: 0,
+                partitions: BTreeSet::new(),
+                parked: None,
+                last_served: 0,
+                is_queued: false,
+                has_yielded: false,
+            };
             let group = self.groups.entry(Arc::clone(&key.group)).or_insert_with(new);
             group.sessions.insert(Arc::clone(&key.member), session);
             self.sessions += 1;
@@ -206,6 +223,57 @@ impl<W> ShareLeader<W> {
         session.map(|it| it.parked = Some(request)).is_some()
     }
 
+    /// Makes members that were served more recently yield to this one, until [`ShareLeader::dequeue`].
+    pub fn enqueue(&mut self, key: &SessionKey) {
+        if let Some(session) = self.session(key) {
+            session.is_queued = true;
+        }
+    }
+
+    /// Ends the wait of a fetch, and wakes those that have yielded.
+    pub fn dequeue(&mut self, key: &SessionKey) {
+        let Some(group) = self.groups.get_mut(&key.group) else { return };
+        for (member, session) in &mut group.sessions {
+            session.is_queued &= *member != key.member;
+            if std::mem::take(&mut session.has_yielded) {
+                self.shared
+                    .outputs
+                    .extend(session.parked.take().map(|it| ShareOutput::Complete(it, ErrorCode::None)));
+            }
+        }
+    }
+
+    /// Whether the member may acquire records now, or must leave them to one that has waited longer. Otherwise
+    /// the fetch whose acknowledgements free the window would always fill it again. With `overtake`, the others
+    /// have not used their turn in time, and lose it until their next fetch.
+    pub fn take_turn(&mut self, (key, at): (&SessionKey, TopicPartition), overtake: bool) -> bool {
+        let Some(group) = self.groups.get_mut(&key.group) else { return true };
+        let last_served = group.sessions.get(&key.member).map_or(0, |it| it.last_served);
+        let mut ahead = group
+            .sessions
+            .values_mut()
+            .filter(|it| it.is_queued && it.last_served < last_served && it.partitions.contains(&at));
+        if overtake {
+            ahead.for_each(|it| it.is_queued = false);
+            return true;
+        }
+        let must_yield = ahead.next().is_some();
+        if let Some(session) = self.session(key) {
+            session.has_yielded |= must_yield;
+        }
+        !must_yield
+    }
+
+    /// Returns those of `partitions` for which no [`ShareLeader::position`] has started a load.
+    pub fn unloaded(&self, key: &SessionKey, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
+        let group = self.groups.get(&key.group);
+        partitions
+            .iter()
+            .copied()
+            .filter(|at| group.is_some_and(|it| !it.partitions.contains_key(at)))
+            .collect()
+    }
+
     /// Returns where to read, and the expected size of a record. It is `None` while the state is being loaded
     /// or too many records are in flight.
     ///
@@ -248,7 +316,12 @@ impl<W> ShareLeader<W> {
             shared.counts.acquired += acquired.count;
             Some(acquired)
         });
-        acquired.flatten().unwrap_or_default()
+        let acquired = acquired.flatten().unwrap_or_default();
+        let total = self.shared.counts.acquired;
+        if let Some(session) = self.session(key).filter(|_| acquired.count > 0) {
+            session.last_served = total;
+        }
+        acquired
     }
 
     /// Moves the position into the log, after a read found it out of range.
@@ -271,7 +344,21 @@ impl<W> ShareLeader<W> {
         call: &StateCall,
         result: Result<Option<SharePartitionState>, ErrorCode>,
     ) {
-        self.update(now, &call.group, call.at, |it, shared| it.complete((call.id, now), result, shared));
+        self.complete_with(now, call, result, &[]);
+    }
+
+    /// Like [`ShareLeader::complete`], and checks a loaded state against the first offset of each leader epoch
+    /// of the log, to notice an unclean election.
+    pub fn complete_with(
+        &mut self,
+        now: Mono,
+        call: &StateCall,
+        result: Result<Option<SharePartitionState>, ErrorCode>,
+        epochs: &[(LeaderEpoch, Offset)],
+    ) {
+        self.update(now, &call.group, call.at, |it, shared| {
+            it.complete((call.id, now), result, epochs, shared)
+        });
     }
 
     /// Expires locks and waits, and repeats failed calls.

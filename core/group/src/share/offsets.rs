@@ -1,6 +1,6 @@
 //! The delivery state that the coordinator stores for each partition of a share group.
 //!
-//! Every write replaces the entire state. Three numbers keep an old write from replacing a newer one: the
+//! A leader always sends the entire state. Three numbers keep an old write from replacing a newer one: the
 //! state epoch changes when the state is created or reset, the leader epoch when another leader loads it, and
 //! the sequence orders the writes of one leader.
 
@@ -10,13 +10,14 @@ use minikafka_coordinator::{Outcome, SeededBug};
 use minikafka_metadata::Image;
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition, Uuid, seeded_bug};
 use minikafka_wire::consumer_offsets::SharePartitionState;
-use minikafka_wire::embedded;
 
 use super::group::ShareGroup;
 use crate::consumer::partitions::Partition;
 use crate::message::Response;
 use crate::operation::{Operation, Reply};
-use crate::record::Key;
+
+/// The error for a state that the offsets topic cannot hold. Repeating the write is futile.
+pub const STATE_TOO_LARGE: ErrorCode = ErrorCode::UnknownServerError;
 
 /// What a partition leader requests from the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,14 +54,15 @@ impl ShareGroup {
         let key = (at.topic.0, at.partition.0);
         match request {
             StateRequest::Load { leader_epoch, initial_offset } => {
-                let state = match self.states.get(&key) {
+                self.follow_topics(op);
+                let state = match self.delivery_state(key) {
                     Some(old) if old.leader_epoch > leader_epoch.0 => {
                         return Err(ErrorCode::FencedLeaderEpoch);
                     }
                     Some(old) => old.clone(),
+                    None if !self.unstarted.contains(&key) => return Err(ErrorCode::UnknownTopicOrPartition),
                     None if initial_offset.0 < 0 => return Err(ErrorCode::OffsetNotAvailable),
-                    None if self.subscribes_to(at.topic, op.cx.image) => new_state(op, initial_offset),
-                    None => return Err(ErrorCode::UnknownTopicOrPartition),
+                    None => new_state(op, initial_offset),
                 };
                 // The write also proves that this coordinator has not been deposed.
                 let state = SharePartitionState { leader_epoch: leader_epoch.0, ..state };
@@ -68,7 +70,7 @@ impl ShareGroup {
                 Ok(Outcome::AfterCommit(Response::ShareState(Some(state))))
             }
             StateRequest::Write(new) => {
-                let old = self.states.get(&key).filter(|old| old.state_epoch == new.state_epoch);
+                let old = self.delivery_state(key).filter(|old| old.state_epoch == new.state_epoch);
                 let old = old.ok_or(ErrorCode::FencedStateEpoch)?;
                 let is_fenced = new.leader_epoch < old.leader_epoch;
                 seeded_bug!(op.cx.seeded, ShareWriteNotFenced => let is_fenced = false);
@@ -83,8 +85,39 @@ impl ShareGroup {
         }
     }
 
-    fn subscribes_to(&self, topic: TopicId, image: &Image) -> bool {
-        image.topic_name(topic).is_some_and(|name| self.subscribed_topics().contains(&name.to_string()))
+    fn delivery_state(&self, key: Partition) -> Option<&SharePartitionState> {
+        self.states.get(&key).map(|stored| &stored.state)
+    }
+
+    /// The topics that the group has subscribed to or was reset in, unless their offsets were deleted since.
+    fn known_topics(&self) -> BTreeSet<Uuid> {
+        self.states.keys().chain(&self.unstarted).map(|(id, _)| *id).collect()
+    }
+
+    /// Decides where the group starts in subscribed partitions that are new to it. `share.auto.offset.reset`
+    /// applies only to a new topic. In a partition that is added later, `latest` would skip whatever is written
+    /// before the first fetch (KAFKA-20742). Returns whether `unstarted` has changed.
+    pub(super) fn initialize_partitions(&mut self, op: &mut Operation) -> bool {
+        let image = op.cx.image;
+        let known = self.known_topics();
+        let topics =
+            Vec::from_iter(self.subscribed_topics().into_iter().filter_map(|it| image.topic_by_name(it)));
+        let mut has_changed = false;
+        for topic in topics {
+            for key in topic.partitions.keys().map(|index| (topic.id.0, index.0)) {
+                if !known.contains(&topic.id.0) {
+                    has_changed |= self.unstarted.insert(key);
+                } else if !self.states.contains_key(&key) && !self.unstarted.contains(&key) {
+                    self.start_at(op, key, Offset(0));
+                }
+            }
+        }
+        has_changed
+    }
+
+    fn start_at(&mut self, op: &mut Operation, key: Partition, offset: Offset) {
+        let state = new_state(op, offset);
+        self.states.entry(key).or_default().replace(op, key, state);
     }
 
     fn store(
@@ -93,20 +126,18 @@ impl ShareGroup {
         key: Partition,
         new: SharePartitionState,
     ) -> Result<(), ErrorCode> {
-        // Leaders retry, so a log that cannot commit would grow without end.
-        if op.cx.stalled {
-            return Err(ErrorCode::CoordinatorNotAvailable);
+        require_progress(op)?;
+        // `max.message.bytes` does not apply: the window bounds the state, and members cannot tell its size.
+        if !op.fits_segment(&new) {
+            return Err(STATE_TOO_LARGE);
         }
-        let value = embedded::encode(&new, 0, true).map_err(|_| ErrorCode::InvalidRequest)?;
-        op.check_size(value.len())?;
-        op.write_encoded(Key::SharePartition(key), Ok(Some(value)));
-        self.states.insert(key, new);
+        self.states.entry(key).or_default().update(op, key, new);
         Ok(())
     }
 
     /// Lists every partition of the existing topics that the group has read or subscribes to.
     pub(crate) fn offsets(&self, image: &Image) -> Vec<(TopicPartition, Option<ShareOffset>)> {
-        let mut topics: BTreeSet<TopicId> = self.states.keys().map(|(id, _)| TopicId(*id)).collect();
+        let mut topics: BTreeSet<TopicId> = self.known_topics().into_iter().map(TopicId).collect();
         topics.extend(self.subscribed_topics().into_iter().filter_map(|name| image.topic_id(name)));
         let offset = |state: &SharePartitionState| ShareOffset {
             start_offset: Offset(state.start_offset),
@@ -121,22 +152,34 @@ impl ShareGroup {
         let partitions = topics.into_iter().filter_map(|id| image.topic(id)).flat_map(|topic| {
             topic.partitions.keys().map(|index| TopicPartition { topic: topic.id, partition: *index })
         });
-        partitions.map(|at| (at, self.states.get(&(at.topic.0, at.partition.0)).map(offset))).collect()
+        partitions.map(|at| (at, self.delivery_state((at.topic.0, at.partition.0)).map(offset))).collect()
     }
 
-    /// Forgets all deliveries, and starts again at the given offsets.
+    /// Forgets all deliveries, and starts again at the given offsets. -1 stands for `share.auto.offset.reset`.
     pub(crate) fn reset(&mut self, op: &mut Operation, offsets: Vec<(TopicPartition, Offset)>) -> Reply {
         self.require_empty()?;
+        require_progress(op)?;
+        let is_any_unstarted = offsets.iter().any(|(_, offset)| offset.0 < 0);
         for (at, offset) in offsets {
-            let state = new_state(op, offset);
-            self.store(op, (at.topic.0, at.partition.0), state)?;
+            let key = (at.topic.0, at.partition.0);
+            if offset.0 >= 0 {
+                self.start_at(op, key, offset);
+                continue;
+            }
+            self.unstarted.insert(key);
+            if let Some(stored) = self.states.remove(&key) {
+                stored.delete(op, key);
+            }
+        }
+        if is_any_unstarted {
+            self.store_metadata(op);
         }
         Ok(Outcome::AfterCommit(Response::Done(())))
     }
 
     pub(crate) fn delete_offsets(&mut self, op: &mut Operation, topics: &[TopicId]) -> Reply {
         self.require_empty()?;
-        let stored: BTreeSet<Uuid> = self.states.keys().map(|(id, _)| *id).collect();
+        let stored = self.known_topics();
         let code = |id: &TopicId| match stored.contains(&id.0) {
             true => ErrorCode::None,
             false => ErrorCode::UnknownTopicOrPartition,
@@ -147,14 +190,22 @@ impl ShareGroup {
     }
 
     pub(crate) fn delete_states(&mut self, op: &mut Operation, of_topic: impl Fn(&Uuid) -> bool) {
-        for (key, _) in self.states.extract_if(.., |(id, _), _| of_topic(id)) {
-            op.tombstone(Key::SharePartition(key));
+        for (key, stored) in self.states.extract_if(.., |(id, _), _| of_topic(id)) {
+            stored.delete(op, key);
+        }
+        if self.unstarted.extract_if(.., |(id, _)| of_topic(id)).count() > 0 {
+            self.store_metadata(op);
         }
     }
 
     fn require_empty(&self) -> Result<(), ErrorCode> {
         if self.members.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
+}
+
+/// Senders retry, so a log that cannot commit would grow without end.
+fn require_progress(op: &Operation) -> Result<(), ErrorCode> {
+    if op.cx.stalled { Err(ErrorCode::CoordinatorNotAvailable) } else { Ok(()) }
 }
 
 /// The offset of its first record is a state epoch that no earlier state has had, even a deleted one.

@@ -2,7 +2,8 @@
 //!
 //! An acknowledgement changes the window at once, and is confirmed when the coordinator has committed that
 //! window or a later one. One call is in flight at a time, so the changes of many members share a write. A
-//! failed write is repeated and never rolled back, because it may have committed.
+//! failed write is repeated and never rolled back, because it may have committed. Only a window that is too
+//! large is not sent again: its acknowledgements fail, and deliveries go on, which makes it smaller.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use minikafka_coordinator::SeededBug;
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, seeded_bug};
 use minikafka_wire::consumer_offsets::SharePartitionState;
 
+use super::offsets::STATE_TOO_LARGE;
 use super::settings::ShareSettings;
 use super::window::{Acknowledgements, ShareCounts, Window};
 
@@ -28,10 +30,12 @@ pub struct StateCall {
     pub group: Arc<str>,
     /// The partition.
     pub at: TopicPartition,
-    /// The epoch in which this broker leads it.
+    /// The epoch since which this broker has led it without a gap.
     pub leader_epoch: LeaderEpoch,
     /// The state to write, or `None` to load it.
     pub write: Option<SharePartitionState>,
+    /// Whether so many calls in a row have failed that another failure is worth a warning.
+    pub keeps_failing: bool,
 }
 
 /// Something for the runtime to send. `W` identifies a waiting request.
@@ -88,7 +92,11 @@ pub(super) struct SharePartition<W> {
     state_epoch: i64,
     /// The highest sequence that the coordinator has committed.
     committed: i64,
+    /// The highest sequence that it has refused as too large.
+    refused: i64,
     link: Link,
+    /// Loads and writes take turns when both are due, so that neither can hold up the other.
+    last_call_was_write: bool,
     backoff: Duration,
     waiters: VecDeque<Waiter<W>>,
     /// The mean size of the records last read, which decides how much to read next.
@@ -104,7 +112,9 @@ impl<W> SharePartition<W> {
             is_current: false,
             state_epoch: -1,
             committed: 0,
+            refused: 0,
             link: Link::Idle,
+            last_call_was_write: false,
             backoff: MIN_BACKOFF,
             waiters: VecDeque::new(),
             record_bytes: None,
@@ -120,8 +130,8 @@ impl<W> SharePartition<W> {
         self.serving()?.position(&self.settings)
     }
 
-    /// Checks the replica's leader epoch. In a new one the state is loaded again, because another broker may
-    /// have led in between.
+    /// Checks the epoch since which the replica has led. If that has changed, the state is loaded again,
+    /// because another broker may have led in between.
     pub(super) fn lead(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -137,9 +147,13 @@ impl<W> SharePartition<W> {
         if is_deposed { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
     }
 
-    /// Whether dropping it would lose no lock and no change.
+    /// Whether dropping it would lose no lock and no change that can be stored.
     pub(super) fn is_idle(&self) -> bool {
-        self.window.as_ref().is_none_or(|it| it.sequence == self.committed && it.next_expiry().is_none())
+        self.unstored().is_none() && self.window.as_ref().and_then(Window::next_expiry).is_none()
+    }
+
+    fn unstored(&self) -> Option<&Window> {
+        self.window.as_ref().filter(|it| it.sequence > self.committed.max(self.refused))
     }
 
     /// Loads the state again before the next fetch.
@@ -164,6 +178,9 @@ impl<W> SharePartition<W> {
         let committed = self.committed;
         seeded_bug!(shared.seeded, ShareConfirmBeforeWrite => let committed = i64::MAX);
         match applied {
+            Ok(sequence) if sequence > committed && sequence == self.refused => {
+                shared.outputs.push(ShareOutput::Complete(request, STATE_TOO_LARGE));
+            }
             Ok(sequence) if sequence > committed => {
                 let deadline = now.after(shared.write_timeout);
                 self.waiters.push_back(Waiter { sequence, deadline, request });
@@ -186,6 +203,7 @@ impl<W> SharePartition<W> {
         &mut self,
         (call, now): (u64, Mono),
         result: Result<Option<SharePartitionState>, ErrorCode>,
+        epochs: &[(LeaderEpoch, Offset)],
         shared: &mut Shared<W>,
     ) {
         let written = match self.link {
@@ -197,14 +215,17 @@ impl<W> SharePartition<W> {
         match (result, written) {
             (Ok(_), Some(sequence)) => {
                 self.committed = sequence;
-                while let Some(waiter) = self.waiters.pop_front_if(|it| it.sequence <= sequence) {
-                    shared.outputs.push(ShareOutput::Complete(waiter.request, ErrorCode::None));
-                }
+                self.complete_waiters(sequence, ErrorCode::None, shared);
+            }
+            (Err(STATE_TOO_LARGE), Some(sequence)) => {
+                self.refused = sequence;
+                self.complete_waiters(sequence, STATE_TOO_LARGE, shared);
             }
             (Ok(Some(state)), None) => {
                 if self.window.is_none() || state.state_epoch != self.state_epoch {
                     self.unload(ErrorCode::InvalidRecordState, shared);
-                    self.window = Some(Window::restore(state.start_offset, &state.ranges, state.sequence));
+                    self.window.insert(Window::restore(&state)).truncate_to_divergence(epochs);
+                    self.refused = 0;
                     (self.state_epoch, self.committed) = (state.state_epoch, state.sequence);
                 }
                 self.is_current = true;
@@ -218,6 +239,12 @@ impl<W> SharePartition<W> {
                 self.link = Link::BackingOff { until: now.after(backoff) };
                 self.backoff = MAX_BACKOFF.min(backoff * 2);
             }
+        }
+    }
+
+    fn complete_waiters(&mut self, sequence: i64, code: ErrorCode, shared: &mut Shared<W>) {
+        while let Some(waiter) = self.waiters.pop_front_if(|it| it.sequence <= sequence) {
+            shared.outputs.push(ShareOutput::Complete(waiter.request, code));
         }
     }
 
@@ -242,7 +269,7 @@ impl<W> SharePartition<W> {
             self.link = Link::Idle;
         }
         let must_load = is_fetched && !self.is_current;
-        let changed = self.window.as_ref().filter(|it| it.sequence > self.committed);
+        let changed = self.unstored().filter(|_| !(must_load && self.last_call_was_write));
         if matches!(self.link, Link::Idle) && (must_load || changed.is_some()) {
             let write = changed.map(|window| {
                 let (start_offset, ranges) = window.snapshot();
@@ -253,13 +280,23 @@ impl<W> SharePartition<W> {
                     sequence: window.sequence,
                     start_offset,
                     ranges,
+                    last_fetched_epoch: window.last_fetched_epoch.map_or(-1, |it| it.0),
                 }
             });
+            self.last_call_was_write = write.is_some();
+            let keeps_failing = self.backoff == MAX_BACKOFF;
             shared.last_call += 1;
             let (id, written) = (shared.last_call, write.as_ref().map(|it| it.sequence));
             self.link = Link::Calling { id, written, deadline: now.after(shared.write_timeout) };
             let (group, leader_epoch) = (Arc::clone(group), self.leader_epoch);
-            shared.outputs.push(ShareOutput::Call(StateCall { id, group, at, leader_epoch, write }));
+            shared.outputs.push(ShareOutput::Call(StateCall {
+                id,
+                group,
+                at,
+                leader_epoch,
+                write,
+                keeps_failing,
+            }));
         }
         let expiry = self.window.as_ref().and_then(Window::next_expiry);
         [expiry, self.link_deadline(), self.waiters.front().map(|it| it.deadline)].into_iter().flatten().min()

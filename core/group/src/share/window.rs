@@ -13,8 +13,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use minikafka_model::{ErrorCode, Mono, Offset};
-use minikafka_wire::consumer_offsets::DeliveryRange;
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset};
+use minikafka_wire::consumer_offsets::{DeliveryRange, SharePartitionState};
 use minikafka_wire::share_fetch::{AcknowledgementBatch, AcquiredRecords};
 
 use super::fetched::LogBatch;
@@ -116,11 +116,18 @@ struct Span {
     end: i64,
     state: State,
     deliveries: i16,
+    /// The size of the range in which they were first delivered.
+    first_delivery_size: i64,
 }
 
 impl Span {
+    fn is_like(&self, other: &Span) -> bool {
+        (&self.state, self.deliveries, self.first_delivery_size)
+            == (&other.state, other.deliveries, other.first_delivery_size)
+    }
+
     fn settle(&mut self) {
-        (self.state, self.deliveries) = (State::Settled, 0);
+        *self = Span { end: self.end, state: State::Settled, deliveries: 0, first_delivery_size: 0 };
     }
 
     fn release(&mut self, first: i64, settings: &ShareSettings, counts: &mut ShareCounts) {
@@ -133,12 +140,12 @@ impl Span {
 
     /// A record that crashes its consumer must not take its neighbours to the delivery limit. So from half of
     /// the limit on, each delivery has fewer records, and the last has one.
-    fn delivery_size(&self, len: i64, settings: &ShareSettings) -> Option<i64> {
+    fn delivery_size(&self, settings: &ShareSettings) -> Option<i64> {
         let suspicious_from = ((settings.delivery_limit + 1) / 2).max(2);
         match self.deliveries {
             count if count < suspicious_from => None,
             count if count + 1 >= settings.delivery_limit => Some(1),
-            count => Some((len >> (count - suspicious_from + 1)).max(1)),
+            count => Some((self.first_delivery_size >> (count - suspicious_from + 1)).max(1)),
         }
     }
 }
@@ -151,15 +158,24 @@ pub(super) struct Window {
     spans: BTreeMap<i64, Span>,
     /// Rises with each change that must be stored. Locks are not stored.
     pub(super) sequence: i64,
+    /// The leader epoch of the last record that the group has reached.
+    pub(super) last_fetched_epoch: Option<LeaderEpoch>,
 }
 
 impl Window {
-    pub(super) fn restore(start: i64, ranges: &[DeliveryRange], sequence: i64) -> Window {
-        let mut window = Window { start, end: start, spans: BTreeMap::new(), sequence };
-        for range in ranges {
+    pub(super) fn restore(state: &SharePartitionState) -> Window {
+        let mut window = Window {
+            start: state.start_offset,
+            end: state.start_offset,
+            spans: BTreeMap::new(),
+            sequence: state.sequence,
+            last_fetched_epoch: Some(LeaderEpoch(state.last_fetched_epoch)).filter(|it| it.0 >= 0),
+        };
+        for range in &state.ranges {
             window.extend(range.end_offset);
             for (_, span) in window.spans_in(range.first_offset..range.end_offset) {
                 span.deliveries = range.delivery_count;
+                span.first_delivery_size = range.end_offset - range.first_offset;
                 if range.settled {
                     span.settle();
                 }
@@ -206,6 +222,7 @@ impl Window {
         let lock = State::Acquired { member: Arc::clone(member), expires: now.after(settings.lock_duration) };
         let (mut acquired, mut next, mut left) = (Acquisition::default(), from.0, limits.max_records);
         for batch in batches {
+            self.last_fetched_epoch = self.last_fetched_epoch.max(batch.leader_epoch);
             // Compaction has removed the records between two batches.
             self.archive(next..if batch.is_deliverable { batch.offsets.start } else { batch.offsets.end });
             next = batch.offsets.end;
@@ -223,27 +240,39 @@ impl Window {
             let available: Vec<_> = available.map(|(first, span)| (first, span.clone())).collect();
             let before = acquired.count;
             for (first, span) in available {
-                let reduced = span.delivery_size(span.end - first, settings);
-                let has_others = limits.has_records || acquired.count > 0;
-                if (reduced.is_some() && has_others) || (limits.is_exact && left <= 0) {
+                let deliveries = span.deliveries.saturating_add(1);
+                let reduced = span.delivery_size(settings);
+                let may_join = match acquired.ranges.last() {
+                    Some(last) if acquired.is_isolated => last.delivery_count == deliveries,
+                    last => reduced.is_none() || (last.is_none() && !limits.has_records),
+                };
+                if may_join
+                    && !acquired.is_isolated
+                    && let Some(size) = reduced
+                {
+                    acquired.is_isolated = true;
+                    left = if limits.is_exact { left.min(size) } else { size };
+                }
+                let is_exact = limits.is_exact || acquired.is_isolated;
+                let len = (span.end - first).min(if is_exact { left } else { i64::MAX });
+                if !may_join || len <= 0 {
                     left = 0;
                     break;
                 }
-                let len =
-                    reduced.unwrap_or(span.end - first).min(if limits.is_exact { left } else { i64::MAX });
-                let deliveries = span.deliveries.saturating_add(1);
                 for (_, span) in self.spans_in(first..first + len) {
                     (span.state, span.deliveries) = (lock.clone(), deliveries);
                 }
                 acquired.add(first..first + len, deliveries, limits.batch_size);
                 left -= len;
-                if reduced.is_some() {
-                    (acquired.is_isolated, left) = (true, 0);
-                    break;
-                }
             }
             if acquired.count > before {
                 acquired.batches.push(batch.bytes.clone());
+            }
+        }
+        for range in acquired.ranges.iter().filter(|it| it.delivery_count == 1) {
+            let end = range.last_offset + 1;
+            for (_, span) in self.spans_in(range.first_offset..end) {
+                span.first_delivery_size = end - range.first_offset;
             }
         }
         self.tidy();
@@ -308,8 +337,22 @@ impl Window {
         released
     }
 
-    /// Forgets the offsets that the log does not have: retention has deleted those below it, and an unclean
-    /// election has lost those above it, whose offsets new records will take.
+    /// Forgets the offsets whose records an unclean election has replaced. `epochs` has the first offset of
+    /// each epoch of the log. The group has seen no record of a later epoch than its last, so the logs
+    /// diverge where those begin (KIP-320).
+    pub(super) fn truncate_to_divergence(&mut self, epochs: &[(LeaderEpoch, Offset)]) {
+        let later = self.last_fetched_epoch.and_then(|last| epochs.iter().find(|(epoch, _)| *epoch > last));
+        if let Some((_, divergence)) = later {
+            self.fit(Offset(0)..*divergence);
+        }
+        if let Some((epoch, _)) = epochs.iter().rfind(|(_, first)| first.0 < self.end) {
+            // A group that has just started or was reset has yet to store an epoch.
+            self.sequence += i64::from(self.last_fetched_epoch.replace(*epoch).is_none());
+        }
+    }
+
+    /// Forgets the offsets that the log does not have: retention has deleted those below it, and new records
+    /// will take those above it.
     pub(super) fn fit(&mut self, log: Range<Offset>) {
         let fitted = |offset: i64| offset.max(log.start.0).min(log.end.0);
         let (start, end) = (fitted(self.start), fitted(self.end));
@@ -326,7 +369,10 @@ impl Window {
 
     fn extend(&mut self, end: i64) {
         if end > self.end {
-            self.spans.insert(self.end, Span { end, state: State::Available, deliveries: 0 });
+            self.spans.insert(
+                self.end,
+                Span { end, state: State::Available, deliveries: 0, first_delivery_size: 0 },
+            );
             self.end = end;
         }
     }
@@ -367,7 +413,7 @@ impl Window {
         let mut joined: Vec<(i64, Span)> = Vec::with_capacity(self.spans.len());
         for (first, span) in std::mem::take(&mut self.spans) {
             match joined.last_mut() {
-                Some((_, last)) if last.state == span.state && last.deliveries == span.deliveries => {
+                Some((_, last)) if last.is_like(&span) => {
                     last.end = span.end;
                 }
                 _ => joined.push((first, span)),

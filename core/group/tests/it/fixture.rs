@@ -33,6 +33,8 @@ pub(crate) struct MemoryLog {
     pub(crate) broken: bool,
     pub(crate) awaits_checkpoint: bool,
     pub(crate) appends: usize,
+    pub(crate) max_batch_bytes: Option<usize>,
+    pub(crate) segment_bytes: Option<usize>,
 }
 
 impl MemoryLog {
@@ -57,7 +59,8 @@ impl PartitionLog for MemoryLog {
             current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
             high_watermark,
             end: Offset(self.end),
-            max_batch_bytes: 1 << 20,
+            max_batch_bytes: self.max_batch_bytes.unwrap_or(1 << 20),
+            segment_bytes: self.segment_bytes.unwrap_or(1 << 20),
         })
     }
 

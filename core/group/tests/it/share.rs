@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use minikafka_group::share::{
-    Acknowledgements, FetchLimits, LogBatch, SessionKey, ShareLeader, ShareOffset, ShareOutput,
-    ShareSettings, StartAt, StateCall, StateRequest,
+    Acknowledgements, FetchLimits, LogBatch, STATE_TOO_LARGE, SessionKey, ShareLeader, ShareOffset,
+    ShareOutput, ShareSettings, StartAt, StateCall, StateRequest,
 };
 use minikafka_group::{Body, Response};
-use minikafka_metadata::Record;
+use minikafka_metadata::{MINIKAFKA_VERSION, Record, SHARE_UPDATES_LEVEL};
 use minikafka_model::batch::{BatchBuilder, CompressionType};
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition};
+use minikafka_wire::consumer_offsets::{DeliveryRange, SharePartitionState};
 use minikafka_wire::share_fetch::AcknowledgementBatch;
 use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
@@ -67,6 +68,8 @@ struct Leader {
     epoch: LeaderEpoch,
     now: Mono,
     log: Vec<(i64, i64)>,
+    /// The first offset of each leader epoch.
+    epochs: Vec<(LeaderEpoch, Offset)>,
     calls: Vec<StateCall>,
     results: Vec<ErrorCode>,
 }
@@ -79,6 +82,7 @@ impl Leader {
             epoch: LeaderEpoch(epoch),
             now: Mono(0),
             log,
+            epochs: vec![(LeaderEpoch(0), Offset(0))],
             calls: Vec::new(),
             results: Vec::new(),
         }
@@ -104,7 +108,8 @@ impl Leader {
     fn exchange(&mut self, coordinator: &mut Fixture) -> Vec<ErrorCode> {
         self.collect();
         while let Some(call) = self.calls.pop() {
-            self.shares.complete(self.now, &call, serve(coordinator, &call).and_then(Response::try_into));
+            let result = serve(coordinator, &call).and_then(Response::try_into);
+            self.shares.complete_with(self.now, &call, result, &self.epochs);
             self.collect();
         }
         std::mem::take(&mut self.results)
@@ -126,7 +131,9 @@ impl Leader {
             self.log.iter().filter(|(first, count)| first + count > from.0).map(|(first, count)| {
                 let mut batch = BatchBuilder::new();
                 (0..*count).for_each(|_| batch.push(0, None, None, &[]));
-                [&first.to_be_bytes(), &batch.finish(CompressionType::None, None).unwrap()[8..]]
+                let (epoch, _) = self.epochs.iter().rfind(|(_, start)| start.0 <= *first).unwrap();
+                let bytes = batch.finish(CompressionType::None, None).unwrap();
+                [&first.to_be_bytes()[..], &bytes[8..12], &epoch.0.to_be_bytes(), &bytes[16..]]
                     .concat()
                     .into()
             });
@@ -274,14 +281,17 @@ fn a_reset_applies_although_an_old_session_lingers() {
 
 #[test]
 fn a_record_that_always_fails_is_isolated_before_it_is_archived() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 8)]));
+    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 1), (1, 5), (6, 2)]));
     leader.open(&mut coordinator, "a");
     let mut deliveries = Vec::new();
     while let [range @ (first, last, _)] = leader.fetch("a", 10)[..] {
         leader.acknowledge("a", first, last, if (first..=last).contains(&1) { RELEASE } else { ACCEPT });
         deliveries.push(range);
     }
-    assert_eq!(deliveries[2..8], [(0, 7, 3), (0, 3, 4), (0, 0, 5), (1, 1, 5), (2, 2, 5), (3, 3, 5)]);
+    assert_eq!(
+        deliveries[2..],
+        [(0, 7, 3), (0, 3, 4), (0, 0, 5), (1, 1, 5), (2, 2, 5), (3, 3, 5), (4, 7, 4)]
+    );
     leader.exchange(&mut coordinator);
     assert_eq!((offset(&mut coordinator), leader.shares.statistics().0.exhausted), (Some((8, 0)), 1));
 }
@@ -289,6 +299,7 @@ fn a_record_that_always_fails_is_isolated_before_it_is_archived() {
 #[test]
 fn gaps_are_archived_and_a_huge_batch_is_acquired_in_parts() {
     let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(1 << 40, 30_000)]));
+    coordinator.log.max_batch_bytes = Some(65_536);
     leader.open(&mut coordinator, "a");
     let (first, last) = (1 << 40, (1 << 40) + 19_999);
     assert_eq!(leader.fetch("a", 10), [(first, last, 1)]);
@@ -304,7 +315,11 @@ fn gaps_are_archived_and_a_huge_batch_is_acquired_in_parts() {
         &acknowledgements,
         (),
     );
-    assert_eq!(leader.exchange(&mut coordinator), [ErrorCode::None], "the largest state fits in a batch");
+    assert_eq!(
+        leader.exchange(&mut coordinator),
+        [ErrorCode::None],
+        "the largest state may exceed max.message.bytes"
+    );
     assert_eq!(offset(&mut coordinator), Some((first + 1, 9_999)));
 }
 
@@ -353,4 +368,190 @@ fn extreme_offsets_and_durations_are_rejected() {
     {
         assert_eq!(StartAt::parse(text), None, "{text}");
     }
+}
+
+fn call_state(coordinator: &mut Fixture, index: i32, request: StateRequest) -> Option<SharePartitionState> {
+    let at = TopicPartition { partition: PartitionIndex(index), ..AT };
+    coordinator.call(Body::ShareState { at, coordinator_epoch: LeaderEpoch(0), request }).unwrap()
+}
+
+/// Loads a partition in which `share.auto.offset.reset` gives offset 100.
+fn load(coordinator: &mut Fixture, index: i32) -> SharePartitionState {
+    let request = StateRequest::Load { leader_epoch: LeaderEpoch(0), initial_offset: Offset(100) };
+    call_state(coordinator, index, request).unwrap()
+}
+
+fn enable_updates(coordinator: &mut Fixture) {
+    coordinator.apply(Record::FeatureLevel { name: MINIKAFKA_VERSION.into(), level: SHARE_UPDATES_LEVEL });
+}
+
+fn stored_bytes(coordinator: &Fixture) -> usize {
+    coordinator.log.records.values().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len())).sum()
+}
+
+#[test]
+fn a_partition_that_is_added_to_a_known_topic_starts_at_its_beginning() {
+    let mut coordinator = coordinator();
+    heartbeat(&mut coordinator, "a", -1);
+    coordinator.add_partition(TOPIC, 6);
+    coordinator.log.compact(|| true);
+    coordinator.fail_over();
+    heartbeat(&mut coordinator, "a", 0);
+    coordinator.add_partition(TOPIC, 7);
+    assert_eq!([7, 6, 5].map(|index| load(&mut coordinator, index).start_offset), [0, 0, 100]);
+
+    heartbeat(&mut coordinator, "a", -1);
+    coordinator.call::<Vec<ErrorCode>>(Body::DeleteShareOffsets(vec![AT.topic])).unwrap();
+    coordinator.fail_over();
+    heartbeat(&mut coordinator, "a", 0);
+    assert_eq!(load(&mut coordinator, 7).start_offset, 100, "the topic is new again");
+}
+
+#[test]
+fn a_reset_makes_the_topic_known_and_may_ask_for_the_configured_start() {
+    let mut coordinator = Fixture::new(&[]);
+    for offset in [3, -1] {
+        coordinator.call::<()>(Body::ResetShareOffsets(vec![(AT, Offset(offset))])).unwrap();
+    }
+    coordinator.fail_over();
+    heartbeat(&mut coordinator, "a", 0);
+    assert_eq!([0, 1].map(|index| load(&mut coordinator, index).start_offset), [100, 0]);
+}
+
+#[test]
+fn an_acknowledgement_stores_its_change_once_every_broker_can_read_that() {
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 2000)]);
+    leader.open(&mut coordinator, "a");
+    leader.fetch("a", 10);
+    for offset in 0..2000 {
+        if offset == 100 {
+            assert!(
+                !coordinator.log.records.values().any(|(key, _)| key.starts_with(&1001_i16.to_be_bytes()))
+            );
+            enable_updates(&mut coordinator);
+        }
+        leader.acknowledge("a", offset, offset, if offset % 10 == 0 { RELEASE } else { ACCEPT });
+        assert_eq!(leader.exchange(&mut coordinator), [ErrorCode::None]);
+    }
+    assert!(stored_bytes(&coordinator) < 2000 * 120, "{}", stored_bytes(&coordinator));
+    coordinator.log.compact(|| true);
+    assert!(stored_bytes(&coordinator) < 55_000, "{}", stored_bytes(&coordinator));
+    coordinator.fail_over();
+    assert_eq!(offset(&mut coordinator), Some((0, 1800)));
+    heartbeat(&mut coordinator, "a", -1);
+    coordinator.call::<()>(Body::Delete).unwrap();
+    coordinator.log.compact(|| true);
+    assert_eq!(stored_bytes(&coordinator), 0);
+}
+
+#[test]
+fn updates_rebuild_the_state_whatever_compaction_has_removed() {
+    let by_offset = |state: &SharePartitionState| {
+        let ranges = state.ranges.iter().flat_map(|it| {
+            (it.first_offset..it.end_offset).map(|offset| (offset, it.settled, it.delivery_count))
+        });
+        (state.sequence, state.start_offset, Vec::from_iter(ranges))
+    };
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut coordinator = coordinator();
+    enable_updates(&mut coordinator);
+    let mut state = load(&mut coordinator, 0);
+    let mut window = std::collections::BTreeMap::new();
+    for _ in 0..1500 {
+        state.sequence += 1;
+        state.start_offset += rng.i64(-1..=2);
+        for _ in 0..rng.choice([1, 1, 1, 2, 16]).unwrap() {
+            window.insert(state.start_offset + rng.i64(0..80), rng.i16(-1..3));
+        }
+        window.retain(|offset, count| *offset >= state.start_offset && *count >= 0);
+        state.ranges = Vec::from_iter(window.iter().map(|(offset, count)| DeliveryRange {
+            first_offset: *offset,
+            end_offset: offset + 1,
+            settled: *count == 0,
+            delivery_count: *count,
+        }));
+        call_state(&mut coordinator, 0, StateRequest::Write(state.clone()));
+        if rng.u8(..20) == 0 {
+            coordinator.log.compact(|| rng.bool());
+            coordinator.fail_over();
+            assert_eq!(by_offset(&load(&mut coordinator, 0)), by_offset(&state));
+        }
+    }
+}
+
+#[test]
+fn a_state_that_is_too_large_fails_its_acknowledgements_and_stops_no_delivery() {
+    let mut coordinator = coordinator();
+    coordinator.log.segment_bytes = Some(500);
+    let mut leader = Leader::new(0, &[(0, 40)]);
+    leader.open(&mut coordinator, "a");
+    leader.fetch("a", 10);
+    (0..40)
+        .for_each(|offset| leader.acknowledge("a", offset, offset, [RELEASE, ACCEPT][offset as usize % 2]));
+    assert_eq!(leader.exchange(&mut coordinator)[1..], [STATE_TOO_LARGE; 39]);
+    leader.advance(10);
+    assert!(leader.calls.is_empty(), "the write is not repeated");
+    leader.open(&mut coordinator, "b");
+    for (first, last, _) in leader.fetch("b", 100) {
+        leader.acknowledge("b", first, last, ACCEPT);
+    }
+    assert_eq!(leader.exchange(&mut coordinator).last(), Some(&ErrorCode::None));
+    assert_eq!(offset(&mut coordinator), Some((40, 0)));
+}
+
+#[test]
+fn a_write_that_keeps_failing_does_not_hold_up_the_load_for_a_new_member() {
+    let mut leader = Leader::new(0, &[(0, 4)]);
+    leader.open(&mut coordinator(), "a");
+    leader.fetch("a", 10);
+    leader.acknowledge("a", 0, 1, RELEASE);
+    leader.shares.enter(leader.now, &key("b"), 0).unwrap();
+    leader.shares.change_session(leader.now, &key("b"), &[AT], &[]).unwrap();
+    (0..2).for_each(|_| leader.advance(5));
+    assert_eq!(Vec::from_iter(leader.calls.iter().map(|it| it.write.is_some())), [true, false, true]);
+}
+
+#[test]
+fn a_new_leader_starts_where_its_log_diverges() {
+    // The records from this offset on are of the new epoch. The election at 110 is clean.
+    for (divergence, added) in [(10, 50), (10, 200), (110, 5)] {
+        for has_fetched in [true, false] {
+            let mut coordinator = Fixture::new(&[]);
+            let start = Offset(if has_fetched { 0 } else { 110 });
+            coordinator.call::<()>(Body::ResetShareOffsets(vec![(AT, start)])).unwrap();
+            let mut old = Leader::new(0, &[(0, 10), (10, 100)]);
+            old.epochs.push((LeaderEpoch(1), Offset(10)));
+            old.open(&mut coordinator, "a");
+            old.fetch("a", 500);
+            old.acknowledge("a", 0, 109, ACCEPT);
+            assert_eq!(old.exchange(&mut coordinator), [ErrorCode::None]);
+            coordinator.fail_over();
+            let mut new = Leader::new(2, &[(0, divergence), (divergence, added)]);
+            new.epochs = old.epochs.into_iter().filter(|(_, first)| first.0 < divergence).collect();
+            new.epochs.push((LeaderEpoch(2), Offset(divergence)));
+            new.open(&mut coordinator, "a");
+            assert_eq!(new.fetch("a", 500), [(divergence, divergence + added - 1, 1)]);
+        }
+    }
+}
+
+#[test]
+fn the_member_that_has_waited_longest_has_the_next_turn_unless_it_misses_it() {
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 1), (1, 1)]);
+    let turns = |leader: &mut Leader| ["a", "b"].map(|it| leader.shares.take_turn((&key(it), AT), false));
+    for member in ["a", "b"] {
+        leader.open(&mut coordinator, member);
+        leader.shares.enqueue(&key(member));
+    }
+    leader.fetch("a", 1);
+    leader.shares.park(&key("a"), ());
+    assert_eq!(turns(&mut leader), [false, true]);
+    leader.fetch("b", 1);
+    leader.shares.dequeue(&key("b"));
+    assert_eq!(leader.exchange(&mut coordinator), [ErrorCode::None], "the fetch that has yielded is woken");
+    assert_eq!(turns(&mut leader), [true, false]);
+    assert!(leader.shares.take_turn((&key("b"), AT), true));
+    assert_eq!(turns(&mut leader), [true, true]);
 }

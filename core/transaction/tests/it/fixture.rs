@@ -51,6 +51,7 @@ impl PartitionLog for MemoryLog {
             high_watermark,
             end,
             max_batch_bytes: 1 << 20,
+            segment_bytes: 1 << 20,
         })
     }
 

@@ -6,7 +6,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_wire::consumer_offsets::{
     ConsumerGroupMetadata, CurrentAssignment, GroupItemKey, GroupKey, GroupMetadata, MemberMetadata,
     OffsetCommit, OffsetKey, ResolvedRegex, ShareGroupMetadata, ShareMemberMetadata, SharePartitionKey,
-    SharePartitionState, TargetAssignment, TargetAssignmentMetadata,
+    SharePartitionState, ShareUpdateKey, TargetAssignment, TargetAssignmentMetadata,
 };
 use minikafka_wire::table::{Table, Type};
 use minikafka_wire::transaction_state::{TransactionKey, TransactionValue};
@@ -45,6 +45,7 @@ fn layouts(topic: &str, kind: i16) -> Option<(Table, Table, i16)> {
         (OFFSETS_TOPIC, 10) => (GroupItemKey::TABLE, ShareMemberMetadata::TABLE, 0),
         (OFFSETS_TOPIC, 11) => (GroupKey::TABLE, ShareGroupMetadata::TABLE, 0),
         (OFFSETS_TOPIC, 1000) => (SharePartitionKey::TABLE, SharePartitionState::TABLE, 0),
+        (OFFSETS_TOPIC, 1001) => (ShareUpdateKey::TABLE, SharePartitionState::TABLE, 0),
         (OFFSETS_TOPIC, 16) => (GroupItemKey::TABLE, ResolvedRegex::TABLE, 0),
         _ => return None,
     })

@@ -132,6 +132,8 @@ wire_structs! {
     pub struct ShareGroupMetadata {
         epoch: i32 = Epoch(0+),
         metadata_hash: i64 = MetadataHash(0+),
+        /// The partitions to which `share.auto.offset.reset` applies unless they have a state. Not in Kafka.
+        unstarted: Vec<TopicPartitions> = Unstarted(0+) tag(100),
     }
 
     /// The key of type 1000, which Kafka does not have.
@@ -141,7 +143,17 @@ wire_structs! {
         partition: i32 = Partition(0+),
     }
 
-    /// Type 1000: what a share group has done with the records of one partition.
+    /// The key of type 1001, which Kafka does not have.
+    pub struct ShareUpdateKey {
+        group: String = Group(0+),
+        topic_id: Uuid = TopicId(0+),
+        partition: i32 = Partition(0+),
+        /// The number of updates between the last record of type 1000 and this one.
+        slot: i16 = Slot(0+),
+    }
+
+    /// Type 1000: what a share group has done with the records of one partition. Type 1001 updates it, and has
+    /// only the ranges that change.
     pub struct SharePartitionState {
         state_epoch: i64 = StateEpoch(0+),
         leader_epoch: i32 = LeaderEpoch(0+),
@@ -149,6 +161,8 @@ wire_structs! {
         start_offset: i64 = StartOffset(0+),
         /// In ascending order. The other offsets from the start on have never been delivered.
         ranges: Vec<DeliveryRange> = Ranges(0+),
+        /// The leader epoch of the last record that the group has reached.
+        last_fetched_epoch: i32 = LastFetchedEpoch(0+) tag(0) default(-1),
     }
 
     /// Offsets that are settled, or have been delivered and released.
