@@ -11,11 +11,18 @@ import barrier
 import kafka_tools
 import previous_release
 import pytest
-from cases_share import ACCEPT, ranges, results
+from cases_share import ACCEPT, results
 from clients import ask, produce_all, read_all
 from cluster import BINARY, Cluster, eventually
 from confluent_kafka import Consumer, Producer
-from upgrade_fixture import FIXTURES, QUOTA_ENTITY, StoredShareGroup, fill_quota
+from upgrade_fixture import (
+    FIXTURES,
+    QUOTA_ENTITY,
+    StoredShareGroup,
+    check_share_updates,
+    fill_quota,
+    fill_share_updates,
+)
 
 FEATURE = "minikafka.version"
 HIGHEST = 1
@@ -134,12 +141,7 @@ def accept_two_jobs(c):
     (_, _, first), (_, _, last) = produce_all(c.bootstrap, "jobs", [b"a", b"b"], linger_ms=1000)
     group = StoredShareGroup(c)
     member = group.join()
-
-    def fetch():
-        member.connection, member.session = group.x.new(c.partition("jobs")["leader"] - 1), 0
-        return ranges(member.fetch())
-
-    assert eventually("records", fetch, 60) == [[first, last, 1]]
+    assert group.acquire(member) == [[first, last, 1]]
     for offset in (last, first):
         assert [it["ErrorCode"] for it in results(member.acknowledge((offset, offset, ACCEPT)))] == [0]
 
@@ -191,8 +193,10 @@ def test_clients_lose_nothing_in_an_upgrade_with_a_rollback(old, layout):
         assert level(c) == 0
         finalize(c)
         fill_quota(c)
+        assert fill_share_updates(c)
         accept_two_jobs(c)
         replace(c.brokers[c.partition("jobs")["leader"]], BINARY)
+        check_share_updates(c)
 
 
 @pytest.mark.slow
@@ -201,9 +205,12 @@ def test_all_nodes_can_be_rolled_back_only_before_finalizing(old):
         c.create("jobs", [[1, 2, 3]])
         StoredShareGroup(c).configure(auto_offset_reset="earliest")
         nodes = [*c.brokers.values(), *c.controllers.values()]
-        for binary in (BINARY, old, BINARY):
-            restart(c, dict.fromkeys(nodes, binary))
-            accept_two_jobs(c)
+        restart(c, dict.fromkeys(nodes, BINARY))
+        assert not fill_share_updates(c)
+        restart(c, dict.fromkeys(nodes, old))
+        check_share_updates(c)
+        accept_two_jobs(c)
+        restart(c, dict.fromkeys(nodes, BINARY))
         finalize(c)
         accept_two_jobs(c)
 

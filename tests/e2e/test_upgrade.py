@@ -5,7 +5,6 @@ import subprocess
 import cluster as lab
 import pytest
 from acl_cases import EVERY_ACL
-from cases_share import ranges
 from clients import BROKER, TOPIC, ask, configure, produce_all, read_all
 from confluent_kafka import OFFSET_BEGINNING
 from group_support import Group, configs
@@ -18,13 +17,14 @@ from upgrade_fixture import (
     PARTITIONS,
     QUOTA_ENTITY,
     StoredShareGroup,
+    check_share_updates,
     in_sync,
     transact,
     values,
 )
 
 # The name of each pair of archives, and its format version.
-ARCHIVES = {f"format-{version}": version for version in range(1, 6)} | {"release-0.2.0": 5}
+ARCHIVES = {f"format-{version}": version for version in range(1, 7)} | {"release-0.2.0": 5}
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
@@ -53,6 +53,8 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
                 check_transactions(c, commits=1 + len(added))
             if version >= 5:
                 assert read_all(c.bootstrap, "trimmed", start=OFFSET_BEGINNING, count=1) == [(1, b"kept")]
+            if version >= 6 and added == [b"first"]:
+                check_share_updates(c)
             lab.eventually("`up` finalizes the highest level", lambda: level(c) == HIGHEST, 30)
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
@@ -92,14 +94,8 @@ def check_quotas_and_share_groups(c):
     group = StoredShareGroup(c)
     assert group.configs(0)["share.delivery.count.limit"]["Value"] == "7"
     assert [it["SubscribedTopicNames"] for it in group.describe()["Members"]] == [["jobs"]]
-    member = group.join()
-
-    def fetch():
-        member.connection, member.session = group.x.new(c.partition("jobs")["leader"] - 1), 0
-        return ranges(member.fetch())
-
     # Offsets and delivery counts. The leader's lock on the last record was never stored.
-    assert lab.eventually("records", fetch, 60) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
+    assert group.acquire(group.join()) == [[1, 1, 2], [4, 4, 2], [5, 5, 1]]
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])

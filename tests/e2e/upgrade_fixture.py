@@ -12,7 +12,7 @@ import uuid
 
 import cluster as lab
 from acl_cases import EVERY_ACL, acl, upsertion
-from cases_share import ACCEPT, REJECT, RELEASE, results
+from cases_share import ACCEPT, REJECT, RELEASE, ranges, results
 from cases_share import Group as ShareGroup
 from clients import BROKER, ask, configure, produce_all, read_all
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -43,12 +43,23 @@ LONG_SESSIONS = {
 
 
 class StoredShareGroup(ShareGroup):
-    """The share group "queue" on the topic "jobs"."""
+    """A share group on an existing topic with one partition."""
 
-    def __init__(self, c):
-        self.x, self.id = lab.probe.Ctx(lab.probe.discover(c.bootstrap), "stored"), "queue"
-        [topic] = self.x.b().call("Metadata", 12, {"Topics": [{"Name": "jobs"}]})["Topics"]
-        self.topic = lab.probe.Topic("jobs", uuid.UUID(topic["TopicId"]), 1)
+    def __init__(self, c, name="queue", topic="jobs"):
+        self.cluster, self.topic_name = c, topic
+        self.x, self.id = lab.probe.Ctx(lab.probe.discover(c.bootstrap), "stored"), name
+        [found] = self.x.b().call("Metadata", 12, {"Topics": [{"Name": topic}]})["Topics"]
+        self.topic = lab.probe.Topic(topic, uuid.UUID(found["TopicId"]), 1)
+
+    def acquire(self, member):
+        """Returns the offset ranges and delivery counts that the current leader hands out."""
+
+        def fetch():
+            leader = self.cluster.partition(self.topic_name)["leader"]
+            member.connection, member.session = self.x.new(leader - 1), 0
+            return ranges(member.fetch())
+
+        return lab.eventually("records", fetch, 60)
 
 
 def values(topic, partition):
@@ -123,6 +134,25 @@ def fill_share_group(c):
     [result] = results(member.acknowledge((0, 4, ACCEPT, RELEASE, ACCEPT, REJECT, RELEASE)))
     assert result["ErrorCode"] == 0
     return member
+
+
+def fill_share_updates(c: lab.Cluster) -> bool:
+    """Leaves small changes to a fragmented state. Returns whether they were stored as updates."""
+    c.create("tasks", [[1, 2, 3]], retention_ms=-1, segment_index_bytes=1024)
+    group = StoredShareGroup(c, "updated", "tasks")
+    group.configure(auto_offset_reset="earliest")
+    group.produce(13)
+    member = group.join()
+    assert group.acquire(member) == [[0, 12, 1]]
+    for batch in [(0, 9, *[RELEASE, ACCEPT] * 5), (10, 10, ACCEPT), (12, 12, ACCEPT), (11, 11, RELEASE)]:
+        assert [it["ErrorCode"] for it in results(member.acknowledge(batch))] == [0]
+    key = (1001).to_bytes(2) + len(group.id).to_bytes(2) + group.id.encode()
+    return any(key in log.read_bytes() for log in c.data.glob("*/__consumer_offsets-*/*.log"))
+
+
+def check_share_updates(c: lab.Cluster) -> None:
+    group = StoredShareGroup(c, "updated", "tasks")
+    assert group.acquire(group.join()) == [[offset, offset, 2] for offset in (0, 2, 4, 6, 8, 11)]
 
 
 def fill_quota(c):
@@ -231,6 +261,8 @@ def write(ending: str, version: str, release: str | None = None) -> None:
                 fill_quota(c)
                 # Closing its connection would release the record that the member holds.
                 _connected_member = fill_share_group(c)
+            if int(version) >= 6:
+                assert fill_share_updates(c)
             if release:
                 fill_release(c)
             for node in [*c.brokers.values(), *c.controllers.values()]:
