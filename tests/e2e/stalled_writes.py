@@ -64,14 +64,14 @@ class Pipeline:
     def __exit__(self, *_):
         self.connection.s.close()
 
-    def send(self, *topics, timeout=60_000, **batch):
-        """Sends a write to each topic, all with one system call."""
+    def send(self, *topics, timeout=60_000, backlog=(), **batch):
+        """Sends a write to each topic, after those of `backlog` with acks=1, all with one system call."""
         frames = []
         self.connection.raw = frames.append
-        for topic in topics:
+        for topic, acks in [(it, 1) for it in backlog] + [(it, -1) for it in topics]:
             records = clients.codec.batch(1, ts=now(), **batch)
             data = [{"Name": topic, "PartitionData": [{"Index": 0, "Records": records}]}]
-            request = {"TransactionalId": None, "Acks": -1, "TimeoutMs": timeout, "TopicData": data}
+            request = {"TransactionalId": None, "Acks": acks, "TimeoutMs": timeout, "TopicData": data}
             self.connection.send("Produce", 8, request)
         del self.connection.raw
         self.connection.raw(b"".join(frames))

@@ -68,7 +68,7 @@ def test_a_busy_connection_judges_a_refusal_in_its_turn(c, refused):
     stop_follower_of_b(c)
     c.brokers[2].pause()
     with Pipeline(c) as pipeline:
-        pipeline.send(*BACKLOG, "a", refused, refused)
+        pipeline.send("a", refused, refused, backlog=BACKLOG)
         wait("the write to a is appended", lambda: log_end(c, "a") == 1)
         start_follower_of_b(c)
         c.create("missing", [[1]])
@@ -79,10 +79,18 @@ def test_a_busy_connection_judges_a_refusal_in_its_turn(c, refused):
 def test_the_timeout_of_an_overlapping_write_counts_from_its_turn(c):
     c.brokers[2].pause()
     with Pipeline(c) as pipeline:
-        pipeline.send(*BACKLOG, "a", "a", "a", timeout=3000)
+        pipeline.send("a", "a", "a", timeout=3000, backlog=BACKLOG)
         assert pipeline.codes(len(BACKLOG) + 1)[-1] == REQUEST_TIMED_OUT
         c.brokers[2].go_on()
         assert pipeline.codes(2) == [0, 0]
+
+
+def test_a_short_burst_of_a_plain_producer_does_not_overlap(c):
+    c.brokers[2].pause()
+    with Pipeline(c) as pipeline:
+        pipeline.send(*["healthy"] * 20, *["a"] * 20)
+        assert set(pipeline.codes(20)) == {0}
+        assert wait("a write waits", lambda: log_end(c, "a")) == 1
 
 
 def test_metadata_behind_a_stalled_write_is_current(c):

@@ -84,6 +84,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         }
         self.queue.push_back((response, watch));
         self.turn.response_queued();
+        self.writes.risks_duplicates = self.turn.risks_duplicates();
     }
 
     /// Finishes a request that has no response.

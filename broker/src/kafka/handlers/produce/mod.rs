@@ -118,6 +118,7 @@ fn begin(
         -1 => Some(Acks::All),
         _ => None,
     };
+    client.turn.set_risks_duplicates(acks == Some(Acks::All) && idempotent != Some(true));
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     let builder = ResponseBuilder {
         responder,
