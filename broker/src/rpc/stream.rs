@@ -216,14 +216,18 @@ impl FollowerStream {
         };
         let in_sync = hosted.lock().replica.is_in_sync(follower);
         let available =
-            throttle.filter(|_| !in_sync).map_or(usize::MAX, |it| it.bucket.lock().available(now));
+            throttle.filter(|_| !in_sync).map_or(usize::MAX, |it| it.bucket.lock().read_limit(now));
         fetch.limit.max_bytes = fetch.limit.max_bytes.min(available);
         fetch.limit.at_least_one &= available > 0;
         let (served, data) = self.read_partition(now, at, &fetch, generation);
         let behind = match served {
             Served::Records { bytes, end, bounds, .. } => {
                 if let Some(throttle) = throttle {
-                    throttle.bucket.lock().record(now, bytes, in_sync);
+                    let mut bucket = throttle.bucket.lock();
+                    bucket.record(now, bytes, in_sync);
+                    if bytes > available {
+                        bucket.record_oversized_batch(bytes);
+                    }
                 }
                 end < bounds.log_end
             }

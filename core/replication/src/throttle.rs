@@ -18,6 +18,8 @@ pub struct TokenBucket {
     rate: f64,
     balance: f64,
     updated: Mono,
+    /// The largest batch that has exceeded its read limit at this rate.
+    largest_batch: usize,
 }
 
 impl TokenBucket {
@@ -25,7 +27,7 @@ impl TokenBucket {
     pub fn set_rate(&mut self, now: Mono, bytes_per_second: u64) {
         let rate = bytes_per_second as f64;
         if rate != self.rate {
-            *self = TokenBucket { rate, balance: 0.0, updated: now };
+            *self = TokenBucket { rate, balance: 0.0, updated: now, largest_batch: 0 };
         }
     }
 
@@ -33,6 +35,20 @@ impl TokenBucket {
     pub fn available(&mut self, now: Mono) -> usize {
         self.refill(now);
         self.balance.ceil() as usize
+    }
+
+    /// The read limit for one partition's turn. Small batches may overdraw the bucket as far as a large one has,
+    /// or their partition would get almost nothing of the rate.
+    pub fn read_limit(&mut self, now: Mono) -> usize {
+        match self.available(now) {
+            0 => 0,
+            available => available.max(self.largest_batch),
+        }
+    }
+
+    /// Reports a batch that was read although it exceeds [`TokenBucket::read_limit`].
+    pub fn record_oversized_batch(&mut self, bytes: usize) {
+        self.largest_batch = self.largest_batch.max(bytes);
     }
 
     /// Records a transfer. Those of in-sync replicas count although they do not wait for the bucket.
@@ -115,6 +131,15 @@ mod tests {
             }
             assert!(total.abs_diff(1_000_000) <= 20_000, "{total} bytes in batches of {batch}");
         }
+    }
+
+    #[test]
+    fn a_turn_is_as_large_as_the_largest_batch() {
+        let mut bucket = bucket(1000);
+        assert_eq!(bucket.read_limit(Mono(SECOND)), 250);
+        bucket.record(Mono(SECOND), 5000, false);
+        bucket.record_oversized_batch(5000);
+        assert_eq!([5, 6].map(|seconds| bucket.read_limit(Mono(seconds * SECOND))), [0, 5000]);
     }
 
     #[test]
