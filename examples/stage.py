@@ -122,6 +122,8 @@ class Stage:
         admin = self.admin()
         for made in admin.create_topics([NewTopic(topic, len(replicas), replica_assignment=[list(r) for r in replicas], config=settings)]).values():
             made.result()
+        # Any broker may have taken the request, and the others learn of the topic a moment later.
+        self.until(lambda: topic in self.admin().list_topics(timeout=10).topics)
 
     def living(self):
         """A broker that answers."""

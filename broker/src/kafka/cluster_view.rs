@@ -2,6 +2,7 @@
 
 use minikafka_metadata::{BrokerRegistration, Image, Listener, TopicImage};
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
+use rand::seq::IteratorRandom;
 use std::sync::Arc;
 
 /// Identifies a topic in a request. Fetch uses names up to version 12 and ids from version 13.
@@ -35,9 +36,10 @@ impl<'a> ClusterView<'a> {
         Some((broker, broker.listener(self.listener)?))
     }
 
-    /// Returns the broker to report as the controller: the lowest live id. Kafka picks a random broker.
+    /// Returns the broker to report as the controller: a random one, as in Kafka. Clients send their admin
+    /// requests there, so a fixed choice would fail them all while that broker is unreachable.
     pub(crate) fn controller(&self) -> Option<BrokerId> {
-        self.alive().map(|(broker, _)| broker.id).next()
+        self.alive().map(|(broker, _)| broker.id).choose(&mut rand::rng())
     }
 
     /// Whether a replica on this broker cannot serve this client.

@@ -69,15 +69,13 @@ fn state(node: &ClusterNode) -> &'static str {
 }
 
 fn table(cluster: &ClusterDescription) -> String {
-    let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE", ""]);
+    let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE"]);
     for (id, node) in &cluster.nodes {
-        let takes_admin = if cluster.controller == Some(*id) { "takes admin requests" } else { "" };
         table.add_row([
             id.to_string(),
             node.broker.address.to_string(),
             node.broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
             state(node).to_owned(),
-            takes_admin.to_owned(),
         ]);
     }
     format!("Cluster: {}\n{}", cluster.cluster_id.as_deref().unwrap_or("unknown"), table.render())
