@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
+use minikafka_model::BrokerId;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -12,6 +13,7 @@ use tokio::sync::futures::Notified;
 pub(crate) struct MetadataCache {
     latest: ArcSwap<Image>,
     for_clients: ArcSwap<Image>,
+    published: Notify,
     has_client_quotas: AtomicBool,
     client_quotas_changed: Notify,
 }
@@ -23,6 +25,7 @@ impl MetadataCache {
         MetadataCache {
             latest: ArcSwap::from(Arc::clone(&image)),
             for_clients: ArcSwap::from(image),
+            published: Notify::new(),
             has_client_quotas,
             client_quotas_changed: Notify::new(),
         }
@@ -66,5 +69,17 @@ impl MetadataCache {
     /// Makes Metadata responses use the latest image.
     pub(crate) fn publish_to_clients(&self) {
         self.for_clients.store(self.image());
+        self.published.notify_waiters();
+    }
+
+    /// Waits until Metadata responses list the broker.
+    pub(crate) async fn until_listed(&self, id: BrokerId) {
+        loop {
+            let published = self.published.notified();
+            if self.client_image().broker(id).is_some_and(|broker| !broker.fenced) {
+                return;
+            }
+            published.await;
+        }
     }
 }

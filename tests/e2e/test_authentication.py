@@ -426,12 +426,23 @@ def test_incomplete_settings_are_named(s, tmp_path):
 
 
 def test_authenticated_clients_count_towards_max_connections(s):
-    with contextlib.ExitStack() as stack, logs(s, "max.connections (400) is reached"):
+    def has_response():
+        return bool(select.select([last.s], [], [], 0.1)[0])
+
+    def is_full():
+        return "has to wait: max.connections (400) is reached" in s.node.log()
+
+    with contextlib.ExitStack() as admitted:
         for _ in range(401):
-            connection = connect(s)
-            stack.enter_context(connection.s)
-            assert log_in(connection)["ErrorCode"] == 0
-    wait("clients are admitted again", lambda: is_served(connect(s, "PLAINTEXT")))
+            last = connect(s)
+            last.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})
+            last.send("SaslAuthenticate", 2, {"AuthBytes": token()})
+            wait("a response or the limit", lambda: has_response() or is_full())
+            if not has_response():
+                break
+            admitted.enter_context(last.s)
+        assert not has_response(), "the login waits, so that the client sends no writes yet"
+    assert last.answer("SaslAuthenticate", 2)["ErrorCode"] == 0 and is_served(last)
 
 
 def test_only_unauthenticated_connections_time_out(s):

@@ -9,6 +9,7 @@ from cluster import BINARY, ROOT, eventually, probe
 from config_support import DAY, Log, launch, restart, small_cluster, wait
 from group_support import Group, configs
 from standalone import Standalone
+from test_network import must_wait
 
 INT, LONG = 2**31, 2**63
 EXTREMES = {
@@ -98,17 +99,14 @@ def test_a_second_listener_is_the_way_back_from_a_connection_limit(tmp_path):
         }
         restart(node, second)
         assert configure(node, BROKER, "", max_connections=0) == (0, None)
-        wait(
-            "the spare is closed",
-            lambda: probe.Conn(("127.0.0.1", c.base + 1)).call("ApiVersions", 0) == "closed",
-        )
+        wait("the spare admits nobody", lambda: must_wait(("127.0.0.1", c.base + 1)))
         # With one listener again, the stored 0 is ignored.
         restart(node, {})
         holder = probe.Conn(node.address())
         change = {"Name": "max.connections", "Value": "1"}
         request = {"Resources": [{"ResourceType": BROKER, "ResourceName": "", "Configs": [change]}]}
         assert holder.call("IncrementalAlterConfigs", 1, request)["Responses"][0]["ErrorCode"] == 0
-        wait("others are refused", lambda: probe.Conn(node.address()).call("ApiVersions", 0) == "closed")
+        wait("others wait", lambda: must_wait(node.address()))
         restart(node, second)
         holder = probe.Conn(node.address())
         assert holder.call("ApiVersions", 0)["ErrorCode"] == 0

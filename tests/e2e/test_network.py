@@ -14,20 +14,24 @@ from standalone import Standalone
 needs_ipv6 = pytest.mark.skipif(not has("IPv6"), reason="needs IPv6")
 
 
-def admitted(address):
-    """A connection on which the broker has answered a request, or None if the broker closed it."""
-    connection = probe.Conn(address)
-    response = connection.call("ApiVersions", 0)
-    if response == "closed":
+def admitted(address, within=30):
+    """A connection on which the broker has answered a request, or None if it lets the client wait."""
+    connection = probe.Conn(address, 30)
+    response = connection.call("ApiVersions", 0, timeout=within)
+    if response == f"no answer within {within} s":
         return connection.s.close()
     assert response["ErrorCode"] == 0
     return connection
 
 
+def must_wait(address):
+    return not admitted(address, 0.3)
+
+
 def fill(address, count):
     """Opens exactly as many connections as the broker still admits."""
-    connections = [eventually("a free slot", lambda: admitted(address), 30) for _ in range(count)]
-    assert not admitted(address)
+    connections = [admitted(address) for _ in range(count)]
+    assert all(connections) and must_wait(address)
     return connections
 
 
@@ -73,7 +77,7 @@ def test_max_connections_never_shuts_out_a_follower(dedicated, tmp_path):
         c.create("t", [[2, 3]])
         follower.stop()
         clients = fill(address, 3)
-        assert bool(admitted(leader.address())) == dedicated
+        assert admitted(leader.address()) if dedicated else must_wait(leader.address())
         flood = [silent.enter_context(socket.create_connection(address, 30)) for _ in range(200)]
         assert flood[0].recv(1) == b"", "connections above the limit do not pile up"
         assert c.state("t", 0, 2)["isr"] == [2]
@@ -100,6 +104,18 @@ def test_max_connections_follows_dynamic_config(tmp_path):
             )
             for client in fill(node.address(), limit - 1):
                 client.s.close()
+
+
+def test_a_higher_connection_limit_admits_a_waiting_client(tmp_path):
+    with Standalone(tmp_path) as c:
+        node = c.add("node", {"max.connections": 1})
+        admin, waiting = admitted(node.address()), probe.Conn(node.address(), 30)
+        waiting.send("ApiVersions", 0, {})
+        eventually("it waits", lambda: "has to wait: max.connections (1)" in node.log(), 30)
+        change = {"Name": "max.connections", "Value": "2"}
+        resource = {"ResourceType": BROKER, "ResourceName": "", "Configs": [change]}
+        admin.call("IncrementalAlterConfigs", 1, {"Resources": [resource]})
+        assert waiting.answer("ApiVersions", 0)["ErrorCode"] == 0
 
 
 def test_only_silence_closes_a_connection(tmp_path):

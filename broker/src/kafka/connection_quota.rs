@@ -1,21 +1,25 @@
 //! Enforces `max.connections` on Kafka clients without shutting out other brokers.
+//!
+//! As in Kafka, a client above the limit waits. Many clients give up if their first connection is closed.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use minikafka_metadata::ConfigResource;
+use minikafka_node::WarningLimiter;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::metadata_cache::MetadataCache;
 use crate::settings::BrokerSettings;
 
-/// How long a connection above the limit has to show that it comes from a broker.
-const GRACE_PERIOD: Duration = Duration::from_secs(5);
-/// How many connections may be in their grace period at once.
-const MAX_IN_GRACE: usize = 128;
+/// How many connections may wait above the limit. They stand for Kafka's TCP backlog.
+const MAX_WAITING: usize = 128;
+/// How often the first waiting client checks for a closed connection or a higher limit.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Admits the connections of one listener. All listeners share one count.
 #[derive(Debug)]
@@ -25,7 +29,11 @@ pub(super) struct ConnectionQuota {
     open: Arc<AtomicUsize>,
     /// As in Kafka, the inter-broker listener has no limit if clients have another listener.
     exempt: bool,
-    in_grace: Mutex<VecDeque<oneshot::Sender<()>>>,
+    /// Dropping a sender closes its connection.
+    waiting: Mutex<VecDeque<oneshot::Sender<()>>>,
+    /// Held by the client that has waited longest. The others get it in arrival order.
+    turn: tokio::sync::Mutex<()>,
+    warnings: WarningLimiter,
 }
 
 /// Counts one client connection until it is dropped.
@@ -46,7 +54,15 @@ impl ConnectionQuota {
         inter_broker: bool,
     ) -> ConnectionQuota {
         let exempt = inter_broker && settings.listeners.len() > 1;
-        ConnectionQuota { settings, metadata, open, exempt, in_grace: Mutex::default() }
+        ConnectionQuota {
+            settings,
+            metadata,
+            open,
+            exempt,
+            waiting: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+            warnings: WarningLimiter::new(1, 1),
+        }
     }
 
     /// The current `max.connections`: this broker's dynamic value, the cluster's, or the static one.
@@ -60,26 +76,55 @@ impl ConnectionQuota {
             .unwrap_or(self.settings.max_connections)
     }
 
-    /// Returns `None` at the limit.
+    /// Returns `None` at the limit, or while other clients wait.
     pub(super) fn try_acquire(&self) -> Option<Permit> {
-        let open = &self.open;
-        let others = open.fetch_add(1, Ordering::Relaxed);
-        let permit = Permit(Arc::clone(open));
+        let _turn = self.turn.try_lock().ok()?;
+        self.take_free_slot()
+    }
+
+    /// Waits for a free slot. Returns `None` if the connection must close instead.
+    pub(super) async fn acquire(&self, client: SocketAddr) -> Option<Permit> {
+        let slot = async {
+            let _turn = self.turn.lock().await;
+            if let Some(permit) = self.take_free_slot() {
+                return permit;
+            }
+            self.warnings.warn(
+                "max.connections",
+                format_args!("{client} has to wait: max.connections ({}) is reached", self.limit()),
+            );
+            loop {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                if let Some(permit) = self.take_free_slot() {
+                    return permit;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            permit = slot => Some(permit),
+            () = self.evicted() => None,
+        }
+    }
+
+    fn take_free_slot(&self) -> Option<Permit> {
+        let others = self.open.fetch_add(1, Ordering::Relaxed);
+        let permit = Permit(Arc::clone(&self.open));
         (self.exempt || others < self.limit()).then_some(permit)
     }
 
     /// Completes when a connection without a permit must close. The oldest one makes way for a new one, so
-    /// silent clients can neither use up file descriptors nor keep a broker out.
-    pub(super) async fn grace_period(&self) {
+    /// waiting clients can neither use up file descriptors nor keep a broker out.
+    pub(super) async fn evicted(&self) {
         let (keep, evicted) = oneshot::channel();
         {
-            let mut in_grace = self.in_grace.lock();
-            in_grace.retain(|waiting| !waiting.is_closed());
-            if in_grace.len() == MAX_IN_GRACE {
-                in_grace.pop_front();
+            let mut waiting = self.waiting.lock();
+            waiting.retain(|it| !it.is_closed());
+            if waiting.len() == MAX_WAITING {
+                waiting.pop_front();
             }
-            in_grace.push_back(keep);
+            waiting.push_back(keep);
         }
-        let _ = tokio::time::timeout(GRACE_PERIOD, evicted).await;
+        let _ = tokio::time::timeout(self.settings.connection_idle, evicted).await;
     }
 }

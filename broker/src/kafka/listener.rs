@@ -1,8 +1,9 @@
 //! Accepts connections. Every listener serves the Kafka protocol. Only the inter-broker listener also serves
 //! gRPC, which it detects by the HTTP/2 preface or by ALPN.
 //!
-//! Ports are bound at start-up, but connections are refused until the metadata has caught up. Otherwise the
-//! broker would report an empty cluster to its clients.
+//! Ports are bound at start-up, but connections are refused until the metadata has caught up. Followers are
+//! served from then on. Kafka clients wait until the broker is unfenced: before that it would report a cluster
+//! without itself, and a sole broker would refuse to create a topic.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,9 +13,9 @@ use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_node::{IdleTimeout, Shutdown, WarningLimiter};
 use minikafka_security::Stream;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::authentication::{ListenerSecurity, serve_secured};
 use super::client::Client;
@@ -81,6 +82,8 @@ pub(crate) struct Acceptor {
     grpc: Option<mpsc::Sender<Stream>>,
     quota: ConnectionQuota,
     security: Option<ListenerSecurity>,
+    /// Whether this process has ever been unfenced.
+    started: watch::Receiver<bool>,
     warnings: WarningLimiter,
 }
 
@@ -113,6 +116,7 @@ impl Acceptor {
         dispatch: Arc<KafkaApis>,
         grpc: Option<mpsc::Sender<Stream>>,
         security: Option<ListenerSecurity>,
+        started: watch::Receiver<bool>,
     ) -> Acceptor {
         let quota = ConnectionQuota::new(
             Arc::clone(&dispatch.settings),
@@ -121,7 +125,7 @@ impl Acceptor {
             grpc.is_some(),
         );
         let warnings = WarningLimiter::new(MAX_LOGGED_FAILURES, MAX_LOGGED_REPEATS);
-        Acceptor { dispatch, grpc, quota, security, warnings }
+        Acceptor { dispatch, grpc, quota, security, started, warnings }
     }
 
     async fn handle(&self, stream: TcpStream, client: Client, permit: Option<Permit>) {
@@ -130,7 +134,7 @@ impl Acceptor {
         let is_grpc = tokio::select! {
             biased;
             is_grpc = transport.is_grpc(&stream, client.address) => is_grpc,
-            () = self.quota.grace_period(), if permit.is_none() && self.security.is_none() => return self.log_rejection(&client),
+            () = self.quota.evicted(), if permit.is_none() && self.security.is_none() => return self.log_rejection(&client),
             () = sleep(self.dispatch.settings.connection_idle) => return,
         };
         match is_grpc {
@@ -147,12 +151,17 @@ impl Acceptor {
 
     async fn serve_kafka(&self, stream: TcpStream, mut client: Client, permit: Option<Permit>) {
         let settings = &self.dispatch.settings;
+        let mut started = self.started.clone();
+        if !matches!(timeout(settings.connection_idle, started.wait_for(|it| *it)).await, Ok(Ok(_))) {
+            return;
+        }
         let end = match &self.security {
             Some(security) => {
                 Box::pin(serve_secured(security, &self.quota, stream, &mut client, &self.dispatch)).await
             }
             None => {
-                let Some(_permit) = permit.or_else(|| self.quota.try_acquire()) else {
+                let permit = if permit.is_some() { permit } else { self.quota.acquire(client.address).await };
+                let Some(_permit) = permit else {
                     return self.log_rejection(&client);
                 };
                 let stream = IdleTimeout::new(stream, settings.connection_idle);

@@ -48,7 +48,7 @@ pub(crate) enum CloseReason {
     /// A TLS or SASL handshake failed, or the session has ended.
     #[error("authentication on listener {listener} failed: {reason}")]
     Unauthenticated { listener: String, reason: String },
-    /// The client has authenticated, but the broker is at its limit.
+    /// The client has authenticated, but got no slot while it waited.
     #[error("max.connections ({0}) is reached")]
     TooManyConnections(usize),
     /// A rule of the lab closed it.

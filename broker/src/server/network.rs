@@ -60,7 +60,7 @@ pub(super) fn start_network(
     Ok(NetworkThread { thread, listeners, listener_state })
 }
 
-/// Opens the listeners once the metadata has caught up.
+/// Opens the listeners once the metadata has caught up, and admits Kafka clients once the broker is unfenced.
 async fn open_listeners(
     bound: Vec<(BoundListener, Option<ListenerSecurity>)>,
     dispatch: Arc<KafkaApis>,
@@ -78,10 +78,15 @@ async fn open_listeners(
     }
     let (grpc, connections) = tokio::sync::mpsc::channel(CONNECTIONS);
     tokio::spawn(serve_grpc(service, explainer, connections, stop.clone()));
+    let started = watch::Sender::new(false);
     for (listener, security) in bound {
         let inter_broker = listener.name == dispatch.settings.inter_broker_listener;
-        let acceptor =
-            Arc::new(Acceptor::new(Arc::clone(&dispatch), inter_broker.then(|| grpc.clone()), security));
+        let acceptor = Arc::new(Acceptor::new(
+            Arc::clone(&dispatch),
+            inter_broker.then(|| grpc.clone()),
+            security,
+            started.subscribe(),
+        ));
         let (name, address) = (listener.name.clone(), listener.address);
         match listener.open() {
             Ok(listener) => drop(tokio::spawn(accept_all(listener, acceptor, stop.clone()))),
@@ -93,4 +98,6 @@ async fn open_listeners(
         tracing::info!("Awaiting socket connections on {address} ({name}).");
     }
     listener_state.send_replace(ListenerState::Open);
+    dispatch.metadata.until_listed(dispatch.settings.id).await;
+    started.send_replace(true);
 }

@@ -27,6 +27,16 @@ use crate::kafka::offload::Work;
 use crate::kafka::reply::{CloseReason, Reply};
 use crate::metrics::Stopwatch;
 
+/// What is left to do after a successful handshake.
+#[derive(Default)]
+struct Remainder {
+    /// The last SASL response. It waits for a slot under `max.connections`, because the client's writes would
+    /// otherwise time out in that wait, and be applied after their retries.
+    response: Bytes,
+    /// The bytes that were read beyond the handshake.
+    ahead: BytesMut,
+}
+
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
@@ -64,17 +74,21 @@ pub(in crate::kafka) async fn serve_secured(
     if let Some(refusal) = session.as_mut().and_then(SaslSession::take_refusal) {
         return unauthenticated(client, &refusal).into();
     }
-    let (stream, ahead) = match result.unwrap_or_else(|abandoned| Err(abandoned.into())) {
-        Ok(authenticated) => authenticated,
-        // A health check that only connects is not worth a warning.
-        Err(Failure::Tls(HandshakeError::Closed)) => return FrameEnd::Closed.into(),
-        Err(Failure::Frame(end)) => return end.into(),
-        Err(failure) => return unauthenticated(client, &failure).into(),
-    };
-    let Some(_permit) = quota.try_acquire() else {
+    let (stream, Remainder { response, ahead }) =
+        match result.unwrap_or_else(|abandoned| Err(abandoned.into())) {
+            Ok(authenticated) => authenticated,
+            // A health check that only connects is not worth a warning.
+            Err(Failure::Tls(HandshakeError::Closed)) => return FrameEnd::Closed.into(),
+            Err(Failure::Frame(end)) => return end.into(),
+            Err(failure) => return unauthenticated(client, &failure).into(),
+        };
+    let Some(_permit) = quota.acquire(client.address).await else {
         return CloseReason::TooManyConnections(quota.limit()).into();
     };
-    let stream = IdleTimeout::new(stream, apis.settings.connection_idle);
+    let mut stream = IdleTimeout::new(stream, apis.settings.connection_idle);
+    if let Err(error) = stream.write_all(&response).await.and(stream.flush().await) {
+        return error.into();
+    }
     let handler = Authenticated { apis, session: session.map(Mutex::new) };
     let end = serve(stream, &ahead, apis.settings.request_max_bytes, client, &handler).await;
     let refusal = handler.session.and_then(|session| session.into_inner().take_refusal());
@@ -85,14 +99,14 @@ fn unauthenticated(client: &Client, error: &dyn std::error::Error) -> CloseReaso
     CloseReason::Unauthenticated { listener: client.listener.to_string(), reason: error.to_string() }
 }
 
-/// Sets the client's principal. Returns the stream and the bytes that were read beyond the handshake.
+/// Sets the client's principal.
 async fn authenticate(
     security: &ListenerSecurity,
     session: Option<&mut SaslSession<'_>>,
     tcp: TcpStream,
     client: &mut Client,
     apis: &KafkaApis,
-) -> Result<(Stream, BytesMut), Failure> {
+) -> Result<(Stream, Remainder), Failure> {
     let mut stream = match &security.tls {
         Some((stores, client_auth)) => {
             let config = Arc::new(stores.current().server_config(*client_auth)?);
@@ -100,17 +114,17 @@ async fn authenticate(
         }
         None => Stream::Plain(tcp),
     };
-    let (user, ahead) = match (session, stream.peer_certificate().map(tls::subject)) {
+    let (user, remainder) = match (session, stream.peer_certificate().map(tls::subject)) {
         (Some(session), _) => exchange_sasl(session, &mut stream, client, apis).await?,
         (None, Some(subject)) => {
             let user = subject.as_deref().map_or(Ok(None), |subject| security.mapping.user(subject))?;
-            (user.ok_or_else(|| Failure::Unmapped(subject.unwrap_or_default()))?, BytesMut::new())
+            (user.ok_or_else(|| Failure::Unmapped(subject.unwrap_or_default()))?, Remainder::default())
         }
-        (None, None) => return Ok((stream, BytesMut::new())),
+        (None, None) => return Ok((stream, Remainder::default())),
     };
     client.principal = format!("User:{user}").into();
     tracing::debug!("{client} authenticated as {:?}", client.principal);
-    Ok((stream, ahead))
+    Ok((stream, remainder))
 }
 
 /// Handles one small request at a time until the session has a user.
@@ -119,13 +133,10 @@ async fn exchange_sasl(
     stream: &mut Stream,
     client: &mut Client,
     apis: &KafkaApis,
-) -> Result<(String, BytesMut), Failure> {
+) -> Result<(String, Remainder), Failure> {
     let (read, mut write) = tokio::io::split(stream);
     let mut frames = FrameReader::new(read, &[], session.settings.max_request_bytes);
     loop {
-        if let Some(user) = session.user() {
-            return Ok((user.to_owned(), frames.into_unread()));
-        }
         let frame = frames.next().await.map_err(|end| match end {
             FrameEnd::Length { length, max } => Failure::TooLarge { length, max },
             other => Failure::Frame(other),
@@ -144,6 +155,8 @@ async fn exchange_sasl(
         };
         if failure.is_some() {
             sleep(session.settings.failure_delay).await;
+        } else if let Some(user) = session.user() {
+            return Ok((user.to_owned(), Remainder { response, ahead: frames.into_unread() }));
         }
         let written = write.write_all(&response).await.and(write.flush().await);
         failure.map_or(Ok(()), Err)?;
