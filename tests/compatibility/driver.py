@@ -81,7 +81,7 @@ def run_cluster(programs):
         first = Group(cluster).node.id
         brokers = sorted(cluster.brokers, key=lambda broker: broker != first)
         cluster.create(TOPIC, [brokers[p:] + brokers[:p] for p in PARTITIONS])
-        compacted_logs.write(cluster, [COMPACTED])
+        compacted_logs.write(cluster, {COMPACTED: compacted_logs.LOGS[COMPACTED]})
         feed = Feed(cluster)
         feed.start()
         stack.callback(feed.stop)

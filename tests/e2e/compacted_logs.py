@@ -57,6 +57,8 @@ LOGS = {
     "expired-marker": CompactedLog("K[ab][k![k!", [1, 2], markers=(3,)),
     "expired-tombstone": CompactedLog("abck|K", [0, 1, 2]),
 }
+# Unlike the release that wrote the archive, this build keeps the last record of a log.
+CURRENT_LOGS = LOGS | {"expired-tombstone": CompactedLog("abck|K", [0, 1, 2, 4])}
 
 
 def stored_batches(node, topic):
@@ -95,12 +97,12 @@ def await_compaction(c, topic, offsets):
     eventually(f"{topic} is compacted", compacted, 90)
 
 
-def write(c, topics=LOGS):
+def write(c, logs=LOGS):
     with contextlib.closing(probe.Ctx(probe.discover(c.bootstrap), "compacted")) as context:
-        for topic in topics:
-            run_script(context, topic, LOGS[topic])
-    for topic in topics:
-        await_compaction(c, topic, [*LOGS[topic].offsets, *LOGS[topic].markers])
+        for topic, log in logs.items():
+            run_script(context, topic, log)
+    for topic, log in logs.items():
+        await_compaction(c, topic, [*log.offsets, *log.markers])
 
 
 def cluster(data=None):

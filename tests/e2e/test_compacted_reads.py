@@ -11,7 +11,7 @@ import programs
 import pytest
 from clients import ask, codec, produce_all
 from cluster import eventually, probe
-from compacted_logs import LOGS, CompactedLog
+from compacted_logs import CURRENT_LOGS, LOGS, CompactedLog
 from config_support import HOUR, Log
 from group_support import Group
 from metrics import Metrics
@@ -28,6 +28,7 @@ def wait(what, condition):
 def released_cluster(directory):
     subprocess.run(["tar", "xzf", compacted_logs.ARCHIVE, "-C", directory], check=True)
     with compacted_logs.cluster(directory) as c:
+        c.logs = LOGS
         await_replicas(c)
         yield c
 
@@ -43,7 +44,8 @@ def await_replicas(c):
 @pytest.fixture(scope="module")
 def c():
     with compacted_logs.cluster() as running:
-        compacted_logs.write(running)
+        running.logs = CURRENT_LOGS
+        compacted_logs.write(running, CURRENT_LOGS)
         await_replicas(running)
         yield running
 
@@ -87,14 +89,17 @@ def fetch(*arguments, **fields):
 
 
 def expected_batches(log):
-    last = {"!": [(log.end - 1, "marker")], "K": [(log.end - 1, "empty")]}
+    last = {
+        "!": [(log.end - 1, "marker")],
+        "K": [] if log.end - 1 in log.offsets else [(log.end - 1, "empty")],
+    }
     markers = [(offset, "marker") for offset in log.markers]
     return [(offset, "record") for offset in log.offsets] + markers + last.get(log.script[-1], [])
 
 
 @pytest.mark.parametrize("topic", LOGS)
 def test_every_fetch_starts_with_the_next_record(either, topic):
-    log = LOGS[topic]
+    log = either.logs[topic]
     for offset in range(log.end):
         expected = [batch for batch in expected_batches(log) if batch[0] >= offset]
         for node in replicas(either):
@@ -119,10 +124,10 @@ def test_librdkafka_reaches_the_end(either, isolation):
             else:
                 received[record.topic()].append(record.offset())
         positions = {it.topic: it.offset for it in consumer.position(consumer.assignment())}
-    assert received == {topic: log.offsets for topic, log in LOGS.items()}
+    assert received == {topic: log.offsets for topic, log in either.logs.items()}
     assert ends == {topic: log.end for topic, log in LOGS.items()}
     # The position advances only over records and markers.
-    assert positions == ends | {"expired-tombstone": 3}
+    assert positions == ends | {"expired-tombstone": received["expired-tombstone"][-1] + 1}
 
 
 def test_list_offsets_finds_only_records(either):
@@ -157,9 +162,9 @@ def test_a_partition_that_does_not_fit_the_response_gets_no_empty_batch(c):
     assert [[batch["base"] for batch in each] for each in batches] == [[2], []]
 
 
-def test_an_empty_batch_alone_does_not_end_the_wait(c):
+def test_an_empty_batch_alone_does_not_end_the_wait(released):
     started = time.monotonic()
-    assert fetch(c.brokers[1], "expired-tombstone", 3, MinBytes=1, MaxWaitMs=200) == [(4, "empty")]
+    assert fetch(released.brokers[1], "expired-tombstone", 3, MinBytes=1, MaxWaitMs=200) == [(4, "empty")]
     assert time.monotonic() - started > 0.2
 
 

@@ -120,14 +120,15 @@ def test_clients_and_the_dump_tool_read_a_compacted_log(c):
     assert f"{log.name}-0] Compacted up to offset {len(written)}" in log.broker.log()
 
 
-def test_consumers_reach_the_end_of_a_log_that_ends_in_an_empty_batch(c):
+def test_consumers_reach_the_end_of_a_log_that_ends_in_an_expired_tombstone(c):
     log = Log(c, {**EAGER, "delete.retention.ms": 0})
     put(log, "aabb")
     put(log, "b", value=None)
-    wait_for(log, [1])
-    assert read_all(c.bootstrap, log.name) == [(1, b"v")]
+    wait_for(log, [1, 4])
+    settle(log.broker)
+    assert read_all(c.bootstrap, log.name) == [(1, b"v"), (4, None)]
     command = [BINARY, "consume", log.name, "--from=beginning", "--exit-eof", "-b", c.bootstrap]
-    assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == b"v\n"
+    assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == b"v\n\n"
     partition = kafka.TopicPartition(log.name, 0)
     with contextlib.closing(kafka.KafkaConsumer(bootstrap_servers=log.broker.kafka)) as consumer:
         consumer.assign([partition])
@@ -141,7 +142,7 @@ SETTINGS = [
     ("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", COMPACT, {1: [0, 1, 2], 0.9: [1, 2]}),
     ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", COMPACT, {DAY: [0, 1, 2], HOUR: [1, 2]}),
     ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", COMPACT, {DAY: [1, 2], HOUR: [2]}),
-    ("delete.retention.ms", "log.cleaner.delete.retention.ms", EAGER, {DAY: [2], 50: []}),
+    ("delete.retention.ms", "log.cleaner.delete.retention.ms", EAGER, {DAY: [2, 3], 50: [3]}),
 ]
 
 
@@ -151,6 +152,8 @@ def test_a_topic_setting_and_its_broker_default(c, key, default, others, outcome
     def check(log, offsets):
         log.append(records=2, age=5 * HOUR)
         log.append(value=None, age=2 * HOUR)
+        if key == "delete.retention.ms":
+            log.append(key=b"the last record stays")
         wait_for(log, offsets)
         settle(log.broker)
         assert stored(log) == offsets

@@ -27,6 +27,7 @@ pub(super) struct Rules {
     pub(super) transactions: Transactions,
     keep_markers: bool,
     first_dirty: Offset,
+    high_watermark: Offset,
     now: WallMs,
     new_horizon: WallMs,
     /// The last offsets of each active producer's newest committed batches, as far as they are known.
@@ -50,6 +51,7 @@ impl Rules {
             mapped_batches_end: backlog.first_dirty,
             decoded_bytes: 0,
             first_dirty: backlog.first_dirty,
+            high_watermark: candidate.high_watermark,
             now: candidate.now,
             new_horizon: WallMs(candidate.now.0.saturating_add(candidate.config.delete_retention_ms)),
             windows: windows.collect(),
@@ -97,7 +99,10 @@ impl Rules {
         }
         let mut has_tombstone = false;
         let filtered = filter_batch(self.decode(bytes)?, |record| {
-            let verdict = self.verdict(header, record);
+            let verdict = match self.verdict(header, record) {
+                Verdict::Remove if self.ends_log(header, record) => Verdict::Keep,
+                verdict => verdict,
+            };
             has_tombstone |= matches!(verdict, Verdict::KeepUntil(_));
             verdict
         })?;
@@ -109,6 +114,13 @@ impl Rules {
             self.transactions.marker_removed(header);
         }
         Ok(filtered)
+    }
+
+    /// The last committed record stays, as it does in Kafka's active segment. The positions of librdkafka,
+    /// KafkaJS and kafka-go advance only over records, so their consumers would never reach the log end.
+    /// A marker may expire, because a read puts another in its place.
+    fn ends_log(&self, header: &BatchHeader, record: &Record) -> bool {
+        !header.is_control() && record.offset.0 + 1 == self.high_watermark.0
     }
 
     /// Whether a marker stays whatever its age: to end records, or to fence its producer's earlier epochs.

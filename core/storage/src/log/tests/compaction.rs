@@ -130,6 +130,14 @@ pub(super) fn compact_fully(log: &mut Log) -> Result<RoundStats, CompactionError
     compact(log, now()).and_then(|_| compact(log, after(100)))
 }
 
+/// Also removes the last record, as if another were committed after it.
+pub(super) fn compact_to_the_end(log: &mut Log) {
+    for at in [now(), after(100)] {
+        let candidate = log.compaction_candidate(EAGER, Offset(log.end_offset().0 + 1), at);
+        run(log, candidate.assess().unwrap()).unwrap();
+    }
+}
+
 fn copy_to_follower(leader: &Log) -> (SimDisk, Log) {
     let (disk, mut follower) = new_log();
     follower.set_config(LogConfig { segment_bytes: 300, ..small() });
@@ -187,6 +195,19 @@ fn kafka_4529_a_tombstone_stays_until_its_horizon_even_after_a_restart() {
 }
 
 #[test]
+fn the_last_record_stays_until_another_follows() {
+    for last in ["AB", "A_"] {
+        let (_, mut log) = log_of(&["a c", last]);
+        compact_fully(&mut log).unwrap();
+        assert_eq!(record_offsets(&log), [1, 3]);
+        assert!(!backlog(&log, EAGER, after(1000)).due);
+        Writer::default().segment(&mut log, "d");
+        compact(&mut log, after(1000)).and_then(|_| compact(&mut log, after(1100))).unwrap();
+        assert_eq!(record_offsets(&log), [1, 4]);
+    }
+}
+
+#[test]
 fn kafka_13194_uncommitted_and_unsynced_records_supersede_nothing() {
     let (_, mut log) = log_of(&["a a", "a a"]);
     let committed = log.compaction_candidate(EAGER, Offset(3), now()).assess().unwrap();
@@ -215,7 +236,7 @@ fn kafka_17076_and_20452_exactly_one_header_preserves_the_log_end() {
     let (_, mut log) = new_log();
     for last in [1, 3, 5] {
         Writer::default().segment(&mut log, "a A");
-        compact_fully(&mut log).unwrap();
+        compact_to_the_end(&mut log);
         assert_eq!((offsets(&read_all(&log)), record_offsets(&log)), (vec![last], vec![]));
         assert_eq!(copy_to_follower(&log).1.end_offset(), log.end_offset());
     }
@@ -318,7 +339,7 @@ fn reads_and_lookups_in_a_gap_find_the_next_record() {
 #[test]
 fn the_largest_timestamp_ignores_removed_records() {
     let (_, mut log) = log_of(&["a b c C"]);
-    compact_fully(&mut log).unwrap();
+    compact_to_the_end(&mut log);
     assert_eq!(log.reader().max_timestamp().unwrap().unwrap().offset, Offset(1));
 }
 

@@ -3,7 +3,7 @@
 use minikafka_model::batch::{Batch, Marker, empty_batch};
 use minikafka_model::{ProducerEpoch, ProducerId};
 
-use super::compaction::{busy_log, compact_fully, log_of, new_log};
+use super::compaction::{busy_log, compact_fully, compact_to_the_end, log_of, new_log};
 use super::*;
 use crate::log::consumer_read::MAX_SKIPPED_BATCHES;
 use crate::testing::header;
@@ -80,7 +80,7 @@ fn only_the_last_readable_batch_is_sent_empty() {
         assert_eq!(consume(&log, from, upto(6)), (vec![(5, 0)], ReadStop::EmptyEnd));
     }
     let (_, mut log) = log_of(&["a b", "B"]);
-    compact_fully(&mut log).unwrap();
+    compact_to_the_end(&mut log);
     assert_eq!(consume(&log, 1, limit(&log, 1)), (vec![(2, 0)], ReadStop::EmptyEnd));
 }
 
