@@ -32,7 +32,6 @@ ORIGIN = {"sasl.oauthbearer.expected.issuer": ISSUER, "sasl.oauthbearer.expected
 AUTHENTICATED_AGAIN = "minikafka_broker::kafka::authentication=debug"
 # The cases in which minikafka differs from Kafka, and whether it serves the client. See docs/oauth.md.
 DIFFERENCES = {
-    "ES512": "closed",
     "empty scope": "served",
     "key for another algorithm": "closed",
     "another scheme": "closed",
@@ -147,6 +146,12 @@ def test_tokens_get_the_responses_of_kafka(s):
     differing = {name: found[name] for name in found if found[name] != recorded[name]}
     assert {name: it[-1] for name, it in differing.items()} == DIFFERENCES, differing
     assert "listener UNSECURED accepts unsigned OAuth tokens" in s.node.log()
+
+
+def test_an_es512_signature_covers_the_claims(s):
+    alice, admin = (s.provider.token("P-521", "ES512", sub=it).rsplit(".", 1) for it in ("alice", "admin"))
+    for signature in (alice[1], ""):
+        assert oauth_cases.run_case(s, "SIGNED", [message(f"{admin[0]}.{signature}")])[-1] == "closed"
 
 
 def test_a_refused_connection_gets_no_second_attempt(s):

@@ -14,7 +14,9 @@ pub enum TokenError {
     #[error("is signed, but this listener is configured for unsigned tokens")]
     Signed,
     /// Its algorithm is symmetric or unknown.
-    #[error("is signed with {0}; use one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA")]
+    #[error(
+        "is signed with {0}; use one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA"
+    )]
     Algorithm(String),
     /// No JWKS has been loaded yet.
     #[error("cannot be verified, because the keys are not loaded: {0}")]

@@ -1,6 +1,7 @@
 //! A JSON Web Key Set (RFC 7517): the public keys with which a provider's tokens are verified.
 
-use jsonwebtoken::{Algorithm, DecodingKey};
+use jsonwebtoken::DecodingKey;
+use p521::ecdsa::signature::Verifier;
 use serde::{Deserialize, Serialize};
 
 use super::error::{TokenError, quoted};
@@ -10,10 +11,10 @@ use super::jwt::{self, Jwt};
 const MAX_ATTEMPTS: usize = 4;
 /// Smaller RSA keys are too weak (RFC 7518).
 const MIN_MODULUS_BYTES: usize = 256;
-const RSA: &[Algorithm] = {
-    use Algorithm::{PS256, PS384, PS512, RS256, RS384, RS512};
-    &[RS256, RS384, RS512, PS256, PS384, PS512]
-};
+const RSA: &[&str] = &["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
+const ELLIPTIC: &[&str] = &["ES256", "ES384", "ES512", "EdDSA"];
+/// Starts a point that has both coordinates (SEC 1).
+const UNCOMPRESSED_POINT: u8 = 4;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Document<K> {
@@ -49,8 +50,30 @@ fn or_empty<'de, D: serde::Deserializer<'de>>(input: D) -> Result<String, D::Err
 struct Key {
     id: Option<String>,
     /// A token cannot choose an algorithm for which the key was not made.
-    algorithms: Vec<Algorithm>,
-    key: DecodingKey,
+    algorithms: Vec<&'static str>,
+    key: PublicKey,
+}
+
+enum PublicKey {
+    Ring(DecodingKey),
+    /// `ring` lacks this curve.
+    P521(Box<p521::ecdsa::VerifyingKey>),
+}
+
+impl PublicKey {
+    fn has_signed(&self, token: &Jwt<'_>) -> bool {
+        let (signature, signed) = (token.signature.trim_end_matches('='), token.signed.as_bytes());
+        match self {
+            PublicKey::Ring(key) => token
+                .algorithm
+                .parse::<jsonwebtoken::Algorithm>()
+                .and_then(|algorithm| jsonwebtoken::crypto::verify(signature, signed, key, algorithm))
+                .unwrap_or(false),
+            PublicKey::P521(key) => jwt::decode(signature)
+                .and_then(|bytes| p521::ecdsa::Signature::from_slice(&bytes).ok())
+                .is_some_and(|signature| key.verify(signed, &signature).is_ok()),
+        }
+    }
 }
 
 /// The keys of a JWKS that can verify signatures. A symmetric key is not among them.
@@ -67,17 +90,29 @@ impl Jwk {
         let (algorithms, key) = match (&*self.kty, &*self.crv) {
             ("RSA", _) => {
                 let modulus = integer(&self.n).filter(|it| it.len() >= MIN_MODULUS_BYTES)?;
-                (RSA, DecodingKey::from_rsa_raw_components(&modulus, &integer(&self.e)?))
+                (RSA, PublicKey::Ring(DecodingKey::from_rsa_raw_components(&modulus, &integer(&self.e)?)))
             }
-            ("EC", "P-256") => (&[Algorithm::ES256][..], DecodingKey::from_ec_components(x, y).ok()?),
-            ("EC", "P-384") => (&[Algorithm::ES384][..], DecodingKey::from_ec_components(x, y).ok()?),
-            ("OKP", "Ed25519") => (&[Algorithm::EdDSA][..], DecodingKey::from_ed_components(x).ok()?),
+            ("EC", "P-256") => (&["ES256"][..], PublicKey::Ring(DecodingKey::from_ec_components(x, y).ok()?)),
+            ("EC", "P-384") => (&["ES384"][..], PublicKey::Ring(DecodingKey::from_ec_components(x, y).ok()?)),
+            ("EC", "P-521") => {
+                let point = [vec![UNCOMPRESSED_POINT], jwt::decode(x)?, jwt::decode(y)?].concat();
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(&point).ok()?;
+                (&["ES512"][..], PublicKey::P521(Box::new(key)))
+            }
+            ("OKP", "Ed25519") => (&["EdDSA"][..], PublicKey::Ring(DecodingKey::from_ed_components(x).ok()?)),
             _ => return None,
         };
-        let named = self.alg.map(|name| name.parse::<Algorithm>()).transpose().ok()?;
+        let named = self.alg.as_deref();
+        if named.is_some_and(|it| !is_supported(it)) {
+            return None;
+        }
         let algorithms = algorithms.iter().copied().filter(|it| named.is_none_or(|named| named == *it));
         Some(Key { id: self.kid, algorithms: algorithms.collect(), key })
     }
+}
+
+fn is_supported(algorithm: &str) -> bool {
+    RSA.iter().chain(ELLIPTIC).any(|it| *it == algorithm)
 }
 
 /// Providers written in Java often put a zero before a number, which `ring` would refuse.
@@ -106,16 +141,16 @@ impl Jwks {
 
     /// Verifies the signature. `url` is where the keys came from.
     pub(super) fn verify(&self, token: &Jwt<'_>, url: &str) -> Result<(), TokenError> {
-        let algorithm = match token.algorithm.parse() {
-            _ if token.algorithm == jwt::UNSIGNED => return Err(TokenError::Unsigned),
-            Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) | Err(_) => {
-                return Err(TokenError::Algorithm(quoted(&token.algorithm)));
-            }
-            Ok(algorithm) => algorithm,
-        };
+        let algorithm: &str = &token.algorithm;
+        if algorithm == jwt::UNSIGNED {
+            return Err(TokenError::Unsigned);
+        }
+        if !is_supported(algorithm) {
+            return Err(TokenError::Algorithm(quoted(algorithm)));
+        }
         let name = || match &token.key_id {
-            Some(id) => format!("{algorithm:?} key {}", quoted(id)),
-            None => format!("{algorithm:?} key"),
+            Some(id) => format!("{algorithm} key {}", quoted(id)),
+            None => format!("{algorithm} key"),
         };
         let fits = |key: &&Key| {
             key.algorithms.contains(&algorithm) && (token.key_id.is_none() || key.id == token.key_id)
@@ -124,9 +159,6 @@ impl Jwks {
         if keys.peek().is_none() {
             return Err(TokenError::UnknownKey { key: name(), url: url.to_owned() });
         }
-        let (signature, signed) = (token.signature.trim_end_matches('='), token.signed.as_bytes());
-        keys.any(|key| jsonwebtoken::crypto::verify(signature, signed, &key.key, algorithm).unwrap_or(false))
-            .then_some(())
-            .ok_or_else(|| TokenError::Signature(name()))
+        keys.any(|key| key.key.has_signed(token)).then_some(()).ok_or_else(|| TokenError::Signature(name()))
     }
 }
