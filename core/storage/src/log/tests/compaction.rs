@@ -600,7 +600,7 @@ fn a_nearly_full_disk_is_freed_by_the_copies_that_fit() {
     let outcome = compact(&mut log, now());
     assert!(matches!(&outcome, Err(CompactionError::Log(it)) if it.is_resource_exhaustion()), "{outcome:?}");
     assert_eq!(record_offsets(&log), [0, 1, 2, 3, 4, 5, 6, 7, 22, 23]);
-    compact_fully(&mut log).unwrap();
+    compact_to_the_end(&mut log);
     assert_eq!(records(&log), expected);
 }
 
