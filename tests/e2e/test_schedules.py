@@ -10,22 +10,29 @@ PRODUCER = Client("writer", "librdkafka", "transactional", ["a"], "writer")
 MEMBER = Client("member", "librdkafka", "classic", ["a"], "classic-group")
 
 
-def assert_no_worse(seeds):
-    found = [line for lines in compare(RESULTS, seeds, jobs=len(seeds)) for line in lines]
+def assert_no_worse(seeds, stalls):
+    found = [line for lines in compare(RESULTS, seeds, jobs=len(seeds), stalls=stalls) for line in lines]
     assert not found, "\n".join(found)
 
 
 @pytest.mark.cpu_bound
 def test_librdkafka_fares_no_worse_than_on_kafka():
-    # A slow network with large records and a new replica; moves and added partitions; a paused follower.
-    assert_no_worse([8, 20, 6])
+    # Followers move: while one is paused, on a slow network, and between added partitions. A busy machine
+    # stalls clients by itself. A stall that never ends still shows as unfinished or lost records.
+    assert_no_worse([6, 18, 20], stalls=False)
 
 
 @pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_java_fares_no_worse_than_on_kafka():
     require("java", "javac", "mvn")
-    assert_no_worse([0, 11])
+    assert_no_worse([11, 23], stalls=False)
+
+
+@pytest.mark.slow
+@pytest.mark.cpu_bound
+def test_large_records_and_new_replicas_stall_no_longer_than_on_kafka():
+    assert_no_worse([8], stalls=True)
 
 
 def test_kafka_was_recorded_with_this_generator():

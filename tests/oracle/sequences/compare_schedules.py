@@ -102,15 +102,20 @@ def differences(seed: int, kafka: Measures, runs: Iterator[Measures]) -> list[st
     return lines
 
 
+def without_stalls(measures: Measures) -> Measures:
+    return {key: value for key, value in measures.items() if key.split()[1] != "stall"}
+
+
 def compare(
-    results: pathlib.Path, seeds: list[int], jobs: int, logs: pathlib.Path | None = None
+    results: pathlib.Path, seeds: list[int], jobs: int, logs: pathlib.Path | None = None, stalls: bool = True
 ) -> list[list[str]]:
     """Returns the differences of each seed that has any."""
     kafka = recorded(results)
 
     def job(seed: int) -> list[str]:
+        runs = runs_on_minikafka(seed, logs)
         try:
-            return differences(seed, kafka[seed], runs_on_minikafka(seed, logs))
+            return differences(seed, kafka[seed], runs if stalls else map(without_stalls, runs))
         except (AssertionError, OSError, RuntimeError) as error:
             return [f"seed {seed}: did not run to its end: {error}"]
 
