@@ -23,8 +23,8 @@ use minikafka_proto::{
     Peer, check_caller, collect_clients, collect_trace, diagnostics_response, is_clients_query,
     partition_diagnostics, read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
-use minikafka_replication::{ReplicaStatus, RoleName};
-use minikafka_storage::ProducerVerdict;
+use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
+use minikafka_storage::{Log, LogReader, ProducerVerdict};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
@@ -182,7 +182,9 @@ impl Explainer {
         let is_troubled = |partition: &PartitionIndex| {
             let hosted = self.partitions.get(TopicPartition { topic: topic.id, partition: *partition });
             let status = hosted.and_then(|it| Some(it.try_lock_for(Duration::ZERO)?.replica.status()));
-            status.is_some_and(|it| it.offline_reason.is_some() || !late_followers(&it, now).is_empty())
+            status.is_some_and(|it| {
+                it.offline_reason.is_some() || waits_for_joining(&it) || !late_followers(&it, now).is_empty()
+            })
         };
         topic.partitions.keys().copied().filter(is_troubled).map(|it| it.0).take(MAX_TROUBLED).collect()
     }
@@ -247,9 +249,10 @@ impl Explainer {
     /// Returns `None` if the replica stays locked.
     fn replica(&self, hosted: &Partition, query: &PartitionQuery, now: Mono) -> Option<ReplicaDiagnostics> {
         let config = hosted.settings().replica.clone();
-        let (status, producer_refused) = {
+        let (status, reader, producer_refused) = {
             let core = hosted.try_lock_for(LOCK_TIMEOUT)?;
-            (core.replica.status(), core.replica.log().and_then(|log| refusal(log.producers(), query)))
+            let log = core.replica.log();
+            (core.replica.status(), log.map(Log::reader), log.and_then(|log| refusal(log.producers(), query)))
         };
         let failed_write =
             status.no_room.clone().filter(|_| !status.takes_writes || self.logs.shortage().is_some());
@@ -271,7 +274,8 @@ impl Explainer {
             needed: status.min_isr.unwrap_or(0),
             configured: config.min_insync_replicas,
             isr_change,
-            followers: self.followers(&status, now),
+            followers: self.followers(&status, reader.as_ref(), now),
+            isr_check_in_ms: status.next_isr_check.map(|at| ms(at.since(now))),
             lag_limit_ms: ms(config.lag_time_max),
             producer_refused,
             fetching: match status.role {
@@ -297,6 +301,7 @@ impl Explainer {
             configured: config.min_insync_replicas,
             isr_change: None,
             followers: Vec::new(),
+            isr_check_in_ms: None,
             lag_limit_ms: ms(config.lag_time_max),
             producer_refused: None,
             fetching: if leads { self.slow_disk() } else { self.fetching(hosted.at, self.clock.mono()) },
@@ -320,12 +325,26 @@ impl Explainer {
         })
     }
 
-    fn followers(&self, status: &ReplicaStatus, now: Mono) -> Vec<FollowerDiagnostics> {
-        let follower = |(id, progress): &(_, minikafka_replication::Progress)| FollowerDiagnostics {
-            id: *id,
-            log_end: progress.acknowledged,
-            caught_up_ms_ago: progress.caught_up.map(|at| ms(now.since(at))),
-            stream: self.diagnostics.followers.snapshot(*id, now),
+    fn followers(
+        &self,
+        status: &ReplicaStatus,
+        log: Option<&LogReader>,
+        now: Mono,
+    ) -> Vec<FollowerDiagnostics> {
+        let follower = |(id, progress): &(_, Progress)| {
+            let (stream, pace) = self.diagnostics.followers.snapshot(*id, now).unzip();
+            let position = progress.acknowledged.or(status.bounds.map(|it| it.high_watermark));
+            let fetches = log.and_then(|log| fetches_to_log_end(log, position?, pace?.max_bytes));
+            FollowerDiagnostics {
+                id: *id,
+                log_end: progress.acknowledged,
+                caught_up_ms_ago: progress.caught_up.map(|at| ms(now.since(at))),
+                stream,
+                pace: pace.unwrap_or_default(),
+                reported_ms_ago: progress.asked.map(|at| ms(now.since(at))),
+                fetches_behind: fetches.unwrap_or(0),
+                joining: status.joining.contains(id),
+            }
         };
         status.followers.iter().map(follower).collect()
     }
@@ -367,6 +386,12 @@ pub(crate) fn late_followers(status: &ReplicaStatus, now: Mono) -> Vec<i32> {
             && progress.caught_up.is_none_or(|at| now.since(at) > NOTICEABLE_LAG)
     });
     late.map(|(id, _)| id.0).collect()
+}
+
+/// Whether a follower outside the ISR may be what holds back a leader's high watermark.
+fn waits_for_joining(status: &ReplicaStatus) -> bool {
+    status.bounds.is_some_and(|it| it.high_watermark < it.log_end)
+        && status.followers.iter().any(|(id, it)| status.joining.contains(id) && it.caught_up.is_some())
 }
 
 fn find(image: &Image, query: &PartitionQuery) -> Option<TopicPartition> {

@@ -3,6 +3,7 @@
 import contextlib
 
 import clients
+import confluent_kafka
 import pytest
 from cluster import LAB, Cluster, eventually
 
@@ -84,6 +85,22 @@ class TestDataPath:
         with load(c, topic):
             inject(c, role, kind="disk", action="slow", delay_ms=700)
             explained(c, topic, f"{role}_disk_slow", (f"{role}_disk_slow", node))
+
+    def test_a_backlog_counts_with_all_its_fetches(self, c, topic):
+        create(c, topic)
+        inject(c, FOLLOWER, kind="disk", action="slow", delay_ms=1000)
+        # Two of these records do not fit in one fetch.
+        producer = confluent_kafka.Producer({"bootstrap.servers": c.bootstrap, "acks": 1})
+        for _ in range(20):
+            producer.produce(topic, b"x" * 530_000)
+        assert producer.flush(30) == 0
+        eventually("an append has been timed", lambda: c.state(topic, 0, 3)["log_end_offset"] > 1, 30)
+        result = c.brokers[2].get(f"/v1/explain?topic={topic}&timeout_ms=120000")
+        behind = 21 - c.state(topic, 0, 3)["log_end_offset"]
+        assert result["after_ms"] >= 1000 * behind, result
+        assert c.brokers[2].get(f"/v1/explain?topic={topic}&timeout_ms=2000")["code"] == 7
+        with contextlib.closing(clients.Raw(c.brokers[1])) as raw:
+            assert raw.produce(topic, b"x", timeout=2000)[0] == 7
 
     @pytest.mark.parametrize(("broker", "cause"), [(1, "leader_silent"), (3, "follower_silent")])
     def test_pause(self, c, topic, broker, cause):

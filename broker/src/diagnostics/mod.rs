@@ -19,7 +19,6 @@ use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 
 pub(crate) use clients::{Activity, Clients};
-pub(crate) use followers::StreamTimes;
 pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use h2::SendStream;
 use hyper::HeaderMap;
+use minikafka_explain::StreamTimes;
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 use minikafka_node::{Clock, Direction, FaultKind, Faults, LazyTimer};
 use minikafka_proto::replica::{Diverging, FetchRequest, PartitionData};
@@ -20,7 +21,7 @@ use tonic::Status;
 
 use super::chunks::messages;
 use super::response_body::send;
-use crate::diagnostics::{Diagnostics, StreamTimes};
+use crate::diagnostics::Diagnostics;
 use crate::error_code::HasErrorCode;
 use crate::fetch_codec::{CodecError, MessageReader, encode};
 use crate::replica_manager::{ReplicaManager, StreamWakes, THROTTLE_INTERVAL};
@@ -140,7 +141,7 @@ impl FollowerStream {
     async fn take(&mut self, request: FetchRequest) -> Result<(), StreamEnd> {
         self.pass(Direction::In).await?;
         let now = self.context.clock.mono();
-        self.times.record_request(now);
+        self.times.record_request(now, request.max_partition_bytes.min(request.max_bytes).into());
         let leader = self.context.id;
         let partitions = request
             .partitions
@@ -192,7 +193,8 @@ impl FollowerStream {
             if responses.is_empty() {
                 self.context.diagnostics.metrics.follower_fetch_expires.one();
             }
-            self.times.record_response(self.context.clock.mono());
+            let served = responses.iter().filter(|it| !it.batches.is_empty()).count();
+            self.times.record_response(self.context.clock.mono(), served, self.session.queued_partitions());
             self.pass(Direction::Out).await?;
             for message in messages(sequence, responses) {
                 send(&mut self.responses, encode(message)).await.map_err(|_| StreamEnd::Closed)?;

@@ -1,12 +1,11 @@
-//! Finds the replicas that delay a write, the cause, and the expected delay.
+//! Finds the replicas that delay a write, the cause, and how long each of them takes.
 
 use minikafka_model::BrokerId;
 
-use crate::explanation::{Cause, Verdict};
-use crate::query::{Acks, DEFAULT_TIMEOUT_MS};
+use crate::explanation::Cause;
 use crate::report::{Fetching, FollowerDiagnostics, ReplicaDiagnostics, Role, StreamDiagnostics};
 use crate::time::Elapsed;
-use crate::view::{ClusterView, SLOW_APPEND_MS, names};
+use crate::view::{ClusterView, SLOW_APPEND_MS};
 
 /// A follower whose next request takes longer than this is slow.
 const SLOW_MS: u64 = 200;
@@ -14,122 +13,32 @@ const SLOW_MS: u64 = 200;
 const STOPPED_MS: u64 = 1000;
 /// Two nodes are taken to report the same request if its ages differ by less than this.
 const SAME_MS: u64 = 300;
-/// A timeout of at most this cannot outlast the routine fencing of a failed broker.
-const MIN_FAILOVER_MS: u64 = 1000;
 
-/// An in-sync replica that does not acknowledge in time.
+/// A replica that writes wait for, and that does not acknowledge in time.
 pub(crate) struct LaggingReplica {
-    id: BrokerId,
+    pub(crate) id: BrokerId,
     pub(crate) cause: Cause,
     why: String,
-    /// Time until it acknowledges, if it is still making progress.
-    acknowledges_ms: Option<u64>,
-    /// Time until it leaves the ISR, provided that the controllers have a quorum.
-    leaves_ms: u64,
+    /// Whether it is in the maximal ISR. The leader stops waiting for any other without the controller.
+    pub(crate) is_member: bool,
+    /// Time until it acknowledges a new write, if it is still making progress.
+    pub(crate) acknowledges_ms: Option<u64>,
+    /// Time after which writes no longer wait for it, provided that the ISR can shrink.
+    pub(crate) leaves_ms: u64,
 }
 
 impl LaggingReplica {
     pub(crate) fn text(&self) -> String {
-        format!("Broker {} is in the ISR but {}.", self.id, self.why)
+        let Self { id, why, .. } = self;
+        if self.is_member {
+            format!("Broker {id} is in the ISR but {why}.")
+        } else {
+            format!("Broker {id} is about to join the ISR, so writes wait for it, but it {why}.")
+        }
     }
-
-    fn delay_ms(&self) -> u64 {
-        self.acknowledges_ms.unwrap_or(self.leaves_ms)
-    }
-}
-
-/// Describes each replica, and several silent ones together.
-fn sentences(lagging: &[LaggingReplica]) -> Vec<String> {
-    let (silent, others): (Vec<_>, Vec<_>) = lagging.iter().partition(|it| it.cause == Cause::FollowerSilent);
-    if silent.len() < 2 {
-        return lagging.iter().map(LaggingReplica::text).collect();
-    }
-    let ids: Vec<BrokerId> = silent.iter().map(|it| it.id).collect();
-    let together = format!("Brokers {} are in the ISR but are not responding.", names(&ids));
-    std::iter::once(together).chain(others.into_iter().map(LaggingReplica::text)).collect()
 }
 
 impl ClusterView<'_> {
-    /// An accepted write waits for the leader's disk and, with acks=all, for every in-sync replica.
-    pub(crate) fn delayed(&self) -> Option<Verdict> {
-        let (leader, timeout) = (self.leader()?, self.query.timeout_ms);
-        let members =
-            leader.followers.iter().filter(|it| self.query.acks == Acks::All && is_awaited(leader, it.id));
-        let lagging: Vec<_> = members.filter_map(|member| self.lagging_replica(leader, member)).collect();
-        let disk = self.leader_disk_problem().map(|problem| problem.text);
-        let text = disk.into_iter().chain(sentences(&lagging)).collect::<Vec<_>>().join(" ");
-        let disk_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
-        let worst = lagging.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), it.delay_ms()));
-        let waits = disk_ms + worst.map_or(0, LaggingReplica::delay_ms);
-        let stuck: Vec<_> = lagging.iter().filter(|it| it.acknowledges_ms.is_none()).collect();
-        let cause = match worst {
-            // A leader that waits for its disk also makes its followers look slow.
-            Some(worst) if disk_ms > 0 && stuck.is_empty() && worst.cause == Cause::FollowerSlow => {
-                Cause::LeaderDiskSlow
-            }
-            Some(worst) if !stuck.is_empty() || worst.delay_ms() > disk_ms => worst.cause,
-            _ if disk_ms > 0 => Cause::LeaderDiskSlow,
-            _ => worst?.cause,
-        };
-        if let Some((cause, because)) = self.isr_frozen(&stuck) {
-            let text = format!(
-                "{text} {} cannot be removed from the ISR because {because}. The write fails with \
-                 REQUEST_TIMED_OUT after {timeout} ms.",
-                if stuck.len() == 1 { "It" } else { "They" }
-            );
-            return Some(Verdict::times_out(cause, text));
-        }
-        let left = leader.isr.iter().filter(|id| stuck.iter().all(|it| it.id != **id)).count();
-        if !stuck.is_empty() && left < leader.needed {
-            let text = format!(
-                "{text} The ISR shrinks to {left} of {} required replicas in about {}. This write times out, \
-                 and later writes fail with NOT_ENOUGH_REPLICAS.",
-                leader.needed,
-                Elapsed(worst?.leaves_ms)
-            );
-            return Some(Verdict::times_out(cause, text));
-        }
-        if waits > timeout && self.query.acks != Acks::None {
-            let routine =
-                stuck.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
-            let cause = if routine && waits <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
-            let text = format!(
-                "{text} The write needs about {waits} ms, but its timeout is {timeout} ms. It fails with \
-                 REQUEST_TIMED_OUT, although the record is committed later."
-            );
-            return Some(Verdict::times_out(cause, text));
-        }
-        let how = match worst {
-            None => "The write succeeds after those queued before it".to_owned(),
-            Some(_) if stuck.is_empty() => "The write succeeds once the record is replicated".to_owned(),
-            Some(_) => format!("The ISR shrinks, and the write succeeds with the other {left}"),
-        };
-        Some(Verdict::accepted(cause, Some(waits), format!("{text} {how}, in about {waits} ms.")))
-    }
-
-    /// Returns why the stuck replicas stay in the ISR, if they do.
-    fn isr_frozen(&self, stuck: &[&LaggingReplica]) -> Option<(Cause, String)> {
-        if !stuck.is_empty() && !self.has_quorum() {
-            return Some((Cause::IsrFrozen, format!("only {}", self.quorum())));
-        }
-        // The controller removes a silent broker without a request from the leader.
-        let needs_leader = stuck.iter().any(|it| it.cause != Cause::FollowerSilent);
-        let leader = self.partition?.leader?;
-        let removed =
-            stuck.iter().any(|it| self.partition.is_some_and(|newest| !newest.isr.contains(&it.id)));
-        if let Some(ms) = self.stale_metadata_ms(leader).filter(|_| removed) {
-            return Some((
-                Cause::MetadataStale,
-                format!("the leader, broker {leader}, has received no metadata for {ms} ms"),
-            ));
-        }
-        let waits = self.stuck_isr_change().filter(|_| needs_leader)?.waits_ms;
-        Some((
-            Cause::IsrChangeStuck,
-            format!("the leader's ISR change has had no response from the controller for {waits} ms"),
-        ))
-    }
-
     fn replica_of(&self, broker: BrokerId) -> Option<&ReplicaDiagnostics> {
         self.brokers.get(&broker)?.replica.as_ref()
     }
@@ -144,36 +53,40 @@ impl ClusterView<'_> {
         let append = fetching.map_or(0, |it| it.append_ms);
         let lags = member.log_end < leader.log_end;
         let late = lags && member.caught_up_ms_ago.is_none_or(|ms| ms >= STOPPED_MS);
+        let fetch_ms = stream.map_or(0, |it| it.turn_ms).max(append);
+        let acknowledges_ms = acknowledges_ms(member, fetch_ms);
         let unable = self.unable_to_fetch(member.id);
-        if unable.is_none()
-            && stream.is_some_and(|it| it.turn_ms < SLOW_MS)
-            && append < SLOW_APPEND_MS
-            && !late
-        {
+        let is_quick = stream.is_some() && append < SLOW_APPEND_MS && acknowledges_ms < SLOW_MS;
+        let is_fetching = unable.is_none() && fetching.is_some_and(|it| !it.stopped);
+        if unable.is_none() && is_quick && !late {
             return None;
         }
-        let fetches = unable.is_none() && fetching.is_some_and(|it| !it.stopped);
         let (cause, why) = unable.unwrap_or_else(|| why(member, leader, fetching));
         let moves = match cause {
             Cause::FollowerDiskSlow => true,
-            Cause::FollowerSlow => fetches && stream.is_some_and(is_progressing),
+            Cause::FollowerSlow => is_fetching && stream.is_some_and(is_progressing),
             _ => false,
         };
-        let caught_up = if lags { member.caught_up_ms_ago.unwrap_or(leader.lag_limit_ms) } else { 0 };
-        // The leader checks every half lag time, which adds a quarter on average.
-        let by_leader = leader.lag_limit_ms.saturating_sub(caught_up) + leader.lag_limit_ms / 4;
         let session = match cause {
             Cause::FollowerSilent => self.liveness(member.id),
             _ => self.missed_heartbeats(member.id),
         };
+        let fenced_ms = session.and_then(|it| it.session_left_ms).filter(|_| self.has_quorum());
+        let fenced_ms = fenced_ms.unwrap_or(u64::MAX);
+        let moves = moves && !(lags && is_passed_over(member, fetch_ms)) && acknowledges_ms < fenced_ms;
+        // A follower that advances also advances the time at which it was last caught up.
+        let lag_ms = if lags && !moves { member.caught_up_ms_ago.unwrap_or(leader.lag_limit_ms) } else { 0 };
         Some(LaggingReplica {
             id: member.id,
             cause,
             why,
-            acknowledges_ms: moves.then_some(stream.map_or(0, |it| it.turn_ms).max(append)),
-            leaves_ms: session
-                .and_then(|it| it.session_left_ms)
-                .map_or(by_leader, |left| left.min(by_leader)),
+            is_member: is_member(leader, member.id),
+            acknowledges_ms: moves.then_some(acknowledges_ms),
+            leaves_ms: match cause {
+                // It reports the failed append in its next fetch.
+                Cause::DiskFull if leader.isr.len() > leader.needed => STOPPED_MS + acknowledges_ms,
+                _ => removal_ms(leader, lag_ms).min(fenced_ms),
+            },
         })
     }
 
@@ -186,8 +99,7 @@ impl ClusterView<'_> {
         if let Some(ReplicaDiagnostics { role: Role::Offline, offline_because: Some(why), .. }) = replica {
             return Some((Cause::FollowerSlow, format!("is not fetching because its log is offline: {why}")));
         }
-        let is_behind = replica.and_then(|it| it.log_end) < self.leader().and_then(|it| it.log_end);
-        if let Some(why) = self.shortage(broker).filter(|_| is_behind) {
+        if let Some(why) = self.shortage(broker) {
             return Some((Cause::DiskFull, format!("cannot append: {why}")));
         }
         let ms = self.stale_metadata_ms(broker)?;
@@ -238,8 +150,47 @@ impl ClusterView<'_> {
     }
 }
 
+/// The time until a follower has a new write: its backlog or the response under way, and one more fetch.
+/// Partitions whose records do not fit in one response take turns.
+fn acknowledges_ms(follower: &FollowerDiagnostics, fetch_ms: u64) -> u64 {
+    let pace = follower.pace;
+    let earlier_ms = match follower.fetches_behind {
+        0 if !pace.awaits_request => 0,
+        0 | 1 => fetch_ms,
+        fetches => fetches.saturating_mul(pace.mean_fetch_us.max(fetch_ms * 1000)) / 1000,
+    };
+    (earlier_ms + fetch_ms).saturating_mul(1 + pace.queued_responses)
+}
+
+/// Whether a follower that is behind has missed its turns on a stream that works, as under a throttle.
+fn is_passed_over(follower: &FollowerDiagnostics, fetch_ms: u64) -> bool {
+    let limit = STOPPED_MS + 2 * fetch_ms * (1 + follower.pace.queued_responses);
+    let has_not_reported = follower.reported_ms_ago.map_or(follower.log_end.is_none(), |ms| ms > limit);
+    has_not_reported && follower.caught_up_ms_ago.is_none_or(|ms| ms > limit)
+}
+
+/// The time until the leader finds that a lag has grown beyond the limit. It checks twice per limit.
+fn removal_ms(leader: &ReplicaDiagnostics, lag_ms: u64) -> u64 {
+    let due = leader.lag_limit_ms.saturating_sub(lag_ms);
+    let interval = (leader.lag_limit_ms / 2).max(1);
+    match leader.isr_check_in_ms {
+        Some(first) if first > due => first,
+        Some(first) => due.saturating_add(interval - (due - first) % interval),
+        None => due.saturating_add(interval),
+    }
+}
+
+/// Whether a new write with `acks=all` waits for the follower. One that has the whole log is caught up as of
+/// that write.
+pub(crate) fn is_awaited(leader: &ReplicaDiagnostics, follower: &FollowerDiagnostics) -> bool {
+    let limit = leader.lag_limit_ms;
+    let is_close =
+        follower.log_end == leader.log_end || follower.caught_up_ms_ago.is_some_and(|ms| ms <= limit);
+    is_member(leader, follower.id) || (follower.joining && is_close)
+}
+
 /// Whether the follower is in the maximal ISR, which includes proposed members (KIP-497).
-fn is_awaited(leader: &ReplicaDiagnostics, follower: BrokerId) -> bool {
+fn is_member(leader: &ReplicaDiagnostics, follower: BrokerId) -> bool {
     leader.isr.contains(&follower)
         || leader.isr_change.as_ref().is_some_and(|it| it.wanted.contains(&follower))
 }
@@ -256,6 +207,9 @@ fn why(
     fetching: Option<&Fetching>,
 ) -> (Cause, String) {
     let behind = match (leader.log_end, member.log_end) {
+        (Some(leader), Some(own)) if member.fetches_behind > 1 => {
+            format!("{} records behind ({} fetches)", leader.0 - own.0, member.fetches_behind)
+        }
         (Some(leader), Some(own)) => format!("{} records behind", (leader.0 - own.0).max(0)),
         _ => "with an unknown log end".to_owned(),
     };
@@ -275,6 +229,9 @@ fn why(
         return (Cause::FollowerDiskSlow, text);
     }
     let text = match member.stream.map_or(0, |it| it.turn_ms) {
+        turn @ ..SLOW_MS if member.log_end < leader.log_end && is_passed_over(member, turn) => {
+            "is connected but does not advance in this partition, as under a replication throttle".to_owned()
+        }
         ..SLOW_MS => "is catching up".to_owned(),
         turn if fetching.unheard_ms.is_some() => {
             format!("has a slow link to the leader, {turn} ms from one fetch to the next")

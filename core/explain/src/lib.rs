@@ -9,6 +9,7 @@
 
 mod client_activity;
 mod clients;
+mod delay;
 mod deprecated;
 mod diagnose;
 mod explanation;
@@ -19,6 +20,7 @@ mod query;
 mod report;
 mod risks;
 mod stability;
+mod stream_times;
 mod time;
 mod trace;
 mod view;
@@ -36,13 +38,14 @@ pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{
     AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Fetching, FollowerDiagnostics,
     IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, Recent, ReplicaDiagnostics,
-    Role, StreamDiagnostics,
+    Role, StreamDiagnostics, StreamPace,
 };
 pub use risks::{quorum_risk, setting_risk};
 pub use stability::{
     BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetDiagnostics,
     TransactionDiagnostics, TransactionStatus, diagnose_stability,
 };
+pub use stream_times::StreamTimes;
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::SLOW_APPEND_MS;
 pub use worst_partition::{representative_partitions, severity, troubled_partitions};

@@ -173,6 +173,9 @@ pub struct ReplicaDiagnostics {
     pub followers: Vec<FollowerDiagnostics>,
     /// `replica.lag.time.max.ms`.
     pub lag_limit_ms: u64,
+    /// On a leader: the time until it next checks for lagging followers.
+    #[serde(default)]
+    pub isr_check_in_ms: Option<u64>,
     /// On a leader: why it would refuse this producer's next batch, with the error's number.
     pub producer_refused: Option<(i16, String)>,
     /// On a follower: the state of its fetcher. On a leader whose disk is slow, only `append_ms` is set.
@@ -199,6 +202,31 @@ pub struct FollowerDiagnostics {
     pub caught_up_ms_ago: Option<u64>,
     /// Its fetch stream; none: it has opened none here.
     pub stream: Option<StreamDiagnostics>,
+    /// The speed of that stream.
+    #[serde(default)]
+    pub pace: StreamPace,
+    /// Time since it last reported its log end.
+    #[serde(default)]
+    pub reported_ms_ago: Option<u64>,
+    /// How many fetches it needs to reach the leader's log end.
+    #[serde(default)]
+    pub fetches_behind: u64,
+    /// Whether it is outside the ISR, and only its lag keeps it from joining.
+    #[serde(default)]
+    pub joining: bool,
+}
+
+/// How fast a fetch stream carries the records of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StreamPace {
+    /// Whether the follower is busy with a response, so that new records wait for its next request.
+    pub awaits_request: bool,
+    /// The mean duration of the last fetches in microseconds, without the wait for records.
+    pub mean_fetch_us: u64,
+    /// How many responses the other partitions fill before one has its next turn.
+    pub queued_responses: u64,
+    /// The follower's limit on the bytes of one partition in a response.
+    pub max_bytes: u64,
 }
 
 /// A follower's fetch stream on the leader.

@@ -3,7 +3,7 @@
 //! The controller may elect any member of the ISR. A record is therefore committed only when every replica
 //! that the controller *might* regard as a member has it.
 
-use minikafka_model::{Mono, Offset, seeded_bug};
+use minikafka_model::{BrokerId, Mono, Offset, seeded_bug};
 
 use crate::effect::Effect;
 use crate::leader::Leader;
@@ -54,18 +54,25 @@ impl Leader {
             if self.isr.maximal_contains(*follower) {
                 progress.refresh_caught_up(&self.samples);
             }
+        }
+        for (follower, progress) in &self.followers {
             seeded_bug!(replica.config, HighWatermarkOverCommittedIsr => if !self.isr.committed().contains(follower) { continue });
             // A follower joins by reaching the high watermark. If that ran ahead, no follower could catch up
-            // with a busy leader that is alone in its ISR. Ineligible replicas do not count (KAFKA-15021).
+            // with a busy leader that is alone in its ISR.
             let is_about_to_join = progress.caught_up_within(now, replica.config.lag_time_max)
-                && replica.is_eligible(*follower)
-                && !self.throttled.contains(follower)
-                && !progress.cannot_append;
+                && self.may_join(replica, *follower);
             if self.isr.maximal_contains(*follower) || is_about_to_join {
                 smallest = smallest.min(progress.acknowledged?);
             }
         }
         Some(smallest)
+    }
+
+    /// Whether only its lag keeps a follower out of the ISR. Waiting for any other is futile (KAFKA-15021).
+    pub(crate) fn may_join(&self, replica: &ReplicaState, follower: BrokerId) -> bool {
+        replica.is_eligible(follower)
+            && !self.throttled.contains(&follower)
+            && self.followers.get(&follower).is_some_and(|progress| !progress.cannot_append)
     }
 
     fn commit(&mut self, replica: &mut ReplicaState, high_watermark: Offset, out: &mut Vec<Effect>) {

@@ -494,6 +494,11 @@ impl LeaderSession {
         Some(sequence)
     }
 
+    /// After a response: how many partitions have records that did not fit in it.
+    pub fn queued_partitions(&self) -> usize {
+        self.ready.len()
+    }
+
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.
     pub fn has_turns(&self) -> bool {
         let nothing = self.updated.is_empty() && self.ready.is_empty();

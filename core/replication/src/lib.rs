@@ -97,7 +97,7 @@ pub use outcome::{
 };
 pub use produce::Produce;
 pub use progress::Progress;
-pub use read::{ReadBatches, ReadLimit, ReadPlan};
+pub use read::{ReadBatches, ReadLimit, ReadPlan, fetches_to_log_end};
 pub use reason::{LaggingReplica, Reason, UncommittedWrite};
 pub use replica::Replica;
 pub use seeded::{SeededBug, TransactionBug};

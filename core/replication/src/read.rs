@@ -116,6 +116,15 @@ fn read_for_follower(
     Ok(read)
 }
 
+/// How many fetches of at most `max_bytes` a follower needs from an offset to the log end. It reads the disk,
+/// so call it without the replica's lock. `None` if the log cannot be read.
+pub fn fetches_to_log_end(reader: &LogReader, from: Offset, max_bytes: u64) -> Option<u64> {
+    if from >= reader.end_offset() {
+        return Some(0);
+    }
+    reader.count_reads(from, max_bytes, MAX_SEGMENTS_PER_READ).ok()
+}
+
 fn read_for_consumer(
     reader: &LogReader,
     from: Offset,
@@ -185,6 +194,19 @@ mod tests {
         assert_eq!(fetch(&log, 0, 1).unwrap(), 1);
         assert_eq!(fetch(&log, 0, 3 * BATCH_BYTES - 1).unwrap(), 2);
         assert_eq!(fetch(&log, 0, 3 * BATCH_BYTES).unwrap(), 3);
+    }
+
+    #[test]
+    fn the_predicted_number_of_fetches_is_the_real_one() {
+        let (log, _) = log(1100);
+        for from in [0, 1000, 1099, 1100] {
+            for max_bytes in [1, 2 * BATCH_BYTES - 1, 3 * BATCH_BYTES, 1 << 20] {
+                let next = |at: &i64| (*at < 1100).then(|| fetch(&log, *at, max_bytes).unwrap());
+                let fetches = std::iter::successors(Some(from), next).count() as u64 - 1;
+                let predicted = fetches_to_log_end(&log.reader(), Offset(from), max_bytes as u64);
+                assert_eq!(predicted, Some(fetches), "from {from} with {max_bytes} bytes");
+            }
+        }
     }
 
     #[test]

@@ -39,6 +39,10 @@ pub struct ReplicaStatus {
     pub isr_change: Option<(Vec<BrokerId>, Mono)>,
     /// On a leader: its followers.
     pub followers: Vec<(BrokerId, Progress)>,
+    /// On a leader: the followers outside the maximal ISR that delay writes if they have caught up recently.
+    pub joining: Vec<BrokerId>,
+    /// On a leader: when it next checks for lagging followers.
+    pub next_isr_check: Option<Mono>,
     /// Whether it is a leader that accepts writes, which requires its epoch's start offset to be on disk.
     pub takes_writes: bool,
     /// On a leader: writes that wait.
@@ -65,6 +69,8 @@ impl Replica {
             min_isr: None,
             isr_change: None,
             followers: Vec::new(),
+            joining: Vec::new(),
+            next_isr_check: self.next_isr_check(),
             takes_writes: self.leads(),
             waiting_writes: 0,
             lag: None,
@@ -101,6 +107,8 @@ impl ReplicaStatus {
         self.isr_change = proposed.map(|isr| (isr.into_iter().collect(), leader.isr_proposed_at));
         self.followers = leader.followers.iter().map(|(id, progress)| (*id, *progress)).collect();
         self.followers.iter_mut().for_each(|(_, progress)| progress.refresh_caught_up(&leader.samples));
+        let outside = leader.followers.keys().copied().filter(|id| !leader.isr.maximal_contains(*id));
+        self.joining = outside.filter(|id| leader.may_join(replica, *id)).collect();
         self.waiting_writes = leader.purgatory.len();
         self.no_room.clone_from(&leader.disk_full);
     }

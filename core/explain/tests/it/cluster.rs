@@ -3,7 +3,7 @@
 use minikafka_explain::{
     BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Explanation, Fetching, FollowerDiagnostics,
     Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, PartitionQuery, ReplicaDiagnostics,
-    Role, StreamDiagnostics, diagnose,
+    Role, StreamDiagnostics, StreamPace, diagnose,
 };
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 
@@ -28,6 +28,7 @@ pub(crate) fn replica(role: Role) -> ReplicaDiagnostics {
         isr_change: None,
         followers: Vec::new(),
         lag_limit_ms: 2000,
+        isr_check_in_ms: Some(500),
         producer_refused: None,
         fetching: None,
     }
@@ -51,6 +52,10 @@ impl Cluster {
             log_end: Some(Offset(100)),
             caught_up_ms_ago: Some(10),
             stream: Some(StreamDiagnostics { open: true, asked_ms_ago: 100, turn_ms: 1 }),
+            pace: StreamPace::default(),
+            reported_ms_ago: Some(10),
+            fetches_behind: 0,
+            joining: false,
         };
         let leader = ReplicaDiagnostics {
             isr: ids,

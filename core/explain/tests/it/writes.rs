@@ -140,7 +140,7 @@ fn a_full_disk_is_reported_though_the_leader_works() {
 }
 
 #[test]
-fn a_full_disk_is_named_on_a_leader_and_on_a_follower_that_is_behind() {
+fn a_full_disk_is_named_on_a_leader_and_on_a_follower() {
     let shortage = Some("the disk of /data is full".to_owned());
     let mut cluster = Cluster::healthy();
     cluster.brokers.iter_mut().for_each(|broker| broker.shortage.clone_from(&shortage));
@@ -149,8 +149,8 @@ fn a_full_disk_is_named_on_a_leader_and_on_a_follower_that_is_behind() {
     has(&result.text, &["Broker 1 leads", "the disk of /data is full"]);
 
     cluster.brokers[0].shortage = None;
-    assert_eq!(cluster.diagnose().cause, Cause::Nothing);
-    cluster.brokers[2].replica.as_mut().unwrap().log_end = None;
+    assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut, "no follower can append the next record");
+    cluster.brokers[1].shortage = None;
     let result = cluster.diagnose();
     assert_eq!(result.cause, Cause::DiskFull);
     has(&result.text, &["Broker 3 is in the ISR but cannot append: the disk of /data is full"]);

@@ -9,6 +9,7 @@ mod epoch_recovery;
 mod extent;
 mod open;
 mod read;
+mod read_count;
 mod recovery;
 mod removal;
 mod retention;

@@ -1,0 +1,173 @@
+//! Predicts how long an accepted write waits, and whether it outlasts its timeout.
+
+use minikafka_model::BrokerId;
+
+use crate::explanation::{Cause, Verdict};
+use crate::lagging::{LaggingReplica, is_awaited};
+use crate::query::{Acks, DEFAULT_TIMEOUT_MS};
+use crate::report::ReplicaDiagnostics;
+use crate::time::Elapsed;
+use crate::view::{ClusterView, names};
+
+/// A timeout of at most this cannot outlast the routine fencing of a failed broker.
+const MIN_FAILOVER_MS: u64 = 1000;
+/// A measured speed varies, so a write is promised only if its timeout leaves this much to spare.
+const MARGIN_PERCENT: u64 = 20;
+
+/// Describes each replica, and several silent members together.
+fn sentences(lagging: &[LaggingReplica]) -> Vec<String> {
+    let (silent, others): (Vec<_>, Vec<_>) =
+        lagging.iter().partition(|it| it.is_member && it.cause == Cause::FollowerSilent);
+    if silent.len() < 2 {
+        return lagging.iter().map(LaggingReplica::text).collect();
+    }
+    let ids: Vec<BrokerId> = silent.iter().map(|it| it.id).collect();
+    let together = format!("Brokers {} are in the ISR but are not responding.", names(&ids));
+    std::iter::once(together).chain(others.into_iter().map(LaggingReplica::text)).collect()
+}
+
+/// The size of the ISR without these replicas.
+fn remaining(leader: &ReplicaDiagnostics, leaving: &[&LaggingReplica]) -> usize {
+    leader.isr.iter().filter(|id| leaving.iter().all(|it| it.id != **id)).count()
+}
+
+impl ClusterView<'_> {
+    /// An accepted write waits for the leader's disk and, with acks=all, for the followers.
+    pub(crate) fn delayed(&self) -> Option<Verdict> {
+        let leader = self.leader()?;
+        let awaited =
+            leader.followers.iter().filter(|it| self.query.acks == Acks::All && is_awaited(leader, it));
+        let lagging: Vec<_> = awaited.filter_map(|it| self.lagging_replica(leader, it)).collect();
+        let disk = self.leader_disk_problem().map(|problem| problem.text);
+        let text = disk.into_iter().chain(sentences(&lagging)).collect::<Vec<_>>().join(" ");
+        let disk_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
+
+        let leaving = self.leaving(leader, &lagging);
+        let delay_ms = |replica: &LaggingReplica| {
+            let stays = leaving.iter().all(|it| it.id != replica.id);
+            replica.acknowledges_ms.filter(|_| stays).unwrap_or(replica.leaves_ms)
+        };
+        let worst = lagging.iter().max_by_key(|it| (it.acknowledges_ms.is_none(), delay_ms(it)));
+        let cause = match worst {
+            // A leader that waits for its disk also makes its followers look slow.
+            Some(worst) if disk_ms > 0 && leaving.is_empty() && worst.cause == Cause::FollowerSlow => {
+                Cause::LeaderDiskSlow
+            }
+            Some(worst) if !leaving.is_empty() || delay_ms(worst) > disk_ms => worst.cause,
+            _ if disk_ms > 0 => Cause::LeaderDiskSlow,
+            _ => worst?.cause,
+        };
+        let waits = disk_ms.saturating_add(lagging.iter().map(delay_ms).max().unwrap_or(0));
+        let failure = self.blocked(leader, &leaving, cause).or_else(|| self.too_late(waits, &leaving, cause));
+        if let Some((cause, why)) = failure {
+            return Some(Verdict::times_out(cause, format!("{text} {why}")));
+        }
+        let how = if lagging.is_empty() {
+            "The write succeeds after those queued before it".to_owned()
+        } else if leaving.is_empty() {
+            "The write succeeds once the record is replicated".to_owned()
+        } else if leaving.iter().any(|it| it.is_member) {
+            format!("The ISR shrinks, and the write succeeds with the other {}", remaining(leader, &leaving))
+        } else {
+            "The write succeeds once the leader stops waiting".to_owned()
+        };
+        Some(Verdict::accepted(cause, Some(waits), format!("{text} {how}, in about {waits} ms.")))
+    }
+
+    /// The replicas that the leader gives up on before they have the write. It keeps waiting for slow ones
+    /// that it cannot do without, because they rejoin at the high watermark, which then stands still.
+    fn leaving<'a>(
+        &self,
+        leader: &ReplicaDiagnostics,
+        lagging: &'a [LaggingReplica],
+    ) -> Vec<&'a LaggingReplica> {
+        let mut leaving: Vec<_> =
+            lagging.iter().filter(|it| it.acknowledges_ms.is_none_or(|ms| ms > it.leaves_ms)).collect();
+        if self.blocked(leader, &leaving, Cause::FollowerSlow).is_some() {
+            leaving.retain(|it| it.acknowledges_ms.is_none() || !it.is_member);
+        }
+        leaving
+    }
+
+    /// Returns why no write commits without these replicas, whatever its timeout.
+    fn blocked(
+        &self,
+        leader: &ReplicaDiagnostics,
+        leaving: &[&LaggingReplica],
+        cause: Cause,
+    ) -> Option<(Cause, String)> {
+        let members: Vec<_> = leaving.iter().copied().filter(|it| it.is_member).collect();
+        let leaves_ms = members.iter().map(|it| it.leaves_ms).max()?;
+        if let Some((cause, because)) = self.isr_frozen(&members) {
+            let text = format!(
+                "{} cannot be removed from the ISR because {because}. The write fails with \
+                 REQUEST_TIMED_OUT after {} ms.",
+                if members.len() == 1 { "It" } else { "They" },
+                self.query.timeout_ms
+            );
+            return Some((cause, text));
+        }
+        let left = remaining(leader, &members);
+        let text = format!(
+            "The ISR shrinks to {left} of {} required replicas in about {}. This write times out, and later \
+             writes fail with NOT_ENOUGH_REPLICAS.",
+            leader.needed,
+            Elapsed(leaves_ms)
+        );
+        (left < leader.needed).then_some((cause, text))
+    }
+
+    /// Returns why a write cannot wait this long, if it cannot.
+    fn too_late(&self, waits: u64, leaving: &[&LaggingReplica], cause: Cause) -> Option<(Cause, String)> {
+        if self.query.acks == Acks::None {
+            return None;
+        }
+        let leader = self.partition?.leader?;
+        if self.missed_heartbeats(leader).and_then(|it| it.session_left_ms).is_some_and(|left| left < waits) {
+            let text = format!(
+                "The write needs about {waits} ms, and fails because the leader changes first. {}",
+                self.heartbeat_problem(leader)?.text
+            );
+            return Some((Cause::HeartbeatsLost, text));
+        }
+        let timeout = self.query.timeout_ms;
+        let margin = if leaving.is_empty() { waits / 100 * MARGIN_PERCENT } else { 0 };
+        let needed = waits.saturating_add(margin);
+        if needed <= timeout {
+            return None;
+        }
+        let routine =
+            leaving.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
+        let cause = if routine && needed <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
+        // A slow follower may be removed earlier, depending on when its backlog was written.
+        let is_certain = waits > timeout && leaving.iter().all(|it| it.acknowledges_ms.is_none());
+        let text = format!(
+            "The write needs about {waits} ms, but its timeout is {timeout} ms. It {} with \
+             REQUEST_TIMED_OUT, although the record is committed later.",
+            if is_certain { "fails" } else { "may fail" }
+        );
+        Some((cause, text))
+    }
+
+    /// Returns why these members stay in the ISR, if they do.
+    fn isr_frozen(&self, members: &[&LaggingReplica]) -> Option<(Cause, String)> {
+        if !self.has_quorum() {
+            return Some((Cause::IsrFrozen, format!("only {}", self.quorum())));
+        }
+        if self.active().is_none() {
+            return Some((Cause::IsrFrozen, "no controller is active".to_owned()));
+        }
+        // The controller removes a silent broker by itself, and the leader learns that from the metadata.
+        let is_silent = |it: &LaggingReplica| it.cause == Cause::FollowerSilent;
+        let partition = self.partition?;
+        let leader = partition.leader?;
+        let needs_metadata = members.iter().any(|it| is_silent(it) || !partition.isr.contains(&it.id));
+        if let Some(ms) = self.stale_metadata_ms(leader).filter(|_| needs_metadata) {
+            let text = format!("the leader, broker {leader}, has received no metadata for {ms} ms");
+            return Some((Cause::MetadataStale, text));
+        }
+        let waits = self.stuck_isr_change().filter(|_| members.iter().any(|it| !is_silent(it)))?.waits_ms;
+        let text = format!("the leader's ISR change has had no response from the controller for {waits} ms");
+        Some((Cause::IsrChangeStuck, text))
+    }
+}

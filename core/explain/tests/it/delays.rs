@@ -1,0 +1,109 @@
+//! How long a write waits for followers that are behind.
+
+use minikafka_explain::{Cause, Outcome};
+use minikafka_model::Offset;
+
+use crate::cluster::{Cluster, has};
+
+fn after(ms: u64) -> Outcome {
+    Outcome::Accepted { after_ms: Some(ms) }
+}
+
+/// Broker 3 needs this many fetches of 300 ms.
+fn with_backlog(fetches: u64) -> Cluster {
+    let mut cluster = Cluster::healthy();
+    cluster.leader().lag_limit_ms = 30_000;
+    cluster.third().log_end = Some(Offset(0));
+    cluster.third().fetches_behind = fetches;
+    cluster.fetching().append_ms = 300;
+    cluster
+}
+
+#[test]
+fn a_write_waits_for_the_whole_backlog() {
+    let mut cluster = with_backlog(35);
+    assert_eq!(cluster.diagnose().outcome, after(10_800));
+    has(&cluster.diagnose().text, &["100 records behind (35 fetches)"]);
+    for (timeout_ms, words) in [(1000, "It fails"), (11_000, "It may fail")] {
+        cluster.query.timeout_ms = timeout_ms;
+        assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut);
+        has(&cluster.diagnose().text, &[words]);
+    }
+}
+
+#[test]
+fn many_quick_fetches_add_up() {
+    let mut cluster = with_backlog(4000);
+    cluster.fetching().append_ms = 0;
+    cluster.third().pace.mean_fetch_us = 1500;
+    assert_eq!(cluster.diagnose().outcome, after(6001));
+}
+
+#[test]
+fn a_write_waits_for_the_turns_of_other_partitions() {
+    let mut cluster = with_backlog(3);
+    cluster.third().pace.queued_responses = 4;
+    assert_eq!(cluster.diagnose().outcome, after(6000));
+}
+
+#[test]
+fn a_long_backlog_ends_in_a_removal_only_if_the_follower_can_be_spared() {
+    let mut cluster = with_backlog(199);
+    cluster.query.timeout_ms = 120_000;
+    assert_eq!(cluster.diagnose().outcome, after(30_500));
+    cluster.leader().needed = 3;
+    assert_eq!(cluster.diagnose().outcome, after(60_000));
+}
+
+#[test]
+fn a_silent_follower_hides_no_longer_backlog() {
+    let mut cluster = with_backlog(35);
+    cluster.brokers.remove(1);
+    assert_eq!(cluster.diagnose().outcome, after(10_800));
+}
+
+#[test]
+fn a_partition_that_stands_still_on_a_working_stream_is_not_catching_up() {
+    let mut cluster = with_backlog(1);
+    cluster.fetching().append_ms = 0;
+    cluster.third().caught_up_ms_ago = Some(5000);
+    cluster.third().reported_ms_ago = Some(5000);
+    assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut);
+    has(&cluster.diagnose().text, &["does not advance"]);
+}
+
+#[test]
+fn a_replica_outside_the_isr_delays_writes_only_while_it_is_about_to_join() {
+    let diagnose = |joining, lag_ms| {
+        let mut cluster = Cluster::healthy();
+        cluster.controllers.truncate(1);
+        cluster.leader().isr.pop();
+        cluster.third_stops(lag_ms);
+        cluster.third().joining = joining;
+        cluster.diagnose()
+    };
+    assert_eq!(diagnose(true, 1200).outcome, after(1500));
+    has(&diagnose(true, 1200).text, &["Broker 3 is about to join"]);
+    assert_eq!(diagnose(true, 2100).cause, Cause::Nothing);
+    assert_eq!(diagnose(false, 1200).cause, Cause::Nothing);
+}
+
+#[test]
+fn no_write_is_promised_beyond_the_session_of_a_replica_that_it_needs() {
+    for broker in [0, 2] {
+        let mut cluster = with_backlog(35);
+        cluster.leader().needed = 3;
+        cluster.controllers[0].brokers[broker].heard_ms_ago = Some(5000);
+        assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut);
+    }
+}
+
+#[test]
+fn no_removal_is_promised_that_nobody_decides_or_that_the_leader_misses() {
+    let mut cluster = Cluster::healthy();
+    cluster.brokers.pop();
+    cluster.brokers[0].controller_silence_ms = Some(5000);
+    assert_eq!(cluster.diagnose().cause, Cause::MetadataStale);
+    cluster.controllers[0].active = false;
+    assert_eq!(cluster.diagnose().cause, Cause::IsrFrozen);
+}
