@@ -6,11 +6,13 @@ use std::hash::{DefaultHasher, Hash};
 use std::rc::Rc;
 
 use minikafka_control::Command;
+use minikafka_history::RecordId;
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ControllerId, Mono, TopicPartition};
 use minikafka_quorum::QuorumError;
 use minikafka_raft::RaftLog;
+use minikafka_replication::ReplicaStatus;
 use minikafka_storage::{DirectoryError, SimDisk, SimFault};
 
 use crate::admin::{ARCHIVE, ARCHIVE_AGE_MS, PAYMENTS};
@@ -22,7 +24,7 @@ use crate::client::{
 use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
 use crate::controller::Controller;
 use crate::coverage::Event;
-use crate::message::{Message, Node};
+use crate::message::{Message, Node, WriteResult};
 use crate::net::{Delivery, Network};
 
 /// More steps than this in one simulated second are a busy loop.
@@ -30,6 +32,8 @@ const MAX_STEPS_PER_SECOND: u64 = 100_000;
 pub(crate) const FIRST_CONTROLLER: i32 = 101;
 /// Sends administrative commands and ignores the responses.
 const ADMIN: Node = Node::Client(u16::MAX);
+/// The client whose writes test the predictions of `explain`.
+pub(crate) const PROBER: u16 = 1000;
 
 pub(crate) enum Process {
     Broker(Box<Broker>),
@@ -76,6 +80,8 @@ pub(crate) struct Cluster {
     pub(crate) voters: Vec<ControllerId>,
     pub(crate) machines: BTreeMap<Node, Machine>,
     pub(crate) clients: Vec<(TopicPartition, Client)>,
+    /// The responses that [`PROBER`] has received.
+    pub(crate) probe_results: Vec<(RecordId, WriteResult)>,
     pub(crate) network: Network,
     pub(crate) checker: Checker,
     /// The time, a tie breaker, and an index into `slots`.
@@ -98,6 +104,7 @@ impl Cluster {
             broker_ids,
             voters,
             clients: Vec::new(),
+            probe_results: Vec::new(),
             network: Network::default(),
             checker: Checker::new(cx),
             queue: BinaryHeap::new(),
@@ -126,6 +133,12 @@ impl Cluster {
             Some(Process::Broker(broker)) => Some(broker),
             _ => None,
         }
+    }
+
+    /// The state of a partition on the broker that the committed metadata names as its leader.
+    pub(crate) fn leader_status(&self, at: TopicPartition) -> Option<ReplicaStatus> {
+        let hosted = self.broker(self.image().partition(at)?.leader?)?.rt.get(at)?;
+        Some(hosted.replica.borrow().status())
     }
 
     pub(crate) fn controller(&self, id: ControllerId) -> Option<&Controller> {
@@ -324,6 +337,9 @@ impl Cluster {
     }
 
     fn step_client(&mut self, id: u16, input: Input) {
+        if let (PROBER, Input::Message(_, Message::Produced { id, result, .. })) = (id, &input) {
+            return self.probe_results.push((*id, *result));
+        }
         let image = &self.checker.quorum.image;
         match self.clients.get_mut(usize::from(id)).filter(|(at, _)| image.topic(at.topic).is_some()) {
             Some((at, Client::Producer(producer))) => producer.step(&self.cx, *at, &self.broker_ids, &input),

@@ -70,6 +70,7 @@ kinds! {
         ElectionFromElr,
         UncleanElection,
         IsrChanged,
+        IsrShrinkProposed,
         LogTruncated,
         FollowerBehindLogStart,
         SegmentDeleted,
@@ -111,6 +112,11 @@ kinds! {
         TransactionalOffsetFetched,
         ShareRecordSettled,
         ShareLockLost,
+        OversizedBatchSent,
+        NewReplicaCopying,
+        SuccessPredicted,
+        DelayPredicted,
+        FailurePredicted,
     }
 }
 

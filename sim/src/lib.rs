@@ -3,6 +3,7 @@
 //! Controllers run `minikafka-quorum`, and brokers run `minikafka-log-manager` and `minikafka-replication`.
 //! The simulator replaces only threads, sockets, disks and clocks. Clients write and read while faults are
 //! injected, invariants are checked after every step, and at the end the cluster must recover completely.
+//! Some seeds add a second run, which checks that clients advance when little or nothing is wrong.
 //!
 //! A run depends only on its [`Setup`]. `minikafka-sim --seed N` repeats one. What a seed does changes
 //! with the code, so a regression test is a [`schedule`] instead.
@@ -30,6 +31,7 @@ mod liveness;
 mod message;
 mod net;
 mod parallel;
+mod progress;
 mod records;
 pub mod schedule;
 mod setup;
@@ -37,5 +39,5 @@ mod world;
 
 pub use coverage::{Counts, Coverage, Event, Fault};
 pub use parallel::simulate_all;
-pub use setup::{Bug, Power, Setup};
+pub use setup::{Bug, Power, Runs, Setup};
 pub use world::{Outcome, World};

@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use minikafka_sim::{Coverage, Power, Setup, simulate_all};
+use minikafka_sim::{Coverage, Power, Runs, Setup, simulate_all};
 
 const USAGE: &str = "minikafka-sim --seed N            one seed, with the last steps if it fails
 minikafka-sim --seeds FIRST COUNT  a campaign
   --break-budget   power fails on all brokers: the checker must see the loss
+  --progress       only the checks of progress, for every seed
   --trace          print the last steps of a seed that passes
   --coverage       print how often each fault and event occurred";
 
@@ -30,7 +31,8 @@ fn report_seed_on_panic() {
 }
 
 fn print_failure(seed: u64, violation: &str) {
-    let repeat = format!("cargo run -p minikafka-sim -- --seed {seed}");
+    let mode = if std::env::args().any(|it| it == "--progress") { " --progress" } else { "" };
+    let repeat = format!("cargo run -p minikafka-sim -- --seed {seed}{mode}");
     // `println!` could panic, which the panic hook must not.
     let _ = writeln!(io::stdout(), "seed {seed}: {violation}\nrepeat it: {repeat}");
 }
@@ -61,6 +63,9 @@ fn main() -> ExitCode {
         if has("--break-budget") {
             setup.power = Power::FailsEverywhere;
         }
+        if has("--progress") {
+            setup.runs = Runs::Progress;
+        }
         setup.trace = count == 1;
         setup
     };
@@ -68,7 +73,7 @@ fn main() -> ExitCode {
         let seed = outcome.seed;
         total.add(&coverage);
         steps += outcome.steps;
-        void += u64::from(outcome.void());
+        void += u64::from(outcome.void() && !has("--progress"));
         if let Some(broken) = &outcome.broken {
             failed += 1;
             for line in &outcome.trace {

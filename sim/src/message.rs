@@ -1,6 +1,7 @@
 //! The messages between simulated nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_control::Command;
 use minikafka_history::{RecordId, TransactionalRecord};
@@ -33,6 +34,9 @@ pub(crate) struct Write {
     pub(crate) timestamp: WallMs,
     pub(crate) stamp: Option<ProducerStamp>,
     pub(crate) acks: Acks,
+    /// Bytes that follow the id in the value.
+    pub(crate) padding: usize,
+    pub(crate) timeout: Duration,
 }
 
 /// The offset of a write, or the error with the leader epoch of the broker that returned it.

@@ -1,6 +1,7 @@
 //! The network: delay, loss, duplication, and links that are cut in one direction or both.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use minikafka_model::Mono;
 use minikafka_replication::StreamId;
@@ -22,6 +23,8 @@ pub(crate) struct Network {
     pub(crate) cut: BTreeSet<(Node, Node)>,
     pub(crate) max_extra_delay_micros: u64,
     pub(crate) loss_percent: u64,
+    /// How much longer the responses to each follower take.
+    pub(crate) fetch_delays: BTreeMap<Node, Duration>,
     last_arrival: BTreeMap<(Node, Node), Mono>,
     failed: BTreeSet<StreamId>,
 }
@@ -29,6 +32,8 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn route(&mut self, cx: &Context, from: Node, to: Node, message: &Message) -> Delivery {
         let arrival = Mono(cx.now().0 + cx.range(50..500 + self.max_extra_delay_micros));
+        let delay = self.fetch_delays.get(&to).filter(|_| matches!(message, Message::Fetched { .. }));
+        let arrival = delay.map_or(arrival, |delay| arrival.after(*delay));
         let lost = self.cut.contains(&(from, to)) || cx.chance(self.loss_percent);
         match (message.stream(), message) {
             (Some(stream), _) if self.failed.contains(&stream) => Delivery::Lost,

@@ -1,4 +1,4 @@
-//! Encodes and decodes the workload's records. Each batch holds one, whose value is its id.
+//! Encodes and decodes the workload's records. Each batch holds one, whose value starts with its id.
 
 use bytes::Bytes;
 use minikafka_history::RecordId;
@@ -22,10 +22,11 @@ pub(crate) fn key(id: RecordId) -> u8 {
     if id.sequence.is_multiple_of(7) { id.sequence as u8 } else { (id.sequence % 5) as u8 }
 }
 
-pub(crate) fn encode(id: RecordId, timestamp: WallMs, stamp: Option<ProducerStamp>) -> Bytes {
-    let value = u64::from(id.producer) << 32 | u64::from(id.sequence);
+pub(crate) fn encode(id: RecordId, timestamp: WallMs, stamp: Option<ProducerStamp>, padding: usize) -> Bytes {
+    let mut value = (u64::from(id.producer) << 32 | u64::from(id.sequence)).to_be_bytes().to_vec();
+    value.resize(value.len() + padding, 0);
     let mut builder = BatchBuilder::new();
-    builder.push(timestamp.0, Some(&[key(id)]), Some(&value.to_be_bytes()), &[]);
+    builder.push(timestamp.0, Some(&[key(id)]), Some(&value), &[]);
     builder.finish(CompressionType::None, stamp).expect("nothing is compressed")
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn salvage(file: &Bytes) -> Vec<Record> {
 fn decode_batch(batch: &Bytes) -> Option<Record> {
     let header = BatchHeader::parse(batch).ok()?;
     let record = Records::of(batch).ok()?.next()?.ok()?;
-    let value = u64::from_be_bytes(record.value?[..].try_into().ok()?);
+    let value = u64::from_be_bytes(*record.value?.first_chunk()?);
     let id = RecordId { producer: (value >> 32) as u16, sequence: value as u32 };
     Some(Record {
         offset: record.offset,

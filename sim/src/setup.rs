@@ -51,6 +51,8 @@ pub(crate) fn cluster_id() -> ClusterId {
 pub struct Setup {
     /// The seed of all random choices.
     pub seed: u64,
+    /// Which runs the seed consists of.
+    pub runs: Runs,
     /// Simulated time during which new faults are injected.
     pub stormy: Duration,
     /// Simulated time that the cluster may take to recover after the last fault has ended.
@@ -76,6 +78,7 @@ impl Setup {
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
             seed,
+            runs: if seed % 13 < 2 { Runs::Both } else { Runs::Faults },
             stormy: Duration::from_secs(10),
             healing: Duration::from_secs(20),
             elr: seed % 2 == 1,
@@ -89,6 +92,17 @@ impl Setup {
             },
         }
     }
+}
+
+/// The runs of a seed. Each has its own cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Runs {
+    /// Random faults overlap.
+    Faults,
+    /// Clients must advance while an operator works, and then under one fault.
+    Progress,
+    /// One after the other.
+    Both,
 }
 
 /// What runs on the cluster. The default is one topic with idle producers.
@@ -112,6 +126,8 @@ pub(crate) struct Workload {
     pub(crate) syncs_every_write: bool,
     /// Whether pipelined writes may reach a broker together.
     pub(crate) gathers_writes: bool,
+    /// A fixed `replica.fetch.max.bytes`, instead of one that each stream draws.
+    pub(crate) fetch_max_bytes: Option<usize>,
 }
 
 impl Workload {
@@ -133,6 +149,7 @@ impl Workload {
             has_operator,
             syncs_every_write: has_operator && seed.is_multiple_of(7),
             gathers_writes: (1..=6).contains(&(seed % 11)),
+            fetch_max_bytes: None,
         }
     }
 }

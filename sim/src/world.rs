@@ -8,7 +8,8 @@ use crate::cluster::Cluster;
 use crate::context::{Checked, Context};
 use crate::coverage::{Counts, Coverage};
 use crate::faults::Injector;
-use crate::setup::{Bug, Setup, Workload};
+use crate::progress;
+use crate::setup::{Bug, Runs, Setup, Workload};
 
 /// The result of a run.
 #[derive(Debug, Clone)]
@@ -70,11 +71,39 @@ impl World {
 
     /// Runs the simulation. A panic in the production code is reported as a violation.
     pub fn simulate(self) -> (Outcome, Coverage) {
+        if self.setup.runs == Runs::Progress {
+            return self.simulate_progress();
+        }
         let cx = Rc::new(Context::new(&self.setup, Workload::of_seed(self.setup.seed), self.bug));
         let brokers = cx.pick(&[3, 4]);
+        let (mut outcome, mut coverage) = self.run_cluster(&cx, brokers, Injector::run);
+        if outcome.broken.is_none() && self.setup.runs == Runs::Both {
+            let (second, events) = self.simulate_progress();
+            coverage.add(&events);
+            outcome.broken = second.broken;
+            outcome.hash ^= second.hash;
+            outcome.steps += second.steps;
+            outcome.trace.extend(second.trace);
+        }
+        (outcome, coverage)
+    }
+
+    fn simulate_progress(self) -> (Outcome, Coverage) {
+        let fetch_max_bytes = Some(progress::FETCH_MAX_BYTES);
+        let workload = Workload { fetch_max_bytes, ..Workload::of_seed(self.setup.seed) };
+        let cx = Rc::new(Context::new(&self.setup, workload, self.bug));
+        self.run_cluster(&cx, progress::BROKERS, progress::run)
+    }
+
+    fn run_cluster(
+        &self,
+        cx: &Rc<Context>,
+        brokers: i32,
+        run: fn(&mut Injector) -> Checked,
+    ) -> (Outcome, Coverage) {
         let controllers = cx.pick(&[1, 3, 3, 3]);
-        let mut injector = Injector::new(&cx, Cluster::new(&cx, brokers, controllers));
-        let result = catch_panic(|| injector.run());
+        let mut injector = Injector::new(cx, Cluster::new(cx, brokers, controllers));
+        let result = catch_panic(|| run(&mut injector));
         let (cluster, coverage) = (&injector.cluster, cx.coverage.take());
         let outcome = Outcome {
             seed: self.setup.seed,

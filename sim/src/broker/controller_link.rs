@@ -39,6 +39,7 @@ pub(super) struct Link {
     feed: Option<(ControllerId, StreamId)>,
     /// When to open a new feed, unless the current one delivers something first.
     feed_deadline: Mono,
+    pub(super) last_metadata: Option<Mono>,
     logs_open: bool,
     ready: bool,
 }
@@ -52,6 +53,7 @@ impl Link {
             calls: BTreeMap::new(),
             feed: None,
             feed_deadline: cx.now(),
+            last_metadata: None,
             logs_open: false,
             ready: false,
         }
@@ -71,6 +73,7 @@ impl Broker {
             Message::Response { call, result } => self.complete_call(call, result.map_err(Some)),
             Message::Metadata { item, .. } if current => {
                 self.link.feed_deadline = self.cx.now().after(FEED_TIMEOUT);
+                self.link.last_metadata = Some(self.cx.now());
                 self.receive_metadata(item).unwrap_or_else(|error| self.cx.exit(error));
             }
             Message::StreamClosed { .. } if current => {

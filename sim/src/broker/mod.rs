@@ -2,6 +2,7 @@
 
 mod controller_link;
 mod coordinator;
+mod diagnostics;
 mod replication;
 mod requests;
 mod runtime;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use minikafka_explain::{Fetching, StreamDiagnostics, StreamPace, StreamTimes};
 use minikafka_log_manager::Runtime;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use minikafka_replication::{
@@ -24,6 +25,8 @@ const STREAM_TIMEOUT: Duration = ms(1500);
 #[derive(Default)]
 pub(super) struct Streams {
     served: BTreeMap<StreamId, LeaderSession>,
+    /// The times of each follower's latest stream.
+    times: BTreeMap<BrokerId, (StreamId, StreamTimes)>,
     fetchers: BTreeMap<BrokerId, Fetcher>,
     /// Epoch checkpoints that fetchers are writing, with the leader that each fetches from.
     epoch_writes: BTreeMap<u64, (BrokerId, Handle, LeaderEpoch, EpochCheckpoint)>,
@@ -34,11 +37,37 @@ struct Fetcher {
     stream: Option<StreamId>,
     /// When to open a new stream, unless the current one delivers something first.
     deadline: Mono,
+    last_request: Option<Mono>,
+    /// The first request since the last response.
+    waiting_since: Option<Mono>,
+    /// Whether a stream has failed since the last response.
+    has_failed: bool,
+}
+
+impl Streams {
+    /// What `explain` learns about a follower's stream.
+    pub(super) fn serving(&self, follower: BrokerId, now: Mono) -> Option<(StreamDiagnostics, StreamPace)> {
+        let (id, times) = self.times.get(&follower)?;
+        let (stream, pace) = times.snapshot(now);
+        Some((StreamDiagnostics { open: self.served.contains_key(id), ..stream }, pace))
+    }
+
+    /// What `explain` learns about the fetcher for a leader.
+    pub(super) fn fetching(&self, leader: BrokerId, now: Mono) -> Option<Fetching> {
+        let fetcher = self.fetchers.get(&leader)?;
+        let ago = |at| now.since(at).as_millis() as u64;
+        Some(Fetching {
+            asked_ms_ago: fetcher.last_request.map(ago),
+            unheard_ms: fetcher.waiting_since.map(ago),
+            trouble: fetcher.has_failed.then(|| "the stream failed".to_owned()),
+            ..Fetching::default()
+        })
+    }
 }
 
 /// Responses are small, so that catching up takes several. Half of the sessions pipeline their requests.
 fn new_session(cx: &Context) -> FollowerSession {
-    let max_partition_bytes = cx.pick(&[200, 1000]);
+    let max_partition_bytes = cx.workload.fetch_max_bytes.unwrap_or_else(|| cx.pick(&[200, 1000]));
     FollowerSession::new(FetchLimits {
         max_wait: ms(500),
         max_bytes: 2 * max_partition_bytes,
@@ -58,8 +87,12 @@ impl Broker {
                     session.seed_bug(bug);
                 }
                 self.streams.served.insert(stream, session);
+                self.streams.times.insert(peer, (stream, StreamTimes::default()));
             }
             (Message::Fetch { stream, request }, _) => {
+                if let Some((_, times)) = self.streams.times.get(&peer).filter(|(id, _)| *id == stream) {
+                    times.record_request(cx.now(), request.max_partition_bytes as u64);
+                }
                 if self
                     .streams
                     .served
@@ -84,10 +117,13 @@ impl Broker {
             }
             (Message::StreamClosed { .. }, Some(fetcher)) => {
                 (fetcher.stream, fetcher.deadline) = (None, cx.now().after(RECONNECT_BACKOFF));
+                fetcher.has_failed = true;
                 self.fetch(peer);
             }
             (Message::Fetched { partitions, .. }, Some(fetcher)) => {
                 fetcher.deadline = cx.now().after(STREAM_TIMEOUT);
+                fetcher.waiting_since = None;
+                fetcher.has_failed = false;
                 fetcher.session.handle_response();
                 partitions.into_iter().for_each(|partition| self.apply_fetched(peer, partition));
                 self.fetch(peer);
@@ -108,7 +144,14 @@ impl Broker {
         let fetchers = &mut self.streams.fetchers;
         fetchers.values_mut().for_each(|fetcher| fetcher.session.remove(at));
         if let Some(request) = self.rt.get(at).and_then(|it| it.replica.borrow_mut().restart_fetch()) {
-            let new = || Fetcher { session: new_session(&self.cx), stream: None, deadline: self.cx.now() };
+            let new = || Fetcher {
+                session: new_session(&self.cx),
+                stream: None,
+                deadline: self.cx.now(),
+                last_request: None,
+                waiting_since: None,
+                has_failed: false,
+            };
             fetchers.entry(request.leader).or_insert_with(new).session.add(at, request);
         }
         for leader in fetchers.keys().copied().collect::<Vec<_>>() {
@@ -122,6 +165,7 @@ impl Broker {
         let Some(fetcher) = self.streams.fetchers.get_mut(&leader) else { return };
         if fetcher.deadline <= cx.now() {
             if let Some(stream) = fetcher.stream.take() {
+                fetcher.has_failed = !fetcher.session.is_empty();
                 cx.send(to, Message::StreamClosed { stream });
             }
             let Some(broker_epoch) = self.link.epoch.filter(|_| !fetcher.session.is_empty()) else { return };
@@ -138,6 +182,8 @@ impl Broker {
         while let Some(stream) = fetcher.stream
             && let Some(request) = fetcher.session.next_request(cx.now())
         {
+            fetcher.last_request = Some(cx.now());
+            fetcher.waiting_since.get_or_insert(cx.now());
             cx.send(to, Message::Fetch { stream, request });
         }
         let wake = fetcher.session.next_wake(cx.now()).unwrap_or(fetcher.deadline);
@@ -214,6 +260,14 @@ impl Broker {
             if session.finish(cx.now()).is_none() {
                 assert!(partitions.is_empty(), "a response without a request");
                 break;
+            }
+            if let Some((_, times)) =
+                self.streams.times.get(&session.follower()).filter(|(id, _)| *id == stream)
+            {
+                let served = partitions.iter().filter(
+                    |it| matches!(&it.response, FetchResponse::Data { records, .. } if !records.is_empty()),
+                );
+                times.record_response(cx.now(), served.count(), session.queued_partitions());
             }
             cx.send(Node::Broker(session.follower()), Message::Fetched { stream, partitions });
         }

@@ -12,7 +12,6 @@ use super::Broker;
 use crate::coverage::Event;
 use crate::message::{Message, Node, ReadResult, Write};
 use crate::records;
-use crate::setup::ms;
 
 /// A request that waits for the high watermark.
 pub(super) enum Parked {
@@ -58,10 +57,11 @@ impl Broker {
             return writes.iter().for_each(|it| respond(it.id, Err((ErrorCode::NotLeaderOrFollower, None))));
         };
         let produce = |write: &Write| {
-            let batch = Batch::from_client(records::encode(write.id, write.timestamp, write.stamp))
-                .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
+            let batch =
+                Batch::from_client(records::encode(write.id, write.timestamp, write.stamp, write.padding))
+                    .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
             let ticket = Ticket(self.cx.next_id());
-            (ticket, Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(ms(1000)) })
+            (ticket, Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(write.timeout) })
         };
         let (tickets, produces): (Vec<_>, _) = writes.iter().map(produce).unzip();
         let results = self.rt.update(&handle, |it, out| it.produce_all(now, produces, out));

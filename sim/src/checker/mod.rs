@@ -353,6 +353,7 @@ impl Checker {
             }
             ReplicaEvent::Truncation { .. } => cx.count(Event::LogTruncated),
             ReplicaEvent::StartedAnew { .. } => cx.count(Event::FollowerBehindLogStart),
+            ReplicaEvent::IsrShrink { .. } => cx.count(Event::IsrShrinkProposed),
             ReplicaEvent::IsrCommitted { .. } => cx.count(Event::IsrChanged),
             ReplicaEvent::Refusal { .. } => cx.count(Event::WriteRejected),
             ReplicaEvent::Timeout { .. } => cx.count(Event::WriteTimedOut),

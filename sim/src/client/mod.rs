@@ -11,7 +11,7 @@ mod transactional;
 pub(crate) use committed_consumer::CommittedConsumer;
 pub(crate) use consumer::Consumer;
 pub(crate) use group::GroupClient;
-pub(crate) use producer::Producer;
+pub(crate) use producer::{Load, Producer};
 pub(crate) use share::ShareClient;
 pub(crate) use transactional::TransactionalProducer;
 

@@ -18,6 +18,21 @@ use crate::setup::ms;
 
 const MAX_IN_FLIGHT: usize = 5;
 const REQUEST_TIMEOUT: Duration = ms(1500);
+/// How long a broker may wait for its followers.
+const WRITE_TIMEOUT: Duration = ms(1000);
+/// Shorter than a fetch over a delayed link, so that each fetch finds new records.
+const BUSY_PAUSE_MS: u64 = 20;
+
+/// What a producer writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// A few small batches per second.
+    Light,
+    /// The same, but some are larger than a follower's limit for one partition or for a response.
+    MixedSizes,
+    /// A hundred small batches per second.
+    Busy,
+}
 
 pub(crate) struct Producer {
     next_id: RecordId,
@@ -33,6 +48,9 @@ pub(crate) struct Producer {
     pub(crate) idle_until: Mono,
     /// How many more records to write.
     pub(crate) remaining: u32,
+    pub(crate) load: Load,
+    /// The last write that failed or got no response.
+    pub(crate) failure: Option<(RecordId, ErrorCode)>,
 }
 
 impl Producer {
@@ -49,7 +67,13 @@ impl Producer {
             last_progress: cx.now(),
             idle_until: cx.now(),
             remaining: if cx.workload.writes_continuously { u32::MAX } else { 0 },
+            load: Load::Light,
+            failure: None,
         }
+    }
+
+    pub(crate) fn is_idempotent(&self) -> bool {
+        self.next_stamp.is_some()
     }
 
     pub(crate) fn is_finished(&self) -> bool {
@@ -73,13 +97,15 @@ impl Producer {
                 if self.in_flight.is_empty() {
                     self.last_progress = cx.now();
                 } else if cx.now().since(self.last_progress) > REQUEST_TIMEOUT {
+                    self.failure = Some((self.in_flight[0].0.id, ErrorCode::RequestTimedOut));
                     self.disconnect();
                 }
                 match self.connection {
                     Some((leader, stream)) => self.write(cx, at, leader, stream),
                     None => cx.send(Node::Broker(cx.pick(brokers)), Message::FindLeader(at)),
                 }
-                cx.after(cx.millis(1..self.max_pause_ms), Timer::Tick);
+                let max_pause_ms = if self.load == Load::Busy { BUSY_PAUSE_MS } else { self.max_pause_ms };
+                cx.after(cx.millis(1..max_pause_ms), Timer::Tick);
             }
             Input::Message(_, Message::Leader(leader)) if current.is_none() => {
                 let (leader, stream) =
@@ -119,7 +145,13 @@ impl Producer {
                 id: self.next_id,
                 timestamp: WallMs(cx.clocks().wall.0 - self.age_ms),
                 stamp: self.next_stamp,
-                acks: if idempotent || cx.chance(25) { Acks::All } else { Acks::Leader },
+                acks: if idempotent || (self.load != Load::Busy && cx.chance(25)) {
+                    Acks::All
+                } else {
+                    Acks::Leader
+                },
+                padding: self.padding(cx),
+                timeout: WRITE_TIMEOUT,
             };
             self.remaining -= 1;
             self.next_id.sequence += 1;
@@ -133,6 +165,16 @@ impl Producer {
             cx.observe(Observation::Client(at, ClientEvent::Sent { id: write.id, idempotent }));
         }
         self.send_from(sent, cx, leader, stream);
+    }
+
+    fn padding(&self, cx: &Context) -> usize {
+        match cx.workload.fetch_max_bytes {
+            Some(limit) if self.load == Load::MixedSizes && cx.chance(15) => {
+                cx.count(Event::OversizedBatchSent);
+                cx.pick(&[limit, 2 * limit])
+            }
+            _ => 0,
+        }
     }
 
     /// Sends the writes from this position on. They arrive alone, in pairs or together.
@@ -158,7 +200,8 @@ impl Producer {
                 }
                 _ => {}
             }
-            if result.is_err() {
+            if let Err((code, _)) = result {
+                self.failure = Some((write.id, code));
                 return self.disconnect();
             }
             self.last_progress = cx.now();

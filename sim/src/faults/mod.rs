@@ -263,6 +263,18 @@ impl Injector {
         Ok(())
     }
 
+    /// Restores all links, frees all disks, and resumes or starts all processes.
+    pub(crate) fn heal(&mut self) -> Checked {
+        self.cluster.network.cut.clear();
+        self.cluster.network.fetch_delays.clear();
+        for node in self.nodes() {
+            self.cluster.machine(node).free_disk();
+            let is_running = self.cluster.is_running(node);
+            self.perform(if is_running { Action::Resume(node) } else { Action::Start(node) })?;
+        }
+        Ok(())
+    }
+
     /// Creates missing topics, and renews the budget once the cluster is healthy.
     fn maintain(&mut self) -> Checked {
         let groups = self.cx.workload.has_groups && self.cluster.image().topic_id(ARCHIVE).is_some();

@@ -15,7 +15,7 @@ use crate::setup::ms;
 const MAX_PARTITIONS: usize = 3;
 
 impl Injector {
-    pub(super) fn delete_records(&mut self) -> Checked<bool> {
+    pub(crate) fn delete_records(&mut self) -> Checked<bool> {
         let Some((at, ..)) = self.roles(EVENTS) else { return Ok(false) };
         let cx = Rc::clone(&self.cx);
         let all = cx.chance(30);
@@ -48,7 +48,7 @@ impl Injector {
         Ok(below)
     }
 
-    pub(super) fn add_partition(&mut self) -> Checked<bool> {
+    pub(crate) fn add_partition(&mut self) -> Checked<bool> {
         let image = self.cluster.image();
         match image.topic_by_name(EVENTS).map(|topic| topic.partitions.len()) {
             Some(count) if count < MAX_PARTITIONS => self.cluster.submit(admin::add_partition(EVENTS, count)),

@@ -187,13 +187,7 @@ impl Run {
     #[track_caller]
     pub fn heal(&mut self) -> StepResult {
         self.begin("heal");
-        self.injector.cluster.network.cut.clear();
-        for node in self.injector.nodes() {
-            self.injector.cluster.machine(node).free_disk();
-            let is_running = self.injector.cluster.is_running(node);
-            self.injector.perform(if is_running { Action::Resume(node) } else { Action::Start(node) })?;
-        }
-        Ok(())
+        self.injector.heal()
     }
 
     /// Changes a setting of the topic, and waits until the controllers have committed that.

@@ -144,6 +144,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group",
             "transaction",
             "history",
+            "explain",
         ],
     ),
     ("tests", &["client", "model", "wire"]),
