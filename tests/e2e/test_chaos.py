@@ -1,7 +1,6 @@
 """`minikafka chaos`: the cluster survives it, and its verdict reports real failures."""
 
 import contextlib
-import itertools
 import json
 import os
 import pathlib
@@ -12,7 +11,6 @@ import threading
 import confluent_kafka
 import pytest
 from cluster import BINARY, eventually, processes_with
-from stored_batches import producer_epochs
 
 pytestmark = pytest.mark.cpu_bound
 
@@ -21,7 +19,7 @@ KINDS = {
     *("wipe", "damage-broker", "damage-controller"),
 }
 DISK_KINDS = {"full-disk", "full-disk-all", "power-loss", "power-loss-all", "second-fault"}
-OPERATOR_KINDS = {"delete-records", "alter-config", "move-replica", "add-partitions"}
+OPERATOR_KINDS = {"delete-records", "alter-config", "move-replica", "add-partitions", "maintenance"}
 
 
 class Run:
@@ -97,6 +95,19 @@ def test_no_anomaly_with_fast_failover_and_group_commit(tmp_path):
         assert run.verdict("passed", 0)["faults_by_kind"].keys() & {"kill", "kill-leader"}
 
 
+def test_maintenance_disrupts_no_client(tmp_path):
+    with chaos(tmp_path, "--seed 1 --only maintenance --faults 1 --combined --no-groups --rate 50") as run:
+        assert run.verdict("passed", 0)["reassignments"] >= 4
+
+
+@pytest.mark.slow
+def test_a_disruption_fails_the_run(tmp_path):
+    """Brokers refuse the request with the large record."""
+    flags = "--only maintenance --faults 5 --no-groups --rate 50 -X socket.request.max.bytes=1000000"
+    with chaos(tmp_path, flags) as run:
+        assert run.verdict("failed", 1)["disruptions"]["count"] >= 2
+
+
 def test_no_anomaly_in_transactions(tmp_path):
     with chaos(tmp_path, "--seed 3 --faults 12 --transactions --combined --no-groups --rate 200") as run:
         transactions = run.verdict("passed", 0)["transactions"]
@@ -156,8 +167,8 @@ class ConfluentClients:
             self.consumed[message.partition()].append((message.offset(), int(message.value())))
         return min(map(len, self.acknowledged + self.consumed))
 
-    def has_read(self, logs):
-        return all(len(read) >= len(log) for read, log in zip(self.consumed, logs, strict=True))
+    def log_ends(self):
+        return [self.consumer.get_watermark_offsets(it, 30)[1] for it in self.consumer.assignment()]
 
     def close(self):
         self.consumer.close()
@@ -172,19 +183,14 @@ def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
                 clients.poll()
             run.wait_for("recovered")
             eventually("all records are delivered and read", lambda: clients.poll() >= clients.sent, 120)
-            epochs = [producer_epochs(clients.producer, "external", index) for index in range(3)]
-            eventually("the copies are read", lambda: clients.poll() and clients.has_read(epochs), 60)
+            log_ends = clients.log_ends()
         run.interrupt()
         assert set(run.verdict("passed", 0)["faults_by_kind"]) >= KINDS
     assert clients.sent > 100
+    assert log_ends == [clients.sent] * 3, "the idempotent producer wrote duplicates"
     values = list(range(clients.sent))
-    for acknowledged, consumed, epoch_at in zip(clients.acknowledged, clients.consumed, epochs, strict=True):
-        assert [offset for offset, _ in consumed] == list(range(len(epoch_at)))
-        assert list(dict.fromkeys(value for _, value in consumed)) == values
-        # After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka sends what is unacknowledged again under a new epoch.
-        # No broker can tell those copies from new records. Within an epoch, nothing is repeated or skipped.
-        for (offset, value), (_, following) in itertools.pairwise(consumed):
-            assert following == value + 1 or epoch_at[offset + 1] > epoch_at[offset], offset
+    for acknowledged, consumed in zip(clients.acknowledged, clients.consumed, strict=True):
+        assert consumed == list(enumerate(values))
         assert [value for _, value in acknowledged] == values
         # librdkafka has no offset for a batch whose success it infers from the success of a later one.
         assert {it for it in acknowledged if it[0] is not None} <= set(consumed)

@@ -71,6 +71,24 @@ pub(crate) enum Fault {
         away_ms: u64,
     },
     Operator(Operation),
+    Maintenance(Maintenance),
+}
+
+/// Changes to a scratch topic that keep its leader, while nothing else happens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Maintenance {
+    /// The leader, the follower and the spare broker.
+    pub(crate) brokers: [i32; 3],
+    pub(crate) steps: Vec<MaintenanceStep>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MaintenanceStep {
+    ReplaceFollower,
+    AddAndRemoveFollower,
+    AddPartition,
+    DeleteRecords,
+    Configure(&'static str, &'static str),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -177,6 +195,7 @@ impl Fault {
                 FaultKind::AlterConfig
             }
             Self::Operator(Operation::AddPartition(_)) => FaultKind::AddPartitions,
+            Self::Maintenance(_) => FaultKind::Maintenance,
         }
     }
 }
@@ -234,6 +253,9 @@ impl fmt::Display for Fault {
                 write!(f, "move replicas off broker {node} for {away_ms} ms")
             }
             Self::Operator(operation) => operation.fmt(f),
+            Self::Maintenance(Maintenance { brokers: [leader, ..], .. }) => {
+                write!(f, "move followers and change a topic that broker {leader} keeps leading")
+            }
         }
     }
 }

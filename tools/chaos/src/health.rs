@@ -125,6 +125,7 @@ pub(crate) struct Replica {
     partition: i32,
     pub(crate) leader: Option<i32>,
     pub(crate) isr: Vec<i32>,
+    pub(crate) partition_epoch: Option<i32>,
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) log_end_offset: Option<i64>,
     high_watermark: Option<i64>,
@@ -259,13 +260,17 @@ impl Monitor<'_> {
         poll(self.timeout, async || self.check().await).await
     }
 
-    /// Waits until the cluster is healthy and has acknowledged another write.
+    /// Waits until the cluster is healthy and, under the full load, every producer and consumer advances.
     pub(crate) async fn serving(&self) -> Result<(), Error> {
         let acknowledged = || self.recorder.lock().verdict.acknowledged;
         let before = acknowledged();
+        let backlogs: Vec<_> = self.recorder.lock().partitions.iter().map(Partition::backlog).collect();
         self.healthy().await?;
         poll(self.timeout, async || {
-            require(acknowledged() > before, format_args!("no write is acknowledged"))
+            require(acknowledged() > before, format_args!("no write is acknowledged"))?;
+            let recorder = self.recorder.lock();
+            let mut live = recorder.partitions.iter().zip(&backlogs).filter(|(it, _)| !it.deleted);
+            live.find_map(|(it, backlog)| it.stalled_since(backlog)).map(Pending).map_or(Ok(()), Err)
         })
         .await
     }

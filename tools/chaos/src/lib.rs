@@ -10,6 +10,7 @@
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
+mod canary;
 mod damage;
 mod error;
 mod event;

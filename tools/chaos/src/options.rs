@@ -49,11 +49,13 @@ pub enum FaultKind {
     MoveReplica,
     /// The operator adds a partition to a topic.
     AddPartitions,
+    /// The operator works on a healthy cluster, and clients must not notice.
+    Maintenance,
 }
 
 impl FaultKind {
     /// Every kind, with its name on the command line.
-    pub const ALL: [(Self, &'static str); 20] = [
+    pub const ALL: [(Self, &'static str); 21] = [
         (Self::Kill, "kill"),
         (Self::Stop, "stop"),
         (Self::Pause, "pause"),
@@ -74,6 +76,7 @@ impl FaultKind {
         (Self::AlterConfig, "alter-config"),
         (Self::MoveReplica, "move-replica"),
         (Self::AddPartitions, "add-partitions"),
+        (Self::Maintenance, "maintenance"),
     ];
 }
 

@@ -1,6 +1,6 @@
 //! Collects what the clients observe, and defines the values that they write.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -48,6 +48,8 @@ pub(crate) struct Partition {
     /// The next offset of the consumer that follows the end of the log.
     pub(crate) position: i64,
     pub(crate) deleted: bool,
+    /// The sequence of each producer's oldest write that has no result yet.
+    pub(crate) oldest_pending: BTreeMap<u16, Option<u32>>,
     retention: Option<Duration>,
     /// The first acknowledged offset of each timestamp that is not known to have expired.
     unexpired: VecDeque<(i64, Offset)>,
@@ -55,6 +57,12 @@ pub(crate) struct Partition {
     last_acknowledged: Offset,
     /// The highest offset of a DeleteRecords request.
     deleted_before: Offset,
+}
+
+/// What the clients of a partition were waiting for at some time.
+pub(crate) struct Backlog {
+    oldest_pending: BTreeMap<u16, Option<u32>>,
+    last_acknowledged: Offset,
 }
 
 impl Partition {
@@ -67,6 +75,7 @@ impl Partition {
             history: History::new(name),
             position: 0,
             deleted: false,
+            oldest_pending: BTreeMap::new(),
             retention: topic.retention,
             unexpired: VecDeque::new(),
             log_start: Offset(0),
@@ -81,6 +90,22 @@ impl Partition {
         if self.retention.is_some() && self.unexpired.back().is_none_or(|(last, _)| *last != timestamp) {
             self.unexpired.push_back((timestamp, offset));
         }
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog { oldest_pending: self.oldest_pending.clone(), last_acknowledged: self.last_acknowledged }
+    }
+
+    /// Describes a producer that still waits for the same write, or a consumer that has not read that far.
+    pub(crate) fn stalled_since(&self, earlier: &Backlog) -> Option<String> {
+        let Self { topic, index, position, .. } = self;
+        let mut producers = earlier.oldest_pending.iter();
+        if let Some((id, _)) = producers.find(|(id, it)| it.is_some() && self.oldest_pending[*id] == **it) {
+            return Some(format!("producer {id} of {topic}-{index} gets no acknowledgement"));
+        }
+        // With weak settings the log may have become shorter.
+        (*position < earlier.last_acknowledged.min(self.last_acknowledged).0)
+            .then(|| format!("the consumer of {topic}-{index} is stuck at offset {position}"))
     }
 
     /// Allows the deletion of a share of the remaining records, and returns the offset for DeleteRecords. The
@@ -166,6 +191,19 @@ mod tests {
         assert_eq!(ours.decode(Some(&ours.encode(id))), id);
         assert_eq!(other.decode(Some(&ours.encode(id))), RecordId::MALFORMED);
         assert_eq!(ours.decode(Some(b"short")), RecordId::MALFORMED);
+    }
+
+    #[test]
+    fn each_producer_and_the_consumer_must_advance() {
+        let mut partition = Partition::new(&TopicSpec::temporary(0), 0);
+        partition.acknowledged(Offset(5), RecordId { producer: 0, sequence: 5 }, 0);
+        partition.oldest_pending = [(0, None), (1, Some(3))].into();
+        let backlog = partition.backlog();
+        assert!(partition.stalled_since(&backlog).unwrap().starts_with("producer 1"));
+        partition.oldest_pending.insert(1, Some(4));
+        assert!(partition.stalled_since(&backlog).unwrap().starts_with("the consumer"));
+        partition.position = 6;
+        assert_eq!(partition.stalled_since(&backlog), None);
     }
 
     #[test]

@@ -44,6 +44,7 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("group.share.record.lock.duration.ms", "3000"),
     ("group.share.session.timeout.ms", "2000"),
     ("leader.imbalance.check.interval.seconds", "5"),
+    ("leader.replication.throttled.rate", "100000"),
     ("log.cleaner.backoff.ms", "500"),
     ("log.flush.offset.checkpoint.interval.ms", "2000"),
     ("log.initial.task.delay.ms", "200"),

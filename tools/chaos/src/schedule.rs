@@ -10,7 +10,8 @@ use rand::{RngExt, SeedableRng};
 
 use crate::damage::{Damage, Method};
 use crate::fault::{
-    AdminOperation, Blackout, Fault, FullDisk, Interruption, Operation, Remedy, SecondFault, Shutdown,
+    AdminOperation, Blackout, Fault, FullDisk, Interruption, Maintenance, MaintenanceStep, Operation, Remedy,
+    SecondFault, Shutdown,
 };
 use crate::options::FaultKind;
 use crate::topics::{ARCHIVE, BROKERS, COMPACTED, DURABLE, METADATA_DIRECTORY, OPERATED, TRANSACTIONAL};
@@ -114,7 +115,26 @@ impl Schedule {
             self.pending.push(round);
         }
         self.pending.shuffle(&mut self.rng);
+        if !is_first {
+            self.pending.push(Round::of([self.maintenance()]));
+        }
         self.half_cycles += 1;
+    }
+
+    /// Draws from a copy of the generator, so that a seed has the same faults as in earlier releases.
+    fn maintenance(&self) -> Fault {
+        use MaintenanceStep::{
+            AddAndRemoveFollower, AddPartition, Configure, DeleteRecords, ReplaceFollower,
+        };
+        let mut rng = self.rng.clone();
+        let configs = [("segment.ms", "500"), ("flush.ms", "100"), ("index.interval.bytes", "0")];
+        let (key, value) = configs[rng.random_range(0..configs.len())];
+        let mut steps =
+            vec![ReplaceFollower, AddAndRemoveFollower, AddPartition, DeleteRecords, Configure(key, value)];
+        let mut brokers = BROKERS;
+        steps.shuffle(&mut rng);
+        brokers.shuffle(&mut rng);
+        Fault::Maintenance(Maintenance { brokers, steps })
     }
 
     fn process_and_file_rounds(&mut self) -> Vec<Round> {
@@ -393,7 +413,7 @@ mod tests {
         for (seed, layout) in (0..20).flat_map(|seed| LAYOUTS.map(|layout| (seed, layout))) {
             let rounds = rounds(seed, layout, &[]);
             let cycle: Vec<_> =
-                rounds[..22].iter().flat_map(|round| &round.faults).map(|(_, it)| it.kind()).collect();
+                rounds[..23].iter().flat_map(|round| &round.faults).map(|(_, it)| it.kind()).collect();
             assert!((100..170).contains(&cycle.len()), "{}", cycle.len());
             assert_eq!(cycle.iter().collect::<BTreeSet<_>>().len(), FaultKind::ALL.len(), "seed {seed}");
         }

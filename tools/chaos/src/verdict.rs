@@ -56,6 +56,8 @@ pub struct Verdict {
     pub topics_deleted: u64,
     /// Replicas whose files were checked at the end.
     pub replicas_checked: u64,
+    /// Rounds of maintenance that no client noticed. One on an overloaded machine may prove nothing.
+    pub unnoticed_maintenance: u64,
     /// The findings of the history checker, with an entry for every kind.
     pub anomalies: BTreeMap<Anomaly, Findings>,
     /// The counts and findings of the transactional workload, if it ran.
@@ -64,6 +66,8 @@ pub struct Verdict {
     pub deleted_copies: Findings,
     /// Offsets of committed records of scratch topics that were assigned again.
     pub reused_offsets: Findings,
+    /// Errors, duplicates, stalls and ISR shrinks that maintenance caused repeatedly.
+    pub disruptions: Findings,
     /// Writes that failed for good, and consumer errors that no retry resolves.
     pub fatal_client_errors: Findings,
     /// Nodes that exited on their own, or failed during a controlled shutdown.
@@ -86,6 +90,7 @@ impl Verdict {
             [
                 ("deleted copies".to_owned(), &self.deleted_copies),
                 ("reused offsets".to_owned(), &self.reused_offsets),
+                ("disruptions".to_owned(), &self.disruptions),
                 ("fatal client errors".to_owned(), &self.fatal_client_errors),
                 ("nodes that exited".to_owned(), &self.node_exits),
                 ("failures to recover".to_owned(), &self.recovery_failures),
@@ -120,6 +125,9 @@ impl fmt::Display for Verdict {
         }
         write!(f, "reassignments: {reassignments}, topics deleted: {topics_deleted}, ")?;
         writeln!(f, "replicas checked on disk: {}", self.replicas_checked)?;
+        if let Some(rounds) = self.faults_by_kind.get(&FaultKind::Maintenance) {
+            writeln!(f, "maintenance: {} of {rounds} rounds went unnoticed", self.unnoticed_maintenance)?;
+        }
         for (name, findings) in self.findings() {
             writeln!(f, "  {name:<20} {}", findings.count)?;
             findings
@@ -168,6 +176,7 @@ mod tests {
         assert_eq!(outcome(hanging), Outcome::Failed);
         assert_eq!(outcome(|v| v.deleted_copies.add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.reused_offsets.add(1, "")), Outcome::Failed);
+        assert_eq!(outcome(|v| v.disruptions.add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.node_exits.add(1, "")), Outcome::Failed);
         assert_eq!(outcome(|v| v.recovery_failures.add(1, "")), Outcome::Failed);
     }

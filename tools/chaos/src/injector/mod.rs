@@ -4,6 +4,7 @@
 //! else happens until the cluster is healthy again. Faults beyond the budget affect only a scratch topic.
 
 mod full_disk;
+mod maintenance;
 mod power_loss;
 mod second_fault;
 
@@ -136,6 +137,7 @@ impl<'a> Injector<'a> {
                 self.count(fault, None);
                 Box::pin(self.move_replica(node(id)?, *how, *away_ms)).await?;
             }
+            Fault::Maintenance(plan) => Box::pin(self.maintenance(fault, plan)).await?,
             Fault::Operator(operation) => {
                 self.count(fault, None);
                 self.monitor.workload.submit(AdminOperation::Operator(operation.clone()));
@@ -158,14 +160,14 @@ impl<'a> Injector<'a> {
         });
     }
 
-    async fn inject(&self, node: &Node, spec: &FaultSpec) -> Result<(), Error> {
+    /// Returns the id of the fault.
+    async fn inject(&self, node: &Node, spec: &FaultSpec) -> Result<u64, Error> {
         let response =
             poll(self.monitor.timeout, async || match self.cluster.http(node).set_fault(spec).await {
                 Err(error @ HttpError::NoResponse { .. }) => Err(error.into()),
                 response => Ok(response),
             });
-        response.await??;
-        Ok(())
+        Ok(response.await??)
     }
 
     async fn shut_down(&self, node: &Node, how: Shutdown) -> Result<(), Error> {

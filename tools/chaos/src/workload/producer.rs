@@ -61,6 +61,8 @@ pub(super) async fn run(topic: TopicContext, client: Client, id: u16, rate: f64)
                     Err(error) => return topic.fatal_error(error),
                 }
             }
+            let oldest = stream.pending.front().map(|(id, _)| id.sequence);
+            topic.recorder.lock().partitions[slot].oldest_pending.insert(id, oldest);
         }
         if draining && streams.iter().all(|stream| stream.pending.is_empty()) {
             return;
