@@ -180,12 +180,9 @@ fn removal_ms(leader: &ReplicaDiagnostics, lag_ms: u64) -> u64 {
     }
 }
 
-/// Whether a new write with `acks=all` waits for the follower. One that has the whole log is caught up as of
-/// that write.
+/// Whether a new write with `acks=all` waits for the follower.
 pub(crate) fn is_awaited(leader: &ReplicaDiagnostics, follower: &FollowerDiagnostics) -> bool {
-    let limit = leader.lag_limit_ms;
-    let is_close =
-        follower.log_end == leader.log_end || follower.caught_up_ms_ago.is_some_and(|ms| ms <= limit);
+    let is_close = follower.caught_up_ms_ago.is_some_and(|ms| ms <= leader.lag_limit_ms);
     is_member(leader, follower.id) || (follower.joining && is_close)
 }
 

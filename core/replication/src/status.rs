@@ -106,7 +106,8 @@ impl ReplicaStatus {
         let proposed = leader.isr.in_flight().then(|| leader.isr.proposed());
         self.isr_change = proposed.map(|isr| (isr.into_iter().collect(), leader.isr_proposed_at));
         self.followers = leader.followers.iter().map(|(id, progress)| (*id, *progress)).collect();
-        self.followers.iter_mut().for_each(|(_, progress)| progress.refresh_caught_up(&leader.samples));
+        let members = self.followers.iter_mut().filter(|(id, _)| leader.isr.maximal_contains(*id));
+        members.for_each(|(_, progress)| progress.refresh_caught_up(&leader.samples));
         let outside = leader.followers.keys().copied().filter(|id| !leader.isr.maximal_contains(*id));
         self.joining = outside.filter(|id| leader.may_join(replica, *id)).collect();
         self.waiting_writes = leader.purgatory.len();

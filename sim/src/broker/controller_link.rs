@@ -8,7 +8,7 @@ use minikafka_control::{
     AlterPartition, BrokerIdentity, Command, Heartbeat, IsrMember, NewIsr, RegisterBroker, Response,
 };
 use minikafka_log_manager::{RegisteredImage, Runtime};
-use minikafka_metadata::{Delta, Listener, decode_records, decode_snapshot};
+use minikafka_metadata::{Delta, Image, Listener, decode_records, decode_snapshot};
 use minikafka_model::{BrokerEpoch, ControllerId, ErrorCode, IncarnationId, Mono, TopicPartition, Uuid};
 use minikafka_replication::{
     BrokerLifecycle, HeartbeatResponse, IsrProposal, IsrResponse, LifecycleEffect, OwnRegistration, StreamId,
@@ -40,6 +40,8 @@ pub(super) struct Link {
     /// When to open a new feed, unless the current one delivers something first.
     feed_deadline: Mono,
     pub(super) last_metadata: Option<Mono>,
+    /// The last metadata that the replicas have seen, while newer changes are held back.
+    held_at: Option<Image>,
     logs_open: bool,
     ready: bool,
 }
@@ -54,6 +56,7 @@ impl Link {
             feed: None,
             feed_deadline: cx.now(),
             last_metadata: None,
+            held_at: None,
             logs_open: false,
             ready: false,
         }
@@ -243,8 +246,20 @@ impl Broker {
         Ok(())
     }
 
+    /// Keeps changes from the replicas until [`Broker::release_metadata`].
+    pub(crate) fn hold_metadata(&mut self) {
+        self.link.held_at = Some(self.image.clone());
+    }
+
+    /// Applies the held changes as one, as a snapshot does.
+    pub(crate) fn release_metadata(&mut self) {
+        if let Some(old) = self.link.held_at.take() {
+            self.image_changed(&Delta::between(&old, &self.image));
+        }
+    }
+
     fn image_changed(&mut self, delta: &Delta) {
-        if self.link.logs_open {
+        if self.link.logs_open && self.link.held_at.is_none() {
             self.apply_to_logs(delta);
         }
         let Some(offset) = self.image.offset() else { return };

@@ -19,6 +19,13 @@ impl Fencing {
     pub(super) fn elected(&mut self, broker: BrokerId, epoch: LeaderEpoch, replica: &Replica) -> Checked {
         let first = *self.leaders.entry(epoch).or_insert(broker);
         ensure!(first == broker, "broker {first} also leads epoch {epoch}");
+        // Writes, locks and coordinators outlive an epoch only if nobody else can have led in between.
+        for kept in (replica.leader_since().unwrap_or(epoch).0..epoch.0).map(LeaderEpoch) {
+            ensure!(
+                self.leaders.get(&kept) == Some(&broker),
+                "the leadership spans epoch {kept}, which it did not lead"
+            );
+        }
         // Otherwise it cannot tell a follower where the previous epoch ends (KAFKA-7415).
         let recorded = replica.writable_log().is_none_or(|log| log.last_epoch() == Some(epoch));
         ensure!(recorded, "the leader's epoch history lacks its own epoch {epoch}");

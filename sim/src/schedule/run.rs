@@ -13,9 +13,10 @@ use minikafka_storage::Unsynced;
 
 use super::state::State;
 use crate::admin::{self, ARCHIVE};
+use crate::broker::Broker;
 use crate::checker::topic_number;
 use crate::client::Client;
-use crate::cluster::{Cluster, FIRST_CONTROLLER};
+use crate::cluster::{Cluster, FIRST_CONTROLLER, Process};
 use crate::context::{Checked, Context, Input, Timer};
 use crate::faults::{Action, Injector};
 use crate::message::Node;
@@ -143,6 +144,24 @@ impl Run {
         self.injector.cluster.pause(node(id));
     }
 
+    /// Sends SIGCONT.
+    #[track_caller]
+    pub fn resume(&mut self, id: i32) -> StepResult {
+        self.begin(format_args!("resume {id}"));
+        self.injector.perform(Action::Resume(node(id)))
+    }
+
+    /// Takes some steps, of whose changes to the metadata a broker's replicas see only the final result.
+    #[track_caller]
+    pub fn unseen_by(&mut self, broker: i32, steps: impl FnOnce(&mut Run) -> StepResult) -> StepResult {
+        self.broker(broker)?.hold_metadata();
+        steps(self)?;
+        self.begin(format_args!("apply the metadata on {broker}"));
+        self.broker(broker)?.release_metadata();
+        // The broker performs the effects in its next step.
+        self.injector.cluster.step(node(broker), Input::Timer(Timer::Tick))
+    }
+
     /// Drops every later message in this direction. Those under way still arrive.
     #[track_caller]
     pub fn cut(&mut self, from: i32, to: i32) {
@@ -258,6 +277,13 @@ impl Run {
             cluster.step(Node::Client(client), Input::Timer(Timer::Tick))?;
         }
         Ok(())
+    }
+
+    fn broker(&mut self, id: i32) -> Checked<&mut Broker> {
+        match &mut self.injector.cluster.machine(node(id)).process {
+            Some(Process::Broker(broker)) => Ok(broker),
+            _ => Err(format!("broker {id} is not running")),
+        }
     }
 
     fn submit(&mut self, command: Command) -> Checked {

@@ -222,3 +222,24 @@ fn a_reassignment_keeps_the_old_replica_until_the_new_one_has_caught_up() {
     })
     .check();
 }
+
+/// The replica cannot tell whether another broker led the epoch that it missed.
+#[test]
+fn a_leadership_ends_at_a_gap_in_the_epochs() {
+    leader_that_misses_an_epoch().check();
+}
+
+pub(crate) fn leader_that_misses_an_epoch() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.stop(2)?;
+        run.stop(3)?;
+        run.unseen_by(1, |run| {
+            run.pause(1);
+            run.until("there is no leader", |it| it.leader().is_none())?;
+            run.resume(1)?;
+            run.until("broker 1 is elected again", |it| it.leader() == Some(1))?;
+            run.expect_for(ALL_TIMEOUTS, "it stays the leader", |it| it.leader() == Some(1))
+        })
+    })
+}

@@ -1,7 +1,7 @@
 //! Plants one bug at a time in the production code. A schedule or the standard runs must catch each.
 
 use minikafka_sim::schedule::Schedule;
-use minikafka_sim::{Bug, Setup, World};
+use minikafka_sim::{Bug, Runs, Setup, World};
 
 use crate::schedules;
 
@@ -45,6 +45,11 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             schedules::new_leader_with_a_stale_high_watermark(),
             "ISR member 3 lacks committed records",
         ),
+        (
+            Bug::Replication(Replication::LeadershipContinuesOverGap),
+            schedules::leader_that_misses_an_epoch(),
+            "which it did not lead",
+        ),
     ]
 }
 
@@ -80,6 +85,29 @@ fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
 #[test]
 fn replication_bugs_are_caught() {
     assert_caught(minikafka_replication::SeededBug::ALL.iter().copied().map(Bug::Replication));
+}
+
+/// These bugs lose no record. The standard seeds of the gate must catch each.
+#[test]
+fn bugs_that_only_stall_or_fail_clients_are_caught() {
+    use minikafka_replication::SeededBug::{
+        EpochBumpResetsLeader, NewReplicaCreditedWithPast, OversizedBatchWaits,
+    };
+
+    for (bug, symptom) in [
+        (OversizedBatchWaits, "failed with REQUEST_TIMED_OUT"),
+        (EpochBumpResetsLeader, "failed with NOT_LEADER_OR_FOLLOWER"),
+        (NewReplicaCreditedWithPast, "a new replica holds the high watermark"),
+    ] {
+        let mut setups = (1..=200).map(Setup::of_seed).filter(|it| it.runs == Runs::Both);
+        let shows = |setup: &Setup| {
+            let (outcome, _) = World::new(setup).with_bug(Bug::Replication(bug)).simulate();
+            outcome.broken.is_some_and(|it| it.contains("without a fault") && it.contains(symptom))
+        };
+        let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} never caused {symptom:?}"));
+        println!("{bug:?}: seed {}", setup.seed);
+        assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
+    }
 }
 
 #[test]
