@@ -269,6 +269,7 @@ impl Injector {
         self.cluster.network.fetch_delays.clear();
         for node in self.nodes() {
             self.cluster.machine(node).free_disk();
+            self.perform(Action::FreeResources(node))?;
             let is_running = self.cluster.is_running(node);
             self.perform(if is_running { Action::Resume(node) } else { Action::Start(node) })?;
         }

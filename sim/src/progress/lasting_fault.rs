@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use minikafka_explain::Outcome;
 use minikafka_model::BrokerId;
+use minikafka_storage::SimFault;
 
 use super::probes::Probes;
 use super::{FETCH_MAX_BYTES, LEADER, first_partitions};
@@ -58,8 +59,10 @@ fn inject(injector: &mut Injector, probes: &mut Probes, fault: Fault, broker: Br
             return Ok(ms(1550));
         }
         Fault::FullDisk => {
-            cluster.machine(node).fill_disk(0);
-            partitions.iter().try_for_each(|at| probes.add_backlog(cluster, *at, 3 * FETCH_MAX_BYTES))?;
+            // With a limited capacity instead, a deleted file could end the fault.
+            cluster.machine(node).disk.set_exhausted(Some(SimFault::NoSpace));
+            cluster.machine(node).disk_exhausted = true;
+            partitions.iter().try_for_each(|at| probes.add_backlog(cluster, *at, 0))?;
             return Ok(ms(500));
         }
         Fault::Backlog => {

@@ -15,10 +15,10 @@ use crate::workload::Workload;
 
 /// The partition whose followers move.
 pub(crate) const MOVED: i32 = 0;
-/// Some of its records exceed what a follower or a consumer fetches of one partition.
-pub(crate) const MIXED: i32 = 1;
 /// Has new records at every fetch. Nothing else happens to it, so it also shows how fast the machine is.
-pub(crate) const BUSY: i32 = 2;
+pub(crate) const BUSY: i32 = 1;
+/// Some of its records exceed what a follower or a consumer fetches of one partition.
+pub(crate) const MIXED: i32 = 2;
 pub(crate) const MAX_BATCH_BYTES: &str = "4000000";
 
 const LARGE_RECORD_BYTES: usize = 1_100_000;
@@ -91,19 +91,21 @@ impl Canary<'_> {
 
     async fn write(&self, client: Client, partition: i32) {
         if let Err(Pending(text)) = self.write_and_await_reads(&client, partition).await {
-            self.report(format_args!("{}-{partition}: {text}", self.topic));
+            self.report(text);
         }
     }
 
     async fn write_and_await_reads(&self, client: &Client, partition: i32) -> Result<(), Pending> {
         let producer = client.producer();
+        let name = format!("{}-{partition}", self.topic);
         let mut positions = self.positions.subscribe();
         let mut expected = positions.borrow()[partition as usize];
         for number in (0..).take_while(|_| !self.is_stopping.get()) {
             let is_large = partition == MIXED && number % LARGE_RECORD_EVERY == 2;
             let bytes = if is_large { LARGE_RECORD_BYTES } else { 10 };
-            let stall =
-                |what| Pending(format!("a record of {bytes} bytes was not {what} within {MAX_STALL:?}"));
+            let stall = |what| {
+                Pending(format!("{name}: a record of {bytes} bytes was not {what} within {MAX_STALL:?}"))
+            };
             let started = Instant::now();
             let record = Record::to(self.topic).partition(partition).value(vec![b'.'; bytes]);
             let write = async { Ok::<_, Pending>(producer.send(record).await?.await?) };
@@ -115,7 +117,7 @@ impl Canary<'_> {
             let offset = result.map_err(|_| stall("acknowledged"))??.offset.unwrap_or(expected);
             require(
                 partition == BUSY || offset == expected,
-                format_args!("a write got offset {offset} instead of {expected}"),
+                format_args!("{name}: a write got offset {offset} instead of {expected}"),
             )?;
             expected = offset.next();
             let read = positions.wait_for(|it| it[partition as usize] > offset);
