@@ -184,7 +184,7 @@ impl SharePartitionManager {
                 }
             }
             Err(code) if code == STATE_TOO_LARGE || (is_write && call.keeps_failing) => {
-                self.warn(&call, code)
+                self.warn(&call, code);
             }
             Err(code) => {
                 tracing::debug!("Share group {:?} cannot load or store {:?}: {code}", call.group, call.at);

@@ -357,7 +357,7 @@ impl<W> ShareLeader<W> {
         epochs: &[(LeaderEpoch, Offset)],
     ) {
         self.update(now, &call.group, call.at, |it, shared| {
-            it.complete((call.id, now), result, epochs, shared)
+            it.complete((call.id, now), result, epochs, shared);
         });
     }
 

@@ -61,7 +61,7 @@ impl FetchQueue {
                 place.due = due;
             }
             None => {
-                self.places.push(Place { ticket: Arc::downgrade(&ticket.0), cost, overtaken_by: 0.0, due })
+                self.places.push(Place { ticket: Arc::downgrade(&ticket.0), cost, overtaken_by: 0.0, due });
             }
         }
     }

@@ -136,7 +136,7 @@ metrics! {
     THROTTLE_TIME = Counter, "minikafka_quota_throttle_seconds" ["quota"]
         "The sum of their throttle times.";
     QUOTA_BUCKETS = Gauge, "minikafka_quota_buckets" []
-        "Token buckets in memory: one for each quota type and group of clients that share a quota.";
+        "Quota windows in memory: one for each quota type and group of clients that share a quota.";
     DAMAGE_FOUND = Counter, "minikafka_replica_damage_found" []
         "Replicas found damaged at start-up, on a read or by the scrub.";
     GROUPS = Gauge, "minikafka_groups" ["protocol" "state"]
