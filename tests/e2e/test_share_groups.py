@@ -173,6 +173,19 @@ def test_an_acknowledgement_that_cannot_be_stored_is_not_confirmed(c, g):
     assert g.lag() == 2
 
 
+def test_a_stalled_acknowledgement_does_not_use_up_the_locks_of_its_fetch(c, g):
+    g.configure(record_lock_duration_ms=3500)
+    g.topic = g.x.topic(rf=1)
+    g.produce(1)
+    member = g.join()
+    assert member.acquire() == [[0, 0, 1]]
+    g.produce(1)
+    for id in (2, 3):
+        c.brokers[id].pause()
+    assert member.poll((0, 0, ACCEPT)) == [[1, 1, 1]]
+    assert member.poll(MaxWaitMs=0) == []
+
+
 def test_deliveries_survive_a_restart_of_every_broker(c, g):
     g.produce(6)
     member = g.join()

@@ -16,6 +16,7 @@ use minikafka_wire::share_fetch::{
     ShareFetchResponse, TopicResponse,
 };
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::fetch::FetchHandler;
 use super::share_read::read;
@@ -57,10 +58,12 @@ pub(crate) fn fetch(
             return Either::Left(ready(ShareFetchResponse { error_code: code.code(), ..Default::default() }));
         }
     };
-    // The read overlaps with the write of the acknowledgements.
+    let arrived = Instant::now();
     Either::Right(async move {
-        let mut responses = read(&share, &partitions, &request).await;
-        let node_endpoints = share.finish(pending, &mut responses).await;
+        // Locks that were taken first could expire while the response waits for a stalled coordinator.
+        let acknowledged = results(pending).await;
+        let mut responses = read(&share, &partitions, &request, arrived).await;
+        let node_endpoints = share.finish(acknowledged, &mut responses);
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {
             throttle_time_ms: share.charge(0),
@@ -134,7 +137,7 @@ pub(crate) fn acknowledge(
             Err(code) => return ShareAcknowledgeResponse { error_code: code.code(), ..Default::default() },
         };
         let mut responses = Responses::new();
-        let node_endpoints = share.finish(pending, &mut responses).await;
+        let node_endpoints = share.finish(results(pending).await, &mut responses);
         let partition = |it: PartitionResponse| share_acknowledge::PartitionResponse {
             partition_index: it.partition_index,
             error_code: it.acknowledge_error_code,
@@ -221,13 +224,13 @@ impl ShareRequest {
         pending
     }
 
-    /// Waits for the results of the acknowledgements, and names the leaders of partitions that have moved.
-    async fn finish(&self, pending: Pending, responses: &mut Responses) -> Vec<NodeEndpoint> {
-        for (at, result) in pending {
-            let code = match result {
-                Ok(receiver) => receiver.await.unwrap_or(ErrorCode::NotLeaderOrFollower),
-                Err(code) => code,
-            };
+    /// Adds the results of the acknowledgements, and names the leaders of partitions that have moved.
+    fn finish(
+        &self,
+        acknowledged: Vec<(TopicPartition, ErrorCode)>,
+        responses: &mut Responses,
+    ) -> Vec<NodeEndpoint> {
+        for (at, code) in acknowledged {
             // The error for a repeated partition must not be overwritten.
             let response = responses.entry(at).or_default();
             if code != ErrorCode::None {
@@ -254,6 +257,19 @@ impl ShareRequest {
         };
         leaders.into_iter().filter_map(endpoint).collect()
     }
+}
+
+/// Waits until the acknowledgements are stored or have failed.
+async fn results(pending: Pending) -> Vec<(TopicPartition, ErrorCode)> {
+    let mut codes = Vec::with_capacity(pending.len());
+    for (at, result) in pending {
+        let code = match result {
+            Ok(receiver) => receiver.await.unwrap_or(ErrorCode::NotLeaderOrFollower),
+            Err(code) => code,
+        };
+        codes.push((at, code));
+    }
+    codes
 }
 
 fn message(code: ErrorCode) -> Option<String> {

@@ -65,17 +65,18 @@ impl Drop for Queued<'_> {
     }
 }
 
-/// Returns the partitions that have acquired records or an error, after at most `max_wait_ms`.
+/// Returns the partitions that have acquired records or an error, at most `max_wait_ms` after `arrived`.
 pub(super) async fn read(
     share: &ShareRequest,
     partitions: &[TopicPartition],
     request: &ShareFetchRequest,
+    arrived: Instant,
 ) -> Responses {
     if partitions.is_empty() || request.max_records <= 0 {
         return Responses::new();
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
-    let deadline = Instant::now() + wait;
+    let deadline = arrived + wait;
     // A fetch gets its first batch whatever its size, unless it allows no bytes at all.
     if request.max_bytes <= 0 {
         sleep_until(deadline).await;
