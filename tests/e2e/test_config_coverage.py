@@ -28,6 +28,9 @@ SCRUB = "test_repair.py::test_the_scrub_finds_damage_that_nobody_reads"
 # The keys whose tests are in other files. The rest are declared with @covers.
 ELSEWHERE = {
     "max.connections": "test_network.py::test_max_connections_follows_dynamic_config",
+    "minikafka.auto.finalize.enable": (
+        "test_rolling_upgrade.py::test_finalizing_needs_every_node_and_cannot_be_undone"
+    ),
     "minikafka.lab.faults.enable": "test_http.py::test_faults_bite_are_listed_and_expire",
     "minikafka.log.scrub.bytes.per.second": SCRUB,
     "minikafka.log.scrub.interval.ms": SCRUB,
