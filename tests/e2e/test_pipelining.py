@@ -88,8 +88,8 @@ def test_the_timeout_of_an_overlapping_write_counts_from_its_turn(c):
 def test_a_short_burst_of_a_plain_producer_does_not_overlap(c):
     c.brokers[2].pause()
     with Pipeline(c) as pipeline:
-        pipeline.send(*["healthy"] * 20, *["a"] * 20)
-        assert set(pipeline.codes(20)) == {0}
+        pipeline.send(*["healthy"] * 7, *["a"] * 20)
+        assert set(pipeline.codes(7)) == {0}
         assert wait("a write waits", lambda: log_end(c, "a")) == 1
 
 

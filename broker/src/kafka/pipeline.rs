@@ -18,7 +18,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 /// A response that takes this long ends a stall. The client may have abandoned the requests behind it.
 const STALL: Duration = Duration::from_secs(1);
 /// A backlog is more than a burst once it has lasted for a period and for this many requests.
-const LASTING_BACKLOG: usize = 32;
+const LASTING_BACKLOG: usize = 8;
 
 /// The number of Produce requests that may be unfinished at once. It grows like TCP's in slow start.
 #[derive(Debug)]
