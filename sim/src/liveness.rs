@@ -156,7 +156,10 @@ impl Cluster {
             }
             logs.sort_by_key(|(id, ..)| Some(*id) != state.leader);
             if self.clients.iter().any(|(of, client)| *of == at && matches!(client, Client::Share(_))) {
-                self.checker.check_share_group(&logs[0].2)?;
+                // Replicas compact independently, so an earlier leader may have removed what this one still has.
+                let mut due = logs[0].2.clone();
+                due.retain(|record| logs.iter().all(|(_, _, records)| records.contains(record)));
+                self.checker.check_share_group(&due)?;
             }
             self.checker.final_logs(at, &logs)?;
         }
