@@ -138,7 +138,7 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<LogManager<H>, DirectoryError> {
         let reserve = Reserve::for_logs(disk, path, config.reserve_bytes);
         let (store, inventory) = Store::open(reserve.disk(), path, cluster, config.broker)?;
-        space::scale_reserve(&reserve, &config, inventory.partitions.len(), 0);
+        reserve.set_extra_bytes(space::checkpoint_bytes(&config, inventory.partitions.len()));
         // The sizes of the internal topics are not known yet.
         reserve.keep_held_bytes();
         reserve.check(now);

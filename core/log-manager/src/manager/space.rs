@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use minikafka_model::Mono;
-use minikafka_storage::{Log, Reserve, Shortage};
+use minikafka_storage::{Log, Shortage};
 
 use super::{LogManager, lock};
 use crate::config::LogManagerConfig;
@@ -19,6 +19,8 @@ const LOW_SPACE_RESERVES: u64 = 32;
 /// The time between passes over all logs while the disk is full, and otherwise.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
 const INTERVAL: Duration = Duration::from_secs(2);
+/// How long the reserve stays smaller than wanted before the free space is probed again.
+const GROWTH_BACKOFF: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Space {
@@ -27,20 +29,20 @@ pub(super) struct Space {
     reported: bool,
     /// The logs have given up their preallocated space in this shortage.
     released: bool,
+    /// The reserve does not grow for compaction before this time.
+    next_growth: Mono,
 }
 
-/// `internal_bytes` is the size of the largest log of an internal topic. The reserve holds more than half of
-/// that, which is enough to compact a log that is mostly garbage. It doubles, because growing takes a sync.
-pub(super) fn scale_reserve(
-    reserve: &Reserve,
-    config: &LogManagerConfig,
-    replicas: usize,
-    internal_bytes: u64,
-) {
-    let unit = config.reserve_bytes;
-    let doublings = internal_bytes.checked_div(unit).and_then(u64::checked_ilog2);
-    let for_compaction = doublings.map_or(0, |it| MAX_COMPACTION_RESERVES.min(1 << it));
-    reserve.set_extra_bytes(unit * replicas as u64 / REPLICAS_PER_RESERVE + unit * for_compaction);
+/// The bytes beyond its smallest size that the reserve needs for checkpoints.
+pub(super) fn checkpoint_bytes(config: &LogManagerConfig, replicas: usize) -> u64 {
+    config.reserve_bytes * replicas as u64 / REPLICAS_PER_RESERVE
+}
+
+/// More than half of the largest log of an internal topic, which is enough to compact a log that is mostly
+/// garbage. It doubles, because growing takes a sync.
+fn compaction_bytes(config: &LogManagerConfig, largest_internal_log: u64) -> u64 {
+    let doublings = largest_internal_log.checked_div(config.reserve_bytes).and_then(u64::checked_ilog2);
+    config.reserve_bytes * doublings.map_or(0, |it| MAX_COMPACTION_RESERVES.min(1 << it))
 }
 
 impl<H: Clone> LogManager<H> {
@@ -61,7 +63,7 @@ impl<H: Clone> LogManager<H> {
     pub(super) fn manage_space(&self, rt: &impl Runtime<Handle = H>) {
         let (now, space) = (rt.now().mono, &mut *lock(&self.space));
         if let Some(replicas) = self.with_logs(|logs| logs.hosted.len()) {
-            scale_reserve(&self.reserve, &self.config, replicas, self.largest_internal_log(rt));
+            self.scale_reserve(rt, space, replicas);
         }
         self.reserve.check(now);
         let shortage = self.describe_shortage();
@@ -90,6 +92,23 @@ impl<H: Clone> LogManager<H> {
         }
         self.delete_below_log_starts(rt);
         lock(&self.tasks).expedite_garbage();
+    }
+
+    /// Space for compaction is only a precaution, so it must not be what fills the disk.
+    fn scale_reserve(&self, rt: &impl Runtime<Handle = H>, space: &mut Space, replicas: usize) {
+        let now = rt.now().mono;
+        let needed = checkpoint_bytes(&self.config, replicas);
+        let wanted = needed + compaction_bytes(&self.config, self.largest_internal_log(rt));
+        let current = self.reserve.extra_bytes();
+        let growth = wanted.saturating_sub(current.max(needed));
+        if growth >= self.config.reserve_bytes
+            && now >= space.next_growth
+            && !self.reserve.is_free(2 * growth)
+        {
+            space.next_growth = now.after(GROWTH_BACKOFF);
+        }
+        let limit = if now < space.next_growth { current.max(needed) } else { wanted };
+        self.reserve.set_extra_bytes(wanted.min(limit));
     }
 
     fn has_deleted_data(&self, rt: &impl Runtime<Handle = H>) -> bool {

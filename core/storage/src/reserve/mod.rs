@@ -166,6 +166,11 @@ impl Reserve {
         self.update(|state| state.incomplete |= std::mem::replace(&mut state.target, target) != target);
     }
 
+    /// By how much the size exceeds the smallest one.
+    pub fn extra_bytes(&self) -> u64 {
+        self.update(|state| state.target - self.base)
+    }
+
     /// Keeps a longer file as it is, until the next [`Reserve::set_extra_bytes`].
     pub fn keep_held_bytes(&self) {
         self.update(|state| {
