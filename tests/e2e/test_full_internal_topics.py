@@ -1,6 +1,7 @@
 """An internal topic that fills a disk is compacted, although all of it is in the active segment."""
 
 import contextlib
+import time
 
 import disk_faults
 import pytest
@@ -36,8 +37,8 @@ def initialize(producer, number):
 
 
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("write", [commit, initialize])
-def test_writes_resume_without_an_operator(tmp_path, write, restarts):
+@pytest.mark.parametrize(("write", "opens_first"), [(commit, False), (commit, True), (initialize, False)])
+def test_writes_resume_without_an_operator(tmp_path, write, opens_first, restarts):
     with Standalone(tmp_path) as c, contextlib.ExitStack() as stack:
 
         def connect():
@@ -47,10 +48,11 @@ def test_writes_resume_without_an_operator(tmp_path, write, restarts):
         broker = c.add("broker", CONFIG)
         c.create("t", [[2]])
         producer = Producer(connect(), True, probe.Topic("t", None, 1))
-        # An aborted transaction needs its index written, and an open one limits compaction.
+        # An aborted transaction needs its index written, and an open one needs space to end.
         assert producer.commit_offset(1)["ErrorCode"] == producer.end(False)["ErrorCode"] == 0
+        assert not opens_first or producer.commit_offset(2)["ErrorCode"] == 0
         assert [write(producer, number) for number in range(80)] == [0] * 80
-        assert producer.commit_offset(2)["ErrorCode"] == 0
+        assert opens_first or producer.commit_offset(2)["ErrorCode"] == 0
         reserve = broker.data / "minikafka-reserve"
         eventually("the reserve has grown", lambda: reserve.stat().st_size > 2 << 20, 30)
         if restarts:
@@ -65,3 +67,22 @@ def test_writes_resume_without_an_operator(tmp_path, write, restarts):
             eventually("another topic has space", lambda: raw.produce("t", b"x" * 900_000)[0] == 0, 30)
         assert producer.end(True)["ErrorCode"] == 0
         eventually("the transaction has its effect", lambda: producer.offset()["CommittedOffset"] == 2, 30)
+
+
+def test_the_reserve_for_compaction_does_not_fill_the_disk(tmp_path):
+    with Standalone(tmp_path) as c:
+        c.add("controller")
+        broker = c.add("broker", CONFIG)
+        c.create("t", [[2]])
+        with contextlib.closing(probe.Ctx([(2, broker.address())], "full")) as context:
+            producer = Producer(context, True, probe.Topic("t", None, 1))
+            assert producer.commit_offset(1)["ErrorCode"] == producer.end(True)["ErrorCode"] == 0
+            assert [commit(producer, number) for number in range(60)] == [0] * 60
+            reserve = broker.data / "minikafka-reserve"
+            eventually("the reserve has grown", lambda: reserve.stat().st_size > 1 << 20, 30)
+            # The log passes 2 MiB, for which the reserve would take another MiB.
+            disk_faults.limit(broker, free=1_200_000)
+            for number in range(20):
+                assert commit(producer, number) == 0
+                time.sleep(0.1)
+        assert not [it for it in c.kinds(broker) if it["kind"] == "storage_unavailable"]

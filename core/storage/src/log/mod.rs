@@ -97,6 +97,7 @@ pub struct Log {
     /// See [`Extent::superseding_below`].
     superseding_below: Offset,
     cleaned: Cleaned,
+    last_round: Option<compaction::LastRound>,
     /// Producer state of deleted segments that could not be saved yet, and its offset.
     pending_snapshot: Option<(Offset, ProducerStates)>,
     /// Whether snapshots may exist that belong to no segment, such as that of the last shutdown.

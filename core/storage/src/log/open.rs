@@ -163,6 +163,7 @@ impl Log {
             extent: None,
             superseding_below: Offset::ZERO,
             cleaned: Cleaned::NOTHING,
+            last_round: None,
             pending_snapshot: None,
             stray_snapshots: true,
             rolled: false,

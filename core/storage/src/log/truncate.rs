@@ -108,6 +108,7 @@ impl Log {
             self.snapshot_files(|at| at > end)?.into_iter().map(|(_, path)| path).collect();
         files.extend(self.segments[keep..].iter().rev().flat_map(|segment| segment_files(segment)));
 
+        self.last_round = None;
         if end < self.cleaned.first_dirty {
             self.save_cleaned(Cleaned::NOTHING)?;
         }
@@ -170,6 +171,7 @@ impl Log {
         self.producers.clear();
         (self.extent, self.pending_snapshot) = (None, None);
         self.dir.limit_gaps(Offset::ZERO);
+        self.last_round = None;
         (self.cleaned, self.superseding_below) = (Cleaned::NOTHING, Offset::ZERO);
         self.activate(Tail::new(now))?;
         let changed = self.epochs.clear();

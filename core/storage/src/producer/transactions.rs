@@ -34,6 +34,11 @@ impl Transactions {
         self.open.remove(&first_offset);
     }
 
+    /// The producer and first offset of each open transaction.
+    pub(crate) fn open(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
+        self.open.iter().map(|(first_offset, producer)| (*producer, *first_offset))
+    }
+
     pub(crate) fn oldest_open(&self) -> Option<UnstableTransaction> {
         let (&first_offset, &producer) = self.open.first_key_value()?;
         Some(UnstableTransaction { producer, first_offset, marker: None })

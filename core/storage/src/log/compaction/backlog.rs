@@ -5,7 +5,7 @@ use std::sync::Arc;
 use minikafka_model::{Offset, WallMs};
 
 use super::error::CompactionError;
-use super::transactions::Transactions;
+use super::transactions::{Transactions, Undecided};
 use crate::config::CompactionConfig;
 use crate::error::LogError;
 use crate::log::read::segments_from;
@@ -25,10 +25,19 @@ pub struct Candidate {
     pub(super) now: WallMs,
     pub(super) high_watermark: Offset,
     pub(super) keep_markers: bool,
-    pub(super) last_stable: Offset,
+    pub(super) undecided: Undecided,
     is_urgent: bool,
     recovery_point: Offset,
     cleaned: Cleaned,
+    /// The end of the last round, if another would leave out the same transactions.
+    last_round_end: Option<Offset>,
+}
+
+/// What the last round covered. An urgent round can end beyond the first dirty offset.
+#[derive(Debug)]
+pub(in crate::log) struct LastRound {
+    pub(super) undecided: Undecided,
+    pub(super) end: Offset,
 }
 
 /// A closed segment, and the base offset of the next.
@@ -100,6 +109,11 @@ impl Log {
         now: WallMs,
     ) -> Candidate {
         let Log { recovery_point, cleaned, .. } = *self;
+        let undecided = Undecided {
+            last_stable: self.last_stable_offset(high_watermark),
+            open: (high_watermark == self.end).then(|| self.producers.transactions.open().collect()),
+        };
+        let last_round_end = self.last_round.as_ref().filter(|it| it.undecided == undecided).map(|it| it.end);
         Candidate {
             reader: self.reader(),
             config,
@@ -107,9 +121,10 @@ impl Log {
             high_watermark,
             keep_markers: false,
             is_urgent: false,
-            last_stable: self.last_stable_offset(high_watermark),
+            undecided,
             recovery_point,
             cleaned,
+            last_round_end,
         }
     }
 }
@@ -121,8 +136,8 @@ impl Candidate {
         self.keep_markers = true;
     }
 
-    /// Frees what it can, for a full disk. That includes the records before an open transaction in its
-    /// segment, because the marker needs space too.
+    /// Frees what it can, for a full disk. That includes the records around an open transaction, which needs
+    /// space to end.
     pub fn make_urgent(&mut self) {
         self.is_urgent = true;
         self.config.min_dirty_ratio = self.config.min_dirty_ratio.min(URGENT_DIRTY_RATIO);
@@ -139,18 +154,17 @@ impl Candidate {
 
     fn into_backlog(self) -> Result<Backlog, LogError> {
         // A record may supersede another only if no abort, truncation (KAFKA-13194) or power loss can remove it.
-        let limit =
-            self.recovery_point.min(if self.is_urgent { self.high_watermark } else { self.last_stable });
+        let decided_end = if self.is_urgent { self.high_watermark } else { self.undecided.last_stable };
+        let limit = self.recovery_point.min(decided_end);
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
+        let unvisited = self.last_round_end.map_or(first_dirty, |end| end.max(first_dirty));
         let (mut sources, mut total, mut dirty) = (Vec::new(), 0, 0);
         let mut overdue = false;
         let expired = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
-        for pair in
-            segments.windows(2).take_while(|pair| pair[0].base < self.last_stable && pair[1].base <= limit)
-        {
+        for pair in segments.windows(2).take_while(|pair| pair[1].base <= limit) {
             let (segment, end) = (Arc::clone(&pair[0]), pair[1].base);
-            if end.min(self.last_stable) > first_dirty {
+            if end > unvisited {
                 if self.is_too_recent(&segment)? {
                     break;
                 }

@@ -11,6 +11,7 @@ mod round;
 mod rules;
 mod transactions;
 
+pub(super) use backlog::LastRound;
 pub use backlog::{Backlog, Candidate};
 pub use error::CompactionError;
 pub use round::{Round, RoundStats};

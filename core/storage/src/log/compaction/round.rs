@@ -8,7 +8,7 @@ use bytes::Bytes;
 use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, FilterError};
 
-use super::backlog::{Backlog, Source};
+use super::backlog::{Backlog, LastRound, Source};
 use super::copy::{SegmentCopy, temporary_path};
 use super::error::CompactionError;
 use super::key_map::KeyMap;
@@ -88,8 +88,6 @@ pub struct Round {
     sources: VecDeque<Source>,
     /// Retention has deleted the sources below this offset.
     first_segment: Offset,
-    /// No key is mapped from this offset on.
-    last_stable: Offset,
     shortage: Option<Shortage>,
     rules: Rules,
     phase: Phase,
@@ -109,7 +107,6 @@ impl Log {
             rules: Rules::new(&backlog, &self.producers, KeyMap::new(buffer_bytes, seed)),
             sources: backlog.sources.into(),
             first_segment: self.first_segment(),
-            last_stable: backlog.candidate.last_stable,
             shortage: None,
             phase: if backlog.expiry_only { Phase::AllowGaps } else { Phase::Map },
             replaced: Removal::default(),
@@ -144,9 +141,12 @@ impl Log {
                 Phase::Release(*count, Arc::clone(copy))
             }
             Phase::Finish => {
-                let cleaned =
-                    Cleaned { first_dirty: round.end_offset(), next_horizon: round.rules.next_horizon };
+                // The keys of an undecided transaction have yet to be mapped.
+                let first_dirty = round.end_offset().min(round.rules.undecided.last_stable);
+                let cleaned = Cleaned { first_dirty, next_horizon: round.rules.next_horizon };
                 self.modify(|log| log.save_cleaned(cleaned))?;
+                self.last_round =
+                    Some(LastRound { undecided: round.rules.undecided.clone(), end: round.end_offset() });
                 Phase::Ended
             }
             _ => return Ok(false),
@@ -209,20 +209,12 @@ impl Round {
             Some((position, header)) => Place::of(position, &header),
             None => Place { position: segment.size(), offset: from },
         };
-        let last_stable = self.last_stable;
-        let scanned = self.scan(index, place, max_bytes, |rules, header, bytes| {
-            if header.base_offset < last_stable {
-                return rules.map(header, bytes);
-            }
-            rules.mapped_end = rules.mapped_end.max(last_stable);
-            Ok(false)
-        })?;
-        match scanned {
+        match self.scan(index, place, max_bytes, Rules::map)? {
             Scanned::Paused(_) => {}
             // A gap at the end of a segment counts as cleaned (KAFKA-8764).
             Scanned::End => self.rules.mapped_end = self.sources[index].end,
             Scanned::Stopped => {
-                self.stats.buffer_full = self.rules.mapped_end < last_stable;
+                self.stats.buffer_full = true;
                 self.sources.retain(|source| source.segment.base < self.rules.mapped_end);
                 return Ok(Phase::AllowGaps);
             }

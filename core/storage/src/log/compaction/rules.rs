@@ -8,7 +8,7 @@ use minikafka_model::{Offset, ProducerEpoch, ProducerId, WallMs};
 
 use super::backlog::Backlog;
 use super::key_map::KeyMap;
-use super::transactions::Transactions;
+use super::transactions::{Transactions, Undecided};
 use crate::epoch_history::EpochHistory;
 use crate::producer::{ProducerStates, WINDOW};
 
@@ -25,6 +25,7 @@ pub(super) struct Rules {
     /// The decompressed size of all batches processed.
     pub(super) decoded_bytes: u64,
     pub(super) transactions: Transactions,
+    pub(super) undecided: Undecided,
     keep_markers: bool,
     first_dirty: Offset,
     high_watermark: Offset,
@@ -61,6 +62,7 @@ impl Rules {
                 .map(|(id, it)| (*id, (it.epoch, it.batches.is_empty())))
                 .collect(),
             transactions: backlog.transactions(),
+            undecided: candidate.undecided.clone(),
             keep_markers: candidate.keep_markers,
         }
     }
@@ -76,7 +78,7 @@ impl Rules {
             }
         }
         self.mapped_batches_end = header.next_offset();
-        if !header.is_control() && !self.transactions.is_aborted(header) {
+        if !header.is_control() && !self.undecided.contains(header) && !self.transactions.is_aborted(header) {
             for record in self.decode(bytes)? {
                 let Record { offset, key, .. } = record?;
                 if offset >= self.first_dirty && key.is_some_and(|key| !self.keys.insert(&key, offset)) {
@@ -91,7 +93,10 @@ impl Rules {
 
     pub(super) fn filter(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<Filtered, FilterError> {
         self.transactions.observe(header);
-        if header.base_offset >= self.mapped_end || (header.is_control() && self.needs_marker(header)) {
+        if header.base_offset >= self.mapped_end
+            || self.undecided.contains(header)
+            || (header.is_control() && self.needs_marker(header))
+        {
             return Ok(Filtered::Unchanged);
         }
         if self.transactions.is_aborted(header) {

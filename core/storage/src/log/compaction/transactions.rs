@@ -7,6 +7,26 @@ use minikafka_model::{Offset, ProducerId};
 
 use crate::aborted::AbortedTransaction;
 
+/// The transactions that may still commit or abort. Their records supersede nothing, and stay as they are.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Undecided {
+    pub(super) last_stable: Offset,
+    /// The first offset of each open transaction. `None` if the log ends above the high watermark, because a
+    /// truncation could then remove a marker and open its transaction again.
+    pub(super) open: Option<BTreeMap<ProducerId, Offset>>,
+}
+
+impl Undecided {
+    pub(super) fn contains(&self, batch: &BatchHeader) -> bool {
+        let Some(producer) = batch.producer_id.filter(|_| batch.is_transactional()) else { return false };
+        let first_offset = match &self.open {
+            Some(open) => open.get(&producer),
+            None => Some(&self.last_stable),
+        };
+        first_offset.is_some_and(|first| *first <= batch.base_offset)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Transactions {
     /// The first offset of each aborted transaction, by producer and marker offset.

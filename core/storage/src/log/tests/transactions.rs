@@ -10,6 +10,7 @@ use minikafka_model::{ProducerEpoch, ProducerId, Sequence};
 
 use super::compaction::{EAGER, after, finish, new_log, reopen};
 use super::*;
+use crate::Backlog;
 
 const INTERLEAVED: &str = "1a 2b 1+ 1a | 0c 2d 1- 1e | 2- 1+ 2b 3e | 2+ 3- 1c 1- | 1f 1+ 2g 2-";
 
@@ -322,21 +323,40 @@ fn no_fault_during_compaction_changes_the_committed_values() {
     }
 }
 
+fn urgent_backlog(log: &Log, high_watermark: Offset) -> Backlog {
+    let mut candidate = log.compaction_candidate(EAGER, high_watermark, now());
+    candidate.make_urgent();
+    candidate.assess().unwrap()
+}
+
+fn compact_urgently(log: &mut Log, high_watermark: Offset) {
+    assert!(urgent_backlog(log, high_watermark).due);
+    let round = log.start_round(urgent_backlog(log, high_watermark), 4096, 0);
+    finish(log, round).unwrap();
+    assert!(!urgent_backlog(log, high_watermark).due);
+}
+
 #[test]
-fn an_urgent_round_compacts_up_to_an_open_transaction() {
-    let (disk, mut log) = log_of("0a 0a 2a 0b 1a 2- 0b |");
-    let assess = |log: &Log| {
-        let mut candidate = log.compaction_candidate(EAGER, log.end_offset(), now());
-        candidate.make_urgent();
-        candidate.assess().unwrap()
-    };
-    assert!(assess(&log).due);
-    let round = log.start_round(assess(&log), 4096, 0);
-    finish(&mut log, round).unwrap();
-    assert!(!assess(&log).due);
-    let mut log = reopen(&disk, unclean(log.end_offset().0));
-    assert_eq!(seen(&log), (4, vec![1, 3]));
-    write(&mut log, "1- |").unwrap();
-    compact(&mut log, false).unwrap();
-    assert_eq!(seen(&log), (8, vec![1, 6]));
+fn an_urgent_round_compacts_around_an_open_transaction() {
+    for (marker, at_once, finally) in
+        [("1- |", vec![1, 7, 9], vec![1, 7, 9]), ("1+ |", vec![1, 3, 7, 9], vec![3, 7, 9])]
+    {
+        let (disk, mut log) = log_of("0a 0a 2a 1a 0b 2- | 0b 0b 0c 3c 3+ |");
+        compact_urgently(&mut log, Offset(11));
+        let mut log = reopen(&disk, unclean(log.end_offset().0));
+        assert_eq!(seen(&log), (3, vec![1]));
+        write(&mut log, marker).unwrap();
+        assert_eq!(seen(&log), (12, at_once));
+        compact(&mut log, false).unwrap();
+        assert_eq!(seen(&log), (12, finally));
+    }
+}
+
+#[test]
+fn an_urgent_round_trusts_no_marker_above_the_high_watermark() {
+    let (_, mut log) = log_of("0a 1b 2a 0c 0c | 2+");
+    compact_urgently(&mut log, Offset(5));
+    log.truncate_to(Offset(5), now()).unwrap();
+    write(&mut log, "2- 1-").unwrap();
+    assert_eq!(seen(&log), (7, vec![0, 4]));
 }
