@@ -46,7 +46,7 @@ impl HasErrorCode for ProduceDone {
     fn code(&self) -> ErrorCode {
         match self {
             ProduceDone::Committed(_) => ErrorCode::None,
-            ProduceDone::TimedOut(_) => ErrorCode::RequestTimedOut,
+            ProduceDone::TimedOut(_) | ProduceDone::ExpiredEarly(_) => ErrorCode::RequestTimedOut,
             ProduceDone::LeadershipLost(_) => ErrorCode::NotLeaderOrFollower,
             ProduceDone::TooFewAfterAppend(_) => ErrorCode::NotEnoughReplicasAfterAppend,
             ProduceDone::Offline(_) => ErrorCode::KafkaStorageError,

@@ -1,7 +1,10 @@
 """Full disks and power loss for a node with fault injection: `Cluster("--lab")`, or any `Standalone`."""
 
+import contextlib
 import json
 import subprocess
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any, Literal
 
 from cluster import BINARY, Node
@@ -36,3 +39,19 @@ def power_loss(node: Node, loss: Literal["all", "zeroed-page", "random"] = "all"
     if node.alive():
         node.kill()
     return int(_disk(node, "--power-loss", loss, "--seed", seed)["lost"]["bytes"])
+
+
+@contextlib.contextmanager
+def failing_calls(node: Node, path: Path, calls: str, fault: str) -> Iterator[Path]:
+    """Injects one of strace's faults into the node's system calls on a file. Yields the file that lists them."""
+    node.cluster.allow_fault()
+    trace = node.cluster.data / f"calls-{node.id}"
+    flags = f"-f -e trace={calls} -e inject={calls}:{fault} -p {node.pid}".split()
+    with subprocess.Popen(
+        ["strace", *flags, "-o", trace, "-P", path], stderr=subprocess.PIPE, text=True
+    ) as strace:
+        try:
+            assert strace.stderr and "attached" in strace.stderr.readline()
+            yield trace
+        finally:
+            strace.terminate()

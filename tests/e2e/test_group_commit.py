@@ -1,12 +1,12 @@
 """With flush.messages=1, writes share syncs and are acknowledged only after one has succeeded."""
 
 import contextlib
-import subprocess
 import time
 
 import pytest
 from clients import Raw, produce_all
 from config_support import Log, small_cluster
+from disk_faults import failing_calls
 
 
 @pytest.fixture
@@ -15,18 +15,8 @@ def log():
         yield Log(c, {"flush.messages": 1})
 
 
-@contextlib.contextmanager
 def syncs_with(log, fault):
-    """Injects a fault into each sync of the log's segment. Yields the file that lists the syncs."""
-    trace = log.cluster.data / "syncs"
-    flags = f"-f -e trace=fdatasync -e inject=fdatasync:{fault} -p {log.broker.pid}".split()
-    command = ["strace", *flags, "-o", trace, "-P", log.directory / f"{0:020}.log"]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
-        try:
-            assert "attached" in strace.stderr.readline()
-            yield trace
-        finally:
-            strace.terminate()
+    return failing_calls(log.broker, log.directory / f"{0:020}.log", "fdatasync", fault)
 
 
 @pytest.mark.parametrize("acks", [1, -1])

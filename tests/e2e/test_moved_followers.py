@@ -8,7 +8,10 @@ import clients
 import confluent_kafka
 import pytest
 from config_support import wait
+from disk_faults import failing_calls
 from stalled_writes import Pipeline, Producer, cluster_without_expiry, log_end, move, stored
+
+REQUEST_TIMED_OUT = 7
 
 
 @contextlib.contextmanager
@@ -54,6 +57,20 @@ def test_removing_a_stalled_follower_completes_waiting_writes_and_fetches():
         fetched = consumer.connection.answer("Fetch", 11)["Responses"][0]["Partitions"][0]
         assert fetched["ErrorCode"] == 0
         assert fetched["Records"]
+
+
+def test_a_write_waits_for_the_epoch_checkpoint_until_its_timeout():
+    with cluster_without_expiry() as c, Pipeline(c) as pipeline:
+        c.create("t", [[1, 2, 3]])
+        checkpoint = c.brokers[1].data / "t-0" / "leader-epoch-checkpoint.tmp"
+        with failing_calls(c.brokers[1], checkpoint, "fsync,fdatasync", "delay_enter=100s"):
+            assert clients.reassign(c.brokers[2], "t", [1, 2]) == 0
+            wait("the checkpoint is being written", checkpoint.exists)
+            pipeline.send("t", timeout=200)
+            assert pipeline.codes(1) == [REQUEST_TIMED_OUT]
+            pipeline.send("t")
+        assert pipeline.codes(1) == [0]
+        assert log_end(c, "t") == 1
 
 
 @pytest.mark.slow

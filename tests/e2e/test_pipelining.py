@@ -3,6 +3,7 @@
 import pytest
 from barrier import await_replicas
 from config_support import wait
+from metrics import Metrics
 from stalled_writes import Pipeline, Producer, cluster_without_expiry, log_end, stored
 
 REQUEST_TIMED_OUT = 7
@@ -83,6 +84,7 @@ def test_the_timeout_of_an_overlapping_write_counts_from_its_turn(c):
         assert pipeline.codes(len(BACKLOG) + 1)[-1] == REQUEST_TIMED_OUT
         c.brokers[2].go_on()
         assert pipeline.codes(2) == [0, 0]
+    assert Metrics(c.brokers[1])("kafka_server_delayedproducemetrics_expires_total") == 1
 
 
 def test_a_short_burst_of_a_plain_producer_does_not_overlap(c):

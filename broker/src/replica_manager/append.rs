@@ -26,6 +26,21 @@ pub(crate) struct Write {
     pub(crate) batch: Result<Batch<Checked>, BatchRefusal>,
     pub(crate) acks: Acks,
     pub(crate) timeout: Duration,
+    /// Whether the connection has yet to respond to earlier requests.
+    pub(crate) is_early: bool,
+    /// Whether an earlier attempt has traced its arrival.
+    was_held: bool,
+}
+
+impl Write {
+    pub(crate) fn new(
+        batch: Result<Batch<Checked>, BatchRefusal>,
+        acks: Acks,
+        timeout: Duration,
+        is_early: bool,
+    ) -> Write {
+        Write { batch, acks, timeout, is_early, was_held: false }
+    }
 }
 
 /// What metrics and traces need of a [`Write`] after the replica has taken its batch.
@@ -35,12 +50,14 @@ struct Received {
     records: i32,
     bytes: usize,
     timeout: Duration,
+    is_early: bool,
 }
 
 impl Received {
     /// Restores a write that the replica has not taken.
     fn hold(&self, produce: Produce) -> WriteStart {
-        WriteStart::Held(Box::new(Write { batch: produce.batch, acks: produce.acks, timeout: self.timeout }))
+        let write = Write::new(produce.batch, produce.acks, self.timeout, self.is_early);
+        WriteStart::Held(Box::new(Write { was_held: true, ..write }))
     }
 }
 
@@ -48,6 +65,7 @@ impl Received {
 #[derive(Debug)]
 pub(crate) struct DelayedWrite {
     pub(crate) done: oneshot::Receiver<ProduceDone>,
+    ticket: Ticket,
     leader_since: LeaderEpoch,
 }
 
@@ -116,23 +134,23 @@ impl ReplicaManager {
         hosted.lock().replica.begin_verification(stamp, v2)
     }
 
-    /// Appends one batch. `guard` is that of a transactional batch. `is_early` means that the connection has
-    /// yet to respond to earlier requests.
+    /// Appends one batch. `guard` is that of a transactional batch.
     pub(crate) fn write_verified(
         &self,
         hosted: &Arc<Partition>,
         write: Write,
         guard: Option<VerificationGuard>,
-        is_early: bool,
     ) -> WriteStart {
         let now = self.clock.now();
         let (produce, received) = self.receive(hosted, now.mono, write);
         let (attempt, effects) = self.append(hosted, |replica, out| {
-            if replica.awaits_epoch_checkpoint() || (is_early && !replica.accepts_early(&produce, guard)) {
+            if replica.awaits_epoch_checkpoint()
+                || (received.is_early && !replica.accepts_early(&produce, guard))
+            {
                 return ControlFlow::Break(received.hold(produce));
             }
             let produced = replica.produce_verified(now, produce, guard, out);
-            ControlFlow::Continue(self.register(replica, produced, received.ticket))
+            ControlFlow::Continue(self.register(replica, produced, received.ticket, received.is_early))
         });
         let started = match attempt {
             ControlFlow::Break(held) => held,
@@ -149,7 +167,9 @@ impl ReplicaManager {
             writes.into_iter().map(|write| self.receive(hosted, now.mono, write)).unzip();
         let (attempts, effects) = self.append(hosted, |replica, out| {
             let results = replica.produce_early(now, &mut produces, out).into_iter().zip(&received);
-            results.map(|(produced, it)| self.register(replica, produced, it.ticket)).collect::<Vec<_>>()
+            results
+                .map(|(produced, it)| self.register(replica, produced, it.ticket, it.is_early))
+                .collect::<Vec<_>>()
         });
         let held = received[attempts.len()..].iter().zip(produces).map(|(it, produce)| it.hold(produce));
         let started =
@@ -170,19 +190,27 @@ impl ReplicaManager {
         }
     }
 
-    /// Lets a write that has timed out wait until a later deadline. `None` means that the timeout stands.
+    /// Lets a write that has expired before its turn wait until a later deadline.
     pub(crate) fn resume_write(
         &self,
         at: TopicPartition,
         expired: &DelayedWrite,
         written: Written,
         deadline: Mono,
-    ) -> Option<WriteStart> {
-        let ticket = self.purgatory.ticket();
-        self.with_replica(&self.get(at)?, |replica, _| {
-            let produced = replica.resume_write(expired.leader_since, written, ticket, deadline)?;
-            Some(self.register(replica, Ok(produced), ticket).into())
-        })
+    ) -> WriteStart {
+        let DelayedWrite { ticket, leader_since, .. } = *expired;
+        let Some(hosted) = self.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
+        let now = self.clock.mono();
+        let started = self.with_replica(&hosted, |replica, _| {
+            match replica.resume_write(now, leader_since, written, ticket, deadline) {
+                Some(produced) => self.register(replica, Ok(produced), ticket, false).into(),
+                None => WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written))),
+            }
+        });
+        if let WriteStart::Done(outcome) = &started {
+            self.diagnostics.tracer.record_response(&hosted, ticket, outcome.code());
+        }
+        started
     }
 
     /// Appends a transaction marker with acks=all.
@@ -198,23 +226,24 @@ impl ReplicaManager {
         let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline: now.mono.after(timeout) };
         let (attempt, effects) = self.append(&hosted, |replica, out| {
             let produced = replica.write_marker(now, write, out);
-            self.register(replica, produced, ticket)
+            self.register(replica, produced, ticket, false)
         });
         self.perform(&hosted, effects);
         attempt.into()
     }
 
     fn receive(&self, hosted: &Partition, now: Mono, write: Write) -> (Produce, Received) {
-        let (Write { batch, acks, timeout }, ticket) = (write, self.purgatory.ticket());
+        let Write { batch, acks, timeout, is_early, was_held } = write;
+        let ticket = self.purgatory.ticket();
         let trace = batch.as_ref().ok().and_then(Batch::trace);
         let (records, bytes) =
             batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
-        if let Some(trace) = trace {
+        if let Some(trace) = trace.filter(|_| !was_held) {
             self.diagnostics.tracer.record(hosted, trace, StepKind::Received { bytes, records });
         }
         (
             Produce { batch, acks, ticket, deadline: now.after(timeout) },
-            Received { ticket, trace, records, bytes, timeout },
+            Received { ticket, trace, records, bytes, timeout, is_early },
         )
     }
 
@@ -237,12 +266,18 @@ impl ReplicaManager {
     /// Call it under the replica's lock, because another thread may complete the write right afterwards.
     fn register(
         &self,
-        replica: &Replica,
+        replica: &mut Replica,
         produced: Result<Produced, TransactionRefusal>,
         ticket: Ticket,
+        is_early: bool,
     ) -> Attempt {
-        let delayed = matches!(produced, Ok(Produced::Waiting(_))).then(|| DelayedWrite {
+        let waits = matches!(produced, Ok(Produced::Waiting(_)));
+        if waits && is_early {
+            replica.mark_early(ticket);
+        }
+        let delayed = waits.then(|| DelayedWrite {
             done: self.purgatory.write(ticket),
+            ticket,
             leader_since: replica.leader_since().expect("writes wait only on a leader"),
         });
         Attempt(produced, delayed)

@@ -71,7 +71,7 @@ impl ReplicaManager {
                 if let ProduceDone::TimedOut(_) = done {
                     self.diagnostics.metrics.produce_expires.one();
                 }
-                if self.diagnostics.tracer.any() {
+                if self.diagnostics.tracer.any() && !matches!(done, ProduceDone::ExpiredEarly(_)) {
                     self.diagnostics.tracer.record_response(hosted, ticket, done.code());
                 }
                 self.purgatory.written(ticket, done);

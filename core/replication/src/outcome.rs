@@ -180,6 +180,8 @@ pub enum ProduceDone {
     Committed(Written),
     /// REQUEST_TIMED_OUT (7): it stays in the log and may still be committed.
     TimedOut(Written),
+    /// Not a result yet: the write expired before its turn. See [`crate::Replica::resume_write`].
+    ExpiredEarly(Written),
     /// NOT_LEADER_OR_FOLLOWER (6): another broker leads, or may have led in between.
     LeadershipLost(Written),
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND (20): the high watermark has passed it, and the ISR is now too small.
@@ -195,7 +197,7 @@ impl ProduceDone {
     pub const fn code(&self) -> ErrorCode {
         match self {
             ProduceDone::Committed(_) => ErrorCode::None,
-            ProduceDone::TimedOut(_) => ErrorCode::RequestTimedOut,
+            ProduceDone::TimedOut(_) | ProduceDone::ExpiredEarly(_) => ErrorCode::RequestTimedOut,
             ProduceDone::LeadershipLost(_) => ErrorCode::NotLeaderOrFollower,
             ProduceDone::TooFewAfterAppend(_) => ErrorCode::NotEnoughReplicasAfterAppend,
             ProduceDone::Offline(_) => ErrorCode::KafkaStorageError,
@@ -208,6 +210,7 @@ impl ProduceDone {
         match self {
             ProduceDone::Committed(written)
             | ProduceDone::TimedOut(written)
+            | ProduceDone::ExpiredEarly(written)
             | ProduceDone::LeadershipLost(written)
             | ProduceDone::TooFewAfterAppend(written)
             | ProduceDone::Offline(written)
@@ -222,7 +225,9 @@ impl fmt::Display for ProduceDone {
         write!(f, "offsets {base_offset} to {last_offset} ")?;
         f.write_str(match self {
             ProduceDone::Committed(_) => "are committed",
-            ProduceDone::TimedOut(_) => "were not committed in time, but may be committed later",
+            ProduceDone::TimedOut(_) | ProduceDone::ExpiredEarly(_) => {
+                "were not committed in time, but may be committed later"
+            }
             ProduceDone::LeadershipLost(_) => "were not committed before this broker lost its leadership",
             ProduceDone::TooFewAfterAppend(_) => {
                 "are committed, but the ISR fell below min.insync.replicas after the append"

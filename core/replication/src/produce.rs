@@ -21,7 +21,7 @@ use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 /// Extra time for an acks=1 write to be synced. Kafka ignores its timeout, so a client may send 0.
-const SYNC_GRACE: Duration = Duration::from_secs(30);
+pub const SYNC_GRACE: Duration = Duration::from_secs(30);
 
 /// One batch to append.
 #[derive(Debug)]
@@ -238,6 +238,9 @@ impl Leader {
     /// Fails expired writes with REQUEST_TIMED_OUT. Their records stay in the log: followers may have copied
     /// them, and a leader never truncates.
     pub(crate) fn expire_writes(&mut self, replica: &ReplicaState, now: Mono, out: &mut Vec<Effect>) {
+        for (ticket, written) in self.purgatory.take_expired_early(now) {
+            out.push(Effect::Produced { ticket, done: ProduceDone::ExpiredEarly(written) });
+        }
         let expired = self.purgatory.take_expired(now);
         if let Some((_, written)) = expired.last() {
             out.push(Effect::Emit(ReplicaEvent::Timeout(self.explain_uncommitted(

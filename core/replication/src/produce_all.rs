@@ -67,12 +67,22 @@ impl Replica {
         results
     }
 
-    /// Lets a write with `acks=all` that was appended early, and so expired early, wait until `deadline`.
-    /// `leader_since` is [`Replica::leader_since`] at its append: a later leadership may have replaced it.
+    /// Notes that a waiting write was appended before its turn. With `acks=all` it then ends in
+    /// [`crate::ProduceDone::ExpiredEarly`] instead of a timeout, which is neither reported nor counted.
+    pub fn mark_early(&mut self, ticket: Ticket) {
+        if let Some(leader) = self.online_mut().and_then(|it| it.role.as_leader_mut()) {
+            leader.purgatory.mark_early(ticket);
+        }
+    }
+
+    /// Lets a write that expired early wait until `deadline`. Below the minimum ISR, where Kafka responds at
+    /// once, it times out at the next tick.
     ///
-    /// Returns `None` if the timeout stands. It does below the minimum ISR, where Kafka responds at once.
+    /// `leader_since` is [`Replica::leader_since`] at its append. Returns `None` if that leadership has ended,
+    /// because a later one may have replaced the record.
     pub fn resume_write(
         &mut self,
+        now: Mono,
         leader_since: LeaderEpoch,
         written: Written,
         ticket: Ticket,
@@ -80,9 +90,8 @@ impl Replica {
     ) -> Option<Produced> {
         let online = self.online_mut().filter(|it| !it.state.is_read_only())?;
         let leader = online.role.as_leader_mut().filter(|it| it.since == leader_since)?;
-        let replica = &online.state;
-        let can_succeed = written.last_offset < replica.high_watermark || !leader.is_under_min_isr(replica);
-        can_succeed.then(|| leader.acknowledge_or_delay(replica, written, Acks::All, ticket, deadline))
+        let deadline = if leader.is_under_min_isr(&online.state) { now } else { deadline };
+        Some(leader.acknowledge_or_delay(&online.state, written, Acks::All, ticket, deadline))
     }
 
     fn produce_together(

@@ -152,13 +152,17 @@ fn a_write_that_would_be_refused_is_left_with_those_behind_it() {
 }
 
 #[test]
-fn a_write_resumes_only_in_its_leadership_and_with_enough_replicas() {
-    for (isr, leader_since, resumes) in [(&[1, 2][..], 0, true), (&[1, 2], -1, false), (&[1], 0, false)] {
+fn a_write_resumes_only_in_its_leadership_and_waits_only_with_enough_replicas() {
+    let deadline = NOW.mono.after(std::time::Duration::from_millis(1));
+    for (isr, leader_since, wake) in
+        [(&[1, 2][..], 0, Some(deadline)), (&[1, 2], -1, None), (&[1], 0, Some(NOW.mono))]
+    {
         let (mut replica, _) = leader(isr);
         let produced = replica.produce(NOW, Write::Plain(Acks::Leader).produce(0), &mut Vec::new());
         let Produced::Done(written) = produced else { panic!("{produced:?}") };
-        let resumed = replica.resume_write(LeaderEpoch(leader_since), written, Ticket(1), Mono(9));
-        assert_eq!(resumed, resumes.then_some(Produced::Waiting(written)));
+        let resumed = replica.resume_write(NOW.mono, LeaderEpoch(leader_since), written, Ticket(1), deadline);
+        assert_eq!(resumed, wake.map(|_| Produced::Waiting(written)));
+        assert_eq!(replica.as_leader().unwrap().0.purgatory.next_deadline(), wake);
     }
 }
 

@@ -13,6 +13,8 @@ struct WaitingWrite {
     deadline: Mono,
     /// A write with acks=1 waits only for the leader's sync.
     awaits_sync: bool,
+    /// It was appended before its turn, so its deadline is provisional.
+    is_early: bool,
 }
 
 /// A leader's waiting writes. Each belongs to an open request, so the runtime bounds their number.
@@ -26,11 +28,11 @@ pub(crate) struct Purgatory {
 
 impl Purgatory {
     pub(crate) fn await_commit(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
-        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: false });
+        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: false, is_early: false });
     }
 
     pub(crate) fn await_sync(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
-        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: true });
+        self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: true, is_early: false });
     }
 
     fn insert(&mut self, write: WaitingWrite) {
@@ -39,6 +41,12 @@ impl Purgatory {
         let later =
             self.writes.iter().rev().take_while(|it| it.written.last_offset > write.written.last_offset);
         self.writes.insert(self.writes.len() - later.count(), write);
+    }
+
+    pub(crate) fn mark_early(&mut self, ticket: Ticket) {
+        if let Some(write) = self.writes.iter_mut().rev().find(|it| it.ticket == ticket) {
+            write.is_early = !write.awaits_sync;
+        }
     }
 
     pub(crate) fn remove(&mut self, ticket: Ticket) {
@@ -54,6 +62,10 @@ impl Purgatory {
     /// Takes the writes with acks=1 that end below `end`.
     pub(crate) fn take_synced(&mut self, end: Offset) -> Vec<(Ticket, Written)> {
         self.take_if(|it| it.awaits_sync && it.written.last_offset < end)
+    }
+
+    pub(crate) fn take_expired_early(&mut self, now: Mono) -> Vec<(Ticket, Written)> {
+        self.take_if(|it| it.is_early && it.deadline <= now)
     }
 
     pub(crate) fn take_expired(&mut self, now: Mono) -> Vec<(Ticket, Written)> {

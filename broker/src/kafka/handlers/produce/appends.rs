@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use minikafka_model::batch::{CheckRules, CompressionType};
 use minikafka_model::{ErrorCode, TopicPartition, WallMs};
-use minikafka_replication::Acks;
+use minikafka_replication::{Acks, SYNC_GRACE};
+use tokio::time::timeout;
 
 use super::response::ResponseBuilder;
 use super::slot::{Slot, State};
@@ -34,7 +35,8 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
         let Some(hosted) = handler.replicas.get(batches[0].0) else { continue };
         let (rules, mut writes) = (hosted.settings().rules, Vec::with_capacity(batches.len()));
         for &(_, request, slot) in batches {
-            let Some(write) = requests[request].take_write(slot, &rules, now) else { break };
+            let Some(mut write) = requests[request].take_write(slot, &rules, now) else { break };
+            write.is_early |= request > 0;
             // A request may decompress a little on this thread, but many of them add up.
             let is_compressed = write
                 .batch
@@ -50,7 +52,6 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
                 batches.iter().zip(handler.replicas.write_all(&hosted, writes))
             {
                 requests[request].slots[slot].state = started.into();
-                requests[request].appended_early |= request > 0;
             }
         }
     }
@@ -74,8 +75,6 @@ pub(crate) struct Appends {
     budget: BatchBudget,
     builder: ResponseBuilder,
     pub(super) turn: Turn,
-    /// Whether a batch may have been appended before the request's turn.
-    appended_early: bool,
 }
 
 impl Appends {
@@ -88,7 +87,7 @@ impl Appends {
     ) -> Appends {
         let size = |slot: &Slot| if let State::Payload(records) = &slot.state { records.len() } else { 0 };
         let budget = BatchBudget::new(slots.iter().map(size).sum());
-        Appends { slots, next: 0, acks, timeout, budget, builder, turn, appended_early: false }
+        Appends { slots, next: 0, acks, timeout, budget, builder, turn }
     }
 
     pub(crate) fn has_response(&self) -> bool {
@@ -97,14 +96,13 @@ impl Appends {
 
     /// Appends what is cheap and need not wait, and defers the rest.
     pub(crate) fn start(mut self, offload: &Offload) -> Result<Reply, CloseReason> {
-        self.appended_early |= !self.turn.has_come();
         let Err(mut pause) = self.append_for_one_slice(true) else { return self.finish() };
         let offload = offload.clone();
         Ok(Reply::Deferred(Box::pin(async move {
             loop {
                 if let Pause::Held(at) = pause {
                     self.turn.wait().await;
-                    self.builder.handler.replicas.epoch_checkpointed(at).await;
+                    self.await_epoch_checkpoint(at).await;
                     return self.start(&offload);
                 }
                 // Other connections get their turn between two batches.
@@ -115,6 +113,18 @@ impl Appends {
                 }
             }
         })))
+    }
+
+    /// Fails the next slot if the checkpoint outlasts the timeout, so that a hung disk blocks no connection.
+    async fn await_epoch_checkpoint(&mut self, at: TopicPartition) {
+        let limit = if self.acks == Some(Acks::All) { self.timeout } else { self.timeout + SYNC_GRACE };
+        if timeout(limit, self.builder.handler.replicas.epoch_checkpointed(at)).await.is_err() {
+            let message = format!(
+                "Nothing was written: the leader's disk did not store leader-epoch-checkpoint within {} ms.",
+                limit.as_millis()
+            );
+            self.slots[self.next].state = State::Failed(ErrorCode::RequestTimedOut, Some(message));
+        }
     }
 
     fn append_for_one_slice(&mut self, inline: bool) -> Result<(), Pause> {
@@ -154,38 +164,38 @@ impl Appends {
                 self.budget.check(std::mem::take(records), &rules, now)
             };
             match validated {
-                Ok(batch) => Write { batch, acks, timeout: self.timeout },
+                Ok(batch) => Write::new(batch, acks, self.timeout, is_early),
                 Err(over) => return Ok(State::Failed(ErrorCode::MessageTooLarge, Some(over.to_string()))),
             }
         } else {
             match std::mem::replace(&mut slot.state, NOT_HOSTED) {
-                State::Held(write) => *write,
+                State::Held(mut write) => {
+                    write.is_early = is_early;
+                    *write
+                }
                 decided => return Ok(decided),
             }
         };
-        Ok(handler.replicas.write_verified(&hosted, write, slot.guard, is_early).into())
+        Ok(handler.replicas.write_verified(&hosted, write, slot.guard).into())
     }
 
     /// Validates the batch of a slot, unless that is too expensive for a network thread.
     fn take_write(&mut self, slot: usize, rules: &CheckRules, now: WallMs) -> Option<Write> {
         let State::Payload(records) = &mut self.slots[slot].state else { return None };
-        Some(Write {
-            acks: self.acks?,
-            timeout: self.timeout,
-            batch: self.budget.check_inline(records, rules, now)?,
-        })
+        let acks = self.acks?;
+        let batch = self.budget.check_inline(records, rules, now)?;
+        Some(Write::new(batch, acks, self.timeout, !self.turn.has_come()))
     }
 
     fn finish(self) -> Result<Reply, CloseReason> {
         let has_response = self.has_response();
-        let early_timeout = (self.appended_early && self.acks == Some(Acks::All)).then_some(self.timeout);
-        let Appends { slots, builder, .. } = self;
+        let Appends { slots, builder, timeout, .. } = self;
         let responder = builder.responder;
         if !has_response {
             return builder.finish_without_response(&slots);
         }
         if slots.iter().any(|slot| matches!(slot.state, State::Waiting(_))) {
-            return Ok(responder.later(builder.wait(slots, early_timeout)));
+            return Ok(responder.later(builder.wait(slots, timeout)));
         }
         responder.now(&builder.response(slots))
     }

@@ -175,18 +175,14 @@ impl ResponseBuilder {
     }
 
     /// Waits for the in-sync replicas. The connection first polls this in the request's turn, from which the
-    /// `early_timeout` of a request that was appended before then counts.
-    pub(super) async fn wait(self, mut slots: Vec<Slot>, early_timeout: Option<Duration>) -> ProduceResponse {
-        let deadline = early_timeout.map(|timeout| self.handler.clock.mono().after(timeout));
+    /// `timeout` of a batch that was appended before then counts.
+    pub(super) async fn wait(self, mut slots: Vec<Slot>, timeout: Duration) -> ProduceResponse {
+        let deadline = self.handler.clock.mono().after(timeout);
         for slot in &mut slots {
-            let mut extension = slot.at.zip(deadline);
             while let State::Waiting(delayed) = &mut slot.state {
                 let done = (&mut delayed.done).await;
-                slot.state = if let Ok(ProduceDone::TimedOut(written)) = done
-                    && let Some((at, deadline)) = extension.take()
-                    && let Some(resumed) = self.handler.replicas.resume_write(at, delayed, written, deadline)
-                {
-                    resumed.into()
+                slot.state = if let (Ok(ProduceDone::ExpiredEarly(written)), Some(at)) = (&done, slot.at) {
+                    self.handler.replicas.resume_write(at, delayed, *written, deadline).into()
                 } else if let Ok(outcome) = done {
                     State::Ended(WriteOutcome::Waited(outcome))
                 } else {
