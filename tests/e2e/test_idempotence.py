@@ -1,9 +1,9 @@
 """Pipelined batches of an idempotent producer are written once, whatever happens before their retry."""
 
 import clients
-import confluent_kafka
 import pytest
 from cluster import NO_RETENTION, Cluster, eventually, probe
+from stalled_writes import Producer
 
 
 @pytest.fixture
@@ -52,26 +52,34 @@ def test_a_producer_survives_a_leader_restart_with_batches_in_flight():
     with Cluster("--brokers", "2", "--controllers", "1", config=timers) as c:
         leader, follower = c.brokers[1], c.brokers[2]
         topic = c.create("pipelined", [[1, 2]], min_insync_replicas=2)
-        producer = confluent_kafka.Producer(
-            {"bootstrap.servers": leader.kafka, "enable.idempotence": True, "linger.ms": 0, "log_level": 0}
-        )
-        values, errors = [b"%d" % n for n in range(5)], []
+        producer = Producer(c, {"enable.idempotence": True})
+        values = []
 
-        def send(n):
-            producer.produce(topic, values[n], partition=0, on_delivery=lambda error, _: errors.append(error))
+        def stalls_with_several_batches():
+            """Writes overlap only during a backlog, so the follower stops in the middle of one."""
+            follower.go_on()
+            producer.flush()
+            first = len(values)
+            values.extend(b"%d" % n for n in range(first, first + 1000))
+            producer.send(topic, *values[first:])
+            while len(producer.errors) < first + 50:
+                producer.client.poll(0.01)
+            follower.pause()
+            state = c.state(topic, 0, 1)
+            return state["log_end_offset"] - state["high_watermark"] >= 4 and stays(state)
 
-        send(0)
-        assert producer.flush(30) == 0
-        follower.pause()
-        for n in range(1, 5):
-            send(n)
-            eventually("a batch is appended", lambda: c.state(topic, 0, 1)["log_end_offset"] > 1, 30)
+        def stays(state):
+            return (
+                producer.client.flush(0.2)
+                and c.state(topic, 0, 1)["high_watermark"] == state["high_watermark"]
+            )
+
+        eventually("four batches wait in the log", stalls_with_several_batches, 60)
         eventually("the ISR shrinks", lambda: c.partition(topic, at=1)["isr"] == [1], 30)
         leader.stop()
         leader.start()
         leader.ready()
         follower.go_on()
 
-        assert producer.flush(90) == 0
-        assert errors == [None] * 5
-        assert clients.read_all(c.bootstrap, topic, count=5) == list(enumerate(values))
+        producer.flush()
+        assert clients.read_all(c.bootstrap, topic, count=len(values)) == list(enumerate(values))

@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchBuilder, CompressionType};
-use minikafka_model::{PartitionIndex, TopicId, TopicPartition};
+use minikafka_model::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use minikafka_node::{Action, Direction, FaultKind, FaultSpec, Scrape};
+use minikafka_proto::replica::replica_client::ReplicaClient;
+use minikafka_proto::{PROTOCOL_LEVEL, replica};
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionResponse};
 use minikafka_wire::produce::{self, ProduceRequest};
+use tokio_stream::StreamExt;
 
 use crate::client::{Client, TIMEOUT_MS};
 use crate::cluster::{Cluster, until};
+use crate::controller::CLUSTER;
 
 fn batch(values: &[&str]) -> Bytes {
     let mut builder = BatchBuilder::new();
@@ -175,4 +179,39 @@ async fn a_broker_that_was_stopped_comes_back_and_catches_up() {
         cluster.replica(2, "t", 0).is_some_and(|it| it["log_end_offset"] == 2)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stock_grpc_client_can_read_a_large_fetch() {
+    let cluster = Cluster::start(2).await;
+    let id = cluster.topic("t", &[1, 2]).await;
+    let mut client = cluster.client(1).await;
+    let records = batch(&[&"x".repeat(900_000)]);
+    for _ in 0..5 {
+        assert_eq!(produce(&mut client, id, -1, TIMEOUT_MS, records.clone()).await.error_code, 0);
+    }
+    let hello = replica::Hello {
+        cluster_id: CLUSTER.into(),
+        broker_id: 2,
+        directory_id: vec![1; 16].into(),
+        protocol_level: PROTOCOL_LEVEL,
+        broker_epoch: cluster.controller.image().broker(BrokerId(2)).expect("registered").epoch.0,
+        fetcher_id: 9,
+    };
+    let topic_id = replica::PartitionKey::from(first(id)).topic_id;
+    let request = replica::FetchRequest {
+        hello: Some(hello),
+        partitions: vec![replica::FetchPartition { topic_id, ..Default::default() }],
+        max_bytes: 5 << 20,
+        max_partition_bytes: 5 << 20,
+        ..Default::default()
+    };
+    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    let mut follower = ReplicaClient::connect(format!("http://{}", cluster.address(1))).await.expect("open");
+    let mut responses = follower.fetch(requests).await.expect("accepted").into_inner();
+    for is_last in [false, false, false, false, true] {
+        let message = responses.message().await.expect("within the default limit").expect("a message");
+        let bytes: usize = message.partitions.iter().flat_map(|it| &it.batches).map(Bytes::len).sum();
+        assert_eq!((bytes, message.last), (records.len(), is_last));
+    }
 }
