@@ -71,7 +71,11 @@ impl ClusterView<'_> {
         } else {
             "The write succeeds once the leader stops waiting".to_owned()
         };
-        Some(Verdict::accepted(cause, Some(waits), format!("{text} {how}, in about {waits} ms.")))
+        let text = format!(
+            "{text} {how}, in about {waits} ms. A producer with earlier requests to this broker waits for each of \
+             them first, and may time out."
+        );
+        Some(Verdict::accepted(cause, Some(waits), text))
     }
 
     /// The replicas that the leader gives up on before they have the write. It keeps waiting for slow ones

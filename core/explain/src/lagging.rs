@@ -204,10 +204,13 @@ fn why(
     fetching: Option<&Fetching>,
 ) -> (Cause, String) {
     let behind = match (leader.log_end, member.log_end) {
-        (Some(leader), Some(own)) if member.fetches_behind > 1 => {
-            format!("{} records behind ({} fetches)", leader.0 - own.0, member.fetches_behind)
-        }
-        (Some(leader), Some(own)) => format!("{} records behind", (leader.0 - own.0).max(0)),
+        (Some(leader), Some(own)) => match (leader.0 - own.0).max(0) {
+            1 => "1 record behind".to_owned(),
+            records if member.fetches_behind > 1 => {
+                format!("{records} records behind ({} fetches)", member.fetches_behind)
+            }
+            records => format!("{records} records behind"),
+        },
         _ => "with an unknown log end".to_owned(),
     };
     let Some(fetching) = fetching else {
