@@ -120,6 +120,11 @@ impl Injector {
 
     fn expect_damage(&mut self, id: BrokerId, at: TopicPartition) {
         self.cluster.checker.expect_damage(id, at);
+        self.await_scrub(id);
+    }
+
+    /// Lets a complete pass of the broker's scrub precede the recovery.
+    pub(super) fn await_scrub(&mut self, id: BrokerId) {
         self.scrub_passes_needed = self.cluster.broker(id).map_or(0, |it| it.rt.logs.scrub_passes()) + 2;
     }
 

@@ -253,7 +253,13 @@ impl Injector {
             Action::FreeResources(node) => {
                 let machine = cluster.machine(node);
                 machine.disk.set_exhausted(None);
-                machine.disk_exhausted = false;
+                let was_exhausted = std::mem::take(&mut machine.disk_exhausted);
+                // A pass of the scrub skips the files that it cannot open.
+                if let Some(id) =
+                    cluster.checker.impaired.filter(|id| was_exhausted && Node::Broker(*id) == node)
+                {
+                    self.await_scrub(id);
+                }
             }
             Action::Reconnect(links) => cluster.network.cut.retain(|link| !links.contains(link)),
             Action::RestoreNetwork => {
