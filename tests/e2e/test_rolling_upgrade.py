@@ -157,7 +157,16 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
         await_refusal(c, "Controller 103 is down or has not reported yet. Broker 3 is down")
         restart(c, dict.fromkeys(down, BINARY))
         finalize(c)
-        assert "cannot be lowered" in run(c, "features", f"{FEATURE}=0", "--downgrade").stderr
+        for flags in ([], ["--downgrade"]):
+            assert "cannot be lowered" in run(c, "features", f"{FEATURE}=0", *flags).stderr
+
+
+def test_up_says_once_that_it_finalizes_old_data(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "release-0.2.0-stopped.tar.gz", "-C", tmp_path], check=True)
+    for is_first_start in (True, False):
+        with Cluster(data=tmp_path) as c:
+            eventually("the highest level", lambda: level(c) == HIGHEST, 30)
+            assert ("that release cannot open" in "".join(c.talk)) == is_first_start
 
 
 def test_a_new_cluster_has_the_highest_level():

@@ -74,9 +74,19 @@ struct Supervisor<'a> {
 impl Supervisor<'_> {
     async fn serve(&self, args: &Up, ui: &str, started: Instant) -> Outcome {
         let Self { cluster, json, .. } = *self;
+        let auto_finalize = auto_finalize(args);
+        if let Some((key, _)) = auto_finalize
+            && let Some(level) = cluster.raise_level()?
+        {
+            minikafka_command::errln!(
+                "note: this data is from an earlier release. It is upgraded to level {level} of \
+                 minikafka.version, which that release cannot open. To keep the level of other copies, start \
+                 them with -X {key}=false"
+            );
+        }
         let mut processes = Vec::new();
         for node in cluster.nodes() {
-            cluster.start(node, auto_finalize(args).as_slice())?;
+            cluster.start(node, auto_finalize.as_slice())?;
             processes.push(Process::new(node, cluster.pid(node).unwrap_or_default()));
         }
         let (data, processes) = (cluster.data_dir(), &processes);

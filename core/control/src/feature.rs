@@ -105,7 +105,7 @@ impl Draft<'_> {
             ));
         }
         let current = self.image.feature(name);
-        if wanted < current && *kind == UpgradeType::Upgrade {
+        if wanted < current && *kind == UpgradeType::Upgrade && name != MINIKAFKA_VERSION {
             return invalid(
                 "Can't downgrade the version of this feature without setting the upgrade type to either safe \
                  or unsafe downgrade."

@@ -155,6 +155,11 @@ impl Cluster {
         (!self.credentials.node.is_empty()).then(|| self.data_dir().join(SECURITY))
     }
 
+    /// Records that the cluster takes the highest feature level. Returns that level if the data is older.
+    pub fn raise_level(&self) -> Result<Option<u16>, Error> {
+        self.data.raise_level()
+    }
+
     /// The settings with which a client connects as the admin. Empty for a plaintext cluster.
     pub fn client_settings(&self) -> &[(String, String)] {
         &self.credentials.client

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, LOCK_FILE};
 use rustix::fs::FlockOperation;
@@ -31,6 +32,9 @@ struct Manifest {
     shape: Shape,
     #[serde(default)]
     secure: bool,
+    /// The highest level of `minikafka.version` that the cluster was created or started with.
+    #[serde(default)]
+    level: u16,
 }
 
 /// Whether the directory holds a secured cluster.
@@ -171,7 +175,7 @@ impl DataDir {
                 break ClusterId(uuid.to_string());
             }
         };
-        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false };
+        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false, level: MAX_LEVEL };
         self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
     }
@@ -187,6 +191,15 @@ impl DataDir {
         }
         make_private(&self.path).map_err(Error::at(&self.path))?;
         Ok(directory)
+    }
+
+    /// Records that the cluster takes the highest feature level. Returns that level, unless it was recorded.
+    pub(crate) fn raise_level(&self) -> Result<Option<u16>, Error> {
+        let Some(manifest) = read_manifest(&self.path)?.filter(|it| it.level < MAX_LEVEL) else {
+            return Ok(None);
+        };
+        self.write_manifest(&Manifest { level: MAX_LEVEL, ..manifest })?;
+        Ok(Some(MAX_LEVEL))
     }
 
     fn write_manifest(&self, manifest: &Manifest) -> Result<(), Error> {
