@@ -295,9 +295,7 @@ def test_an_added_partition_is_read_from_its_beginning(c, g, is_stopped):
     member = g.join()
     if is_stopped:
         member.leave()
-    topics = [{"Name": g.topic.name, "Count": 3, "Assignments": [{"BrokerIds": [3, 1, 2]}]}]
-    ask(c.brokers[1], "CreatePartitions", 3, {"Topics": topics, "TimeoutMs": 10_000})
-    g.x.ready(g.topic.name, str(g.topic.id), 3)
+    add_partition(c, g)
     g.produce(100, partition=2)
     if is_stopped:
         old = coordinator(c).id
@@ -308,6 +306,38 @@ def test_an_added_partition_is_read_from_its_beginning(c, g, is_stopped):
     assert member.acquire(partition=2) == [[0, 99, 1]]
     g.join().fetch(MaxWaitMs=0)
     eventually("an original partition starts at its end", lambda: start_offset(g, 0) == 5, 30)
+
+
+def test_an_added_partition_counts_in_the_lag_of_a_group_without_members(c, g):
+    def run(*words):
+        return subprocess.run(
+            [BINARY, *words, "-b", c.bootstrap], capture_output=True, text=True, check=False
+        )
+
+    g.configure(auto_offset_reset="latest")
+    member = g.join()
+    member.fetch(MaxWaitMs=0)
+    eventually("partition 0 has a start", lambda: start_offset(g, 0) == 0, 30)
+    member.leave()
+    add_partition(c, g)
+    g.produce(7, partition=1)
+    g.produce(5, partition=2)
+    group = json.loads(run("group", "describe", g.id, "-o", "json").stdout)
+    assert [(it["partition"], it["committed_offset"], it["lag"]) for it in group["partitions"]] == [
+        (0, 0, 0),
+        (2, 0, 5),
+    ]
+    assert group["lag"] == 5
+    assert run("wait", "lag", g.id, "--timeout", "2s").returncode != 0
+    # Kafka's responses.
+    assert [it["PartitionIndex"] for it in g.offsets(None)["Topics"][0]["Partitions"]] == [0, 1]
+    assert start_offset(g, 2) == -1
+
+
+def add_partition(c, g):
+    topics = [{"Name": g.topic.name, "Count": 3, "Assignments": [{"BrokerIds": [3, 1, 2]}]}]
+    ask(c.brokers[1], "CreatePartitions", 3, {"Topics": topics, "TimeoutMs": 10_000})
+    g.x.ready(g.topic.name, str(g.topic.id), 3)
 
 
 def start_offset(g, partition):

@@ -100,6 +100,7 @@ impl Admin {
     }
 
     /// Returns the lag of every partition that is assigned or has a committed offset, in sorted order.
+    /// In a share group, a partition that was added to one of its topics counts from offset 0.
     ///
     /// # Errors
     /// The group's offsets or the metadata cannot be fetched.
@@ -127,8 +128,12 @@ impl Admin {
             let owner = Some(&member.id).filter(|_| !group.is_share_group);
             owners.extend(member.assignment.iter().map(|key| (key.clone(), owner.cloned())));
         }
+        let view = self.view_of(&owners.keys().chain(shared.keys()).cloned().collect()).await?;
+        for key in added_partitions(&shared, &view) {
+            owners.insert(key.clone(), None);
+            offsets.insert(key, Offset::ZERO.into());
+        }
         let mut available: Partitions = owners.keys().cloned().collect();
-        let view = self.view_of(&available).await?;
         available.retain(|(topic, index)| view.leader(topic, PartitionIndex(*index)).is_some());
         let lookups: Vec<_> =
             available.into_iter().map(|(topic, index)| (topic, index, OffsetSpec::Latest)).collect();
@@ -275,6 +280,18 @@ impl Admin {
         let found = self.list_offsets(&[(topic.clone(), *index, spec)]).await.pop();
         found.map_or(Ok(None), |(_, found)| Ok(found?.offset))
     }
+}
+
+/// The partitions that a share group does not list although it knows their topic. It will read them from offset 0.
+fn added_partitions(
+    listed: &BTreeMap<TopicPartition, ShareGroupOffset>,
+    view: &ClusterView,
+) -> impl Iterator<Item = TopicPartition> {
+    let known = BTreeSet::from_iter(listed.keys().map(|(topic, _)| topic));
+    let topics = view.topics.iter().filter(move |(name, _)| known.contains(name));
+    topics
+        .flat_map(|(name, topic)| topic.partitions.keys().map(move |index| (name.clone(), index.0)))
+        .filter(|key| !listed.contains_key(key))
 }
 
 fn start_offsets(

@@ -95,8 +95,8 @@ impl Groups {
         let Group::Share(group) = group else {
             return self.offsets.of_group(id).map(|(topic, index, it)| (topic, index, it.offset)).collect();
         };
-        let named = group.states.iter().filter_map(|((topic, index), stored)| {
-            Some((&**self.image.topic_name(TopicId(*topic))?, *index, stored.state.start_offset))
+        let named = group.start_offsets(&self.image).filter_map(|((topic, index), offset)| {
+            Some((&**self.image.topic_name(TopicId(topic))?, index, offset))
         });
         Vec::from_iter(BTreeSet::from_iter(named))
     }

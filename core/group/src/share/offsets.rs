@@ -94,6 +94,17 @@ impl ShareGroup {
         self.states.keys().chain(&self.unstarted).map(|(id, _)| *id).collect()
     }
 
+    fn known_partitions(&self, image: &Image) -> impl Iterator<Item = TopicPartition> {
+        self.known_topics().into_iter().filter_map(|id| image.topic(TopicId(id))).flat_map(|topic| {
+            topic.partitions.keys().map(|index| TopicPartition { topic: topic.id, partition: *index })
+        })
+    }
+
+    /// Whether a partition of a known topic is new to the group.
+    fn is_added(&self, key: Partition) -> bool {
+        !self.states.contains_key(&key) && !self.unstarted.contains(&key)
+    }
+
     /// Decides where the group starts in subscribed partitions that are new to it. `share.auto.offset.reset`
     /// applies only to a new topic. In a partition that is added later, `latest` would skip whatever is written
     /// before the first fetch (KAFKA-20742). Returns whether `unstarted` has changed.
@@ -107,7 +118,7 @@ impl ShareGroup {
             for key in topic.partitions.keys().map(|index| (topic.id.0, index.0)) {
                 if !known.contains(&topic.id.0) {
                     has_changed |= self.unstarted.insert(key);
-                } else if !self.states.contains_key(&key) && !self.unstarted.contains(&key) {
+                } else if self.is_added(key) {
                     self.start_at(op, key, Offset(0));
                 }
             }
@@ -135,10 +146,17 @@ impl ShareGroup {
         Ok(())
     }
 
-    /// Lists every partition of the existing topics that the group has read or subscribes to.
+    /// The start offsets of the partitions that have one. That includes the added ones that no member has seen yet.
+    pub(crate) fn start_offsets(&self, image: &Image) -> impl Iterator<Item = (Partition, i64)> {
+        self.known_partitions(image).filter_map(|at| {
+            let key = (at.topic.0, at.partition.0);
+            let stored = self.delivery_state(key).map(|it| it.start_offset);
+            Some((key, stored.or(self.is_added(key).then_some(0))?))
+        })
+    }
+
+    /// Lists the partitions of the known topics. As in Kafka, an added one is left out until a member subscribes.
     pub(crate) fn offsets(&self, image: &Image) -> Vec<(TopicPartition, Option<ShareOffset>)> {
-        let mut topics: BTreeSet<TopicId> = self.known_topics().into_iter().map(TopicId).collect();
-        topics.extend(self.subscribed_topics().into_iter().filter_map(|name| image.topic_id(name)));
         let offset = |state: &SharePartitionState| ShareOffset {
             start_offset: Offset(state.start_offset),
             settled: state
@@ -149,9 +167,8 @@ impl ShareGroup {
                 .sum(),
             leader_epoch: LeaderEpoch(state.leader_epoch.max(0)),
         };
-        let partitions = topics.into_iter().filter_map(|id| image.topic(id)).flat_map(|topic| {
-            topic.partitions.keys().map(|index| TopicPartition { topic: topic.id, partition: *index })
-        });
+        let partitions =
+            self.known_partitions(image).filter(|at| !self.is_added((at.topic.0, at.partition.0)));
         partitions.map(|at| (at, self.delivery_state((at.topic.0, at.partition.0)).map(offset))).collect()
     }
 

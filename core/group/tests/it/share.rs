@@ -408,6 +408,19 @@ fn a_partition_that_is_added_to_a_known_topic_starts_at_its_beginning() {
 }
 
 #[test]
+fn a_partition_that_is_added_to_an_empty_group_is_not_listed_but_counts_in_its_summary() {
+    let mut coordinator = coordinator();
+    load(&mut coordinator, 0);
+    heartbeat(&mut coordinator, "a", -1);
+    coordinator.add_partition(TOPIC, 6);
+    let listed: Vec<(TopicPartition, Option<ShareOffset>)> = coordinator.call(Body::ShareOffsets).unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|(at, _)| at.partition.0)), [0, 1, 2, 3, 4, 5]);
+    coordinator.fail_over();
+    let summary = coordinator.groups().summaries().next().unwrap();
+    assert_eq!(summary.offsets, [("t".to_owned(), vec![0, 6], vec![100, 0])]);
+}
+
+#[test]
 fn a_reset_makes_the_topic_known_and_may_ask_for_the_configured_start() {
     let mut coordinator = Fixture::new(&[]);
     for offset in [3, -1] {
