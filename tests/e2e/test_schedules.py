@@ -1,8 +1,15 @@
 """Stock clients fare no worse than they did on Kafka in the recorded schedules of tests/oracle/sequences."""
 
+import contextlib
+
 import pytest
+from clients import ask
+from cluster import eventually
 from compare_schedules import RESULTS, compare, differences, recorded
+from config_support import small_cluster
+from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from isolation import require
+from schedule_clients import close
 from schedule_generator import Client
 from schedule_history import Record, longest_stall, measure
 
@@ -33,6 +40,43 @@ def test_java_fares_no_worse_than_on_kafka():
 @pytest.mark.cpu_bound
 def test_large_records_and_new_replicas_stall_no_longer_than_on_kafka():
     assert_no_worse([8], stalls=True)
+
+
+def test_a_share_member_that_leaves_settles_its_last_poll():
+    with small_cluster({}) as c:
+        c.create("t", [[1]])
+        config = {"bootstrap.servers": c.bootstrap}
+        producer, member = Producer(config), ShareConsumer(config | {"group.id": "g"})
+        member.subscribe(["t"])
+
+        def receive():
+            producer.produce("t", "v")
+            return [it.offset() for it in member.poll(0.1)]
+
+        last = eventually("records", receive, 60)[-1]
+        close(member)
+        request = {"Groups": [{"GroupId": "g", "Topics": None}]}
+        [group] = ask(c.brokers[1], "DescribeShareGroupOffsets", 1, request)["Groups"]
+        assert group["Topics"][0]["Partitions"][0]["StartOffset"] == last + 1
+
+
+def test_a_member_that_leaves_commits_no_prefetched_record():
+    with small_cluster({}) as c:
+        c.create("t", [[1]])
+        producer = Producer({"bootstrap.servers": c.bootstrap, "transactional.id": "p"})
+        producer.init_transactions()
+        producer.begin_transaction()
+        for _ in range(10):
+            producer.produce("t", "v")
+        producer.commit_transaction()
+        # The records become visible together with their marker, so one fetch returns both.
+        config = {"bootstrap.servers": c.bootstrap, "group.id": "g", "auto.offset.reset": "earliest"}
+        member = Consumer(config)
+        member.subscribe(["t"])
+        eventually("a record", lambda: member.consume(1, 0.1), 60)
+        close(member)
+        with contextlib.closing(Consumer(config)) as successor:
+            assert successor.committed([TopicPartition("t", 0)])[0].offset == 1
 
 
 def test_kafka_was_recorded_with_this_generator():

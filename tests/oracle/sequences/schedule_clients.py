@@ -146,7 +146,18 @@ class Application:
                 self.report("error", error.args[0].name())
             time.sleep(POLL_SECONDS)
         self.commands.get()
-        consumer.close()
+        close(consumer)
+
+
+def close(consumer: Consumer | ShareConsumer) -> None:
+    """Leaves the group. A plain close() repeats or skips records by chance, on Kafka too."""
+    if isinstance(consumer, ShareConsumer):
+        # close() releases the records of the last poll.
+        consumer.commit_sync()
+    else:
+        # close() discards the prefetched records, but commits the offset of a transaction marker behind them.
+        consumer.pause(consumer.assignment())
+    consumer.close()
 
 
 def main() -> None:

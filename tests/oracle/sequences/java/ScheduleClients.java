@@ -140,6 +140,8 @@ public class ScheduleClients extends Thread {
             try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new ByteArrayDeserializer())) {
                 consumer.subscribe(topics);
                 pollUntilClosed(consumer::poll);
+                // close() releases the records of the last poll.
+                consumer.commitSync();
             }
             return;
         }
