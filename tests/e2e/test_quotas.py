@@ -244,6 +244,39 @@ def test_every_consumer_and_partition_gets_a_share_of_a_quota(cluster, topic, as
         eventually("every partition advances", all_advance, 30)
 
 
+def fetch_first_batch(connection, topic, *partitions):
+    """Returns the partitions that have records in the response."""
+    wanted = [{"Partition": it, "PartitionMaxBytes": 1} for it in partitions]
+    body = {"MaxBytes": 1, "Topics": [{"Topic": topic, "Partitions": wanted}]}
+    topics = connection.call("Fetch", 12, body, client=topic)["Responses"]
+    return [it["PartitionIndex"] for found in topics for it in found["Partitions"] if it["Records"]]
+
+
+def test_a_fetch_under_a_quota_starts_with_the_partition_that_the_last_one_left_out(cluster, topic):
+    broker = cluster.brokers[1]
+    cluster.create(topic, [[1]] * 3)
+    for partition in range(3):
+        clients.produce_all(broker.kafka, topic, [b"v"], partition)
+    limit(broker, topic, {FETCH: 10**9})
+    connection = connect(broker)
+    assert [fetch_first_batch(connection, topic, 0, 1, 2) for _ in range(4)] == [[0], [1], [2], [0]]
+
+
+def test_a_refused_fetch_keeps_its_place_for_as_long_as_its_connection_is_open():
+    with small_cluster({"quota.window.num": 1001}) as c:
+        broker = c.brokers[1]
+        c.create("t", [[1]] * 2)
+        for partition, size in enumerate([20_000, 99_000]):
+            clients.produce_all(broker.kafka, "t", [bytes(size)], partition)
+        limit(broker, "t", {FETCH: 100})
+        small, large = connect(broker), connect(broker)
+        assert fetch_first_batch(small, "t", 0) == [0]
+        assert fetch_first_batch(large, "t", 1) == []
+        assert fetch_first_batch(small, "t", 0) == [], "it would fit, but leave no space for the large one"
+        large.s.close()
+        eventually("the small fetch is served", lambda: fetch_first_batch(small, "t", 0) == [0], 20)
+
+
 def test_librdkafka_is_throttled_and_loses_nothing(broker, topic):
     limit(broker, topic, {PRODUCE: 100_000, FETCH: 100_000})
     values, throttles = [b"%1000d" % number for number in range(300)], []
@@ -304,6 +337,10 @@ def test_a_throttled_client_is_listed_explained_and_counted(broker, topic):
     assert cause in listed and "\x1b" not in listed
     broker.cluster.create(f"{topic}-other", [[1]])
     assert json.loads(run(broker, "explain", f"{topic}-other", "-o", "json").stdout)["cause"] == "nothing"
+
+    limit(broker, name, {PRODUCE: None})
+    assert throttle_seconds(connection, topic, 1, name) == 0
+    assert json.loads(run(broker, "explain", topic, "-o", "json").stdout)["cause"] == "nothing"
 
 
 def test_a_throttled_consumer_is_explained_for_its_topic_and_group(broker, topic):

@@ -186,6 +186,21 @@ def test_a_stalled_acknowledgement_does_not_use_up_the_locks_of_its_fetch(c, g):
     assert member.poll(MaxWaitMs=0) == []
 
 
+def test_a_stalled_acknowledgement_counts_towards_the_wait_of_its_fetch(c, g):
+    g.topic = g.x.topic(rf=1)
+    g.produce(1)
+    member, timer = g.join(), g.join()
+    assert member.acquire() == [[0, 0, 1]]
+    for id in (2, 3):
+        c.brokers[id].pause()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        # The write times out after 4 s. Another 4 s would end after the other fetch.
+        stalled = pool.submit(member.poll, (0, 0, ACCEPT), MaxWaitMs=4000)
+        assert timer.poll(MaxWaitMs=7500) == []
+        assert stalled.done()
+        assert stalled.result() == []
+
+
 def test_deliveries_survive_a_restart_of_every_broker(c, g):
     g.produce(6)
     member = g.join()
@@ -464,6 +479,23 @@ def test_members_take_turns_when_one_batch_fills_the_window(g):
         done.set()
         list(workers)
     assert min(served.count(it.id) for it in members) >= 5
+
+
+def test_a_member_that_waits_for_more_bytes_keeps_its_turn_only_briefly(g):
+    g.produce(1)
+    member, waiter = g.join(), g.join()
+    assert member.acquire() == [[0, 0, 1]]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(waiter.poll, MaxWaitMs=600_000, MinBytes=500)
+        waits = []
+        for offset in range(1, 6):
+            g.produce(1)
+            started = time.monotonic()
+            assert member.poll(MaxWaitMs=600_000) == [[offset, offset, 1]]
+            waits.append(time.monotonic() - started)
+        g.produce(100)
+        assert waiting.result() == [[6, 105, 1]]
+    assert max(waits) >= 0.02, "one fetch has yielded first"
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,21 @@ def test_all_streams_of_a_broker_share_the_rate(c, side):
     wait("the replicas are in sync", lambda: all(len(log.state(partition=p)["isr"]) == 2 for p in range(6)))
 
 
+def test_small_batches_get_as_much_of_a_leaders_rate_as_large_ones():
+    def copied(partition):
+        return sum(it.stat().st_size for it in c.brokers[2].data.glob(f"{log.name}-{partition}/*.log"))
+
+    with small_cluster({"num.replica.fetchers": 1}, brokers=2) as c:
+        log = Log(c, {"leader.replication.throttled.replicas": "*"}, partitions=2)
+        produce_all(c.bootstrap, log.name, [bytes(200_000)] * 10, 0, batch_size=1)
+        produce_all(c.bootstrap, log.name, [bytes(10_000)] * 200, 1, batch_size=1)
+        # The bucket holds a quarter of a large batch.
+        set_rate(c, "leader", 200_000)
+        move(log, [[1, 2]] * 2)
+        wait("four large batches are copied", lambda: copied(0) > 800_000)
+        assert copied(1) > 350_000
+
+
 @pytest.mark.parametrize("lifted", ["rate", "replicas"])
 @pytest.mark.parametrize("side", SIDES)
 def test_a_starved_replica_delays_nothing_else_and_resumes_when_the_throttle_is_lifted(c, side, lifted):

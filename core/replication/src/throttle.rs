@@ -140,6 +140,8 @@ mod tests {
         bucket.record(Mono(SECOND), 5000, false);
         bucket.record_oversized_batch(5000);
         assert_eq!([5, 6].map(|seconds| bucket.read_limit(Mono(seconds * SECOND))), [0, 5000]);
+        bucket.set_rate(Mono(6 * SECOND), 2000);
+        assert_eq!(bucket.read_limit(Mono(7 * SECOND)), 500, "a new rate forgets it");
     }
 
     #[test]

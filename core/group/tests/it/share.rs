@@ -493,6 +493,73 @@ fn updates_rebuild_the_state_whatever_compaction_has_removed() {
     }
 }
 
+/// Stores a state with `ranges` released records, of which the first `changed` have a new delivery count.
+fn write_scattered(coordinator: &mut Fixture, state: &mut SharePartitionState, ranges: i64, changed: i64) {
+    state.sequence += 1;
+    state.ranges = Vec::from_iter((0..ranges).map(|index| DeliveryRange {
+        first_offset: state.start_offset + 2 * index,
+        end_offset: state.start_offset + 2 * index + 1,
+        settled: false,
+        delivery_count: if index < changed { 2 + (state.sequence % 2) as i16 } else { 1 },
+    }));
+    call_state(coordinator, 0, StateRequest::Write(state.clone()));
+}
+
+fn live_updates(coordinator: &mut Fixture) -> usize {
+    coordinator.log.compact(|| true);
+    let records = coordinator.log.records.values();
+    records.filter(|(key, value)| key.starts_with(&1001_i16.to_be_bytes()) && value.is_some()).count()
+}
+
+#[test]
+fn a_smaller_state_has_fewer_updates_and_none_has_more_than_500() {
+    for (ranges, updates) in [(18, 32), (400, 500)] {
+        let mut coordinator = coordinator();
+        enable_updates(&mut coordinator);
+        let mut state = load(&mut coordinator, 0);
+        (0..600).for_each(|_| write_scattered(&mut coordinator, &mut state, ranges, 1));
+        assert_eq!(live_updates(&mut coordinator), updates);
+    }
+}
+
+#[test]
+fn a_snapshot_deletes_the_large_updates_before_it() {
+    let mut coordinator = coordinator();
+    enable_updates(&mut coordinator);
+    let mut state = load(&mut coordinator, 0);
+    for (ranges, changed, updates) in [(100, 0, 0), (100, 40, 1), (0, 0, 0)] {
+        write_scattered(&mut coordinator, &mut state, ranges, changed);
+        assert_eq!(live_updates(&mut coordinator), updates);
+    }
+}
+
+#[test]
+fn a_topic_with_more_partitions_than_a_record_can_list_is_read_after_a_failover() {
+    let mut coordinator = Fixture::new(&[]);
+    coordinator.log.segment_bytes = Some(500);
+    (6..200).for_each(|index| coordinator.add_partition(TOPIC, index));
+    coordinator.advance(0);
+    heartbeat(&mut coordinator, "a", 0);
+    assert!(stored_bytes(&coordinator) < 500, "{}", stored_bytes(&coordinator));
+    coordinator.fail_over();
+    assert_eq!(load(&mut coordinator, 199).start_offset, 100);
+}
+
+#[test]
+fn only_a_write_that_keeps_failing_is_worth_a_warning() {
+    let mut leader = Leader::new(0, &[(0, 1)]);
+    leader.open(&mut coordinator(), "a");
+    leader.fetch("a", 10);
+    leader.acknowledge("a", 0, 0, ACCEPT);
+    let warnings = [(); 6].map(|()| {
+        let call = leader.calls.remove(0);
+        leader.shares.complete(leader.now, &call, Err(ErrorCode::CoordinatorNotAvailable));
+        leader.advance(1);
+        call.keeps_failing
+    });
+    assert_eq!(warnings, [false, false, false, false, false, true]);
+}
+
 #[test]
 fn a_state_that_is_too_large_fails_its_acknowledgements_and_stops_no_delivery() {
     let mut coordinator = coordinator();
@@ -511,6 +578,20 @@ fn a_state_that_is_too_large_fails_its_acknowledgements_and_stops_no_delivery() 
     }
     assert_eq!(leader.exchange(&mut coordinator).last(), Some(&ErrorCode::None));
     assert_eq!(offset(&mut coordinator), Some((40, 0)));
+}
+
+#[test]
+fn a_repeated_acknowledgement_does_not_wait_for_a_state_that_is_too_large() {
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 1)]);
+    leader.open(&mut coordinator, "a");
+    leader.fetch("a", 10);
+    coordinator.log.segment_bytes = Some(1);
+    coordinator.advance(0);
+    for _ in 0..2 {
+        leader.acknowledge("a", 0, 0, ACCEPT);
+        assert_eq!(leader.exchange(&mut coordinator), [STATE_TOO_LARGE]);
+    }
 }
 
 #[test]

@@ -253,6 +253,14 @@ mod tests {
     }
 
     #[test]
+    fn nobody_leaves_space_for_a_fetch_that_is_due_after_the_window() {
+        let mut window = window(1000.0);
+        let [small, large] = [Ticket::default(), Ticket::default()];
+        assert_eq!(window.try_charge(100_000.0, &large), Err(Duration::from_secs(90)));
+        assert_eq!(window.try_charge(2000.0, &small), Ok(()));
+    }
+
+    #[test]
     fn a_place_is_given_up_with_the_connection_the_backlog_or_after_a_silence() {
         for case in ["closed", "empty", "silent"] {
             let mut window = window(1000.0);
