@@ -25,9 +25,9 @@ CONFIG = {
 KEYS, PADDING = 10, "x" * 30_000
 
 
-def commit(producer, number):
+def commit(producer, number, keys=KEYS):
     partitions = [{"PartitionIndex": 0, "CommittedOffset": number, "CommittedMetadata": PADDING}]
-    request = {"GroupId": f"g{number % KEYS}", "Topics": [{"Name": "t", "Partitions": partitions}]}
+    request = {"GroupId": f"g{number % keys}", "Topics": [{"Name": "t", "Partitions": partitions}]}
     return producer.ask("OffsetCommit", 8, request, group=True)["Topics"][0]["Partitions"][0]["ErrorCode"]
 
 
@@ -86,3 +86,22 @@ def test_the_reserve_for_compaction_does_not_fill_the_disk(tmp_path):
                 assert commit(producer, number) == 0
                 time.sleep(0.1)
         assert not [it for it in c.kinds(broker) if it["kind"] == "storage_unavailable"]
+
+
+def test_a_reserve_that_cannot_double_grows_in_part(tmp_path):
+    with Standalone(tmp_path) as c:
+        c.add("controller")
+        broker = c.add("broker", CONFIG)
+        c.create("t", [[2]])
+        with contextlib.closing(probe.Ctx([(2, broker.address())], "full")) as context:
+            producer = Producer(context, True, probe.Topic("t", None, 1))
+            assert producer.commit_offset(1)["ErrorCode"] == producer.end(True)["ErrorCode"] == 0
+            reserve = broker.data / "minikafka-reserve"
+            # The latest records of 45 keys need more than the first MiB of the reserve.
+            assert [commit(producer, number, 45) for number in range(60)] == [0] * 60
+            eventually("the reserve has grown", lambda: reserve.stat().st_size > 1 << 20, 30)
+            disk_faults.limit(broker, free=1_900_000)
+            assert [commit(producer, number, 45) for number in range(60, 72)] == [0] * 12
+            eventually("it has grown again", lambda: reserve.stat().st_size > 3 << 19, 30)
+            for number in range(72, 150):
+                eventually("the commit", lambda number=number: commit(producer, number, 45) == 0, 30)

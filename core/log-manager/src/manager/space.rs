@@ -29,7 +29,8 @@ pub(super) struct Space {
     reported: bool,
     /// The logs have given up their preallocated space in this shortage.
     released: bool,
-    /// The reserve does not grow for compaction before this time.
+    /// The last size that the reserve could not have, and when to try it again.
+    refused_bytes: u64,
     next_growth: Mono,
 }
 
@@ -99,16 +100,16 @@ impl<H: Clone> LogManager<H> {
         let now = rt.now().mono;
         let needed = checkpoint_bytes(&self.config, replicas);
         let wanted = needed + compaction_bytes(&self.config, self.largest_internal_log(rt));
-        let current = self.reserve.extra_bytes();
-        let growth = wanted.saturating_sub(current.max(needed));
-        if growth >= self.config.reserve_bytes
-            && now >= space.next_growth
-            && !self.reserve.is_free(2 * growth)
-        {
+        let kept = self.reserve.extra_bytes().clamp(needed, wanted);
+        // Only the first attempt settles for a part. Repeated halves would add up to all of the free space.
+        let is_first_attempt = space.refused_bytes != wanted;
+        let mut growth = if is_first_attempt || now >= space.next_growth { wanted - kept } else { 0 };
+        while growth >= self.config.reserve_bytes.max(1) && !self.reserve.is_free(2 * growth) {
+            growth = if is_first_attempt { growth / 2 } else { 0 };
+            space.refused_bytes = wanted;
             space.next_growth = now.after(GROWTH_BACKOFF);
         }
-        let limit = if now < space.next_growth { current.max(needed) } else { wanted };
-        self.reserve.set_extra_bytes(wanted.min(limit));
+        self.reserve.set_extra_bytes(kept + growth);
     }
 
     fn has_deleted_data(&self, rt: &impl Runtime<Handle = H>) -> bool {
