@@ -24,6 +24,10 @@ def move(c, topic, replicas, partition=0):
     wait("the move", lambda: c.partition(topic, partition, at=1)["replicas"] == replicas)
 
 
+def slow_disk(node, delay_ms):
+    node.post("/v1/faults", {"kind": "disk", "action": "slow", "delay_ms": delay_ms, "for_ms": 120_000})
+
+
 def stored(c, topic, count=0):
     return [value for _, value in clients.read_all(c.brokers[1].kafka, topic, count=count)]
 

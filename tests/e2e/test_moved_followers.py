@@ -9,9 +9,7 @@ import confluent_kafka
 import pytest
 from config_support import wait
 from disk_faults import failing_calls
-from stalled_writes import Pipeline, Producer, cluster_without_expiry, log_end, move, stored
-
-REQUEST_TIMED_OUT = 7
+from stalled_writes import Pipeline, Producer, cluster_without_expiry, log_end, move, slow_disk, stored
 
 
 @contextlib.contextmanager
@@ -36,10 +34,6 @@ def repeating(action):
         running.result()
 
 
-def slow_disk(node, delay_ms):
-    node.post("/v1/faults", {"kind": "disk", "action": "slow", "delay_ms": delay_ms, "for_ms": 120_000})
-
-
 def test_removing_a_stalled_follower_completes_waiting_writes_and_fetches():
     with cluster_without_expiry() as c, Pipeline(c) as consumer:
         c.create("t", [[1, 2, 3]], min_insync_replicas=2)
@@ -59,18 +53,20 @@ def test_removing_a_stalled_follower_completes_waiting_writes_and_fetches():
         assert fetched["Records"]
 
 
-def test_a_write_waits_for_the_epoch_checkpoint_until_its_timeout():
-    with cluster_without_expiry() as c, Pipeline(c) as pipeline:
+def test_a_stalled_epoch_checkpoint_loses_no_record_of_a_new_idempotent_producer():
+    with cluster_without_expiry() as c:
         c.create("t", [[1, 2, 3]])
         checkpoint = c.brokers[1].data / "t-0" / "leader-epoch-checkpoint.tmp"
+        producer = Producer(c, {"enable.idempotence": True, "request.timeout.ms": 2000})
+        values = [b"%d" % n for n in range(5)]
         with failing_calls(c.brokers[1], checkpoint, "fsync,fdatasync", "delay_enter=100s"):
             assert clients.reassign(c.brokers[2], "t", [1, 2]) == 0
             wait("the checkpoint is being written", checkpoint.exists)
-            pipeline.send("t", timeout=200)
-            assert pipeline.codes(1) == [REQUEST_TIMED_OUT]
-            pipeline.send("t")
-        assert pipeline.codes(1) == [0]
-        assert log_end(c, "t") == 1
+            producer.send("t", *values)
+            # The stall outlasts the first write's timeout.
+            assert producer.client.flush(4) == len(values)
+        producer.flush()
+        assert stored(c, "t") == values
 
 
 @pytest.mark.slow

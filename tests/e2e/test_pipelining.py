@@ -1,10 +1,13 @@
 """Behind a stalled write, clients get the outcomes of Kafka's one request at a time."""
 
+import concurrent.futures
+
 import pytest
 from barrier import await_replicas
-from config_support import wait
+from clients import ask, codec
+from config_support import now, wait
 from metrics import Metrics
-from stalled_writes import Pipeline, Producer, cluster_without_expiry, log_end, stored
+from stalled_writes import Pipeline, Producer, cluster_without_expiry, log_end, slow_disk, stored
 
 REQUEST_TIMED_OUT = 7
 # A backlog of writes that succeed lets the following ones overlap.
@@ -85,6 +88,22 @@ def test_the_timeout_of_an_overlapping_write_counts_from_its_turn(c):
         c.brokers[2].go_on()
         assert pipeline.codes(2) == [0, 0]
     assert Metrics(c.brokers[1])("kafka_server_delayedproducemetrics_expires_total") == 1
+
+
+@pytest.mark.parametrize("topics", [["a"], ["a", "b"]])
+def test_the_timeout_starts_after_the_last_append(c, topics):
+    c.brokers[2].pause()
+    slow_disk(c.brokers[1], 3500)
+    data = [
+        {"Name": it, "PartitionData": [{"Index": 0, "Records": codec.batch(1, ts=now())}]} for it in topics
+    ]
+    request = {"TransactionalId": None, "Acks": -1, "TimeoutMs": 3000, "TopicData": data}
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        response = pool.submit(ask, c.brokers[1], "Produce", 8, request)
+        wait("the last append", lambda: log_end(c, topics[-1]))
+        c.brokers[2].go_on()
+        codes = [it["PartitionResponses"][0]["ErrorCode"] for it in response.result()["Responses"]]
+    assert codes == [0] * len(topics)
 
 
 def test_a_short_burst_of_a_plain_producer_does_not_overlap(c):

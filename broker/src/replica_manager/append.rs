@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use minikafka_explain::StepKind;
 use minikafka_model::batch::{Batch, BatchRefusal, Checked, Marker, ProducerStamp};
-use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Ticket, TopicPartition, TraceId};
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, Ticket, TopicPartition, TraceId};
 use minikafka_replication::{
     Acks, Effect, NotServed, Produce, ProduceDone, ProduceRefusal, Produced, Replica, TransactionRefusal,
     VerificationGuard, WriteMarker, Written,
@@ -66,6 +66,7 @@ impl Received {
 pub(crate) struct DelayedWrite {
     pub(crate) done: oneshot::Receiver<ProduceDone>,
     ticket: Ticket,
+    last_offset: Offset,
     leader_since: LeaderEpoch,
 }
 
@@ -150,7 +151,7 @@ impl ReplicaManager {
                 return ControlFlow::Break(received.hold(produce));
             }
             let produced = replica.produce_verified(now, produce, guard, out);
-            ControlFlow::Continue(self.register(replica, produced, received.ticket, received.is_early))
+            ControlFlow::Continue(self.register_received(replica, produced, &received))
         });
         let started = match attempt {
             ControlFlow::Break(held) => held,
@@ -167,9 +168,7 @@ impl ReplicaManager {
             writes.into_iter().map(|write| self.receive(hosted, now.mono, write)).unzip();
         let (attempts, effects) = self.append(hosted, |replica, out| {
             let results = replica.produce_early(now, &mut produces, out).into_iter().zip(&received);
-            results
-                .map(|(produced, it)| self.register(replica, produced, it.ticket, it.is_early))
-                .collect::<Vec<_>>()
+            results.map(|(produced, it)| self.register_received(replica, produced, it)).collect::<Vec<_>>()
         });
         let held = received[attempts.len()..].iter().zip(produces).map(|(it, produce)| it.hold(produce));
         let started =
@@ -190,7 +189,14 @@ impl ReplicaManager {
         }
     }
 
-    /// Lets a write that has expired before its turn wait until a later deadline.
+    /// Makes a waiting write expire early instead of timing out, because its request has more to append.
+    pub(crate) fn defer_timeout(&self, at: TopicPartition, write: &DelayedWrite) {
+        if let Some(hosted) = self.get(at) {
+            hosted.lock().replica.mark_early(write.ticket, write.last_offset);
+        }
+    }
+
+    /// Lets a write that has expired early wait until a later deadline.
     pub(crate) fn resume_write(
         &self,
         at: TopicPartition,
@@ -203,7 +209,7 @@ impl ReplicaManager {
         let now = self.clock.mono();
         let started = self.with_replica(&hosted, |replica, _| {
             match replica.resume_write(now, leader_since, written, ticket, deadline) {
-                Some(produced) => self.register(replica, Ok(produced), ticket, false).into(),
+                Some(produced) => self.register(replica, Ok(produced), ticket).into(),
                 None => WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written))),
             }
         });
@@ -226,7 +232,7 @@ impl ReplicaManager {
         let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline: now.mono.after(timeout) };
         let (attempt, effects) = self.append(&hosted, |replica, out| {
             let produced = replica.write_marker(now, write, out);
-            self.register(replica, produced, ticket, false)
+            self.register(replica, produced, ticket)
         });
         self.perform(&hosted, effects);
         attempt.into()
@@ -266,21 +272,39 @@ impl ReplicaManager {
     /// Call it under the replica's lock, because another thread may complete the write right afterwards.
     fn register(
         &self,
-        replica: &mut Replica,
+        replica: &Replica,
         produced: Result<Produced, TransactionRefusal>,
         ticket: Ticket,
-        is_early: bool,
     ) -> Attempt {
-        let waits = matches!(produced, Ok(Produced::Waiting(_)));
-        if waits && is_early {
-            replica.mark_early(ticket);
-        }
-        let delayed = waits.then(|| DelayedWrite {
+        let Ok(Produced::Waiting(written)) = produced else { return Attempt(produced, None) };
+        let delayed = DelayedWrite {
             done: self.purgatory.write(ticket),
             ticket,
+            last_offset: written.last_offset,
             leader_since: replica.leader_since().expect("writes wait only on a leader"),
-        });
-        Attempt(produced, delayed)
+        };
+        Attempt(produced, Some(delayed))
+    }
+
+    /// Registers a client's write, whose timeout starts after the append and in its turn.
+    fn register_received(
+        &self,
+        replica: &mut Replica,
+        produced: Result<Produced, TransactionRefusal>,
+        received: &Received,
+    ) -> Attempt {
+        if let Ok(Produced::Waiting(Written { last_offset, .. })) = produced {
+            if received.is_early {
+                replica.mark_early(received.ticket, last_offset);
+            } else {
+                replica.postpone_write(
+                    received.ticket,
+                    last_offset,
+                    self.clock.mono().after(received.timeout),
+                );
+            }
+        }
+        self.register(replica, produced, received.ticket)
     }
 
     /// Counts and traces an append.

@@ -140,6 +140,15 @@ impl ClusterView<'_> {
         if needed <= timeout {
             return None;
         }
+        let append_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
+        if append_ms > 0 && waits.saturating_sub(append_ms) <= timeout {
+            let text = format!(
+                "The write needs about {waits} ms, but its timeout is {timeout} ms. The broker does not count \
+                 the append. A client that limits the complete request, as Java's does, may still time out, \
+                 although the record is committed later."
+            );
+            return Some((cause, text));
+        }
         let routine =
             leaving.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
         let cause = if routine && needed <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };

@@ -95,7 +95,7 @@ pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, brokers
 pub use outcome::{
     Acks, Bounds, Divergence, NotServed, ProduceDone, ProduceRefusal, Produced, TooFewReplicas, Written,
 };
-pub use produce::{Produce, SYNC_GRACE};
+pub use produce::Produce;
 pub use progress::Progress;
 pub use read::{ReadBatches, ReadLimit, ReadPlan, fetches_to_log_end};
 pub use reason::{LaggingReplica, Reason, UncommittedWrite};

@@ -180,7 +180,7 @@ pub enum ProduceDone {
     Committed(Written),
     /// REQUEST_TIMED_OUT (7): it stays in the log and may still be committed.
     TimedOut(Written),
-    /// Not a result yet: the write expired before its turn. See [`crate::Replica::resume_write`].
+    /// Not a result yet: the write expired before its timeout had started. See [`crate::Replica::resume_write`].
     ExpiredEarly(Written),
     /// NOT_LEADER_OR_FOLLOWER (6): another broker leads, or may have led in between.
     LeadershipLost(Written),

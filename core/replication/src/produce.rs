@@ -21,7 +21,7 @@ use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 /// Extra time for an acks=1 write to be synced. Kafka ignores its timeout, so a client may send 0.
-pub const SYNC_GRACE: Duration = Duration::from_secs(30);
+const SYNC_GRACE: Duration = Duration::from_secs(30);
 
 /// One batch to append.
 #[derive(Debug)]

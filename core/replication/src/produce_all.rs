@@ -7,7 +7,7 @@
 //! one by one. So the outcomes are the same, except that a full disk refuses all of them if one does not fit.
 
 use minikafka_model::batch::BatchHeader;
-use minikafka_model::{LeaderEpoch, Mono, Now, Ticket};
+use minikafka_model::{LeaderEpoch, Mono, Now, Offset, Ticket};
 use minikafka_storage::{LogError, ProducerVerdict};
 
 use crate::effect::Effect;
@@ -67,11 +67,19 @@ impl Replica {
         results
     }
 
-    /// Notes that a waiting write was appended before its turn. With `acks=all` it then ends in
+    /// Notes that the timeout of a waiting write has not started. With `acks=all` it then ends in
     /// [`crate::ProduceDone::ExpiredEarly`] instead of a timeout, which is neither reported nor counted.
-    pub fn mark_early(&mut self, ticket: Ticket) {
+    pub fn mark_early(&mut self, ticket: Ticket, last_offset: Offset) {
         if let Some(leader) = self.online_mut().and_then(|it| it.role.as_leader_mut()) {
-            leader.purgatory.mark_early(ticket);
+            leader.purgatory.mark_early(ticket, last_offset);
+        }
+    }
+
+    /// Gives a waiting write with `acks=all` a later deadline. As in Kafka, the append does not count towards the
+    /// timeout: a slow disk would otherwise fail each attempt after storing it.
+    pub fn postpone_write(&mut self, ticket: Ticket, last_offset: Offset, deadline: Mono) {
+        if let Some(leader) = self.online_mut().and_then(|it| it.role.as_leader_mut()) {
+            leader.purgatory.postpone(ticket, last_offset, deadline);
         }
     }
 

@@ -13,7 +13,7 @@ struct WaitingWrite {
     deadline: Mono,
     /// A write with acks=1 waits only for the leader's sync.
     awaits_sync: bool,
-    /// It was appended before its turn, so its deadline is provisional.
+    /// Its timeout has not started, so its deadline is provisional.
     is_early: bool,
 }
 
@@ -43,10 +43,23 @@ impl Purgatory {
         self.writes.insert(self.writes.len() - later.count(), write);
     }
 
-    pub(crate) fn mark_early(&mut self, ticket: Ticket) {
-        if let Some(write) = self.writes.iter_mut().rev().find(|it| it.ticket == ticket) {
-            write.is_early = !write.awaits_sync;
+    pub(crate) fn mark_early(&mut self, ticket: Ticket, last_offset: Offset) {
+        if let Some(write) = self.awaiting_commit(ticket, last_offset) {
+            write.is_early = true;
         }
+    }
+
+    pub(crate) fn postpone(&mut self, ticket: Ticket, last_offset: Offset, deadline: Mono) {
+        if let Some(write) = self.awaiting_commit(ticket, last_offset) {
+            write.deadline = write.deadline.max(deadline);
+        }
+    }
+
+    fn awaiting_commit(&mut self, ticket: Ticket, last_offset: Offset) -> Option<&mut WaitingWrite> {
+        let first = self.writes.partition_point(|it| it.written.last_offset < last_offset);
+        let candidates =
+            self.writes.range_mut(first..).take_while(|it| it.written.last_offset == last_offset);
+        candidates.filter(|it| !it.awaits_sync).find(|it| it.ticket == ticket)
     }
 
     pub(crate) fn remove(&mut self, ticket: Ticket) {

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use minikafka_model::batch::{CheckRules, CompressionType};
 use minikafka_model::{ErrorCode, TopicPartition, WallMs};
-use minikafka_replication::{Acks, SYNC_GRACE};
-use tokio::time::timeout;
+use minikafka_replication::Acks;
 
 use super::response::ResponseBuilder;
 use super::slot::{Slot, State};
@@ -70,6 +69,8 @@ pub(crate) struct Appends {
     pub(super) slots: Vec<Slot>,
     /// The slots before this one are done.
     next: usize,
+    /// The timeouts of the slots before this one are deferred.
+    deferred: usize,
     acks: Option<Acks>,
     timeout: Duration,
     budget: BatchBudget,
@@ -87,7 +88,7 @@ impl Appends {
     ) -> Appends {
         let size = |slot: &Slot| if let State::Payload(records) = &slot.state { records.len() } else { 0 };
         let budget = BatchBudget::new(slots.iter().map(size).sum());
-        Appends { slots, next: 0, acks, timeout, budget, builder, turn }
+        Appends { slots, next: 0, deferred: 0, acks, timeout, budget, builder, turn }
     }
 
     pub(crate) fn has_response(&self) -> bool {
@@ -100,9 +101,12 @@ impl Appends {
         let offload = offload.clone();
         Ok(Reply::Deferred(Box::pin(async move {
             loop {
+                self.defer_timeouts();
                 if let Pause::Held(at) = pause {
                     self.turn.wait().await;
-                    self.await_epoch_checkpoint(at).await;
+                    // Like Kafka's, this wait has no timeout. If the batch failed, the producer's next one could
+                    // become its first in the log, and the retry would pass for a duplicate.
+                    self.builder.handler.replicas.epoch_checkpointed(at).await;
                     return self.start(&offload);
                 }
                 // Other connections get their turn between two batches.
@@ -115,16 +119,14 @@ impl Appends {
         })))
     }
 
-    /// Fails the next slot if the checkpoint outlasts the timeout, so that a hung disk blocks no connection.
-    async fn await_epoch_checkpoint(&mut self, at: TopicPartition) {
-        let limit = if self.acks == Some(Acks::All) { self.timeout } else { self.timeout + SYNC_GRACE };
-        if timeout(limit, self.builder.handler.replicas.epoch_checkpointed(at)).await.is_err() {
-            let message = format!(
-                "Nothing was written: the leader's disk did not store leader-epoch-checkpoint within {} ms.",
-                limit.as_millis()
-            );
-            self.slots[self.next].state = State::Failed(ErrorCode::RequestTimedOut, Some(message));
+    /// A request's timeout starts after its last append, so the earlier batches must not time out meanwhile.
+    fn defer_timeouts(&mut self) {
+        for slot in &self.slots[self.deferred..self.next] {
+            if let (State::Waiting(delayed), Some(at)) = (&slot.state, slot.at) {
+                self.builder.handler.replicas.defer_timeout(at, delayed);
+            }
         }
+        self.deferred = self.next;
     }
 
     fn append_for_one_slice(&mut self, inline: bool) -> Result<(), Pause> {

@@ -174,8 +174,8 @@ impl ResponseBuilder {
         message.map(|message| message + &silent.unwrap_or_default())
     }
 
-    /// Waits for the in-sync replicas. The connection first polls this in the request's turn, from which the
-    /// `timeout` of a batch that was appended before then counts.
+    /// Waits for the in-sync replicas. The connection first polls this in the request's turn and after its last
+    /// append. The `timeout` of a batch that expires early counts from then.
     pub(super) async fn wait(self, mut slots: Vec<Slot>, timeout: Duration) -> ProduceResponse {
         let deadline = self.handler.clock.mono().after(timeout);
         for slot in &mut slots {
