@@ -76,12 +76,12 @@ impl Supervisor<'_> {
         let Self { cluster, json, .. } = *self;
         let auto_finalize = auto_finalize(args);
         if let Some((key, _)) = auto_finalize
-            && let Some(level) = cluster.raise_level()?
+            && cluster.mark_finalized()?
         {
             minikafka_command::errln!(
-                "note: this data is from an earlier release. It is upgraded to level {level} of \
-                 minikafka.version, which that release cannot open. To keep the level of other copies, start \
-                 them with -X {key}=false"
+                "note: this data is from release 0.2.0 or earlier. It takes the highest level of \
+                 minikafka.version, which that release cannot open. -X {key}=false keeps the level of \
+                 other such directories"
             );
         }
         let mut processes = Vec::new();

@@ -140,6 +140,9 @@ impl ClusterView<'_> {
         if needed <= timeout {
             return None;
         }
+        let routine =
+            leaving.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
+        let cause = if routine && needed <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
         let append_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
         if append_ms > 0 && waits.saturating_sub(append_ms) <= timeout {
             let text = format!(
@@ -149,9 +152,6 @@ impl ClusterView<'_> {
             );
             return Some((cause, text));
         }
-        let routine =
-            leaving.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
-        let cause = if routine && needed <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
         // A slow follower may be removed earlier, depending on when its backlog was written.
         let is_certain = waits > timeout && leaving.iter().all(|it| it.acknowledges_ms.is_none());
         let text = format!(

@@ -40,7 +40,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("quorum", &["model", "storage", "metadata", "control", "raft"]),
     ("log-manager", &["model", "storage", "metadata", "replication"]),
-    ("cluster", &["model", "security", "storage", "metadata", "node"]),
+    ("cluster", &["model", "security", "storage", "node"]),
     ("chaos", &["model", "security", "wire", "storage", "node", "client", "cluster", "history"]),
     (
         "check",

@@ -155,9 +155,9 @@ impl Cluster {
         (!self.credentials.node.is_empty()).then(|| self.data_dir().join(SECURITY))
     }
 
-    /// Records that the cluster takes the highest feature level. Returns that level if the data is older.
-    pub fn raise_level(&self) -> Result<Option<u16>, Error> {
-        self.data.raise_level()
+    /// Records that the cluster takes the highest feature level. Returns whether it had none before.
+    pub fn mark_finalized(&self) -> Result<bool, Error> {
+        self.data.mark_finalized()
     }
 
     /// The settings with which a client connects as the admin. Empty for a plaintext cluster.

@@ -8,7 +8,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, LOCK_FILE};
 use rustix::fs::FlockOperation;
@@ -32,9 +31,9 @@ struct Manifest {
     shape: Shape,
     #[serde(default)]
     secure: bool,
-    /// The highest level of `minikafka.version` that the cluster was created or started with.
+    /// Whether the cluster has taken a level of `minikafka.version`. Release 0.2.0 has none.
     #[serde(default)]
-    level: u16,
+    finalized: bool,
 }
 
 /// Whether the directory holds a secured cluster.
@@ -175,7 +174,7 @@ impl DataDir {
                 break ClusterId(uuid.to_string());
             }
         };
-        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false, level: MAX_LEVEL };
+        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false, finalized: true };
         self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
     }
@@ -193,13 +192,11 @@ impl DataDir {
         Ok(directory)
     }
 
-    /// Records that the cluster takes the highest feature level. Returns that level, unless it was recorded.
-    pub(crate) fn raise_level(&self) -> Result<Option<u16>, Error> {
-        let Some(manifest) = read_manifest(&self.path)?.filter(|it| it.level < MAX_LEVEL) else {
-            return Ok(None);
-        };
-        self.write_manifest(&Manifest { level: MAX_LEVEL, ..manifest })?;
-        Ok(Some(MAX_LEVEL))
+    /// Records that the cluster takes the highest feature level. Returns whether it had none before.
+    pub(crate) fn mark_finalized(&self) -> Result<bool, Error> {
+        let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.finalized) else { return Ok(false) };
+        self.write_manifest(&Manifest { finalized: true, ..manifest })?;
+        Ok(true)
     }
 
     fn write_manifest(&self, manifest: &Manifest) -> Result<(), Error> {
