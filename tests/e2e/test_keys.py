@@ -23,6 +23,11 @@ EXTENSIONS = {
     "host": "subjectAltName=DNS:localhost",
     "ip": "subjectAltName=IP:10.1.1.1",
     "server": "extendedKeyUsage=serverAuth",
+    "any-purpose": "extendedKeyUsage=anyExtendedKeyUsage\nkeyUsage=digitalSignature",
+    "encipher": "keyUsage=keyAgreement",
+    "policies": "certificatePolicies=critical,1.2.3.4",
+    "crl-signer": "basicConstraints=CA:TRUE\nkeyUsage=cRLSign",
+    "team": "basicConstraints=CA:TRUE\nkeyUsage=keyCertSign\nnameConstraints=critical,permitted;DNS:team.test",
     "constrained": "basicConstraints=CA:TRUE\nnameConstraints=critical,permitted;dirName:name\n[name]\nO=other",
 }
 
@@ -60,8 +65,21 @@ def write_stores(s):
         ("under-pinned", "pinned", "leaf"),
         ("under-pinned-v1", "pinned-v1", "leaf"),
         ("server-only", "ca", "server"),
+        ("any-purpose", "ca", "any-purpose"),
+        ("encipher", "ca", "encipher"),
+        ("policies", "ca", "policies"),
+        ("crl-signer", "ca", "crl-signer"),
+        ("crl-root", None, "crl-signer"),
+        ("under-crl-root", "crl-root", "leaf"),
+        ("team", "ca", "team"),
+        ("bob", "ca", "leaf"),
     ]:
         sign(s, name, ca, kind)
+    sign(s, "under-crl-signer", "crl-signer", "leaf", chain=["crl-signer"])
+    sign(s, "in-team", "team", "leaf", subject="a.team.test", chain=["team"])
+    sign(s, "outside-team", "team", "leaf", subject="localhost", chain=["team"])
+    sign(s, "old-intermediate", kind="ca", subject="intermediate", flags="-days -1")
+    sign(s, "renewed-issuer", "intermediate", "leaf", chain=["old-intermediate", "intermediate"])
     sign(s, "v1-in-chain", "intermediate", chain=["intermediate"])
     sign(s, "v1-constrained", "constrained", chain=["constrained"])
     sign(s, "under-v1", "v1", "leaf", chain=["v1"])
@@ -79,7 +97,7 @@ def write_stores(s):
     sign(s, "ip-only", kind="ip", subject="localhost")
     sign(s, "rsa1024", key="-newkey rsa:1024 -nodes")
     s.openssl("x509 -in ca.crt -outform DER -out ca.der")
-    trusted = ["ca", "v1root", "pinned", "pinned-v1", "pinned-expired", "pinned-server"]
+    trusted = ["ca", "v1root", "pinned", "pinned-v1", "pinned-expired", "pinned-server", "crl-root"]
     s.concatenate("trusted.pem", *(f"{name}.crt" for name in trusted))
 
 
@@ -109,6 +127,16 @@ def s(tmp_path_factory):
             "MTLS": ("SSL", required | {"ssl.truststore.location": s / "trusted.pem"}),
             "V1": ("SSL", key_store(s, "v1-server.pem")),
             "IP": ("SSL", key_store(s, "ip-only.pem")),
+            "TEAM": ("SSL", key_store(s, "outside-team.pem")),
+            "ALICE": (
+                "SSL",
+                required
+                | {
+                    "ssl.truststore.type": "PKCS12",
+                    "ssl.truststore.location": s / "alice.p12",
+                    "ssl.truststore.password": PASSWORD,
+                },
+            ),
             "RENEWED": ("SSL", key_store(s, "current.pem")),
         }
         if has("keytool"):
@@ -128,7 +156,19 @@ def s(tmp_path_factory):
 
 @pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])
 @pytest.mark.parametrize(
-    "name", ["v1", "v1-in-chain", "under-v1root", "pinned", "pinned-v1", "sha512", "p521"]
+    "name",
+    [
+        "v1",
+        "v1-in-chain",
+        "under-v1root",
+        "pinned",
+        "pinned-v1",
+        "sha512",
+        "p521",
+        "any-purpose",
+        "in-team",
+        "renewed-issuer",
+    ],
 )
 def test_an_accepted_client_certificate(s, name, protocol):
     succeeds(s, s.java("MTLS") | key_store(s, f"{name}.pem") | {"ssl.protocol": protocol})
@@ -149,6 +189,11 @@ def test_an_accepted_client_certificate(s, name, protocol):
         ("pinned-expired", "expired"),
         ("pinned-server", "a client needs clientAuth"),
         ("server-only", "a client needs clientAuth"),
+        ("encipher", "keyUsage without digitalSignature"),
+        ("under-crl-signer", "keyUsage lacks keyCertSign"),
+        ("under-crl-root", "keyUsage lacks keyCertSign"),
+        ("outside-team", "common name is outside the name constraints"),
+        ("policies", "critical extension that is not supported"),
         ("sha1", "signed with SHA-1; issue it again"),
     ],
 )
@@ -159,6 +204,16 @@ def test_a_refused_client_certificate(s, name, reason):
     wait(
         reason, lambda: reason in (s.node.log() if before.count(reason) >= 5 else s.node.log()[len(before) :])
     )
+
+
+def test_a_restricted_ca_cannot_vouch_for_a_broker_by_its_common_name(s):
+    assert "common name is outside the name constraints" in fails(s, s.java("TEAM"))
+
+
+def test_a_key_in_a_trust_store_does_not_make_its_ca_trusted(s):
+    succeeds(s, s.java("ALICE") | s.key_store("alice"))
+    with logs(s, "not signed by a trusted CA"):
+        fails(s, s.java("ALICE") | key_store(s, "bob.pem"))
 
 
 def test_a_version_1_certificate_works_with_librdkafka(s):

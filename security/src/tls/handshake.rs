@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::certificate::date;
+use super::restrictions::Restriction;
 use crate::stream::Stream;
 
 const READ_BUFFER: usize = 64 << 10;
@@ -141,11 +142,20 @@ fn certificate_problem(problem: &CertificateError) -> String {
             "has an extendedKeyUsage that excludes this use; a client needs clientAuth, a server serverAuth, and a \
              node both".to_owned()
         }
+        CertificateError::Other(other) if other.0.is::<Restriction>() => other.to_string(),
         CertificateError::Other(other) => match other.to_string().as_str() {
             "UnsupportedCertVersion" | "EndEntityUsedAsCa" => {
                 "has an intermediate that is not an X.509 v3 CA; issue that again with CA:TRUE".to_owned()
             }
             "CaUsedAsEndEntity" => "is an untrusted or CA certificate; issue one with CA:FALSE".to_owned(),
+            "UnsupportedCriticalExtension" => {
+                "or its issuer has a critical extension that is not supported, such as certificatePolicies or \
+                 inhibitAnyPolicy; issue it again with that extension not critical".to_owned()
+            }
+            "NameConstraintViolation" => {
+                "has a name that its CA may not certify, or a CA with a constraint on directory names, which is not \
+                 supported (NameConstraintViolation); change the name or the constraint".to_owned()
+            }
             other => format!("is invalid ({other:.60}); issue it again"),
         },
         other => format!("is invalid ({:.60}); issue it again", other.to_string()),

@@ -5,6 +5,7 @@ mod ecdsa;
 mod handshake;
 mod jks;
 mod listener;
+mod restrictions;
 mod settings;
 mod store;
 mod trust;

@@ -11,6 +11,7 @@ use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use x509_parser::prelude::X509Certificate;
 use x509_parser::time::ASN1Time;
 
 use super::certificate::parse;
@@ -305,14 +306,14 @@ fn identity(get: Lookup<'_>, provider: &CryptoProvider) -> Result<Option<Certifi
 fn chain_of(public_key: &[u8], all: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
     let all: Vec<_> = all.iter().filter_map(|der| Some((der, parse(der)?))).collect();
     let mut chain = Vec::new();
-    // After a renewal with the same key, the store may still hold the old certificate.
-    let own = || all.iter().filter(|(_, parsed)| parsed.public_key().raw == public_key);
-    let mut next = own().find(|(_, parsed)| parsed.validity().is_valid()).or_else(|| own().next());
+    // After a renewal, the store may still hold the old certificate or the old issuer.
+    let is_outdated = |(_, parsed): &&(_, X509Certificate<'_>)| !parsed.validity().is_valid();
+    let mut next =
+        all.iter().filter(|(_, parsed)| parsed.public_key().raw == public_key).min_by_key(is_outdated);
     while let Some((der, last)) = next {
         chain.push((*der).clone());
-        next = all
-            .iter()
-            .find(|(der, it)| it.subject().as_raw() == last.issuer().as_raw() && !chain.contains(der));
+        let issuers = all.iter().filter(|(_, it)| it.subject().as_raw() == last.issuer().as_raw());
+        next = issuers.filter(|(der, _)| !chain.contains(der)).min_by_key(is_outdated);
     }
     chain
 }

@@ -52,7 +52,7 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Adds the contents of a file. PEM keys are skipped if `key` is `None`.
+    /// Adds the contents of a file. `key` is `None` for a trust store, whose PEM keys are skipped.
     pub(super) fn add_file(
         &mut self,
         path: &str,
@@ -73,7 +73,7 @@ impl Store {
                 self.keys.push(PrivateKeyDer::Pkcs8(bytes.into()));
                 Ok(())
             }
-            [0x30, 0x80..=0x84, ..] => self.add_pkcs12(&bytes, store),
+            [0x30, 0x80..=0x84, ..] => self.add_pkcs12(&bytes, store, key.is_none()),
             _ => self.add_pem(&bytes, key),
         }
     }
@@ -110,14 +110,22 @@ impl Store {
         Ok(())
     }
 
-    fn add_pkcs12(&mut self, bytes: &[u8], password: &Password) -> Result<(), StoreError> {
+    /// As in Java, a key in a trust store vouches only for its own certificate, and not for its CA.
+    fn add_pkcs12(
+        &mut self,
+        bytes: &[u8],
+        password: &Password,
+        is_trust_store: bool,
+    ) -> Result<(), StoreError> {
         let archive = Pkcs12Archive::from_pkcs12(bytes, &password.text).map_err(|error| match error {
             p12_keystore::error::Error::MacError(_) => StoreError::Password(password.key),
             other => StoreError::Pkcs12(other),
         })?;
         self.keys
             .extend(archive.keys.iter().map(|bag| PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())));
-        self.certificates.extend(archive.certs.iter().map(|bag| bag.cert.as_der().to_vec().into()));
+        let takes_all = !is_trust_store || archive.keys.is_empty();
+        let taken = archive.certs.iter().filter(|bag| takes_all || bag.trusted || bag.local_key_id.is_some());
+        self.certificates.extend(taken.map(|bag| bag.cert.as_der().to_vec().into()));
         Ok(())
     }
 }

@@ -9,10 +9,10 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use x509_parser::prelude::GeneralName;
 
 use super::certificate::parse;
 use super::ecdsa::ALGORITHMS;
+use super::restrictions::common_name_as_host;
 use super::trust::{Peer, Trust};
 use super::version1::Converted;
 
@@ -37,15 +37,11 @@ fn parsable<'a>(leaf: &CertificateDer<'a>) -> CertificateDer<'a> {
 
 fn matches_common_name(leaf: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
     let (Some(leaf), ServerName::DnsName(host)) = (parse(leaf), host) else { return false };
-    let Ok(alternatives) = leaf.subject_alternative_name() else { return false };
-    let mut alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
-    let name =
-        leaf.subject().iter_common_name().last().and_then(|name| name.as_str().ok()).unwrap_or_default();
-    let matches = match (name.strip_prefix("*."), host.as_ref().split_once('.')) {
+    let Some(name) = common_name_as_host(&leaf) else { return false };
+    match (name.strip_prefix("*."), host.as_ref().split_once('.')) {
         (Some(domain), Some((_, parent))) => domain.contains('.') && domain.eq_ignore_ascii_case(parent),
         _ => name.eq_ignore_ascii_case(host.as_ref()),
-    };
-    matches && !alternatives.any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(..)))
+    }
 }
 
 /// The methods that both verifier traits declare.
