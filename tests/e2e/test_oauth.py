@@ -322,6 +322,21 @@ def test_the_subject_is_the_principal_of_a_file_token_and_an_unsigned_one(s):
             assert "AUTHORIZATION_FAILED" in fails(s, config, "topic create denied")
 
 
+def test_an_id_token_stands_in_for_a_missing_access_token(s):
+    s.provider.responses["/id-token"] = 200, {"id_token": s.provider.token()}
+    succeeds(s, client(s, "/id-token"))
+
+
+def test_a_slow_token_endpoint_does_not_count_against_the_broker(s):
+    def respond():
+        time.sleep(4)
+        return {"access_token": s.provider.token()}
+
+    s.provider.responses["/slow"] = 200, respond
+    succeeds(s, client(s, "/slow"), "topic list --timeout 30s")
+    assert s.provider.count("/slow") == 1
+
+
 def test_the_client_explains_a_failure(s):
     p = s.provider
     for response, expected in [

@@ -39,6 +39,13 @@ impl Connector {
         self.open(address, limit).await.map(|(stream, _)| stream)
     }
 
+    /// Waits for the OAuth token, if logins need one. A failure is left for the connection to report.
+    pub(crate) async fn await_token(&self) {
+        if let Some(login) = self.0.login.as_deref() {
+            drop(credential(login).await);
+        }
+    }
+
     /// Also returns when the SASL session must be renewed.
     pub(super) async fn open(
         &self,

@@ -75,6 +75,11 @@ impl Pool {
         Pool { config, connector, backoff, slots: Mutex::default(), next_lane: AtomicU32::new(0) }
     }
 
+    /// See [`Connector::await_token`].
+    pub(crate) async fn await_token(&self) {
+        self.connector.await_token().await;
+    }
+
     /// Allocates a dedicated lane.
     pub(crate) fn own_lane(self: &Arc<Pool>) -> Arc<OwnLane> {
         let number = self.next_lane.fetch_add(1, Ordering::Relaxed);

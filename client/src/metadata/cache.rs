@@ -337,6 +337,10 @@ impl MetadataCache {
         let (connected, others): (Vec<&Address>, Vec<&Address>) =
             self.config.bootstrap_servers.iter().partition(|address| self.pool.has_bootstrap(address));
         for address in connected.into_iter().chain(others).filter(|address| is_new(address)) {
+            if !self.pool.has_bootstrap(address) {
+                // The token endpoint has its own timeouts, and its delay is not the broker's.
+                self.pool.await_token().await;
+            }
             match with_attempt_timeout(self.pool.bootstrap(address)).await {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((address.clone(), reason)),

@@ -92,10 +92,10 @@ impl Jwk {
                 let modulus = integer(&self.n).filter(|it| it.len() >= MIN_MODULUS_BYTES)?;
                 (RSA, PublicKey::Ring(DecodingKey::from_rsa_raw_components(&modulus, &integer(&self.e)?)))
             }
-            ("EC", "P-256") => (&["ES256"][..], PublicKey::Ring(DecodingKey::from_ec_components(x, y).ok()?)),
-            ("EC", "P-384") => (&["ES384"][..], PublicKey::Ring(DecodingKey::from_ec_components(x, y).ok()?)),
+            ("EC", "P-256") => (&["ES256"][..], elliptic_key(x, y, 32)?),
+            ("EC", "P-384") => (&["ES384"][..], elliptic_key(x, y, 48)?),
             ("EC", "P-521") => {
-                let point = [vec![UNCOMPRESSED_POINT], jwt::decode(x)?, jwt::decode(y)?].concat();
+                let point = [vec![UNCOMPRESSED_POINT], coordinate(x, 66)?, coordinate(y, 66)?].concat();
                 let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(&point).ok()?;
                 (&["ES512"][..], PublicKey::P521(Box::new(key)))
             }
@@ -120,14 +120,28 @@ fn integer(text: &str) -> Option<Vec<u8>> {
     Some(jwt::decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
+/// Some providers write a coordinate like any other number, with a byte too few or too many.
+fn coordinate(text: &str, width: usize) -> Option<Vec<u8>> {
+    let digits = integer(text)?;
+    Some([vec![0; width.checked_sub(digits.len())?], digits].concat())
+}
+
+fn elliptic_key(x: &str, y: &str, width: usize) -> Option<PublicKey> {
+    let [x, y] = [coordinate(x, width)?, coordinate(y, width)?].map(jwt::encode);
+    DecodingKey::from_ec_components(&x, &y).ok().map(PublicKey::Ring)
+}
+
 impl Jwks {
     /// The error does not quote the content, in case the URL names a secret by mistake.
     pub(super) fn parse(json: &[u8]) -> Result<Jwks, String> {
-        let document: Document<Jwk> = serde_json::from_slice(json).map_err(|error| {
+        let json = minikafka_model::properties::decode(json);
+        let document: Document<serde_json::Value> = serde_json::from_str(&json).map_err(|error| {
             let (line, column) = (error.line(), error.column());
             format!(r#"expected a JWKS such as {{"keys": [...]}}, at line {line}, column {column}"#)
         })?;
-        Ok(Jwks(document.keys.into_iter().filter_map(Jwk::into_key).collect()))
+        // A malformed key does not invalidate the others (RFC 7517).
+        let keys = document.keys.into_iter().filter_map(|it| serde_json::from_value(it).ok());
+        Ok(Jwks(keys.filter_map(Jwk::into_key).collect()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -160,5 +174,34 @@ impl Jwks {
             return Err(TokenError::UnknownKey { key: name(), url: url.to_owned() });
         }
         keys.any(|key| key.key.has_signed(token)).then_some(()).ok_or_else(|| TokenError::Signature(name()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use p256::ecdsa::signature::Signer;
+    use p256::ecdsa::{Signature, SigningKey};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_key_set_is_read_as_providers_and_editors_write_it() {
+        let with_point = |seed: u16| {
+            let key = SigningKey::from_slice(&[&[1; 30][..], &seed.to_be_bytes()].concat()).unwrap();
+            let point = key.verifying_key().to_sec1_bytes();
+            (key, point)
+        };
+        let (key, point) = (0..).map(with_point).find(|(_, point)| point[1] == 0).unwrap();
+        let (short_x, long_y) = (jwt::encode(&point[2..33]), jwt::encode([&[0], &point[33..]].concat()));
+        let keys = json!({"keys": [{"kty": "EC", "kid": 7}, {"kty": "EC", "crv": "P-256", "x": short_x, "y": long_y}]});
+        let signed = format!("{}.{}", jwt::encode(r#"{"alg":"ES256"}"#), jwt::encode("{}"));
+        let signature: Signature = key.sign(signed.as_bytes());
+        let token = format!("{signed}.{}", jwt::encode(signature.to_bytes()));
+        let with_mark = format!("\u{feff}{keys}");
+        let utf16: Vec<u8> = with_mark.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [keys.to_string().as_bytes(), with_mark.as_bytes(), &utf16] {
+            assert_eq!(Jwks::parse(file).unwrap().verify(&Jwt::parse(&token).unwrap(), "url"), Ok(()));
+        }
     }
 }

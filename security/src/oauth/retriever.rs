@@ -1,10 +1,11 @@
 //! Gets a client's token: with the client credentials grant (RFC 6749), from a file, or unsigned.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 use super::Settings;
 use super::endpoint::{Endpoint, Form};
@@ -18,6 +19,8 @@ use crate::secret::Secret;
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The least time between two requests to the endpoint. It also paces the connections of a refused client.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+/// How long logins wait for a renewal while the old token is still valid.
+const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 /// A longer lifetime counts as this.
 const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// Brokers do not read larger SASL messages.
@@ -26,17 +29,18 @@ const MAX_TOKEN_BYTES: usize = 64 << 10;
 /// The source of tokens for all connections of a client.
 ///
 /// A token is used for half of its lifetime, so that a session that starts with it lasts for the other half.
-/// It is used for longer only while the endpoint fails.
+/// It is used for longer only while the endpoint fails or is slow. A request to the endpoint has its own task, so
+/// it goes on when a login stops waiting.
 #[derive(Debug)]
 pub struct TokenRetriever {
     source: Source,
     extensions: Vec<(String, String)>,
-    cache: Mutex<Cache>,
+    cache: watch::Sender<Cache>,
 }
 
 #[derive(Debug)]
 enum Source {
-    ClientCredentials(Endpoint, Form),
+    ClientCredentials(Arc<(Endpoint, Form)>),
     /// Another program renews the file, so it is read for each login.
     File(Endpoint),
     Unsecured(UnsecuredLogin),
@@ -48,11 +52,47 @@ struct Cache {
     token: Option<(Secret, Instant)>,
     failure: Option<EndpointError>,
     next_request: Option<Instant>,
+    /// When the request in progress started.
+    renewing_since: Option<Instant>,
+}
+
+impl Cache {
+    fn valid_token(&self) -> Option<&Secret> {
+        self.token.as_ref().filter(|(_, expiry)| Instant::now() < *expiry).map(|(token, _)| token)
+    }
+
+    fn store(&mut self, started: Instant, response: Result<(Secret, Duration), EndpointError>) {
+        match response {
+            Ok((token, lifetime)) => {
+                self.token = Some((token, started + lifetime));
+                self.failure = None;
+                self.next_request = Some(started + MIN_REQUEST_INTERVAL.max(lifetime / 2));
+            }
+            Err(error) => {
+                if self.token.is_some() && self.failure.is_none() {
+                    tracing::warn!("cannot renew the OAuth token: {error}");
+                }
+                self.failure = Some(error);
+                self.next_request = Some(Instant::now() + MIN_REQUEST_INTERVAL);
+            }
+        }
+    }
+}
+
+/// Ends a renewal, also if its task is dropped with its runtime.
+struct Renewal(watch::Sender<Cache>);
+
+impl Drop for Renewal {
+    fn drop(&mut self) {
+        self.0.send_modify(|cache| cache.renewing_since = None);
+    }
 }
 
 #[derive(Deserialize)]
 struct TokenResponse {
-    access_token: String,
+    access_token: Option<String>,
+    /// As in Kafka, it stands in for a missing access token.
+    id_token: Option<String>,
     /// Some providers send it as a string.
     #[serde(default)]
     expires_in: serde_json::Value,
@@ -83,7 +123,7 @@ impl TokenRetriever {
         Ok(TokenRetriever {
             source,
             extensions: extensions.collect::<Result<_, _>>()?,
-            cache: Mutex::default(),
+            cache: watch::Sender::default(),
         })
     }
 
@@ -93,7 +133,7 @@ impl TokenRetriever {
     /// The endpoint has failed, and there is no earlier token that is still valid.
     pub async fn initial_response(&self) -> Result<Secret, EndpointError> {
         let token = match &self.source {
-            Source::ClientCredentials(endpoint, form) => self.cached(endpoint, form).await?,
+            Source::ClientCredentials(source) => self.cached(source).await?,
             Source::File(endpoint) => {
                 checked(endpoint, String::from_utf8_lossy(&endpoint.read(None).await?).trim())?
             }
@@ -103,32 +143,49 @@ impl TokenRetriever {
     }
 
     /// Makes a later login ask for a new token, because a broker has refused this one.
+    #[allow(clippy::unused_async, reason = "the signature is released")]
     pub async fn expire(&self) {
-        let (mut cache, soon) = (self.cache.lock().await, Instant::now() + MIN_REQUEST_INTERVAL);
-        cache.next_request = cache.next_request.min(Some(soon));
+        let soon = Instant::now() + MIN_REQUEST_INTERVAL;
+        self.cache.send_modify(|cache| cache.next_request = cache.next_request.min(Some(soon)));
     }
 
-    async fn cached(&self, endpoint: &Endpoint, form: &Form) -> Result<Secret, EndpointError> {
-        let (mut cache, started) = (self.cache.lock().await, Instant::now());
-        if cache.next_request.is_none_or(|due| due <= started) {
-            match request(endpoint, form).await {
-                Ok((token, lifetime)) => {
-                    let next_request = Some(started + MIN_REQUEST_INTERVAL.max(lifetime / 2));
-                    *cache = Cache { token: Some((token, started + lifetime)), failure: None, next_request };
-                }
-                Err(error) => {
-                    if cache.token.is_some() && cache.failure.is_none() {
-                        tracing::warn!("cannot renew the OAuth token: {error}");
-                    }
-                    cache.failure = Some(error);
-                    cache.next_request = Some(Instant::now() + MIN_REQUEST_INTERVAL);
-                }
-            }
+    async fn cached(&self, source: &Arc<(Endpoint, Form)>) -> Result<Secret, EndpointError> {
+        self.renew_if_due(source);
+        let mut cache = self.cache.subscribe();
+        let is_done = |cache: &Cache| cache.renewing_since.is_none();
+        let since = cache.borrow().renewing_since;
+        if let Some(since) = since {
+            drop(timeout_at(since + RENEWAL_WAIT, cache.wait_for(is_done)).await);
         }
+        if let Some(token) = cache.borrow().valid_token() {
+            return Ok(token.clone());
+        }
+        drop(cache.wait_for(is_done).await);
+        let cache = cache.borrow();
         match (&cache.token, &cache.failure) {
+            (_, Some(failure)) => Err(failure.clone()),
             (Some((token, _)), None) => Ok(token.clone()),
-            (Some((token, expiry)), Some(_)) if Instant::now() < *expiry => Ok(token.clone()),
-            (_, failure) => Err(failure.clone().expect("a request leaves a token or a failure")),
+            (None, None) => Err(source.0.error("the request was cancelled", true)),
+        }
+    }
+
+    fn renew_if_due(&self, source: &Arc<(Endpoint, Form)>) {
+        let now = Instant::now();
+        let starts = self.cache.send_if_modified(|cache| {
+            let is_due = cache.renewing_since.is_none() && cache.next_request.is_none_or(|due| due <= now);
+            if is_due {
+                cache.renewing_since = Some(now);
+            }
+            is_due
+        });
+        if starts {
+            let renewal = Renewal(self.cache.clone());
+            let source = Arc::clone(source);
+            tokio::spawn(async move {
+                let response = request(&source.0, &source.1).await;
+                renewal.0.send_modify(|cache| cache.store(now, response));
+                drop(renewal);
+            });
         }
     }
 }
@@ -169,18 +226,19 @@ fn endpoint_source(url: &str, get: Settings<'_>, module: Option<&LoginModule>) -
         .extend_pairs(scope.map(|scope| ("scope", scope)))
         .finish();
     let (user, password) = (credential("id", "clientId")?, credential("secret", "clientSecret")?);
-    Ok(Source::ClientCredentials(endpoint, Form { user, password: Secret::new(password), body }))
+    Ok(Source::ClientCredentials(Arc::new((endpoint, Form { user, password: Secret::new(password), body }))))
 }
 
 /// Returns a new token and its lifetime, which is zero if neither the response nor the token states it.
 async fn request(endpoint: &Endpoint, form: &Form) -> Result<(Secret, Duration), EndpointError> {
-    let TokenResponse { access_token, expires_in } =
-        serde_json::from_slice(&endpoint.read(Some(form)).await?)
-            .map_err(|_| endpoint.error("the response is not JSON with an access_token", false))?;
-    // A relative time does not depend on this machine's clock.
+    let malformed = || endpoint.error("the response is not JSON with an access_token", false);
+    let TokenResponse { access_token, id_token, expires_in } =
+        serde_json::from_slice(&endpoint.read(Some(form)).await?).map_err(|_| malformed())?;
+    let access_token = access_token.or(id_token).ok_or_else(malformed)?;
     let stated = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok()).map(Duration::from_secs);
     let claimed = || Some(Jwt::parse(&access_token).ok()?.time("exp").ok()??.saturating_sub(jwt::now()));
-    let lifetime = stated.or_else(claimed).unwrap_or_default().min(MAX_LIFETIME);
+    // Brokers go by the claim, whatever the response states.
+    let lifetime = stated.into_iter().chain(claimed()).min().unwrap_or_default().min(MAX_LIFETIME);
     Ok((checked(endpoint, &access_token)?, lifetime))
 }
 
@@ -197,7 +255,6 @@ fn checked(endpoint: &Endpoint, token: &str) -> Result<Secret, EndpointError> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -213,6 +270,8 @@ mod tests {
     struct Provider {
         requests: AtomicU32,
         is_down: AtomicBool,
+        /// Responses wait while a test holds this.
+        gate: tokio::sync::Mutex<()>,
     }
 
     impl Provider {
@@ -223,6 +282,7 @@ mod tests {
                     request.push(stream.read_u8().await.unwrap());
                 }
                 let number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
+                drop(self.gate.lock().await);
                 let status = if self.is_down.load(Ordering::Relaxed) { 503 } else { 200 };
                 let body = format!(r#"{{"access_token": "{number}", "expires_in": 36000}}"#);
                 stream.write_all(format!("HTTP/1.0 {status} \r\n\r\n{body}").as_bytes()).await.unwrap();
@@ -255,6 +315,37 @@ mod tests {
         assert_eq!(token_after(HOUR, &retriever).await, Ok(2));
         retriever.expire().await;
         assert_eq!(token_after(MIN_REQUEST_INTERVAL, &retriever).await, Ok(3));
+    }
+
+    #[tokio::test]
+    async fn the_claim_limits_a_longer_stated_lifetime() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint::parse(URL, &format!("http://{}", listener.local_addr().unwrap()), &|_| None);
+        let claims = format!(r#"{{"exp": {}}}"#, (jwt::now() + HOUR).as_secs());
+        let token = format!("{}.{}.x", jwt::encode(r#"{"alg":"ES256"}"#), jwt::encode(claims));
+        tokio::spawn(async move {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !request.ends_with(b"the form") {
+                request.push(stream.read_u8().await.unwrap());
+            }
+            let body = format!(r#"{{"access_token": "{token}", "expires_in": 36000}}"#);
+            stream.write_all(format!("HTTP/1.0 200 \r\n\r\n{body}").as_bytes()).await.unwrap();
+        });
+        let form = Form { user: String::new(), password: Secret::new(""), body: "the form".to_owned() };
+        let (_, lifetime) = request(&endpoint.unwrap(), &form).await.unwrap();
+        assert!((HOUR / 2..=HOUR).contains(&lifetime), "{lifetime:?}");
+    }
+
+    #[tokio::test]
+    async fn a_valid_token_is_used_while_its_renewal_hangs() {
+        let (provider, retriever) = start().await;
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(1));
+        let gate = provider.gate.lock().await;
+        assert_eq!(token_after(6 * HOUR, &retriever).await, Ok(1));
+        drop(gate);
+        drop(retriever.cache.subscribe().wait_for(|it| it.renewing_since.is_none()).await);
+        assert_eq!(token_after(Duration::ZERO, &retriever).await, Ok(2));
+        assert_eq!(provider.requests.load(Ordering::Relaxed), 2);
     }
 
     #[tokio::test]

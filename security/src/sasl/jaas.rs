@@ -95,7 +95,7 @@ pub(super) fn tokenize(mut text: &str, as_java: bool) -> Option<Vec<Token>> {
                 quoted(rest, first, as_java).map(|(value, rest)| (Some(Token::Text(value)), rest))?
             }
             '/' if rest.starts_with('*') => (None, rest.split_once("*/")?.1),
-            '/' if rest.starts_with('/') => (None, rest.split_once('\n').unwrap_or_default().1),
+            '/' if rest.starts_with('/') => (None, rest.split_once(['\n', '\r']).unwrap_or_default().1),
             // A line continuation is left over when the value comes from an environment variable.
             _ if first.is_whitespace() || first == '\\' => (None, rest),
             _ => {
@@ -154,6 +154,14 @@ mod tests {
         let users = LoginModule::parse("key", &text).expect("valid").users();
         let users: Vec<_> = users.iter().map(|(user, password)| (&**user, password.expose())).collect();
         assert_eq!(users, [("b", "\"\\"), ("é", "p;=\"")]);
+    }
+
+    #[test]
+    fn a_comment_ends_with_any_line_end() {
+        for end in ["\n", "\r", "\r\n"] {
+            let text = format!("{} required // comment{end}user_a=b;", MODULES[0]);
+            assert_eq!(LoginModule::parse("key", &text).expect("valid").users().len(), 1);
+        }
     }
 
     #[test]
