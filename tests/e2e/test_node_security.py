@@ -188,7 +188,7 @@ def grpc(address, method, tls):
 def request(address, method, path, token=None, body="?", tls=None):
     headers = {"Content-Type": "application/json"}
     if token is not None:
-        headers |= {"Authorization": f"Bearer {token}", "X-Minikafka-Key": token}
+        headers |= {"Authorization": f"Bearer {token}"}
     head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     text = f"{method} {path} HTTP/1.1\r\nHost: {address}\r\n{head}Content-Length: {len(body)}\r\n\r\n{body}"
     with (

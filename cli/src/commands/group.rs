@@ -180,7 +180,8 @@ async fn describe(admin: &Admin, id: &str, output: Output) -> Outcome {
     let (group, _) = description(admin, id).await.map_err(|error| failure(id, error))?;
     let Description { state, protocol, coordinator, .. } = &group;
     let mut parts = vec![format!(
-        "Group {id}: {state}, {protocol} protocol, coordinator {coordinator}, lag {}",
+        "Group {}: {state}, {protocol} protocol, coordinator {coordinator}, lag {}",
+        minikafka_command::printable(id),
         cell(group.lag)
     )];
     if !group.members.is_empty() {

@@ -49,7 +49,10 @@ impl Guard {
         if is_change && !self.access.lab {
             return Err(Error::NoLab);
         }
-        let sent = get(LAB_KEY_HEADER).unwrap_or_default().as_bytes();
+        let bearer = get("authorization")
+            .and_then(|it| it.split_once(' '))
+            .filter(|it| it.0.eq_ignore_ascii_case("bearer"));
+        let sent = get(LAB_KEY_HEADER).or(bearer.map(|it| it.1.trim())).unwrap_or_default().as_bytes();
         if (is_change || self.access.records_need_key)
             && !self.key.as_ref().is_some_and(|key| key.matches(sent))
         {
