@@ -11,7 +11,7 @@ use minikafka_node::{Clock, FaultKind};
 use minikafka_proto::cluster::{HeartbeatRequest, Listener, RegisterBrokerRequest};
 use minikafka_replication::{
     BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
-    ShutDown,
+    Replaced, ShutDown,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
@@ -254,6 +254,10 @@ impl LifecycleManager {
     /// Completes once this process has seen its own registration. Only the metadata loader may wait on it.
     pub(crate) async fn sees_itself(&self) {
         self.seen.notified().await;
+    }
+
+    pub(crate) fn check_not_replaced(&self, image: &Image) -> Result<(), Replaced> {
+        self.core.borrow().check_not_replaced(image.broker(self.me).map(|it| it.epoch))
     }
 
     /// Records the applied offset. Returns whether the image contains this process's registration.

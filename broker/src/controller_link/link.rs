@@ -12,7 +12,7 @@ use super::alter_partition;
 use super::controllers::Controllers;
 use super::forwarder::{ForwardQueue, forward_all};
 use super::lifecycle::{LifecycleEnd, LifecycleManager, LifecycleOutputs, Registration};
-use super::metadata_loader::MetadataLoader;
+use super::metadata_loader::{LoadError, MetadataLoader};
 use super::producer_ids::{ProducerIds, fetch_blocks};
 use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
@@ -152,8 +152,11 @@ async fn run(
     );
     spawn_local(loader.confirmations());
     let loader = spawn_local(async move {
-        let why = loader.follow().await.to_string();
-        tracing::error!("cannot load the cluster metadata: {why}");
+        let why = match loader.follow().await {
+            LoadError::Replaced(replaced) => replaced.to_string(),
+            error => format!("cannot load the cluster metadata: {error}"),
+        };
+        tracing::error!("{why}");
         broken.send_replace(Some(why));
     });
     while let Some(command) = commands.recv().await {

@@ -62,6 +62,8 @@ pub(crate) struct MetadataLoader {
 pub(crate) enum LoadError {
     #[error(transparent)]
     WentBack(#[from] MetadataWentBack),
+    #[error(transparent)]
+    Replaced(#[from] minikafka_replication::Replaced),
     #[error("the metadata cannot be applied: {0}")]
     Apply(#[from] minikafka_metadata::ApplyError),
     #[error("a metadata entry cannot be read: {0}")]
@@ -73,7 +75,7 @@ pub(crate) enum LoadError {
     #[error(
         "the cluster metadata went backwards or diverged: this broker has applied it up to offset {applied}, \
          but {evidence}. The broker applied none of it and deleted nothing. Restore the controllers' \
-         metadata, or see \"lost quorum\" in docs/operations.md"
+         latest metadata, or see \"lost quorum\" in docs/operations.md"
     )]
     Diverged { applied: MetadataOffset, evidence: String },
 }
@@ -224,6 +226,8 @@ impl MetadataLoader {
             Some(Body::Entry(entry)) => self.entry(&entry).await,
             Some(Body::Snapshot(piece)) => self.snapshot_piece(&piece, snapshot).await,
             Some(Body::Progress(progress)) => {
+                // The registration response may have arrived after the successor's record.
+                self.lifecycle.check_not_replaced(&self.image)?;
                 self.committed = Some(MetadataOffset(progress.committed));
                 if self.logs_open && self.image.offset() >= self.committed {
                     self.publisher.mark_current(self.clock.mono());
@@ -293,7 +297,8 @@ impl MetadataLoader {
         Ok(self.applied(delta).await?)
     }
 
-    async fn applied(&mut self, delta: Delta) -> Result<(), MetadataWentBack> {
+    async fn applied(&mut self, delta: Delta) -> Result<(), LoadError> {
+        self.lifecycle.check_not_replaced(&self.image)?;
         if self.logs_open {
             self.apply_to_replicas(Some(delta)).await?;
         } else {

@@ -194,9 +194,7 @@ impl Broker {
             () = self.replicas.wait_for_directory_failure() => {
                 "the log directory is offline and the broker has no other".to_owned()
             }
-            Ok(why) = broken.wait_for(Option::is_some) => {
-                format!("cannot load the cluster metadata: {}", why.as_deref().unwrap_or_default())
-            }
+            Ok(why) = broken.wait_for(Option::is_some) => why.clone().unwrap_or_default(),
             Ok(failed) = listeners.wait_for(|it| matches!(it, ListenerState::Failed(_))) => match &*failed {
                 ListenerState::Failed(why) => why.clone(),
                 ListenerState::Closed | ListenerState::Open => String::new(),

@@ -88,7 +88,7 @@ pub use isr::{Isr, IsrState};
 pub use leader_session::{LeaderSession, Served, SessionError, SessionRequest};
 pub use lifecycle::{
     BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
-    ShutDown,
+    Replaced, ShutDown,
 };
 pub use list_offsets::{EpochEndResult, ListOffsetsResult, OffsetLookup, OffsetSpec};
 pub use metadata::{BrokerMetadata, Brokers, PartitionMetadata, Recovery, brokers_of};

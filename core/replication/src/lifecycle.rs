@@ -66,6 +66,17 @@ pub struct OwnRegistration {
     pub fenced: bool,
 }
 
+/// Another process has registered with this broker's id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "another process has registered with this node.id (broker epoch {successor}; this one had {own}), so this \
+     one exits. Its logs are kept. Start it again only if the other has stopped"
+)]
+pub struct Replaced {
+    own: BrokerEpoch,
+    successor: BrokerEpoch,
+}
+
 /// The reason why a shutdown can proceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutDown {
@@ -182,6 +193,22 @@ impl BrokerLifecycle {
     /// role, because older metadata describes a previous incarnation (KAFKA-10527).
     pub fn sees_itself(&self) -> bool {
         matches!((self.phase, self.own), (Phase::Registered(epoch), Some(own)) if own.broker_epoch == epoch)
+    }
+
+    /// Checks the registration in committed metadata, before the replicas act on it. Otherwise:
+    ///
+    /// 1. Broker 1 freezes and is fenced. A replacement registers, and is elected.
+    /// 2. The old process wakes up, reads that broker 1 leads, and acknowledges writes that nobody else has.
+    ///
+    /// STALE_BROKER_EPOCH in a heartbeat proves nothing: a deposed controller may not know this registration.
+    ///
+    /// # Errors
+    /// The broker must exit without applying the metadata.
+    pub fn check_not_replaced(&self, registered: Option<BrokerEpoch>) -> Result<(), Replaced> {
+        match self.broker_epoch().zip(registered) {
+            Some((own, successor)) if successor > own => Err(Replaced { own, successor }),
+            _ => Ok(()),
+        }
     }
 
     /// When [`BrokerLifecycle::tick`] has something to do.

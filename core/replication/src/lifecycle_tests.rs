@@ -133,3 +133,12 @@ fn an_unregistered_broker_exits_immediately() {
     it.lifecycle.shut_down(at(5), &mut it.out);
     assert_eq!(it.took(), [LifecycleEffect::ShutDownNow(ShutDown::NotRegistered)]);
 }
+
+#[test]
+fn only_a_later_registration_replaces_the_broker() {
+    assert_eq!(Fixture::new().lifecycle.check_not_replaced(Some(EPOCH)), Ok(()), "it is its predecessor's");
+    let it = Fixture::unfenced();
+    for (registered, is_replaced) in [(None, false), (Some(16), false), (Some(17), false), (Some(18), true)] {
+        assert_eq!(it.lifecycle.check_not_replaced(registered.map(BrokerEpoch)).is_err(), is_replaced);
+    }
+}

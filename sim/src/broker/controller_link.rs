@@ -259,6 +259,11 @@ impl Broker {
     }
 
     fn image_changed(&mut self, delta: &Delta) {
+        if let Err(replaced) =
+            self.lifecycle.check_not_replaced(self.image.broker(self.id).map(|it| it.epoch))
+        {
+            return self.cx.exit(replaced);
+        }
         if self.link.logs_open && self.link.held_at.is_none() {
             self.apply_to_logs(delta);
         }
