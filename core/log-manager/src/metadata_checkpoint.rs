@@ -14,8 +14,10 @@ const MAX_BYTES: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the metadata went backwards: this broker had applied offset {applied}, but the controllers have lost that \
-     history (they registered it at offset {registered}). No log was changed. Restore the controllers' data, or \
-     delete {} to accept their metadata; logs of unknown topics are then renamed to *-stray",
+     history (they registered it at offset {registered}). No log was changed. Restore the controllers' latest \
+     data. To accept the loss instead, first force a recovery of the controllers (\"lost quorum\" in \
+     docs/operations.md): without it, producer ids are used again and acknowledged writes are dropped. Then delete \
+     {} and .kafka_cleanshutdown beside it. Logs of unknown topics are then renamed to *-stray",
     path.display()
 )]
 pub struct MetadataWentBack {

@@ -121,8 +121,8 @@ pub enum ConfigError {
     /// The voters in the log differ from the configured voters.
     #[error(
         "controller.quorum.voters is {configured:?}, but this metadata log belongs to the voters \
-         {founded:?}: voters are \
-         static, restore the setting or start with an empty directory on all controllers"
+         {founded:?}. The voters cannot change, so restore the setting. Emptying the controllers' directories would \
+         start a new cluster, without any topic"
     )]
     OtherVoters {
         /// Ids of `controller.quorum.voters`.
