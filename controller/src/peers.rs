@@ -58,8 +58,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Starts one task for each peer on the current runtime. `endpoints` are `host:port`, resolved again at
-    /// every attempt.
+    /// Starts one task for each peer on the current runtime. `endpoints` are `host:port`.
     pub(crate) fn start(
         identity: &Identity,
         endpoints: &BTreeMap<ControllerId, String>,

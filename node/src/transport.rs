@@ -17,6 +17,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
+use crate::dialer::Dialer;
 use crate::net::{Listener, host_port};
 use crate::warning_limiter::WarningLimiter;
 
@@ -36,7 +37,10 @@ const VERSION_1: &str = "is X.509 v1, which cannot identify a node; issue it aga
 
 /// Secures the connections to and from one kind of listener. The default is plaintext.
 #[derive(Clone, Default)]
-pub struct Transport(Option<Arc<MutualTls>>);
+pub struct Transport {
+    mutual: Option<Arc<MutualTls>>,
+    dialer: Arc<Dialer>,
+}
 
 struct MutualTls {
     stores: Arc<ListenerTls>,
@@ -77,22 +81,27 @@ impl Transport {
             warnings: WarningLimiter::new(MAX_LOGGED_FAILURES, 1),
         };
         mutual.server().and(mutual.client())?;
-        Ok(Self(Some(Arc::new(mutual))))
+        Ok(Self { mutual: Some(Arc::new(mutual)), dialer: Arc::default() })
+    }
+
+    /// What this transport has learned about the addresses of other nodes.
+    pub fn dialer(&self) -> &Dialer {
+        &self.dialer
     }
 
     /// The key store and trust store, unless this is plaintext.
     pub fn stores(&self) -> Option<Arc<ListenerTls>> {
-        self.0.as_ref().map(|mutual| Arc::clone(&mutual.stores))
+        self.mutual.as_ref().map(|mutual| Arc::clone(&mutual.stores))
     }
 
     /// Whether peers are authenticated.
     pub fn is_secure(&self) -> bool {
-        self.0.is_some()
+        self.mutual.is_some()
     }
 
     /// Authenticates a new connection to the node at `host`. The caller limits the time.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
-        let Some(mutual) = &self.0 else { return Ok(Stream::Plain(socket)) };
+        let Some(mutual) = &self.mutual else { return Ok(Stream::Plain(socket)) };
         let (host, port) = (host.trim_matches(['[', ']']), socket.peer_addr()?.port());
         let handshake = async { mutual.require_node(tls::connect(mutual.client()?, host, socket).await?) };
         handshake.await.map_err(|error| {
@@ -104,7 +113,7 @@ impl Transport {
     /// Authenticates an incoming connection, or logs why it is refused. The time and the number of
     /// unfinished handshakes are limited.
     pub async fn accept(&self, socket: TcpStream, peer: SocketAddr) -> Option<Stream> {
-        let Some(mutual) = &self.0 else { return Some(Stream::Plain(socket)) };
+        let Some(mutual) = &self.mutual else { return Some(Stream::Plain(socket)) };
         let handshake = async {
             // A port probe closes without sending anything, which is not worth a warning.
             socket.peek(&mut [0]).await.ok().filter(|length| *length > 0)?;
@@ -130,7 +139,7 @@ impl Transport {
 
     /// Distinguishes gRPC from the Kafka protocol on a listener that serves both. It consumes no bytes.
     pub async fn is_grpc(&self, socket: &TcpStream, peer: SocketAddr) -> io::Result<bool> {
-        let Some(mutual) = &self.0 else { return peek_protocol(socket, false).await };
+        let Some(mutual) = &self.mutual else { return peek_protocol(socket, false).await };
         let detected = mutual.pending.run(peer.ip(), peek_protocol(socket, true)).await;
         detected.map_err(|abandoned| io::Error::other(abandoned.to_string()))?
     }

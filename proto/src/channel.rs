@@ -1,17 +1,20 @@
 //! Runs tonic's clients and servers over a [`Transport`].
 
 use std::error::Error;
+use std::future::ready;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use minikafka_node::Transport;
 use minikafka_security::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, ServiceExt, service_fn};
@@ -33,6 +36,8 @@ fn root_cause(error: &dyn Error) -> String {
 }
 
 /// Connects to another node. The endpoint's scheme is `http` whatever the transport.
+///
+/// `limit` is for the connection and its handshake, and grows after timeouts. The look-up has its own.
 pub async fn connect(
     endpoint: Endpoint,
     transport: &Transport,
@@ -53,25 +58,42 @@ pub async fn connect_with<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
         let (transport, wrap) = (transport.clone(), wrap.clone());
         Box::pin(async move { open(uri, &transport, limit).await.map(wrap).map(TokioIo::new) })
     });
-    // The endpoint's own timeout applies when the channel reconnects.
-    let endpoint = endpoint.connect_timeout(limit);
-    let connected = tokio::time::timeout(limit, endpoint.connect_with_connector(connector)).await;
-    connected.map_err(|_| ConnectError::TimedOut(limit))?.map_err(ConnectError::Failed)
+    endpoint.connect_with_connector(connector).await.map_err(ConnectError::Failed)
 }
 
 /// Connects to another node for a caller that speaks HTTP/2 itself. The error is its innermost cause.
 pub async fn connect_stream(address: &str, transport: &Transport, limit: Duration) -> Result<Stream, String> {
     let uri = format!("http://{address}").parse().map_err(|error| format!("invalid address: {error}"))?;
-    let opened = tokio::time::timeout(limit, open(uri, transport, limit)).await;
-    opened.map_err(|_| ConnectError::TimedOut(limit).to_string())?.map_err(|error| root_cause(&*error))
+    open(uri, transport, limit).await.map_err(|error| root_cause(&*error))
 }
 
-async fn open(uri: Uri, transport: &Transport, limit: Duration) -> Result<Stream, BoxError> {
-    let mut tcp = HttpConnector::new();
+async fn open(uri: Uri, transport: &Transport, initial_limit: Duration) -> Result<Stream, BoxError> {
+    let dialer = transport.dialer();
+    let address = uri.authority().map_or("", |it| it.as_str());
+    let resolved = dialer.resolve(address).await?;
+    let limit = dialer.time_limit(address, initial_limit);
+    let mut tcp = HttpConnector::new_with_resolver(service_fn(move |_: Name| {
+        ready(io::Result::Ok(resolved.clone().into_iter()))
+    }));
     tcp.set_nodelay(true);
+    // The connector divides this among the addresses.
     tcp.set_connect_timeout(Some(limit));
-    let socket = tcp.oneshot(uri.clone()).await?.into_inner();
-    Ok(transport.connect(uri.host().unwrap_or_default(), socket).await?)
+    let started = Instant::now();
+    let connecting = async {
+        let socket = tcp.oneshot(uri.clone()).await?.into_inner();
+        Ok::<_, BoxError>(transport.connect(uri.host().unwrap_or_default(), socket).await?)
+    };
+    match timeout(limit, connecting).await {
+        Ok(Ok(stream)) => {
+            dialer.connected(address);
+            Ok(stream)
+        }
+        Ok(Err(error)) if started.elapsed() < limit => Err(error),
+        Ok(Err(_)) | Err(_) => {
+            dialer.timed_out(address, limit);
+            Err(ConnectError::TimedOut(limit).into())
+        }
+    }
 }
 
 /// Adapts the connections that [`Transport::accept`] has authenticated to tonic's server.

@@ -306,10 +306,14 @@ where
         return Err("no address is known".to_owned());
     }
     let transport = if matches!(node, Node::Broker(_)) { &security.brokers } else { &security.controllers };
-    let tries = select_ok(addresses.into_iter().map(|address| Box::pin(call_at(address, transport, call))));
+    let tries =
+        select_ok(addresses.iter().map(|address| Box::pin(call_at(address.clone(), transport, call))));
     match tokio::time::timeout(DIAGNOSTICS_TIMEOUT, tries).await {
         Ok(answered) => answered.map(|(response, _)| response),
-        Err(_) => Err(format!("no response within {DIAGNOSTICS_TIMEOUT:?}")),
+        Err(_) => Err(match addresses.iter().find_map(|it| transport.dialer().problem(it)) {
+            Some(problem) => problem.to_string(),
+            None => format!("no response within {DIAGNOSTICS_TIMEOUT:?}"),
+        }),
     }
 }
 
@@ -321,9 +325,11 @@ where
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
     let connected = crate::channel::connect(endpoint, transport, DIAGNOSTICS_TIMEOUT).await;
-    let channel = connected.map_err(|error| match transport.is_secure() {
-        true => format!("cannot connect to {address}: {error}"),
-        false => format!("cannot connect to {address}"),
+    let channel = connected.map_err(|error| {
+        match transport.is_secure() || transport.dialer().problem(&address).is_some() {
+            true => format!("cannot connect to {address}: {error}"),
+            false => format!("cannot connect to {address}"),
+        }
     })?;
     // With the default limit of 4 MiB a node with a large trace would look silent.
     let response = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;

@@ -1,5 +1,5 @@
-//! Finds the active controller and keeps a connection to it. Host names are resolved on every attempt, and an
-//! inactive controller redirects to the active one.
+//! Finds the active controller and keeps a connection to it. An inactive controller redirects to the
+//! active one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +95,8 @@ pub(crate) struct Controllers {
 struct Current {
     voter: Voter,
     client: Option<(Client, Arc<Count>)>,
+    /// Another address of `voter`, to try if there is no connection to this one.
+    alternative: Option<String>,
     /// Position in `voters` of the next one to try.
     next: usize,
     /// Incremented on each change of controller, so that a late failure cannot discard a newer connection.
@@ -130,8 +132,10 @@ impl Controllers {
             max_feature_level: MAX_LEVEL.into(),
             trace_parent: String::new(),
         };
+        // When the active controller fails, a slow look-up of the next could outlast the session.
+        voters.iter().for_each(|voter| transport.dialer().prefetch(&voter.address));
         let voter = voters.first().cloned().unwrap_or(Voter { id: None, address: String::new() });
-        let current = Mutex::new(Current { voter, client: None, next: 1, generation: 0 });
+        let current = Mutex::new(Current { voter, client: None, alternative: None, next: 1, generation: 0 });
         Controllers { voters, caller, faults, transport, current }
     }
 
@@ -155,6 +159,7 @@ impl Controllers {
             Ok(client) => {
                 let mut current = self.current.lock();
                 if current.generation == generation {
+                    current.alternative = None;
                     current.client = Some((client.clone(), Arc::clone(&received)));
                 }
                 Ok(Connection { client, voter, received, generation })
@@ -181,21 +186,21 @@ impl Controllers {
         self.rotate(connection.generation);
     }
 
-    /// Follows a redirect to the active controller.
+    /// Follows a redirect to the active controller. Its configured address comes first, because brokers may
+    /// reach it under another name than the controllers do. That address is outdated after a change of host.
     pub(crate) fn redirected(&self, connection: &Connection, status: &Status) {
         let named = status.active_controller.map(ControllerId);
         let known = named.and_then(|id| self.voters.iter().find(|voter| voter.id == Some(id)));
-        let address = match known {
-            Some(voter) => voter.address.clone(),
-            None => status.active_endpoint.clone(),
-        };
-        if address.is_empty() || address == connection.voter.address {
-            self.rotate(connection.generation);
-            return;
-        }
+        let mut addresses = Vec::from_iter(known.map(|voter| voter.address.clone()));
+        addresses.push(status.active_endpoint.clone());
+        addresses.retain(|it| !it.is_empty() && *it != connection.voter.address);
+        addresses.dedup();
+        let mut addresses = addresses.into_iter();
+        let Some(address) = addresses.next() else { return self.rotate(connection.generation) };
         let mut current = self.current.lock();
         if current.generation == connection.generation {
             current.point_at(Voter { id: named, address });
+            current.alternative = addresses.next();
         }
     }
 
@@ -257,6 +262,9 @@ impl Controllers {
 
 impl Current {
     fn rotate(&mut self, voters: &[Voter]) {
+        if let Some(address) = self.alternative.take() {
+            return self.point_at(Voter { id: self.voter.id, address });
+        }
         // After a redirect, the next in turn may be the one that has just failed. If it is paused, a second
         // attempt takes as long as the first, and the new active controller fences this broker meanwhile.
         if voters[self.next % voters.len()].address == self.voter.address {
@@ -321,7 +329,8 @@ mod tests {
     fn the_controller_that_failed_is_not_tried_again_at_once() {
         let voters = ["a", "b", "c"].map(|address| Voter { id: None, address: address.to_owned() });
         for (failed, next) in voters.iter().flat_map(|voter| (0..3).map(move |next| (voter, next))) {
-            let mut current = Current { voter: failed.clone(), client: None, next, generation: 0 };
+            let mut current =
+                Current { voter: failed.clone(), client: None, alternative: None, next, generation: 0 };
             current.rotate(&voters);
             assert_ne!(current.voter, *failed);
         }

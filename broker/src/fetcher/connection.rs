@@ -91,14 +91,15 @@ impl LeaderConnection {
             .ok_or(StreamEnd::Unknown(fetcher.source.0))?;
         let address = net::host_port(&listener.host, listener.port);
         let broker_epoch = fetcher.context.epoch.get().ok_or(StreamEnd::Unknown(fetcher.context.id.0))?;
-        let hello = Hello::from(&PeerBroker {
+        let caller = PeerBroker {
             cluster: fetcher.context.cluster.clone(),
             broker: fetcher.context.id,
             directory: fetcher.context.directory,
             broker_epoch,
             protocol_level: PROTOCOL_LEVEL,
             fetcher: u32::try_from(fetcher.index).unwrap_or(u32::MAX),
-        });
+        };
+        let hello = caller.hello_to(fetcher.source);
         fetcher.traffic.record_request(fetcher.context.clock.mono());
         // The first request opens the stream.
         pass_faults(fetcher, Direction::Out).await?;
