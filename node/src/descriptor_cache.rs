@@ -23,6 +23,7 @@ use minikafka_storage::{DirEntry, Disk, File, OpenMode};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use crate::io_monitor::{IoKind, IoMonitor};
 use crate::os_disk::{OsDisk, OsFile};
 use crate::platform::sync_file_system;
 
@@ -37,6 +38,7 @@ pub struct DescriptorCache {
     registry: Arc<Mutex<Registry>>,
     /// Set when busy files or concurrent opens have exceeded the capacity. The next operation restores it.
     over_capacity: Arc<AtomicBool>,
+    monitor: Option<Arc<IoMonitor>>,
 }
 
 #[derive(Default)]
@@ -55,7 +57,19 @@ struct Registry {
 impl DescriptorCache {
     /// Creates a disk that exceeds `capacity` descriptors only for files that are in use or unlinked.
     pub fn new(capacity: usize) -> DescriptorCache {
-        DescriptorCache { capacity, registry: Arc::default(), over_capacity: Arc::default() }
+        DescriptorCache { capacity, registry: Arc::default(), over_capacity: Arc::default(), monitor: None }
+    }
+
+    /// Reports every operation to `monitor`, under the current name of its file.
+    pub fn monitored(self, monitor: Arc<IoMonitor>) -> DescriptorCache {
+        DescriptorCache { monitor: Some(monitor), ..self }
+    }
+
+    fn run<T>(&self, kind: IoKind, path: impl Into<Arc<Path>>, operation: impl FnOnce() -> T) -> T {
+        match &self.monitor {
+            Some(monitor) => monitor.run(kind, path.into(), operation),
+            None => operation(),
+        }
     }
 
     /// Closes idle files until at most `limit` are open. Returns whether that was reached.
@@ -73,7 +87,7 @@ impl DescriptorCache {
         self.shrink_to(self.capacity.saturating_sub(1));
         let mut retries = 0..OPEN_RETRIES;
         loop {
-            match OsFile::open(path, mode) {
+            match self.run(IoKind::Open, path, || OsFile::open(path, mode)) {
                 Err(error)
                     if is_out_of_descriptors(&error)
                         && retries.next().is_some()
@@ -162,7 +176,8 @@ impl Disk for DescriptorCache {
         // Most of these files are short-lived, and connections take the descriptors that they leave. An empty
         // cache would have none to exchange for a reopen.
         let descriptor = self.open_descriptor(path, mode, self.capacity / 2)?;
-        let (identity, path) = (identity(&descriptor)?, Arc::<Path>::from(path));
+        let (identity, path) =
+            (self.run(IoKind::Inspect, path, || identity(&descriptor))?, Arc::<Path>::from(path));
         let state = State {
             path: Arc::clone(&path),
             descriptor: Some(Arc::new(descriptor)),
@@ -192,39 +207,39 @@ impl Disk for DescriptorCache {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.replace(to, Some(from), || OsDisk.rename(from, to))
+        self.replace(to, Some(from), || self.run(IoKind::Rename, from, || OsDisk.rename(from, to)))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.replace(path, None, || OsDisk.remove_file(path))
+        self.replace(path, None, || self.run(IoKind::Remove, path, || OsDisk.remove_file(path)))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.replace(path, None, || OsDisk.remove_dir(path))
+        self.replace(path, None, || self.run(IoKind::Remove, path, || OsDisk.remove_dir(path)))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        OsDisk.list(dir)
+        self.run(IoKind::Inspect, dir, || OsDisk.list(dir))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        OsDisk.exists(path)
+        self.run(IoKind::Inspect, path, || OsDisk.exists(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        OsDisk.create_dir(path)
+        self.run(IoKind::Open, path, || OsDisk.create_dir(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        OsDisk.sync_dir(dir)
+        self.run(IoKind::Sync, dir, || OsDisk.sync_dir(dir))
     }
 
     fn copy_modified(&self, from: &Path, to: &Path) -> io::Result<()> {
-        OsDisk.copy_modified(from, to)
+        self.run(IoKind::Inspect, from, || OsDisk.copy_modified(from, to))
     }
 
     fn modified(&self, path: &Path) -> io::Result<Option<WallMs>> {
-        OsDisk.modified(path)
+        self.run(IoKind::Inspect, path, || OsDisk.modified(path))
     }
 }
 
@@ -260,6 +275,12 @@ struct State {
 }
 
 impl CachedFile {
+    fn run<T>(&self, kind: IoKind, operation: impl FnOnce(&OsFile) -> T) -> io::Result<T> {
+        let descriptor = self.descriptor()?;
+        let path = Arc::clone(&self.state.lock().path);
+        Ok(self.cache.run(kind, path, || operation(&descriptor)))
+    }
+
     fn descriptor(&self) -> io::Result<Arc<OsFile>> {
         let descriptor = self.open_locked(&mut self.state.lock())?;
         let DescriptorCache { capacity, over_capacity, .. } = &self.cache;
@@ -296,43 +317,39 @@ impl Drop for CachedFile {
 
 impl File for CachedFile {
     fn size(&self) -> io::Result<u64> {
-        self.descriptor()?.size()
+        self.run(IoKind::Inspect, OsFile::size)?
     }
 
     fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        self.descriptor()?.read_at(buffer, at)
+        self.run(IoKind::Read, |file| file.read_at(buffer, at))?
     }
 
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
-        self.descriptor()?.read_bytes_at(at, len)
+        self.run(IoKind::Read, |file| file.read_bytes_at(at, len))?
     }
 
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        self.descriptor()?.write_at(bytes, at)
+        self.run(IoKind::Write, |file| file.write_at(bytes, at))?
     }
 
     fn write_vectored_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
-        self.descriptor()?.write_vectored_at(parts, at)
+        self.run(IoKind::Write, |file| file.write_vectored_at(parts, at))?
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.descriptor()?.set_len(len)
+        self.run(IoKind::Resize, |file| file.set_len(len))?
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.descriptor()?.allocate(len)
+        self.run(IoKind::Resize, |file| file.allocate(len))?
     }
 
     fn allocate_ahead(&self, range: Range<u64>) {
-        if let Ok(file) = self.descriptor() {
-            file.allocate_ahead(range);
-        }
+        let _only_a_hint = self.run(IoKind::Resize, |file| file.allocate_ahead(range));
     }
 
     fn release_ahead(&self) {
-        if let Ok(file) = self.descriptor() {
-            file.release_ahead();
-        }
+        let _only_a_hint = self.run(IoKind::Resize, OsFile::release_ahead);
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -340,13 +357,13 @@ impl File for CachedFile {
         if *failed {
             return Err(io::Error::other("an earlier sync of this file failed"));
         }
-        let result = match self.descriptor() {
+        let result = match self.run(IoKind::Sync, OsFile::sync) {
             // A failed sync stops the broker, so a slow one is better.
             Err(error) if is_out_of_descriptors(&error) => {
                 let directory = self.cache.registry.lock().file_systems.get(&self.identity.0).cloned();
                 directory.and_then(|it| sync_file_system(&it)).ok_or(error)?
             }
-            descriptor => descriptor?.sync(),
+            synced => synced?,
         };
         result.inspect_err(|_| *failed = true)
     }

@@ -53,13 +53,7 @@ where
     F: Future<Output = T>,
     T: Send + 'static,
 {
-    let mut builder = if workers > 1 { Builder::new_multi_thread() } else { Builder::new_current_thread() };
-    if workers > 1 {
-        builder.worker_threads(workers).thread_name(name);
-    }
-    let scope = PanicScope::current();
-    builder.enable_all().on_thread_start(move || PanicScope::set_current(scope.clone()));
-    let mut unstarted = Unstarted(Some(builder.build()?));
+    let mut unstarted = Unstarted::new(name, workers)?;
     spawn_named(name, move || {
         let runtime = unstarted.take();
         let result = runtime.block_on(async {
@@ -77,10 +71,24 @@ where
 
 /// A runtime on the way to its thread. If that thread fails to start, the caller drops the runtime, and a
 /// plain drop panics when the caller is itself a task.
-struct Unstarted(Option<tokio::runtime::Runtime>);
+pub(crate) struct Unstarted(Option<tokio::runtime::Runtime>);
 
 impl Unstarted {
-    fn take(&mut self) -> tokio::runtime::Runtime {
+    pub(crate) fn new(name: &str, workers: usize) -> io::Result<Unstarted> {
+        let mut builder =
+            if workers > 1 { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+        if workers > 1 {
+            builder.worker_threads(workers);
+        }
+        let scope = PanicScope::current();
+        builder
+            .thread_name(name)
+            .enable_all()
+            .on_thread_start(move || PanicScope::set_current(scope.clone()));
+        Ok(Unstarted(Some(builder.build()?)))
+    }
+
+    pub(crate) fn take(&mut self) -> tokio::runtime::Runtime {
         self.0.take().expect("only the runtime's thread takes it")
     }
 }

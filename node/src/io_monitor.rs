@@ -1,0 +1,251 @@
+//! Tracks the disk operations in progress, so that other threads can tell which file is slow or hangs.
+
+use std::cell::Cell;
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// How long a segment counts as slow if it is not used again.
+const SLOW_FOR: Duration = Duration::from_secs(10);
+
+type HangHandler = Arc<dyn Fn() + Send + Sync>;
+
+thread_local! {
+    static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
+}
+
+tokio::task_local! {
+    static HANG_HANDLER: HangHandler;
+}
+
+/// Runs work that no client waits for.
+pub fn in_background<T>(work: impl FnOnce() -> T) -> T {
+    let previous = IS_BACKGROUND.replace(true);
+    let result = work();
+    IS_BACKGROUND.set(previous);
+    result
+}
+
+/// Runs a task, and gives its disk operations a handler for [`IoOperation::abandon`].
+pub fn with_hang_handler<F: Future>(
+    handler: impl Fn() + Send + Sync + 'static,
+    task: F,
+) -> impl Future<Output = F::Output> {
+    HANG_HANDLER.scope(Arc::new(handler), task)
+}
+
+/// What an operation does to its file or directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IoKind {
+    Open,
+    Inspect,
+    Read,
+    Write,
+    Resize,
+    Sync,
+    Rename,
+    Remove,
+}
+
+/// An operation that has not returned.
+#[derive(Clone)]
+pub struct IoOperation {
+    pub path: Arc<Path>,
+    pub kind: IoKind,
+    pub thread: ThreadId,
+    started: Instant,
+    is_background: bool,
+    handler: Option<HangHandler>,
+}
+
+impl IoOperation {
+    pub fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Whether it may cover a complete segment, which takes seconds on a healthy disk too.
+    pub fn is_bulk(&self) -> bool {
+        self.is_background && matches!(self.kind, IoKind::Sync | IoKind::Remove)
+    }
+
+    /// Releases whoever waits for the task that runs it.
+    pub fn abandon(&self) {
+        self.handler.iter().for_each(|handler| handler());
+    }
+}
+
+impl fmt::Display for IoOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let action = match self.kind {
+            IoKind::Open => "opening",
+            IoKind::Inspect => "inspecting",
+            IoKind::Read => "reading",
+            IoKind::Write => "writing",
+            IoKind::Resize => "resizing",
+            IoKind::Sync => "syncing",
+            IoKind::Rename => "renaming",
+            IoKind::Remove => "removing",
+        };
+        write!(f, "{action} {} has not returned for {} s", self.path.display(), self.elapsed().as_secs())
+    }
+}
+
+impl fmt::Debug for IoOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// A segment whose last read, or last write, was slow.
+#[derive(Debug)]
+struct SlowSegment {
+    path: Arc<Path>,
+    kind: IoKind,
+    took: Duration,
+    ended: Instant,
+}
+
+impl SlowSegment {
+    fn is_used_by(&self, operation: &IoOperation) -> bool {
+        self.kind == operation.kind && self.path.parent() == operation.path.parent()
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Oldest first. A thread runs one at a time.
+    running: Vec<IoOperation>,
+    slow: Vec<SlowSegment>,
+}
+
+/// The operations on one disk. No method but [`IoMonitor::run`] waits for that disk.
+#[derive(Debug)]
+pub struct IoMonitor {
+    /// An operation that takes this long is slow.
+    threshold: Duration,
+    state: Mutex<State>,
+    /// Whether any operation was slow when one last ended or was checked.
+    is_troubled: AtomicBool,
+}
+
+impl IoMonitor {
+    pub fn new(threshold: Duration) -> Arc<IoMonitor> {
+        Arc::new(IoMonitor { threshold, state: Mutex::default(), is_troubled: AtomicBool::new(false) })
+    }
+
+    /// Runs one operation. Calls must not nest.
+    pub fn run<T>(&self, kind: IoKind, path: Arc<Path>, operation: impl FnOnce() -> T) -> T {
+        let thread = std::thread::current().id();
+        let handler = HANG_HANDLER.try_with(Arc::clone).ok();
+        let is_background = IS_BACKGROUND.get();
+        let started = Instant::now();
+        self.state.lock().running.push(IoOperation { path, kind, thread, started, is_background, handler });
+        let result = operation();
+        let mut state = self.state.lock();
+        let position = state.running.iter().rposition(|it| it.thread == thread).expect("it was added above");
+        let done = state.running.remove(position);
+        let took = done.elapsed();
+        if (took >= self.threshold || !state.slow.is_empty()) && moves_records(&done) {
+            state.slow.retain(|it| !it.is_used_by(&done));
+            if took >= self.threshold {
+                state.slow.push(SlowSegment { path: done.path, kind, took, ended: Instant::now() });
+                self.is_troubled.store(true, Relaxed);
+            }
+        }
+        result
+    }
+
+    /// Returns the slow operations in progress, oldest first. Call it several times a second.
+    pub fn check(&self) -> Vec<IoOperation> {
+        let mut state = self.state.lock();
+        state.slow.retain(|it| it.ended.elapsed() < SLOW_FOR);
+        let stalled =
+            Vec::from_iter(state.running.iter().filter(|it| it.elapsed() >= self.threshold).cloned());
+        self.is_troubled.store(!stalled.is_empty() || !state.slow.is_empty(), Relaxed);
+        stalled
+    }
+
+    /// Restarts the timing of all operations, after the process was paused.
+    pub fn restart_timing(&self) {
+        self.state.lock().running.iter_mut().for_each(|it| it.started = Instant::now());
+    }
+
+    /// Whether an operation in progress in this directory is slow, or follows one that was.
+    pub fn is_stalled(&self, directory: &Path) -> bool {
+        let State { running, slow } = &*self.state.lock();
+        let is_slow =
+            |it: &&IoOperation| it.elapsed() >= self.threshold || slow.iter().any(|slow| slow.is_used_by(it));
+        running.iter().filter(is_slow).any(|it| it.path.starts_with(directory))
+    }
+
+    /// Whether the last read or write of any segment was slow.
+    pub fn has_slow_segment(&self) -> bool {
+        self.is_troubled.load(Relaxed) && !self.state.lock().slow.is_empty()
+    }
+
+    /// How long this kind of operation takes in a directory, if it is slow. Cheap while nothing is.
+    pub fn slow_time(&self, kind: IoKind, directory: &Path) -> Option<Duration> {
+        if !self.is_troubled.load(Relaxed) {
+            return None;
+        }
+        let State { running, slow } = &*self.state.lock();
+        let running =
+            running.iter().filter(|it| !it.is_background).map(|it| (it.kind, &it.path, it.elapsed()));
+        let all = running.chain(slow.iter().map(|it| (it.kind, &it.path, it.took)));
+        let matching = all.filter(|(of, path, _)| *of == kind && path.starts_with(directory));
+        matching.map(|(.., took)| took).max().filter(|took| *took >= self.threshold)
+    }
+}
+
+/// Only these recur often enough for the last one to predict the next.
+fn moves_records(operation: &IoOperation) -> bool {
+    !operation.is_background
+        && matches!(operation.kind, IoKind::Read | IoKind::Write)
+        && operation.path.extension().is_some_and(|it| it == "log")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const THRESHOLD: Duration = Duration::from_secs(30);
+
+    fn age(monitor: &IoMonitor) {
+        monitor.state.lock().running[0].started -= THRESHOLD;
+    }
+
+    #[test]
+    fn a_slow_write_concerns_only_its_directory_until_a_fast_one_follows() {
+        let monitor = IoMonitor::new(THRESHOLD);
+        let write =
+            |path: &str, during: &dyn Fn()| monitor.run(IoKind::Write, Path::new(path).into(), during);
+        let stalled = || ["t-1", "t-10"].map(|it| monitor.is_stalled(Path::new(it)));
+        let is_slow = |kind| monitor.slow_time(kind, Path::new("t-10")).is_some();
+        write("t-10/0.log", &|| {
+            assert_eq!(stalled(), [false, false]);
+            age(&monitor);
+            assert_eq!(stalled(), [false, true]);
+        });
+        write("t-1/0.log", &|| ());
+        write("t-10/0.index", &|| ());
+        assert!(is_slow(IoKind::Write) && !is_slow(IoKind::Read));
+        write("t-10/7.log", &|| assert_eq!(stalled(), [false, true]));
+        assert!(!is_slow(IoKind::Write));
+    }
+
+    #[test]
+    fn a_pause_of_the_process_is_no_stall() {
+        let monitor = IoMonitor::new(THRESHOLD);
+        monitor.run(IoKind::Sync, Path::new("t-0/0.log").into(), || {
+            age(&monitor);
+            assert_eq!(monitor.check().len(), 1);
+            monitor.restart_timing();
+            assert!(monitor.check().is_empty());
+        });
+    }
+}
