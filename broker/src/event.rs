@@ -16,7 +16,7 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// Whether it reports a full disk or damage.
+    /// Whether it reports a full or hung disk, or damage.
     pub(crate) fn needs_attention(&self) -> bool {
         matches!(
             self,
@@ -25,7 +25,7 @@ impl Event {
                     | LogEvent::ReplicaDamaged { .. }
                     | LogEvent::RepairBlocked { .. }
                     | LogEvent::RepairAbandoned { .. }
-            )
+            ) | Event::Broker(BrokerEvent::Node(NodeEvent::DiskHung { .. }))
         )
     }
 }
@@ -193,6 +193,15 @@ pub enum NodeEvent {
         /// The last applied metadata offset.
         offset: MetadataOffset,
     },
+    /// A disk operation has timed out.
+    DiskHung {
+        /// The operation and its file.
+        reason: String,
+        /// How many replicas are out of service.
+        replicas: usize,
+    },
+    /// All such operations have returned.
+    DiskRecovered,
 }
 
 /// Describes the error of a controller call. `None` means that there was no response.
@@ -270,6 +279,10 @@ impl fmt::Display for NodeEvent {
             NodeEvent::LogDirectoryOffline { reason } => {
                 write!(f, "The log directory is offline: {reason}")
             }
+            NodeEvent::DiskHung { reason, replicas } => {
+                write!(f, "The disk hangs: {reason}. Replicas out of service until it returns: {replicas}")
+            }
+            NodeEvent::DiskRecovered => f.write_str("The disk responds again"),
             NodeEvent::Shutdown { reason } => write!(f, "Controlled shutdown: {reason}"),
             NodeEvent::ForwardTimeout { request, reason } => {
                 write!(f, "{request} timed out: {reason}; it may or may not have been applied")

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use minikafka_explain::{
     AutoCreation, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics, Fetching,
-    FollowerDiagnostics, IsrChange, Limits, LoggedTransaction, Node, NodeDiagnostics, PartitionDiagnostics,
+    FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node, NodeDiagnostics,
     PartitionQuery, Query, Recent, ReplicaDiagnostics, Role, StableOffsetDiagnostics, TransactionDiagnostics,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
@@ -16,7 +17,7 @@ use minikafka_model::{
     BrokerId, ErrorCode, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition,
     TraceId,
 };
-use minikafka_node::{Clock, DiagnosticQuery};
+use minikafka_node::{Clock, DiagnosticQuery, IoKind, spawn_named};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
@@ -24,7 +25,7 @@ use minikafka_proto::{
     partition_diagnostics, read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
-use minikafka_storage::{Log, LogReader, ProducerVerdict};
+use minikafka_storage::{LogReader, ProducerVerdict};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
@@ -32,6 +33,7 @@ use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
 use crate::event::Event;
 use crate::fetcher::ReplicaFetcherManager;
+use crate::hangs::Hangs;
 use crate::kafka::check_topic_name;
 use crate::metadata_cache::MetadataCache;
 use crate::partition::{Logs, Partition, Partitions};
@@ -47,8 +49,8 @@ const MAX_BLOCKED_REPAIRS: usize = 100;
 const MAX_TROUBLED: usize = 4;
 /// A follower that is behind for less than this is merely fetching.
 const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
-/// How long a query waits for a replica's lock, which an append to a slow disk holds.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(150);
+/// How long a query waits for the disk, to count the fetches that followers are behind.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Serves explain and trace queries over HTTP, gRPC and the Kafka protocol.
 #[derive(Debug, Clone)]
@@ -59,6 +61,7 @@ pub(crate) struct Explainer {
     pub(crate) clock: Clock,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) partitions: Arc<Partitions>,
+    pub(crate) hangs: Arc<ArcSwap<Hangs>>,
     pub(crate) logs: Arc<Logs>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
@@ -130,10 +133,7 @@ impl Explainer {
         let settings = hosted.as_ref().map(|hosted| hosted.settings());
         let bytes = |bytes: Option<usize>| bytes.map_or(u64::MAX, |bytes| bytes as u64);
         let partition = partition_diagnostics(&image, query);
-        let replica = hosted.as_ref().and_then(|hosted| {
-            self.replica(hosted, query, now)
-                .or_else(|| Some(self.locked_replica(hosted, partition.as_ref()?)))
-        });
+        let replica = hosted.as_ref().map(|hosted| self.replica(hosted, query, now));
         BrokerDiagnostics {
             id: self.id,
             fenced: image.broker(self.id).is_none_or(|own| own.fenced),
@@ -160,6 +160,7 @@ impl Explainer {
             throttled_clients: self.diagnostics.clients.throttled_on(&query.topic),
             auto_creation: self.auto_creation(&image, query),
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
+            hung_disk: self.hung_disk(find(&image, query)),
         }
     }
 
@@ -181,9 +182,12 @@ impl Explainer {
         let Some(topic) = image.topic_by_name(topic) else { return Vec::new() };
         let is_troubled = |partition: &PartitionIndex| {
             let hosted = self.partitions.get(TopicPartition { topic: topic.id, partition: *partition });
-            let status = hosted.and_then(|it| Some(it.try_lock_for(Duration::ZERO)?.replica.status()));
-            status.is_some_and(|it| {
-                it.offline_reason.is_some() || waits_for_joining(&it) || !late_followers(&it, now).is_empty()
+            hosted.is_some_and(|hosted| {
+                let (status, _) = hosted.status(image);
+                status.offline_reason.is_some()
+                    || hosted.slow_time(IoKind::Write).is_some()
+                    || waits_for_joining(&status)
+                    || !late_followers(&status, now).is_empty()
             })
         };
         topic.partitions.keys().copied().filter(is_troubled).map(|it| it.0).take(MAX_TROUBLED).collect()
@@ -229,7 +233,7 @@ impl Explainer {
 
     fn stable_offset(&self, at: TopicPartition) -> Option<StableOffsetDiagnostics> {
         let hosted = self.partitions.get(at)?;
-        let replica = &hosted.try_lock_for(LOCK_TIMEOUT)?.replica;
+        let replica = &hosted.try_lock()?.replica;
         let (_, leader_epoch) = replica.leader().filter(|(id, _)| *id == self.id)?;
         let (log, high_watermark) = (replica.log()?, replica.bounds()?.high_watermark);
         let oldest = log.oldest_unstable_transaction(high_watermark).map(|it| LoggedTransaction {
@@ -246,21 +250,21 @@ impl Explainer {
         Some(StableOffsetDiagnostics { leader_epoch, high_watermark, last_stable_offset, oldest })
     }
 
-    /// Returns `None` if the replica stays locked.
-    fn replica(&self, hosted: &Partition, query: &PartitionQuery, now: Mono) -> Option<ReplicaDiagnostics> {
+    fn replica(&self, hosted: &Partition, query: &PartitionQuery, now: Mono) -> ReplicaDiagnostics {
         let config = hosted.settings().replica.clone();
-        let (status, reader, producer_refused) = {
-            let core = hosted.try_lock_for(LOCK_TIMEOUT)?;
-            let log = core.replica.log();
-            (core.replica.status(), log.map(Log::reader), log.and_then(|log| refusal(log.producers(), query)))
-        };
+        let (status, _) = hosted.status(&self.metadata.load());
+        let log = hosted
+            .try_lock()
+            .and_then(|it| it.replica.log().map(|log| (log.reader(), refusal(log.producers(), query))));
+        let (reader, producer_refused) = log.unzip();
+        let reader = reader.filter(|_| !hosted.is_stalled());
         let failed_write =
             status.no_room.clone().filter(|_| !status.takes_writes || self.logs.shortage().is_some());
         let isr_change = status
             .isr_change
             .as_ref()
             .map(|(wanted, since)| IsrChange { wanted: wanted.clone(), waits_ms: ms(now.since(*since)) });
-        Some(ReplicaDiagnostics {
+        ReplicaDiagnostics {
             role: match status.role {
                 _ if status.offline_reason.is_some() => Role::Offline,
                 RoleName::Leader => Role::Leader,
@@ -277,39 +281,28 @@ impl Explainer {
             followers: self.followers(&status, reader.as_ref(), now),
             isr_check_in_ms: status.next_isr_check.map(|at| ms(at.since(now))),
             lag_limit_ms: ms(config.lag_time_max),
-            producer_refused,
+            producer_refused: producer_refused.flatten(),
             fetching: match status.role {
-                RoleName::Leader => self.slow_disk(),
+                RoleName::Leader => self.slow_disk(hosted),
                 RoleName::Follower => self.fetching(hosted.at, now),
                 RoleName::Offline => None,
             },
             isr: status.isr,
-        })
-    }
-
-    /// Describes a replica without its lock, from the metadata and the append timings.
-    fn locked_replica(&self, hosted: &Partition, partition: &PartitionDiagnostics) -> ReplicaDiagnostics {
-        let (config, leads) = (&hosted.settings().replica, partition.leader == Some(self.id));
-        ReplicaDiagnostics {
-            role: if leads { Role::Leader } else { Role::Follower },
-            leader_epoch: Some(partition.leader_epoch),
-            log_end: None,
-            high_watermark: None,
-            offline_because: None,
-            isr: partition.isr.clone(),
-            needed: config.min_insync_replicas.min(partition.replicas.len()),
-            configured: config.min_insync_replicas,
-            isr_change: None,
-            followers: Vec::new(),
-            isr_check_in_ms: None,
-            lag_limit_ms: ms(config.lag_time_max),
-            producer_refused: None,
-            fetching: if leads { self.slow_disk() } else { self.fetching(hosted.at, self.clock.mono()) },
         }
     }
 
-    fn slow_disk(&self) -> Option<Fetching> {
-        self.diagnostics.disk.slow_append_ms().map(|append_ms| Fetching { append_ms, ..Fetching::default() })
+    fn slow_disk(&self, hosted: &Partition) -> Option<Fetching> {
+        let measured =
+            [IoKind::Write, IoKind::Resize, IoKind::Sync].map(|kind| hosted.slow_time(kind).map(ms));
+        let append_ms =
+            measured.into_iter().flatten().chain(self.diagnostics.disk.injected_delay_ms()).max()?;
+        Some(Fetching { append_ms, ..Fetching::default() })
+    }
+
+    fn hung_disk(&self, at: Option<TopicPartition>) -> Option<HungDisk> {
+        let hangs = self.hangs.load();
+        let own = at.and_then(|at| hangs.replicas.get(&at));
+        Some(HungDisk { reason: own.or(hangs.oldest.as_ref())?.to_string(), stops_replica: own.is_some() })
     }
 
     /// Lists the injected faults as details. The diagnosis itself uses only their measured effects.
@@ -334,7 +327,7 @@ impl Explainer {
         let follower = |(id, progress): &(_, Progress)| {
             let (stream, pace) = self.diagnostics.followers.snapshot(*id, now).unzip();
             let position = progress.acknowledged.or(status.bounds.map(|it| it.high_watermark));
-            let fetches = log.and_then(|log| fetches_to_log_end(log, position?, pace?.max_bytes));
+            let fetches = log.and_then(|log| count_fetches(log, position?, pace?.max_bytes));
             FollowerDiagnostics {
                 id: *id,
                 log_end: progress.acknowledged,
@@ -375,6 +368,17 @@ impl Explainer {
             })
             .collect()
     }
+}
+
+/// Reads on another thread, because the caller may be the one that serves the health routes.
+fn count_fetches(log: &LogReader, from: Offset, max_bytes: u64) -> Option<u64> {
+    if from >= log.end_offset() {
+        return Some(0);
+    }
+    let (sender, count) = std::sync::mpsc::channel();
+    let log = log.clone();
+    spawn_named("explain", move || sender.send(fetches_to_log_end(&log, from, max_bytes))).ok()?;
+    count.recv_timeout(COUNT_TIMEOUT).ok()?
 }
 
 /// The ISR members that have held back a leader's high watermark for a noticeable time.

@@ -4,20 +4,24 @@
 //!
 //! 1. `run`, `server`: assembly, start-up and shutdown.
 //! 2. `kafka`, `rpc`, `http`, `explain`: request handlers.
-//! 3. `coordinator`, `controller_link`, `metadata_publisher`, `fetcher`, `log_maintenance`: background tasks.
+//! 3. `coordinator`, `controller_link`, `metadata_publisher`, `fetcher`, `log_maintenance`,
+//!    `disk_watchdog`: background tasks.
 //! 4. `replica_manager`: appends, reads and replica timers.
 //! 5. `metadata_cache`, `diagnostics`, `partition`, `metrics`, `settings` and the other shared types.
 
 mod controller_link;
 mod coordinator;
 mod diagnostics;
+mod disk_watchdog;
 mod error_code;
 mod event;
 mod explain;
 mod fetch_codec;
 mod fetcher;
 mod grpc_limits;
+mod hangs;
 mod http;
+mod job_queue;
 mod kafka;
 mod log_dir;
 mod log_maintenance;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use minikafka_log_manager::{LogManager, LogManagerConfig};
 use minikafka_model::config::keys;
 use minikafka_model::{ClusterId, DirectoryId, Mono, Uuid};
-use minikafka_node::{DescriptorCache, DirLock, DirLockError, OsDisk, platform};
+use minikafka_node::{DescriptorCache, DirLock, DirLockError, IoMonitor, OsDisk, platform};
 use minikafka_replication::ReplicaConfig;
 use minikafka_storage::{DirectoryError, LogDirectory, LogError, MetaProperties};
 
@@ -51,6 +51,7 @@ pub enum StoreError {
 /// Opens the directory, formatting it if it is new. The lock must outlive the log manager.
 pub(crate) fn open<H: Clone>(
     settings: &BrokerSettings,
+    io: Arc<IoMonitor>,
     now: Mono,
 ) -> Result<(LogManager<H>, Option<DirLock>), StoreError> {
     let path = settings.log_dir.as_path();
@@ -65,7 +66,7 @@ pub(crate) fn open<H: Clone>(
         LogDirectory::format(&OsDisk, path, &MetaProperties { cluster, node: settings.id.0, directory })?;
     }
     // The other half is left for connections.
-    let disk = Arc::new(DescriptorCache::new(platform::open_file_limit() / 2));
+    let disk = Arc::new(DescriptorCache::new(platform::open_file_limit() / 2).monitored(io));
     let disk = settings.fault_table.disk(disk, path, settings.faults);
     Ok((LogManager::open(disk, path, expected.as_ref(), config(settings), now)?, lock))
 }

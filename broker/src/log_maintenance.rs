@@ -3,13 +3,18 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::Duration;
 
-use minikafka_model::BrokerEpoch;
-use minikafka_node::{Clock, Shutdown, spawn_named};
-use tokio::time::sleep_until;
+use minikafka_model::{BrokerEpoch, Mono};
+use minikafka_node::{Clock, Shutdown, in_background, spawn_named};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{sleep_until, timeout};
 
 use crate::partition::Logs;
 use crate::replica_manager::ReplicaManager;
+
+const HANG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_BLOCKED_TICKS: usize = 16;
 
 #[derive(Debug, Clone)]
 pub(crate) struct LogMaintenance {
@@ -31,19 +36,37 @@ impl LogMaintenance {
 
     /// Runs until the sender of `stopped` is dropped.
     fn clean(&self, stopped: &Receiver<()>) {
-        while let Some(pause) = self.logs.clean(&*self.replicas)
+        while let Some(pause) = in_background(|| self.logs.clean(&*self.replicas))
             && stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
         {}
     }
 
     async fn maintain(&self, stop: Shutdown) {
-        loop {
-            let next = self.logs.tick(&*self.replicas);
+        let mut blocked = Vec::new();
+        while !stop.requested() {
+            let Some(next) = self.tick(&mut blocked).await else { continue };
             tokio::select! {
                 biased;
                 () = stop.wait() => return,
                 () = self.replicas.wait_for_maintenance() => {}
                 () = sleep_until(self.clock.instant(next)) => {}
+            }
+        }
+    }
+
+    /// Runs one tick, and returns when the next is due. A tick that seems to hang is left in `blocked`, so that the
+    /// other logs keep their checkpoints and retention.
+    async fn tick(&self, blocked: &mut Vec<JoinHandle<Mono>>) -> Option<Mono> {
+        let this = self.clone();
+        let mut tick = spawn_blocking(move || in_background(|| this.logs.tick(&*this.replicas)));
+        loop {
+            if let Ok(next) = timeout(HANG_CHECK_INTERVAL, &mut tick).await {
+                return next.ok();
+            }
+            blocked.retain(|it| !it.is_finished());
+            if self.replicas.hangs.load().oldest.is_some() && blocked.len() < MAX_BLOCKED_TICKS {
+                blocked.push(tick);
+                return None;
             }
         }
     }

@@ -26,9 +26,9 @@ pub(crate) struct MetadataPublisher {
 }
 
 impl MetadataPublisher {
-    /// Publishes metadata from before this broker's registration. The replicas do not act on it, because it
-    /// describes an earlier incarnation (KAFKA-10527).
-    pub(crate) fn publish_unregistered(&self, image: &Image) {
+    /// Publishes metadata without the replicas acting on it: they wait for the disk, or it precedes this broker's
+    /// registration and describes an earlier incarnation (KAFKA-10527).
+    pub(crate) fn publish_only(&self, image: &Image) {
         self.metadata.update(image);
         self.metadata.publish_to_clients();
     }

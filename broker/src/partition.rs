@@ -1,16 +1,35 @@
 //! The partitions that this broker hosts, each with its replica behind its own lock.
+//!
+//! Appends hold that lock across a disk operation. While one is slow, the partition is *stalled*: its own requests
+//! wait, and tasks that also serve other partitions pass it over. Once the operation has timed out, the partition
+//! is *hung*: requests get a stand-in without a log, which refuses them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use foldhash::HashMap;
-use minikafka_log_manager::{LogManager, TopicSettings};
-use minikafka_model::{Mono, TopicPartition};
-use minikafka_replication::Replica;
+use minikafka_log_manager::{LogManager, NewReplica, TopicSettings};
+use minikafka_metadata::Image;
+use minikafka_model::batch::ProducerStamp;
+use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_node::{IoKind, IoMonitor};
+use minikafka_replication::{Bounds, Replica, ReplicaStatus, RoleName};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
+use crate::job_queue::JobQueue;
 use crate::metrics::TopicMetrics;
+
+/// A holder that does not wait for the disk releases a lock within this time.
+const SHORT_HOLD: Duration = Duration::from_micros(200);
+/// How often a thread that waits for a lock checks whether to give up.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_REFUSED_PRODUCERS: usize = 1024;
+/// Why a hung replica is offline.
+pub(crate) const HUNG: &str = "its disk does not respond";
 
 /// A hosted partition.
 #[derive(Debug)]
@@ -19,8 +38,21 @@ pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
     /// The counters of the partition's topic.
     pub(crate) traffic: Arc<TopicMetrics>,
+    /// Metadata changes that arrived during a stall.
+    pub(crate) updates: JobQueue,
+    /// Other work from tasks that serve many partitions.
+    pub(crate) jobs: JobQueue,
     core: Mutex<LockedReplica>,
+    summary: Mutex<Summary>,
     settings: ArcSwap<TopicSettings>,
+    directory: PathBuf,
+    io: Arc<IoMonitor>,
+    /// Changes only under the lock of `stand_in`.
+    is_hung: AtomicBool,
+    became_hung: Notify,
+    stand_in: Mutex<LockedReplica>,
+    /// The first batch of each producer that the stand-in has refused.
+    refused: Mutex<Vec<ProducerStamp>>,
 }
 
 /// The state behind a partition's lock.
@@ -29,32 +61,203 @@ pub(crate) struct LockedReplica {
     pub(crate) replica: Replica,
     /// The deadline currently scheduled for the replica's timer.
     pub(crate) armed: Option<Mono>,
+    pub(crate) is_stand_in: bool,
+}
+
+pub(crate) type ReplicaGuard<'a> = MutexGuard<'a, LockedReplica>;
+
+/// The replica after its last input. It can be read without the replica's lock.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Summary {
+    pub(crate) leader: Option<(BrokerId, LeaderEpoch)>,
+    pub(crate) leader_since: Option<LeaderEpoch>,
+    pub(crate) bounds: Option<Bounds>,
+    pub(crate) last_stable: Option<Offset>,
+}
+
+impl Summary {
+    fn of(replica: &Replica) -> Summary {
+        Summary {
+            leader: replica.leader(),
+            leader_since: replica.leader_since(),
+            bounds: replica.bounds(),
+            last_stable: replica.last_stable_offset(),
+        }
+    }
 }
 
 impl Partition {
     pub(crate) fn new(
-        topic: Arc<str>,
-        replica: Replica,
-        settings: Arc<TopicSettings>,
+        NewReplica { topic, replica, settings }: NewReplica,
         traffic: Arc<TopicMetrics>,
+        directory: PathBuf,
+        io: Arc<IoMonitor>,
     ) -> Partition {
+        let at = replica.partition();
         Partition {
-            at: replica.partition(),
+            at,
             topic,
             traffic,
-            core: Mutex::new(LockedReplica { replica, armed: None }),
+            updates: JobQueue::default(),
+            jobs: JobQueue::default(),
+            summary: Mutex::new(Summary::of(&replica)),
+            core: Mutex::new(LockedReplica { replica, armed: None, is_stand_in: false }),
             settings: ArcSwap::new(settings),
+            directory,
+            io,
+            is_hung: AtomicBool::new(false),
+            became_hung: Notify::new(),
+            stand_in: Mutex::new(LockedReplica {
+                replica: Replica::removed(at),
+                armed: None,
+                is_stand_in: true,
+            }),
+            refused: Mutex::default(),
         }
     }
 
-    /// Locks the replica. Never hold the lock across an await or an fsync, and never hold two at once.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, LockedReplica> {
+    /// Locks the replica, or its stand-in once it is hung. Never hold the lock across an await, and never hold two
+    /// at once.
+    pub(crate) fn lock(&self) -> ReplicaGuard<'_> {
+        loop {
+            if let Some(guard) = self.lock_unless_hung(&self.core).or_else(|| self.stand_in()) {
+                return guard;
+            }
+        }
+    }
+
+    /// Like [`Partition::lock`], but returns `None` instead of waiting for the disk.
+    pub(crate) fn try_lock(&self) -> Option<ReplicaGuard<'_>> {
+        self.lock_unless_stalled(&self.core).or_else(|| self.stand_in())
+    }
+
+    /// Locks the replica itself, however long that takes. For inputs that must not be lost.
+    pub(crate) fn lock_original(&self) -> ReplicaGuard<'_> {
         self.core.lock()
     }
 
-    /// Like [`Partition::lock`], but gives up after `timeout`.
-    pub(crate) fn try_lock_for(&self, timeout: Duration) -> Option<MutexGuard<'_, LockedReplica>> {
-        self.core.try_lock_for(timeout)
+    /// Takes a lock that may be held across an operation on this partition's files.
+    pub(crate) fn lock_unless_hung<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
+        self.lock_unless(mutex, || false)
+    }
+
+    pub(crate) fn lock_unless_stalled<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
+        self.lock_unless(mutex, || self.is_stalled())
+    }
+
+    fn lock_unless<'a, T>(
+        &self,
+        mutex: &'a Mutex<T>,
+        give_up: impl Fn() -> bool,
+    ) -> Option<MutexGuard<'a, T>> {
+        let mut timeout = SHORT_HOLD;
+        while !self.is_hung() {
+            match mutex.try_lock_for(timeout) {
+                Some(guard) => return (!self.is_hung()).then_some(guard),
+                None if give_up() => break,
+                None => timeout = RECHECK_INTERVAL,
+            }
+        }
+        None
+    }
+
+    fn stand_in(&self) -> Option<ReplicaGuard<'_>> {
+        Some(self.stand_in.lock()).filter(|_| self.is_hung())
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.io.is_stalled(&self.directory)
+    }
+
+    /// How long this kind of operation takes on the partition's files, if it is slow.
+    pub(crate) fn slow_time(&self, kind: IoKind) -> Option<Duration> {
+        self.io.slow_time(kind, &self.directory)
+    }
+
+    pub(crate) fn is_hung(&self) -> bool {
+        self.is_hung.load(Ordering::Acquire)
+    }
+
+    /// Waits for `future`, unless the partition hangs first.
+    pub(crate) async fn unless_hung<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        let became_hung = self.became_hung.notified();
+        if self.is_hung() {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            output = future => Some(output),
+            () = became_hung => None,
+        }
+    }
+
+    /// Sends requests to `stand_in`. Returns whether they went to the replica until now.
+    pub(crate) fn begin_hang(&self, stand_in: Replica) -> bool {
+        let mut locked = self.stand_in.lock();
+        locked.replica = stand_in;
+        let was_hung = self.is_hung.swap(true, Ordering::AcqRel);
+        self.became_hung.notify_waiters();
+        !was_hung
+    }
+
+    /// Sends requests to the replica again, unless it is busy or has yet to learn that another broker leads.
+    pub(crate) fn try_end_hang(&self) -> bool {
+        let _no_more_refusals = self.stand_in.lock();
+        let is_ready = !self.is_stalled() && self.updates.is_idle();
+        let Some(mut core) = self.core.try_lock().filter(|_| is_ready) else { return false };
+        for stamp in std::mem::take(&mut *self.refused.lock()) {
+            core.replica.batch_refused(stamp);
+        }
+        self.is_hung.store(false, Ordering::Release);
+        true
+    }
+
+    /// Call it under the lock for each batch. See [`Replica::batch_refused`].
+    pub(crate) fn remember_if_refused(&self, stamp: ProducerStamp) {
+        if !self.is_hung() {
+            return;
+        }
+        let mut refused = self.refused.lock();
+        if !refused.iter().any(|it| (it.id, it.epoch) == (stamp.id, stamp.epoch)) {
+            if refused.len() == MAX_REFUSED_PRODUCERS {
+                refused.remove(0);
+            }
+            refused.push(stamp);
+        }
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        *self.summary.lock()
+    }
+
+    pub(crate) fn publish_summary(&self, locked: &LockedReplica) {
+        if !locked.is_stand_in {
+            *self.summary.lock() = Summary::of(&locked.replica);
+        }
+    }
+
+    /// Never waits for the disk. During a stall, the status lacks the followers and takes its ISR from `image`.
+    pub(crate) fn status(&self, image: &Image) -> (ReplicaStatus, Option<Offset>) {
+        if let Some(locked) = self.lock_unless_stalled(&self.core) {
+            return (locked.replica.status(), locked.replica.last_stable_offset());
+        }
+        let Summary { leader, leader_since, bounds, last_stable } = self.summary();
+        let offline = ReplicaStatus { bounds, ..Replica::offline(self.at, HUNG.to_owned()).status() };
+        let Some(state) = image.partition(self.at).filter(|_| !self.is_hung()) else {
+            return (offline, last_stable);
+        };
+        let status = ReplicaStatus {
+            role: if leader_since.is_some() { RoleName::Leader } else { RoleName::Follower },
+            leader: leader.map(|(id, _)| id),
+            leader_epoch: leader.map(|(_, epoch)| epoch),
+            partition_epoch: Some(state.partition_epoch),
+            isr: state.isr.clone(),
+            min_isr: Some(self.settings().replica.min_insync_replicas.min(state.replicas.len())),
+            takes_writes: leader_since.is_some(),
+            offline_reason: None,
+            ..offline
+        };
+        (status, last_stable)
     }
 
     /// Returns the topic's current settings.

@@ -29,6 +29,10 @@ pub(crate) fn directory(bytes: &[u8]) -> Result<DirectoryId, Bad> {
     uuid(bytes, "directory_id").map(DirectoryId)
 }
 
+fn partition(topic_id: &[u8], index: i32) -> Result<TopicPartition, Bad> {
+    Ok(TopicPartition { topic: TopicId(uuid(topic_id, "topic_id")?), partition: PartitionIndex(index) })
+}
+
 fn max_level(caller: Option<&wire::Caller>) -> u16 {
     caller.map_or(0, |caller| u16::try_from(caller.max_feature_level).unwrap_or(u16::MAX))
 }
@@ -63,6 +67,7 @@ pub(crate) fn register_broker(
 
 pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result<Heartbeat, Bad> {
     let dirs = it.offline_log_dirs.iter().map(|dir| uuid(dir, "offline_log_dirs").map(DirectoryId));
+    let hung = it.hung_replicas.iter().map(|it| partition(&it.topic_id, it.partition));
     Ok(Heartbeat {
         from: BrokerIdentity { broker, epoch: BrokerEpoch(it.broker_epoch) },
         metadata_offset: (it.metadata_offset >= 0).then_some(MetadataOffset(it.metadata_offset)),
@@ -70,6 +75,7 @@ pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result
         want_shut_down: it.want_shutdown,
         offline_log_dirs: dirs.collect::<Result<_, Bad>>()?,
         cannot_append: it.cannot_append,
+        hung_replicas: hung.collect::<Result<_, Bad>>()?,
         max_level: max_level(it.caller.as_ref()),
     })
 }
@@ -84,10 +90,7 @@ pub(crate) fn alter_partition(
             epoch: member.broker_epoch.map(BrokerEpoch),
         };
         Ok(NewIsr {
-            at: TopicPartition {
-                topic: TopicId(uuid(&item.topic_id, "topic_id")?),
-                partition: PartitionIndex(item.partition),
-            },
+            at: partition(&item.topic_id, item.partition)?,
             leader_epoch: LeaderEpoch(item.leader_epoch),
             partition_epoch: PartitionEpoch(item.partition_epoch),
             isr: item.new_isr.into_iter().map(member).collect(),

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_control::{Command, Response as ControlResponse};
-use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Term, WallMs};
+use minikafka_model::{
+    BrokerEpoch, BrokerId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Term, WallMs,
+};
 use minikafka_node::{Direction, FaultKind, Shutdown};
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::admin_response;
@@ -354,7 +356,10 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::ConfirmMetadataResponse>, Status> {
         let it = request.into_inner();
         let status = match self.welcome(it.caller.as_ref()) {
-            Ok(_) if self.shared.picture.load().quorum.role != RoleName::Leader => {
+            Ok(caller) if self.shared.picture.load().quorum.role != RoleName::Leader => {
+                if let Some(active) = it.unreachable_controller.map(ControllerId) {
+                    self.queue.put(Work::Unreachable { broker: caller.broker, active });
+                }
                 self.status(ErrorCode::NotController, "this controller does not lead the quorum")
             }
             Ok(caller) => {

@@ -60,6 +60,7 @@ impl RaftThread {
                     crashed.push((broker, epoch));
                     continue;
                 }
+                Work::Unreachable { broker, active } => Input::Unreachable { broker, active },
                 Work::Wake => continue,
             };
             self.engine.handle(self.shared.clock.now(), input)?;

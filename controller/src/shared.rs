@@ -46,6 +46,8 @@ pub(crate) enum Work {
     Command(Request<Reply>),
     /// This incarnation of a broker appears to have exited.
     BrokerCrashed(BrokerId, BrokerEpoch),
+    /// This broker cannot reach the active controller.
+    Unreachable { broker: BrokerId, active: ControllerId },
     /// Look at the flags.
     Wake,
 }

@@ -9,6 +9,8 @@ from typing import Any, Literal
 
 from cluster import BINARY, Node
 
+WRITES = "pwrite64,pwritev,pwritev2"
+
 
 def _disk(node: Node, *flags: object) -> Any:
     node.cluster.allow_fault()
@@ -41,17 +43,28 @@ def power_loss(node: Node, loss: Literal["all", "zeroed-page", "random"] = "all"
     return int(_disk(node, "--power-loss", loss, "--seed", seed)["lost"]["bytes"])
 
 
+def segment(node: Node, topic: str) -> Path:
+    """The first segment of partition 0."""
+    return Path(node.data, f"{topic}-0", f"{0:020}.log")
+
+
 @contextlib.contextmanager
-def failing_calls(node: Node, path: Path, calls: str, fault: str) -> Iterator[Path]:
-    """Injects one of strace's faults into the node's system calls on a file. Yields the file that lists them."""
+def failing_calls(node: Node, path: Path | None, calls: str, fault: str) -> Iterator[Path]:
+    """Injects one of strace's faults into the node's system calls on one file or all. Yields their log."""
     node.cluster.allow_fault()
     trace = node.cluster.data / f"calls-{node.id}"
     flags = f"-f -e trace={calls} -e inject={calls}:{fault} -p {node.pid}".split()
     with subprocess.Popen(
-        ["strace", *flags, "-o", trace, "-P", path], stderr=subprocess.PIPE, text=True
+        ["strace", *flags, "-o", trace, *(["-P", str(path)] if path else [])],
+        stderr=subprocess.PIPE,
+        text=True,
     ) as strace:
         try:
             assert strace.stderr and "attached" in strace.stderr.readline()
             yield trace
         finally:
             strace.terminate()
+            # It cannot detach from a process that has exited during a delay.
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                strace.wait(5)
+            strace.kill()

@@ -94,7 +94,7 @@ fn complete_all(
         let response = result.map_or(IsrResponse::TryAgain, isr_result);
         retry |= response == IsrResponse::TryAgain;
         if let Some(hosted) = replicas.get(at) {
-            replicas.with_replica(&hosted, |replica, out| {
+            replicas.deliver(&hosted, move |replica, out| {
                 replica.handle_isr_response(now, &proposal, response, out);
             });
         }

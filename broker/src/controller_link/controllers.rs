@@ -9,8 +9,8 @@ use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode}
 use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{
-    AdminResponse, AllocateProducerIdsResponse, AlterPartitionResponse, Caller, ConfirmMetadataResponse,
-    HeartbeatResponse, RegisterBrokerResponse, Status,
+    AdminResponse, AllocateProducerIdsResponse, AlterPartitionResponse, Caller, ConfirmMetadataRequest,
+    ConfirmMetadataResponse, HeartbeatResponse, RegisterBrokerResponse, Status,
 };
 use minikafka_proto::{PROTOCOL_LEVEL, channel};
 use parking_lot::Mutex;
@@ -202,6 +202,24 @@ impl Controllers {
             current.point_at(Voter { id: named, address });
             current.alternative = addresses.next();
         }
+    }
+
+    pub(super) fn voters(&self) -> &[Voter] {
+        &self.voters
+    }
+
+    /// Sends a request to one voter over a new connection. If that one is active, later calls go to it.
+    pub(super) async fn probe(&self, voter: &Voter, request: ConfirmMetadataRequest) -> Option<Status> {
+        let peer = voter.id.map_or(-1, |id| id.0);
+        self.faults.pass(FaultKind::Heartbeats, peer, Direction::Out).await.ok()?;
+        let mut client = connect(&voter.address, &self.transport, Arc::default()).await.ok()?;
+        let status = client.confirm_metadata(request).await.ok()?.into_inner().status?;
+        self.faults.pass(FaultKind::Heartbeats, peer, Direction::In).await.ok()?;
+        let mut current = self.current.lock();
+        if response_error(Some(&status)).is_none() && current.voter.address != voter.address {
+            current.point_at(voter.clone());
+        }
+        Some(status)
     }
 
     /// Calls the active controller, retrying until the deadline. `call` may run several times.

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_metadata::Image;
-use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, MetadataOffset};
+use minikafka_model::{
+    BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, MetadataOffset, TopicPartition,
+};
 use minikafka_node::{Clock, FaultKind};
-use minikafka_proto::cluster::{HeartbeatRequest, Listener, RegisterBrokerRequest};
+use minikafka_proto::cluster::{HeartbeatRequest, HungReplica, Listener, RegisterBrokerRequest};
 use minikafka_replication::{
     BrokerLifecycle, Heartbeat, HeartbeatResponse, LifecycleConfig, LifecycleEffect, OwnRegistration,
     Replaced, ShutDown,
@@ -16,10 +18,10 @@ use minikafka_replication::{
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::controllers::{Client, Controllers, response_error, with_deadline};
+use super::controllers::{CallError, Client, Controllers, HasStatus, response_error, with_deadline};
 use crate::diagnostics::Diagnostics;
 use crate::event::{NodeEvent, reason_of};
-use crate::partition::Logs;
+use crate::replica_manager::ReplicaManager;
 use crate::settings::BrokerSettings;
 use crate::status::BrokerEpochCell;
 
@@ -51,7 +53,7 @@ pub(crate) struct LifecycleManager {
     controllers: Arc<Controllers>,
     clock: Clock,
     diagnostics: Arc<Diagnostics>,
-    logs: Arc<Logs>,
+    replicas: Arc<ReplicaManager>,
     epoch: Arc<BrokerEpochCell>,
     heartbeat_interval: Duration,
     session_timeout: Duration,
@@ -59,6 +61,8 @@ pub(crate) struct LifecycleManager {
     changed: Notify,
     /// Notified once both the registration response and its metadata record have arrived.
     seen: Notify,
+    /// Whether no controller has responded since a registration or heartbeat was sent.
+    pub(super) is_waiting: watch::Sender<bool>,
     unfenced: watch::Sender<bool>,
     end: watch::Sender<Option<LifecycleEnd>>,
 }
@@ -77,7 +81,7 @@ impl LifecycleManager {
         settings: &BrokerSettings,
         clock: Clock,
         diagnostics: Arc<Diagnostics>,
-        logs: Arc<Logs>,
+        replicas: Arc<ReplicaManager>,
         outputs: LifecycleOutputs,
     ) -> Rc<LifecycleManager> {
         let LifecycleOutputs { epoch, unfenced, end } = outputs;
@@ -96,10 +100,11 @@ impl LifecycleManager {
             controllers,
             clock,
             diagnostics,
-            logs,
+            replicas,
             epoch,
             changed: Notify::new(),
             seen: Notify::new(),
+            is_waiting: watch::Sender::new(false),
             unfenced,
             end,
         })
@@ -186,6 +191,18 @@ impl LifecycleManager {
         }
     }
 
+    async fn call<T: HasStatus>(
+        &self,
+        within: Duration,
+        call: impl AsyncFn(Client) -> Result<tonic::Response<T>, tonic::Status>,
+    ) -> Result<T, CallError> {
+        self.is_waiting.send_if_modified(|is_waiting| !std::mem::replace(is_waiting, true));
+        let response =
+            self.controllers.call(Some(FaultKind::Heartbeats), Instant::now() + within, call).await?;
+        self.is_waiting.send_replace(false);
+        Ok(response)
+    }
+
     async fn register(self: Rc<Self>, attempt: u64) {
         let within = self.heartbeat_interval.max(Duration::from_secs(1));
         let it = &self.registration;
@@ -200,8 +217,7 @@ impl LifecycleManager {
         };
         let call =
             async |mut client: Client| client.register_broker(with_deadline(request.clone(), within)).await;
-        let response =
-            self.controllers.call(Some(FaultKind::Heartbeats), Instant::now() + within, call).await;
+        let response = self.call(within, call).await;
         let response = match response {
             Ok(response) => match response_error(response.status.as_ref()) {
                 None => Ok(BrokerEpoch(response.broker_epoch)),
@@ -232,11 +248,11 @@ impl LifecycleManager {
             want_fence: heartbeat.want_fence,
             want_shutdown: heartbeat.want_shut_down,
             offline_log_dirs: Vec::new(),
-            cannot_append: self.logs.shortage().is_some(),
+            cannot_append: self.replicas.logs.shortage().is_some(),
+            hung_replicas: self.replicas.hangs.load().replicas.keys().map(hung_replica).collect(),
         };
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
-        let response =
-            self.controllers.call(Some(FaultKind::Heartbeats), Instant::now() + within, call).await;
+        let response = self.call(within, call).await;
         let response = match response {
             Ok(response) => match response_error(response.status.as_ref()) {
                 None => Ok(HeartbeatResponse {
@@ -280,4 +296,8 @@ impl LifecycleManager {
     pub(crate) fn shut_down(self: &Rc<Self>) {
         self.step(|core, now, out| core.shut_down(now, out));
     }
+}
+
+fn hung_replica(at: &TopicPartition) -> HungReplica {
+    HungReplica { topic_id: at.topic.0.to_bytes().to_vec().into(), partition: at.partition.0 }
 }

@@ -14,6 +14,7 @@ use super::forwarder::{ForwardQueue, forward_all};
 use super::lifecycle::{LifecycleEnd, LifecycleManager, LifecycleOutputs, Registration};
 use super::metadata_loader::{LoadError, MetadataLoader};
 use super::producer_ids::{ProducerIds, fetch_blocks};
+use super::reachability::report_unreachable;
 use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::metadata_publisher::MetadataPublisher;
@@ -120,7 +121,7 @@ async fn run(
         &settings,
         clock,
         Arc::clone(&diagnostics),
-        Arc::clone(&replicas.logs),
+        Arc::clone(&replicas),
         LifecycleOutputs { epoch: Arc::clone(&epoch), unfenced, end },
     );
     spawn_local({
@@ -136,6 +137,12 @@ async fn run(
             }
         }
     });
+    spawn_local(report_unreachable(
+        Arc::clone(&controllers),
+        Arc::clone(&publisher.metadata),
+        settings.session_timeout,
+        lifecycle.is_waiting.subscribe(),
+    ));
     spawn_local(forward_all(forwards, Arc::clone(&controllers), Arc::clone(&diagnostics)));
     spawn_local(fetch_blocks(producer_ids, Arc::clone(&controllers), Arc::clone(&epoch)));
     spawn_local(alter_partition::send_all(clock, replicas, Arc::clone(&controllers), epoch));

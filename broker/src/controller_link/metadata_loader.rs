@@ -21,6 +21,7 @@ use tonic::Request;
 
 use super::controllers::{Client, Connection, Controllers};
 use super::lifecycle::LifecycleManager;
+use super::replica_updater::ReplicaUpdater;
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
 use crate::metadata_publisher::MetadataPublisher;
@@ -44,6 +45,7 @@ pub(crate) struct MetadataLoader {
     faults: Arc<Faults>,
     controllers: Arc<Controllers>,
     lifecycle: Rc<LifecycleManager>,
+    updater: ReplicaUpdater,
     image: Image,
     /// The CRC-32 of the last applied entry, unless it came in a snapshot.
     last_checksum: Option<u32>,
@@ -106,6 +108,7 @@ impl MetadataLoader {
         let image = Image::clone(&publisher.metadata.load());
         let published = watch::Sender::new(None);
         MetadataLoader {
+            updater: ReplicaUpdater::new(Arc::clone(&publisher)),
             clock,
             publisher,
             diagnostics,
@@ -128,7 +131,11 @@ impl MetadataLoader {
         async move {
             while published.changed().await.is_ok() {
                 let Some(offset) = *published.borrow_and_update() else { continue };
-                let message = ConfirmMetadataRequest { caller: controllers.caller(), offset: offset.0 };
+                let message = ConfirmMetadataRequest {
+                    caller: controllers.caller(),
+                    offset: offset.0,
+                    unreachable_controller: None,
+                };
                 let call = async |mut client: Client| client.confirm_metadata(message.clone()).await;
                 // A lost confirmation only delays an admin client briefly, and the next one covers it.
                 let _ =
@@ -229,7 +236,9 @@ impl MetadataLoader {
                 // The registration response may have arrived after the successor's record.
                 self.lifecycle.check_not_replaced(&self.image)?;
                 self.committed = Some(MetadataOffset(progress.committed));
-                if self.logs_open && self.image.offset() >= self.committed {
+                if self.updater.is_behind() {
+                    self.apply_to_replicas(Some(Delta::default())).await?;
+                } else if self.logs_open && self.image.offset() >= self.committed {
                     self.publisher.mark_current(self.clock.mono());
                 }
                 self.check_caught_up();
@@ -302,7 +311,7 @@ impl MetadataLoader {
         if self.logs_open {
             self.apply_to_replicas(Some(delta)).await?;
         } else {
-            self.publisher.publish_unregistered(&self.image);
+            self.publisher.publish_only(&self.image);
         }
         let Some(offset) = self.image.offset() else { return Ok(()) };
         self.published.send_replace(Some(offset));
@@ -318,16 +327,10 @@ impl MetadataLoader {
         if std::mem::replace(&mut self.logs_open, true) { Ok(()) } else { self.apply_to_replicas(None).await }
     }
 
-    /// Runs on another thread, because opening many logs can outlast a session and must not block heartbeats.
-    async fn apply_to_replicas(&self, delta: Option<Delta>) -> Result<(), MetadataWentBack> {
+    async fn apply_to_replicas(&mut self, delta: Option<Delta>) -> Result<(), MetadataWentBack> {
         let image = self.lifecycle.broker_epoch().and_then(|epoch| RegisteredImage::new(&self.image, epoch));
         let image = image.expect("the broker has seen its registration");
-        let publisher = Arc::clone(&self.publisher);
-        match tokio::task::spawn_blocking(move || publisher.apply(image, delta.as_ref())).await {
-            Ok(result) => result,
-            Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
-            Err(_shutting_down) => Ok(()),
-        }
+        self.updater.apply(image, delta).await
     }
 
     /// Signals that the broker can serve once all committed metadata is applied.

@@ -8,6 +8,8 @@ mod lifecycle;
 mod link;
 mod metadata_loader;
 mod producer_ids;
+mod reachability;
+mod replica_updater;
 
 pub(crate) use controllers::{Controllers, Voter};
 pub(crate) use forwarder::{ForwardError, Forwarded, Forwarder};

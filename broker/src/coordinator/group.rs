@@ -109,7 +109,7 @@ impl GroupCoordinator {
         let at = self.partition_of(&group_id).ok_or(ErrorCode::NotCoordinator);
         let request = Request { group_id, caller, body };
         let receiver = request.validate(self.config()).and_then(|()| self.runtime.submit(at?, request));
-        async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator))?.try_into() }
+        async move { receiver?.await?.try_into() }
     }
 
     /// Like [`GroupCoordinator::submit`], for a transactional commit or a marker that must pass `check`.
@@ -120,7 +120,7 @@ impl GroupCoordinator {
         check: &dyn Fn(&Replica) -> Result<(), TransactionRefusal>,
     ) -> impl Future<Output = Result<T, ErrorCode>> + use<T> {
         let receiver = self.runtime.submit_checked(at, request, check);
-        async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator))?.try_into() }
+        async move { receiver?.await?.try_into() }
     }
 
     /// Reads the latest state of the shard that holds a group.

@@ -2,7 +2,8 @@
 //!
 //! A request runs on its connection's task, under the shard's lock. The shard's own task appends the records.
 //! It is scheduled behind the other ready connections, so batches grow with the load and no timer delays
-//! them. A shard's lock is taken before its replica's lock, never after it.
+//! them. A shard's lock is taken before its replica's lock, never after it. It is held during an append,
+//! so requests queue behind a slow disk instead of waiting for the lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +17,11 @@ use minikafka_model::group::coordinator_partition;
 use minikafka_model::{BrokerId, ErrorCode, TopicPartition};
 use minikafka_node::Clock;
 use minikafka_replication::{Replica, TransactionRefusal};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, oneshot};
 
 use crate::metadata_cache::MetadataCache;
+use crate::partition::Partition;
 use crate::replica_manager::{CoordinatorLog, ReplicaManager};
 
 /// How often a shard checks a replica that the metadata names as the leader but that cannot lead yet.
@@ -31,6 +33,8 @@ type LocalShard<S> = Shard<S, oneshot::Sender<Completion<S>>>;
 pub(super) struct Slot<S: StateMachine> {
     shard: Mutex<LocalShard<S>>,
     wake: Notify,
+    /// The operations in the queue of its partition. No later one may overtake them.
+    queued: AtomicU64,
 }
 
 pub(super) struct CoordinatorRuntime<S: StateMachine> {
@@ -47,7 +51,9 @@ pub(super) struct CoordinatorRuntime<S: StateMachine> {
 
 impl<S> CoordinatorRuntime<S>
 where
-    S: StateMachine<Config: Clone + Send + Sync, Loader: Send, Response: Send, Event: Send> + Send + 'static,
+    S: StateMachine<Config: Clone + Send + Sync, Loader: Send, Request: Send, Response: Send, Event: Send>
+        + Send
+        + 'static,
 {
     /// Returns the partition that stores `key`, if the topic exists.
     pub(super) fn partition_of(&self, key: &str, image: &Image) -> Option<TopicPartition> {
@@ -74,23 +80,58 @@ where
         }
     }
 
+    fn hosted(&self, at: TopicPartition) -> Result<Arc<Partition>, ErrorCode> {
+        let hosted = self.replicas.get(at).ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+        if hosted.is_hung() { Err(ErrorCode::NotCoordinator) } else { Ok(hosted) }
+    }
+
+    /// Reads a shard. One that waits for the disk counts as loading, so that the client tries again.
     pub(super) fn inspect<T>(
         &self,
         at: TopicPartition,
         read: impl FnOnce(&LocalShard<S>) -> T,
     ) -> Result<T, ErrorCode> {
-        Ok(read(&self.slot(at)?.shard.lock()))
+        let slot = self.slot(at)?;
+        let hosted = self.hosted(at)?;
+        let shard = hosted.lock_unless_stalled(&slot.shard).ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+        Ok(read(&shard))
     }
 
-    /// Runs an operation, and returns the receiver of its result.
+    /// Runs an operation, or queues it behind a slow disk. The future only waits for the result.
     pub(super) fn submit(
-        &self,
+        self: &Arc<Self>,
         at: TopicPartition,
         request: S::Request,
-    ) -> Result<oneshot::Receiver<Completion<S>>, ErrorCode> {
+    ) -> Result<impl Future<Output = Completion<S>> + use<S>, ErrorCode> {
         let slot = self.slot(at)?;
+        let hosted = self.hosted(at)?;
         let (sender, receiver) = oneshot::channel();
-        let mut shard = slot.shard.lock();
+        let is_next = slot.queued.load(Ordering::Acquire) == 0;
+        if is_next && let Some(shard) = hosted.lock_unless_stalled(&slot.shard) {
+            self.run(at, &slot, shard, sender, request);
+        } else {
+            slot.queued.fetch_add(1, Ordering::AcqRel);
+            let this = Arc::clone(self);
+            let slot = Arc::clone(&slot);
+            let partition = Arc::clone(&hosted);
+            self.replicas.enqueue(&hosted, move || {
+                if let Some(shard) = partition.lock_unless_hung(&slot.shard) {
+                    this.run(at, &slot, shard, sender, request);
+                }
+                slot.queued.fetch_sub(1, Ordering::AcqRel);
+            });
+        }
+        Ok(completion(hosted, receiver))
+    }
+
+    fn run(
+        &self,
+        at: TopicPartition,
+        slot: &Slot<S>,
+        mut shard: MutexGuard<'_, LocalShard<S>>,
+        sender: oneshot::Sender<Completion<S>>,
+        request: S::Request,
+    ) {
         let (wake, now) = (shard.next_wake(), self.clock.now());
         shard.submit(now, &self.metadata.load(), sender, request);
         self.replicas.diagnostics.disk.record_coordinator_operation(now.mono, self.clock.mono());
@@ -98,7 +139,6 @@ where
         if shard.next_wake() != wake {
             slot.wake.notify_one();
         }
-        Ok(receiver)
     }
 
     /// Runs an operation that writes a transactional batch or a marker, if `check` passes. Only the shard
@@ -107,20 +147,20 @@ where
         &self,
         at: TopicPartition,
         request: S::Request,
-        check: impl FnOnce(&Replica) -> Result<(), TransactionRefusal>,
-    ) -> Result<oneshot::Receiver<Completion<S>>, ErrorCode> {
+        check: &dyn Fn(&Replica) -> Result<(), TransactionRefusal>,
+    ) -> Result<impl Future<Output = Completion<S>> + use<S>, ErrorCode> {
         let slot = self.slot(at)?;
         let hosted = self.replicas.get(at).ok_or(ErrorCode::NotCoordinator)?;
         let mut log = CoordinatorLog { replicas: &self.replicas, at, append_started: None };
         let (sender, receiver) = oneshot::channel();
-        let mut shard = slot.shard.lock();
+        let mut shard = hosted.lock_unless_hung(&slot.shard).ok_or(ErrorCode::NotCoordinator)?;
         check(&hosted.lock().replica).map_err(|refusal| refusal.code())?;
         shard.submit_and_append(self.clock.now(), &self.metadata.load(), &mut log, sender, request);
         self.deliver(at, &mut shard);
         drop(shard);
         log.finish_appends();
         slot.wake.notify_one();
-        Ok(receiver)
+        Ok(completion(hosted, receiver))
     }
 
     /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
@@ -140,7 +180,11 @@ where
         for at in led {
             slots.entry(at).or_insert_with(|| {
                 let shard = Shard::new(ShardConfig { seed: rand::random(), ..self.config.clone() });
-                let slot = Arc::new(Slot { shard: Mutex::new(shard), wake: Notify::new() });
+                let slot = Arc::new(Slot {
+                    shard: Mutex::new(shard),
+                    wake: Notify::new(),
+                    queued: AtomicU64::new(0),
+                });
                 tokio::spawn(
                     self.replicas.diagnostics.disk.isolate(Arc::clone(self).drive(at, Arc::clone(&slot))),
                 );
@@ -211,4 +255,11 @@ where
             }
         }
     }
+}
+
+async fn completion<T>(
+    hosted: Arc<Partition>,
+    result: oneshot::Receiver<Result<T, ErrorCode>>,
+) -> Result<T, ErrorCode> {
+    hosted.unless_hung(result).await.and_then(Result::ok).unwrap_or(Err(ErrorCode::NotCoordinator))
 }

@@ -109,7 +109,8 @@ impl SharePartitionManager {
 
     /// Returns the epoch since which this broker has led a partition without a gap.
     pub(crate) fn leader_since(&self, at: TopicPartition) -> Result<LeaderEpoch, ErrorCode> {
-        let since = self.context.replicas.get(at).and_then(|hosted| hosted.lock().replica.leader_since());
+        let since =
+            self.context.replicas.get(at).filter(|it| !it.is_hung()).and_then(|it| it.summary().leader_since);
         since.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
@@ -138,12 +139,20 @@ impl SharePartitionManager {
         loop {
             let wake = self.leader.lock().next_wake().map(|wake| self.context.clock.instant(wake));
             tokio::select! {
-                Some(call) = queued.recv() => sent.push(self.call(call)),
+                Some(call) = queued.recv() => sent.push(self.start(call)),
                 Some(()) = sent.next() => {}
                 Some(()) = OptionFuture::from(wake.map(tokio::time::sleep_until)) => self.update(Leader::tick),
                 () = self.timer_changed.notified() => {}
             }
         }
+    }
+
+    /// A load takes its replica's lock, so it gets its own task.
+    fn start(self: &Arc<Self>, call: StateCall) -> BoxFuture<'static, ()> {
+        let is_load = call.write.is_none();
+        let this = Arc::clone(self);
+        let task = async move { this.call(call).await };
+        if is_load { self.context.diagnostics.disk.isolate(task).boxed() } else { task.boxed() }
     }
 
     async fn call(&self, mut call: StateCall) {
@@ -290,7 +299,7 @@ impl SharePartitionManager {
     pub(crate) fn serve_high_watermarks(&self, call: &HighWatermarks) -> TransactionResult {
         let high_watermark = |at| {
             let hosted = self.context.replicas.get(at)?;
-            let replica = &hosted.lock().replica;
+            let replica = &hosted.try_lock()?.replica;
             match replica.list_offsets_with(None, OffsetSpec::Latest, false, Isolation::ReadUncommitted) {
                 ListOffsetsResult::At { offset, .. } => Some(offset.0),
                 _ => None,

@@ -16,14 +16,14 @@ use minikafka_model::batch::Marker;
 use minikafka_model::config::{Resolved, keys};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::metric::broker as metric;
-use minikafka_model::{BrokerId, ErrorCode, TopicPartition};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use minikafka_node::{Count, Scrape};
 use minikafka_transaction::{
     AddMode, Body, EndCause, MarkerWrite, Request, Response, Transaction, TransactionConfig,
     TransactionEvent, TransactionState, Transactions,
 };
 use parking_lot::RwLock;
-use tokio::sync::{Mutex, Notify, mpsc};
+use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 
 use super::call::Call;
 use super::group::GroupCoordinator;
@@ -151,25 +151,20 @@ impl TransactionCoordinator {
         let request = Request { transactional_id, body };
         let receiver =
             request.validate(&self.runtime.config.machine).and_then(|()| self.runtime.submit(at?, request));
-        async move { receiver?.await.unwrap_or(Err(ErrorCode::NotCoordinator)) }
+        async move { receiver?.await }
     }
 
     /// Starts a call to any broker, including this one.
-    pub(super) fn call(&self, broker: BrokerId, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
+    pub(super) fn call(self: &Arc<Self>, broker: BrokerId, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
         if broker == self.runtime.broker { self.serve(call) } else { self.peers.call(broker, call).boxed() }
     }
 
-    /// Runs a call before it returns. The future only waits for the result.
-    pub(crate) fn serve(&self, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
+    /// Starts a call after the earlier ones of its partition. The future only waits for the result.
+    pub(crate) fn serve(self: &Arc<Self>, call: Call) -> BoxFuture<'static, Vec<ErrorCode>> {
         let count = call.partition_count();
         match call {
             Call::WriteMarker { at, leader_epoch, marker, v2 } => {
-                match self.runtime.replicas.get(at).and_then(|hosted| hosted.lock().replica.leader()) {
-                    Some((_, epoch)) if epoch == leader_epoch => {
-                        self.write_marker(at, marker, v2).map(|code| vec![code]).boxed()
-                    }
-                    _ => ready(vec![ErrorCode::NotLeaderOrFollower]).boxed(),
-                }
+                self.queue_marker(at, leader_epoch, marker, v2).map(|code| vec![code]).boxed()
             }
             Call::AddPartitions {
                 transactional_id,
@@ -187,6 +182,31 @@ impl TransactionCoordinator {
                 .boxed()
             }
         }
+    }
+
+    /// Appends a marker on its partition's task, so that a slow disk delays no other marker.
+    fn queue_marker(
+        self: &Arc<Self>,
+        at: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        marker: Marker,
+        v2: bool,
+    ) -> impl Future<Output = ErrorCode> + use<> {
+        let hosted = self.runtime.replicas.get(at).filter(|it| !it.is_hung());
+        let (sender, appended) = oneshot::channel();
+        if let Some(hosted) = &hosted {
+            let this = Arc::clone(self);
+            let partition = Arc::clone(hosted);
+            self.runtime.replicas.enqueue(hosted, move || {
+                // A caller that has given up sends the marker again.
+                let leader = partition.lock().replica.leader().filter(|_| !sender.is_closed());
+                if leader.is_some_and(|(_, epoch)| epoch == leader_epoch) {
+                    drop(sender.send(this.write_marker(at, marker, v2)));
+                }
+            });
+        }
+        let committed = async move { Some(hosted?.unless_hung(appended).await?.ok()?.await) };
+        committed.map(|code| code.unwrap_or(ErrorCode::NotLeaderOrFollower))
     }
 
     /// Appends a marker to a local partition. The future waits until it is committed.

@@ -1,6 +1,8 @@
 //! Confirms a transaction's first write to a partition with the coordinator (KIP-890). Without this, a late
 //! write would open a transaction that no marker ends (KAFKA-14561).
 
+use std::sync::Arc;
+
 use minikafka_metadata::ConfigResource;
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{BrokerId, ErrorCode, Sequence, TopicPartition};
@@ -29,7 +31,7 @@ impl TransactionCoordinator {
     /// Returns the guard with which each batch may be appended. COORDINATOR_NOT_AVAILABLE stands for every
     /// failure to get an answer. There is no wait if the transaction is open on all the partitions.
     pub(crate) async fn verify(
-        &self,
+        self: &Arc<Self>,
         write: TransactionalWrite,
     ) -> Vec<Result<VerificationGuard, ErrorCode>> {
         let TransactionalWrite { transactional_id, producer, batches, v2, knows_abortable } = write;

@@ -1,22 +1,22 @@
-//! Times the leader's appends, and keeps the network threads responsive while the disk is slow.
+//! Chooses the thread for the tasks that use the disk or wait for a replica's lock.
 //!
-//! Appends normally run on a network thread, because a hand-off costs ten times as much as the write. While
-//! the disk is slow, the tasks that append or wait for a replica's lock are polled on the blocking pool
-//! instead. A connection then waits only for its own requests. The same applies while a coordinator is slow.
+//! They normally run on a network thread, because a hand-off costs ten times as much as a write. The executor
+//! replaces a thread that blocks, but only after a moment. While blocking is to be expected, because a file or a
+//! coordinator is slow, the tasks are therefore polled on the blocking pool.
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use minikafka_explain::SLOW_APPEND_MS;
 use minikafka_model::Mono;
-use minikafka_node::{Clock, FaultKind, Faults};
+use minikafka_node::{Clock, Executor, FaultKind, Faults, IoMonitor};
 use tokio::sync::{Notify, Semaphore};
 
 /// An append that takes this long indicates a slow disk.
-const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
+pub(crate) const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
 /// How long a slow append counts if no other follows.
 const RELEVANCE: Duration = Duration::from_secs(10);
 /// The maximum number of tasks that are polled on the blocking pool at once.
@@ -24,16 +24,20 @@ const MAX_THREADS: u32 = 256;
 
 #[derive(Debug)]
 pub(crate) struct DiskMonitor {
+    pub(crate) io: Arc<IoMonitor>,
+    pub(crate) executor: Arc<Executor>,
+    /// Whether an operation is slow and has not timed out, so that requests wait for it.
+    is_stalled: AtomicBool,
     clock: Clock,
-    /// The start of an append in progress, in microseconds of the monotonic clock, or 0.
+    /// The start of an injected delay in progress, in microseconds of the monotonic clock, or 0.
     started: AtomicU64,
-    /// The duration of the last append if it was slow, or 0.
+    /// The duration of the last one if it was slow, or 0.
     slow_ms: AtomicU64,
     slow_until: AtomicU64,
     /// Until when a coordinator counts as slow, or 0.
     coordinator_slow_until: AtomicU64,
     faults: Arc<Faults>,
-    threads: Semaphore,
+    threads: Arc<Semaphore>,
 }
 
 struct NotifyWaker(Notify);
@@ -45,27 +49,28 @@ impl Wake for NotifyWaker {
 }
 
 impl DiskMonitor {
-    pub(crate) fn new(clock: Clock, faults: Arc<Faults>) -> DiskMonitor {
+    pub(crate) fn new(clock: Clock, faults: Arc<Faults>, io: Arc<IoMonitor>, threads: usize) -> DiskMonitor {
         DiskMonitor {
+            io,
+            executor: Executor::new(threads),
+            is_stalled: AtomicBool::new(false),
             clock,
             started: AtomicU64::new(0),
             slow_ms: AtomicU64::new(0),
             slow_until: AtomicU64::new(0),
             coordinator_slow_until: AtomicU64::new(0),
             faults,
-            threads: Semaphore::new(MAX_THREADS as usize),
+            threads: Arc::new(Semaphore::new(MAX_THREADS as usize)),
         }
     }
 
-    /// Records the start of an append. Pass the result to [`DiskMonitor::end_append`].
-    pub(crate) fn start_append(&self) -> Mono {
-        let now = self.clock.mono();
+    /// Blocks the thread for the lab's disk delay, as a slow disk would.
+    pub(crate) fn apply_injected_delay(&self) {
+        let Some(delay) = self.faults.disk_delay() else { return };
+        let started = self.clock.mono();
         // Of concurrent appends, the oldest is kept.
-        let _ = self.started.compare_exchange(0, now.0, Relaxed, Relaxed);
-        now
-    }
-
-    pub(crate) fn end_append(&self, started: Mono) {
+        let _ = self.started.compare_exchange(0, started.0, Relaxed, Relaxed);
+        std::thread::sleep(delay);
         let now = self.clock.mono();
         let took = now.since(started);
         self.slow_until.store(now.after(RELEVANCE).0, Relaxed);
@@ -75,11 +80,12 @@ impl DiskMonitor {
 
     fn last_slow_ms(&self) -> Option<u64> {
         let ms = self.slow_ms.load(Relaxed);
-        (ms > 0 && self.clock.mono().0 < self.slow_until.load(Relaxed)).then_some(ms)
+        (ms > 0 && self.faults.has(FaultKind::Disk) && self.clock.mono().0 < self.slow_until.load(Relaxed))
+            .then_some(ms)
     }
 
-    /// Returns how long the last append took, or the current one has taken, if that is slow.
-    pub(crate) fn slow_append_ms(&self) -> Option<u64> {
+    /// Returns how long the last injected delay took, or the current one has taken, if that is slow.
+    pub(crate) fn injected_delay_ms(&self) -> Option<u64> {
         let started = Some(self.started.load(Relaxed)).filter(|started| *started > 0);
         let so_far = started.map(|started| self.clock.mono().0.saturating_sub(started) / 1000);
         so_far.filter(|ms| *ms >= SLOW_APPEND_MS).max(self.last_slow_ms())
@@ -93,10 +99,15 @@ impl DiskMonitor {
         }
     }
 
+    pub(crate) fn set_stalled(&self, is_stalled: bool) {
+        self.is_stalled.store(is_stalled, Relaxed);
+    }
+
     fn is_slow(&self) -> bool {
         let until = self.coordinator_slow_until.load(Relaxed);
         self.faults.has(FaultKind::Disk)
-            || self.slow_append_ms().is_some()
+            || self.is_stalled.load(Relaxed)
+            || self.io.has_slow_segment()
             || (until > 0 && self.clock.mono().0 < until)
     }
 
@@ -117,7 +128,7 @@ impl DiskMonitor {
         }
     }
 
-    /// Runs a task that may block on the disk: in place normally, on the blocking pool while it is slow.
+    /// Starts a task that may block on the disk. Dropping the returned future cancels it.
     pub(crate) fn isolate<F>(self: &Arc<Self>, task: F) -> impl Future<Output = F::Output> + use<F>
     where
         F: Future<Output: Send> + Send + 'static,
@@ -127,6 +138,23 @@ impl DiskMonitor {
 
     /// Like [`DiskMonitor::isolate`], and also uses the blocking pool while `is_busy` returns true.
     pub(crate) fn isolate_while<F, B>(
+        self: &Arc<Self>,
+        task: F,
+        is_busy: B,
+    ) -> impl Future<Output = F::Output> + use<F, B>
+    where
+        F: Future<Output: Send> + Send + 'static,
+        B: Fn() -> bool + Send + Sync + 'static,
+    {
+        self.executor.spawn(self.choose_thread(task, is_busy))
+    }
+
+    /// Like [`DiskMonitor::isolate`], for a short task that nothing waits for.
+    pub(crate) fn detach(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        self.executor.spawn_detached(self.choose_thread(task, || false));
+    }
+
+    fn choose_thread<F, B>(
         self: &Arc<Self>,
         task: F,
         is_busy: B,
@@ -150,8 +178,11 @@ impl DiskMonitor {
                 }
                 let woken = Arc::new(NotifyWaker(Notify::new()));
                 let waker = Waker::from(Arc::clone(&woken));
-                let permit = monitor.threads.acquire().await;
+                let Ok(permit) = Arc::clone(&monitor.threads).acquire_owned().await else {
+                    return std::future::pending().await;
+                };
                 let polling = tokio::task::spawn_blocking(move || {
+                    let _permit = permit;
                     (task.as_mut().poll(&mut Context::from_waker(&waker)), task)
                 });
                 task = match polling.await {
@@ -160,7 +191,6 @@ impl DiskMonitor {
                     // The task panicked or the runtime is shutting down. Either stops the broker.
                     Err(_) => return std::future::pending().await,
                 };
-                drop(permit);
                 woken.0.notified().await;
             }
         }
@@ -169,9 +199,8 @@ impl DiskMonitor {
     /// Waits for the polls on the blocking pool and allows no more. They need the runtime's timers, so call
     /// this before the runtime shuts down.
     pub(crate) async fn drain(&self) {
-        if let Ok(permits) = self.threads.acquire_many(MAX_THREADS).await {
-            permits.forget();
-        }
+        let _all = self.threads.acquire_many(MAX_THREADS).await;
+        self.threads.close();
     }
 }
 
@@ -182,16 +211,18 @@ mod tests {
     #[tokio::test]
     async fn a_task_leaves_its_thread_as_soon_as_a_disk_fault_is_injected() {
         let faults = Arc::new(Faults::new());
-        let monitor = Arc::new(DiskMonitor::new(Clock::new(), Arc::clone(&faults)));
+        let monitor =
+            Arc::new(DiskMonitor::new(Clock::new(), Arc::clone(&faults), IoMonitor::new(SLOW_APPEND), 1));
         let spec = r#"{"kind": "disk", "action": "slow", "delay_ms": 1000, "for_ms": 60000}"#;
         faults.set(serde_json::from_str(spec).expect("a fault")).expect("valid");
-        let thread = monitor.isolate(async { std::thread::current().id() }).await;
+        let thread = monitor.choose_thread(async { std::thread::current().id() }, || false).await;
         assert_ne!(thread, std::thread::current().id());
     }
 
     #[tokio::test]
-    async fn a_task_leaves_its_thread_after_a_slow_append_and_returns_when_that_is_old() {
-        let monitor = Arc::new(DiskMonitor::new(Clock::new(), Arc::default()));
+    async fn a_task_leaves_its_thread_during_a_stall_and_returns_after_it() {
+        let monitor =
+            Arc::new(DiskMonitor::new(Clock::new(), Arc::default(), IoMonitor::new(SLOW_APPEND), 1));
         let disk = Arc::clone(&monitor);
         let home = std::thread::current().id();
         let at_home = move || async move {
@@ -200,13 +231,11 @@ mod tests {
         };
         let task = async move {
             let before = at_home().await;
-            let started = disk.start_append();
-            std::thread::sleep(SLOW_APPEND);
-            disk.end_append(started);
+            disk.set_stalled(true);
             let during = at_home().await;
-            disk.slow_until.store(0, Relaxed);
+            disk.set_stalled(false);
             [before, during, at_home().await]
         };
-        assert_eq!(monitor.isolate(task).await, [true, false, true]);
+        assert_eq!(monitor.choose_thread(task, || false).await, [true, false, true]);
     }
 }

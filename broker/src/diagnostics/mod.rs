@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode};
-use minikafka_node::{Clock, EventOrder, EventRing, Faults};
+use minikafka_node::{Clock, EventOrder, EventRing};
 use tokio::sync::Semaphore;
 
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
 
 pub(crate) use clients::{Activity, Clients};
+pub(crate) use disk_monitor::{DiskMonitor, SLOW_APPEND};
 pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.
@@ -33,21 +34,21 @@ pub(crate) struct Diagnostics {
     pub(crate) clients: Clients,
     pub(crate) tracer: tracer::Tracer,
     pub(crate) followers: followers::Followers,
-    pub(crate) disk: Arc<disk_monitor::DiskMonitor>,
+    pub(crate) disk: Arc<DiskMonitor>,
     pub(crate) queries: Semaphore,
     limiter: write_failures::FailureLimiter,
     clock: Clock,
 }
 
 impl Diagnostics {
-    pub(crate) fn new(id: BrokerId, clock: Clock, order: EventOrder, faults: Arc<Faults>) -> Diagnostics {
+    pub(crate) fn new(id: BrokerId, clock: Clock, order: EventOrder, disk: DiskMonitor) -> Diagnostics {
         Diagnostics {
             events: EventRing::new(EventRing::<Event>::CAPACITY, order),
             metrics: BrokerMetrics::default(),
             clients: Clients::new(clock),
             tracer: tracer::Tracer::new(id, clock),
             followers: followers::Followers::default(),
-            disk: Arc::new(disk_monitor::DiskMonitor::new(clock, faults)),
+            disk: Arc::new(disk),
             queries: Semaphore::new(MAX_QUERIES),
             limiter: write_failures::FailureLimiter::default(),
             clock,

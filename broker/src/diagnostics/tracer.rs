@@ -159,7 +159,7 @@ impl Tracer {
         inner.batches.push_back(batch);
         self.watched.store(inner.batches.len(), Ordering::Relaxed);
         drop(inner);
-        let high_watermark = hosted.lock().replica.bounds().map(|bounds| bounds.high_watermark);
+        let high_watermark = hosted.summary().bounds.map(|bounds| bounds.high_watermark);
         self.record_high_watermark(hosted, high_watermark);
     }
 
@@ -223,7 +223,7 @@ impl Tracer {
 
     /// Records that the local follower appended these batches.
     pub(crate) fn record_replicated(&self, hosted: &Partition, traced: &[TracedBatch]) {
-        let Some(bounds) = hosted.lock().replica.bounds() else { return };
+        let Some(bounds) = hosted.summary().bounds else { return };
         for batch in traced.iter().filter(|batch| bounds.log_end.0 > batch.last_offset) {
             if let Some(id) = batch.trace_id.first_chunk() {
                 let what = StepKind::Replicated { follower: self.id, log_end: bounds.log_end };

@@ -77,7 +77,7 @@ impl<'a> Appender<'a> {
         let (effects, leader_ends): (Vec<_>, BTreeMap<_, _>) =
             held.map(|(partition, (hosted, effects, end))| ((hosted, effects), (partition, end))).unzip();
         traffic.start_append(context.clock.mono());
-        let steps = context.replicas.perform_all(effects).into_iter();
+        let steps = context.replicas.perform_all(effects, |_| false).into_iter();
         let steps = steps.map(|(partition, next)| (partition, next, leader_ends[&partition])).collect();
         traffic.appended(context.clock.mono());
         steps

@@ -3,8 +3,8 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::thread::JoinHandle;
-use std::time::Duration;
+use std::thread::{JoinHandle, ThreadId};
+use std::time::{Duration, Instant};
 
 use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_node::block_on_thread;
@@ -19,12 +19,21 @@ use crate::settings::Spread;
 
 /// Pause before another attempt to start a thread.
 const START_BACKOFF: Duration = Duration::from_millis(500);
+/// The most partitions that get a thread of their own for a slow disk, and for how long after their last stall.
+const MAX_ISOLATED: usize = 8;
+const ISOLATION: Duration = Duration::from_secs(30);
 
 /// Identifies a fetcher thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     source: BrokerId,
     index: usize,
+}
+
+impl Key {
+    fn is_shared(self) -> bool {
+        self.index < spread::MAX_THREADS
+    }
 }
 
 /// A snapshot of one fetcher thread.
@@ -55,6 +64,8 @@ struct Threads {
     assigned: BTreeMap<TopicPartition, Key>,
     /// Partitions whose thread failed to start.
     unassigned: BTreeSet<TopicPartition>,
+    /// Partitions with a slow disk: the index of their own thread, and their last stall.
+    isolated: BTreeMap<TopicPartition, (usize, Instant)>,
     /// Threads that are stopping and have not been joined.
     stopping: Vec<JoinHandle<()>>,
     stopped: bool,
@@ -87,8 +98,8 @@ impl ReplicaFetcherManager {
 
     /// Returns the partition's leader if the local replica is a follower.
     fn source_of(&self, at: TopicPartition) -> Option<BrokerId> {
-        let hosted = self.context.replicas.get(at)?;
-        let (leader, _) = hosted.lock().replica.leader()?;
+        let hosted = self.context.replicas.get(at).filter(|it| !it.is_hung())?;
+        let (leader, _) = hosted.summary().leader?;
         (leader != self.context.id).then_some(leader)
     }
 
@@ -124,7 +135,7 @@ impl ReplicaFetcherManager {
             updates.threads().into_iter().for_each(|threads| self.resize(threads));
             for at in updates.take() {
                 self.route(at);
-                // Routing waits for the replica's lock, and this thread also sends the heartbeats.
+                // This thread also sends the heartbeats.
                 tokio::task::yield_now().await;
             }
         }
@@ -141,6 +152,9 @@ impl ReplicaFetcherManager {
     }
 
     fn index_for(&self, at: TopicPartition, source: BrokerId, per_source: usize, threads: &Threads) -> usize {
+        if let Some((index, _)) = threads.isolated.get(&at) {
+            return *index;
+        }
         match self.spread {
             Spread::Even => {
                 let counts = threads
@@ -204,7 +218,7 @@ impl ReplicaFetcherManager {
         *current = per_source;
         let all: Vec<(TopicPartition, Key)> = threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
         let mut in_turn = spread::RoundRobin::new(per_source);
-        for (at, key) in all {
+        for (at, key) in all.into_iter().filter(|(_, key)| key.is_shared()) {
             let index = match self.spread {
                 Spread::Even => in_turn.next(key.source),
                 Spread::Kafka => self.index_for(at, key.source, per_source, threads),
@@ -212,6 +226,43 @@ impl ReplicaFetcherManager {
             if index != key.index {
                 threads.unassign(at, key);
                 self.assign(at, Key { source: key.source, index }, threads);
+            }
+        }
+    }
+
+    /// Gives a stalled partition a thread of its own, and moves the other partitions off the threads that it blocks:
+    /// its fetcher, and the one that runs the operation.
+    pub(crate) fn isolate(&self, at: Option<TopicPartition>, blocked: ThreadId) {
+        let threads = &mut self.threads.lock().1;
+        let is_hung = at.and_then(|at| self.context.replicas.get(at)).is_none_or(|it| it.is_hung());
+        let mut fetcher = None;
+        if let Some(at) = at.filter(|_| !is_hung) {
+            let own = threads.isolated.get(&at).map(|(index, _)| *index);
+            let mut indexes = (spread::MAX_THREADS..).take(MAX_ISOLATED);
+            let free = indexes.find(|index| threads.isolated.values().all(|(used, _)| used != index));
+            // The disk is slow as a whole, and more threads would not help.
+            let Some(index) = own.or(free) else { return };
+            threads.isolated.insert(at, (index, Instant::now()));
+            fetcher = threads.assigned.get(&at).copied();
+        }
+        let running =
+            threads.running.iter().find(|(_, it)| it.thread.thread().id() == blocked).map(|(key, _)| *key);
+        for key in fetcher.into_iter().chain(running).filter(|key| key.is_shared()) {
+            let moved: Vec<_> = threads.assigned.extract_if(.., |_, it| *it == key).collect();
+            threads.stop_thread(key);
+            moved.into_iter().for_each(|(at, _)| self.context.replicas.fetcher_updates.put(at));
+        }
+    }
+
+    /// Returns the partitions whose disk has recovered to the shared threads.
+    pub(crate) fn end_isolations(&self) {
+        let threads = &mut self.threads.lock().1;
+        let ended: Vec<_> =
+            threads.isolated.extract_if(.., |_, (_, stall)| stall.elapsed() >= ISOLATION).collect();
+        for (at, _) in ended {
+            if let Some(key) = threads.assigned.get(&at).copied() {
+                threads.unassign(at, key);
+                self.context.replicas.fetcher_updates.put(at);
             }
         }
     }
@@ -270,9 +321,13 @@ impl Threads {
         let Some(running) = self.running.get_mut(&key) else { return };
         running.partitions -= 1;
         running.inbox.put(Command::Remove(at));
-        if running.partitions == 0
-            && let Some(running) = self.running.remove(&key)
-        {
+        if running.partitions == 0 {
+            self.stop_thread(key);
+        }
+    }
+
+    fn stop_thread(&mut self, key: Key) {
+        if let Some(running) = self.running.remove(&key) {
             running.inbox.put(Command::Stop);
             self.stopping.retain(|thread| !thread.is_finished());
             self.stopping.push(running.thread);

@@ -20,6 +20,8 @@ impl Fetcher {
         loop {
             let (commands, stop) = self.inbox.take();
             if stop {
+                // A thread that was blocked may have disturbed the fetches of its successor, which then start again.
+                self.partitions.iter().for_each(|at| self.context.replicas.fetcher_updates.put(*at));
                 return;
             }
             self.apply_commands(&commands);

@@ -93,7 +93,8 @@ impl Gauges {
     }
 
     fn has_late_transaction(&self, hosted: &Partition) -> bool {
-        let replica = &hosted.lock().replica;
+        let Some(core) = hosted.try_lock() else { return false };
+        let replica = &core.replica;
         let Some(log) = replica.log().filter(|_| replica.leads()) else { return false };
         let oldest = log.oldest_unstable_transaction(log.end_offset());
         let written = oldest.and_then(|it| log.producers().last_write(it.producer));
@@ -151,12 +152,10 @@ impl Gauges {
 }
 
 fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scrape) {
-    let (status, log, stable) = {
-        let core = hosted.lock();
-        let log = core.replica.log();
-        let diagnostics = log.map(|log| (log.size(), log.segment_count(), log.producers().entries().len()));
-        (core.replica.status(), diagnostics, core.replica.last_stable_offset())
-    };
+    let (status, stable) = hosted.status(image);
+    let log = hosted.try_lock().and_then(|core| {
+        core.replica.log().map(|log| (log.size(), log.segment_count(), log.producers().entries().len()))
+    });
     let labels: [&dyn std::fmt::Display; 2] = [&hosted.topic, &hosted.at.partition];
     sums.partitions += 1;
     match status.role {

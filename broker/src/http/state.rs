@@ -90,10 +90,7 @@ impl StateReader {
             .all()
             .iter()
             .map(|it| {
-                let (status, stable) = {
-                    let replica = &it.lock().replica;
-                    (replica.status(), replica.last_stable_offset())
-                };
+                let (status, stable) = it.status(&self.metadata.load());
                 ReplicaState {
                     last_stable_offset: stable.map(|it| it.0),
                     ..self.replica(&it.topic, it.at, status)

@@ -52,7 +52,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
 }
 
 fn led(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
-    let core = Some(hosted.lock()).filter(|it| it.replica.leads())?;
+    let core = hosted.try_lock().filter(|it| it.replica.leads())?;
     let (status, bytes) = (core.replica.status(), core.replica.log()?.size());
     let last_stable_offset = core.replica.last_stable_offset();
     drop(core);
@@ -69,7 +69,7 @@ fn led(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
 }
 
 fn log(hosted: &Partition, now: Mono) -> Option<Log> {
-    let replica = &hosted.lock().replica;
+    let replica = &hosted.try_lock()?.replica;
     let log = replica.log()?;
     let newest = log.epochs().entries().iter().rev().take(MAX_EPOCHS).rev();
     Some(Log {

@@ -13,10 +13,12 @@ use std::task::Poll;
 use std::time::Instant;
 
 use bytes::Bytes;
+use minikafka_node::with_hang_handler;
 use minikafka_wire::ApiKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::client::Client;
+use super::closable::Closable;
 use super::frame_reader::{FrameEnd, FrameReader};
 use super::handlers::produce::{Appends, Begun, append_together};
 use super::intercept::{Interception, Interceptor};
@@ -76,20 +78,26 @@ pub(crate) async fn serve<S, B>(
     handler: &B,
 ) -> ConnectionEnd
 where
-    S: AsyncRead + AsyncWrite + Send,
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     B: RequestHandler,
 {
     client.handshakes_done = true;
-    let (read, write) = tokio::io::split(stream);
+    let stream = Closable::new(stream);
     let mut connection = Connection {
-        responses: ResponseWriter::new(write, handler.unsent(), client.activity.clone(), client.turn.clone()),
+        responses: ResponseWriter::new(
+            stream.clone(),
+            handler.unsent(),
+            client.activity.clone(),
+            client.turn.clone(),
+        ),
         gathered: Vec::new(),
         gathered_watches: Vec::new(),
         gathered_bytes: 0,
         client,
         handler,
     };
-    let Err(end) = connection.run(FrameReader::new(read, already, max_request_bytes)).await;
+    let frames = FrameReader::new(stream.clone(), already, max_request_bytes);
+    let Err(end) = with_hang_handler(move || stream.close(), connection.run(frames)).await;
     end
 }
 

@@ -5,6 +5,7 @@ mod authorization;
 mod batch_budget;
 mod call;
 mod client;
+mod closable;
 mod cluster_view;
 mod connection;
 mod connection_quota;

@@ -132,7 +132,9 @@ impl ReplicaManager {
         v2: bool,
     ) -> Result<VerificationGuard, TransactionRefusal> {
         let hosted = self.partitions.get(at).ok_or(TransactionRefusal::NotServed(NotServed::NotLeader))?;
-        hosted.lock().replica.begin_verification(stamp, v2)
+        let replica = &mut hosted.lock().replica;
+        hosted.remember_if_refused(stamp);
+        replica.begin_verification(stamp, v2)
     }
 
     /// Appends one batch. `guard` is that of a transactional batch.
@@ -149,6 +151,9 @@ impl ReplicaManager {
                 || (received.is_early && !replica.accepts_early(&produce, guard))
             {
                 return ControlFlow::Break(received.hold(produce));
+            }
+            if let Some(stamp) = produce.batch.as_ref().ok().and_then(producer_stamp) {
+                hosted.remember_if_refused(stamp);
             }
             let produced = replica.produce_verified(now, produce, guard, out);
             ControlFlow::Continue(self.register_received(replica, produced, &received))
@@ -253,20 +258,14 @@ impl ReplicaManager {
         )
     }
 
-    /// Runs an input that appends, and times it for the disk monitor. The caller must perform the effects.
+    /// Runs an input that appends. The caller must perform the effects.
     fn append<T>(
         &self,
         hosted: &Arc<Partition>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>) {
-        let started = self.diagnostics.disk.start_append();
-        if let Some(delay) = self.faults.disk_delay() {
-            // An injected disk delay blocks the thread, as a slow disk would.
-            std::thread::sleep(delay);
-        }
-        let output = self.input(hosted, input);
-        self.diagnostics.disk.end_append(started);
-        output
+        self.diagnostics.disk.apply_injected_delay();
+        self.input(hosted, input)
     }
 
     /// Call it under the replica's lock, because another thread may complete the write right afterwards.
@@ -278,7 +277,7 @@ impl ReplicaManager {
     ) -> Attempt {
         let Ok(Produced::Waiting(written)) = produced else { return Attempt(produced, None) };
         let delayed = DelayedWrite {
-            done: self.purgatory.write(ticket),
+            done: self.purgatory.write(ticket, replica.partition(), written),
             ticket,
             last_offset: written.last_offset,
             leader_since: replica.leader_since().expect("writes wait only on a leader"),
@@ -318,6 +317,15 @@ impl ReplicaManager {
         }
         attempt.into()
     }
+}
+
+fn producer_stamp(batch: &Batch<Checked>) -> Option<ProducerStamp> {
+    let header = batch.header();
+    Some(ProducerStamp {
+        id: header.producer_id?,
+        epoch: header.producer_epoch,
+        sequence: header.base_sequence,
+    })
 }
 
 impl HasErrorCode for WriteOutcome {

@@ -15,13 +15,11 @@ pub(crate) struct CoordinatorLog<'a> {
 }
 
 impl CoordinatorLog<'_> {
-    /// Applies an injected disk delay and records how long the appends took. Call it without the shard's lock.
+    /// Applies an injected disk delay. Call it without the shard's lock.
     pub(crate) fn finish_appends(&mut self) {
-        let Some(started) = self.append_started.take() else { return };
-        if let Some(delay) = self.replicas.faults.disk_delay() {
-            std::thread::sleep(delay);
+        if self.append_started.take().is_some() {
+            self.replicas.diagnostics.disk.apply_injected_delay();
         }
-        self.replicas.diagnostics.disk.end_append(started);
     }
 }
 
@@ -40,7 +38,7 @@ impl PartitionLog for CoordinatorLog<'_> {
     fn append(&mut self, append: Append) -> Result<(), ShardError> {
         let hosted = self.replicas.get(self.at).ok_or(ShardError::NotLeader)?;
         let now = self.replicas.clock.now();
-        self.append_started.get_or_insert_with(|| self.replicas.diagnostics.disk.start_append());
+        self.append_started.get_or_insert(now.mono);
         self.replicas.with_replica(&hosted, |replica, out| append.to(replica, now, out))
     }
 }

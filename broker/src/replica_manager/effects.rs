@@ -2,12 +2,14 @@
 //! replica at once, so no effect here may depend on the order between inputs.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
-use minikafka_log_manager::Runtime;
 use minikafka_model::{LeaderEpoch, TopicPartition};
+use minikafka_node::spawn_named;
 use minikafka_replication::{Effect, Next, ProduceDone};
 use minikafka_storage::{EpochCheckpoint, SyncUpto};
+use parking_lot::Mutex;
 
 use super::replicas::ReplicaManager;
 use crate::event::BrokerEvent;
@@ -15,6 +17,8 @@ use crate::partition::Partition;
 
 /// Threads that write the epoch checkpoints of one metadata change or fetch response.
 const CHECKPOINT_THREADS: usize = 8;
+/// How long those threads may make no progress before their caller considers going on.
+const CHECKPOINT_WAIT: Duration = Duration::from_millis(250);
 
 impl ReplicaManager {
     /// Performs the effects of one replica. If batches were waiting for an epoch checkpoint, returns what the
@@ -33,9 +37,12 @@ impl ReplicaManager {
 
     /// Performs the effects of many replicas, writing their epoch checkpoints in parallel. Returns what the
     /// fetcher does next for each partition that wrote one.
+    ///
+    /// Slow checkpoints finish in the background if `may_skip` holds for all their partitions.
     pub(crate) fn perform_all(
         &self,
         all: Vec<(Arc<Partition>, Vec<Effect>)>,
+        may_skip: fn(&Partition) -> bool,
     ) -> BTreeMap<TopicPartition, Next> {
         let mut to_write = Vec::new();
         for (hosted, effects) in all {
@@ -47,10 +54,43 @@ impl ReplicaManager {
                 }
             }
         }
-        let next = self.parallel(&to_write, CHECKPOINT_THREADS, |(hosted, epoch, file)| {
-            (hosted.at, self.write_epochs(hosted, *epoch, file))
-        });
-        next.into_iter().collect()
+        let mut unfinished: BTreeMap<_, _> =
+            to_write.iter().map(|(it, ..)| (it.at, Arc::clone(it))).collect();
+        let mut steps = BTreeMap::new();
+        if to_write.is_empty() {
+            return steps;
+        }
+        let results = self.start_writing_epochs(to_write);
+        loop {
+            match results.recv_timeout(CHECKPOINT_WAIT) {
+                Ok((at, next)) => {
+                    unfinished.remove(&at);
+                    steps.insert(at, next);
+                }
+                Err(mpsc::RecvTimeoutError::Timeout) if !unfinished.values().all(|it| may_skip(it)) => {}
+                Err(_) => return steps,
+            }
+        }
+    }
+
+    fn start_writing_epochs(
+        &self,
+        checkpoints: Vec<(Arc<Partition>, LeaderEpoch, EpochCheckpoint)>,
+    ) -> mpsc::Receiver<(TopicPartition, Next)> {
+        let threads = checkpoints.len().min(CHECKPOINT_THREADS);
+        let queue = Arc::new(Mutex::new(checkpoints.into_iter()));
+        let (sender, results) = mpsc::channel();
+        let this = self.shared();
+        let work = move || {
+            for (hosted, epoch, file) in std::iter::from_fn(|| queue.lock().next()) {
+                let _skipped = sender.send((hosted.at, this.write_epochs(&hosted, epoch, &file)));
+            }
+        };
+        if (0..threads).any(|_| spawn_named("epoch-writer", work.clone()).is_err()) {
+            // The system has no thread to spare.
+            work();
+        }
+        results
     }
 
     fn write_epochs(

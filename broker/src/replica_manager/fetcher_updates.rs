@@ -16,7 +16,7 @@ pub(crate) struct FetcherUpdates {
 }
 
 impl FetcherUpdates {
-    pub(super) fn put(&self, at: TopicPartition) {
+    pub(crate) fn put(&self, at: TopicPartition) {
         self.partitions.lock().insert(at);
         self.changed.notify_one();
     }

@@ -14,7 +14,8 @@ impl ReplicaManager {
     pub(crate) async fn run_flushes(self: Arc<Self>) {
         let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
         loop {
-            while running.len() < MAX_CONCURRENT_SYNCS
+            let hung = running.iter().filter(|at| self.get(**at).is_none_or(|it| it.is_hung())).count();
+            while running.len() < MAX_CONCURRENT_SYNCS + hung
                 && let Some(at) = self.flushes.take_except(&running)
             {
                 let Some(hosted) = self.get(at) else { continue };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use minikafka_log_manager::{LogEvent, NewReplica, Runtime, TopicSettings};
+use minikafka_log_manager::{LogEvent, NewReplica, ReplicaUpdate, Runtime, TopicSettings};
 use minikafka_model::{Now, TopicPartition};
 use minikafka_replication::{Effect, IsrProposal, Replica};
 use minikafka_storage::Reach;
@@ -23,9 +23,10 @@ impl Runtime for ReplicaManager {
     }
 
     fn add(&self, replicas: Vec<NewReplica>) -> Vec<Self::Handle> {
-        let partitions = replicas.into_iter().map(|NewReplica { topic, replica, settings }| {
-            let traffic = self.diagnostics.metrics.topic(&topic);
-            Arc::new(Partition::new(topic, replica, settings, traffic))
+        let partitions = replicas.into_iter().map(|new| {
+            let traffic = self.diagnostics.metrics.topic(&new.topic);
+            let directory = self.logs.directory_of(&new.topic, new.replica.partition().partition);
+            Arc::new(Partition::new(new, traffic, directory, Arc::clone(&self.diagnostics.disk.io)))
         });
         let partitions: Vec<_> = partitions.collect();
         self.partitions.add(partitions.iter().cloned());
@@ -45,11 +46,24 @@ impl Runtime for ReplicaManager {
         hosted: &Self::Handle,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>) {
-        self.input(hosted, input)
+        self.input_locked(hosted, hosted.lock_original(), input)
+    }
+
+    fn submit(&self, hosted: &Self::Handle, update: ReplicaUpdate) -> Vec<Effect> {
+        self.update_or_queue(hosted, update)
+    }
+
+    fn is_stalled(&self, hosted: &Self::Handle) -> bool {
+        // Trying the lock reveals a stall that has only just begun.
+        !hosted.updates.is_idle() || hosted.try_lock().is_none() || hosted.is_stalled()
+    }
+
+    fn wait_until_available(&self, hosted: &Self::Handle) -> bool {
+        !hosted.lock().is_stand_in && hosted.updates.is_idle()
     }
 
     fn perform(&self, effects: Vec<(Self::Handle, Vec<Effect>)>) {
-        self.perform_all(effects);
+        self.perform_all(effects, Partition::is_stalled);
     }
 
     fn leaders_ready(&self) {
@@ -77,7 +91,7 @@ impl Runtime for ReplicaManager {
         self.diagnostics.emit(NodeEvent::LogDirectoryOffline { reason: reason.to_owned() });
         for hosted in self.partitions.all() {
             let reason = format!("its log directory failed: {reason}");
-            self.with_replica(&hosted, |replica, out| replica.fail(reason, Reach::Replica, out));
+            self.deliver(&hosted, |replica, out| replica.fail(reason, Reach::Replica, out));
         }
         self.directory_failed.notify_one();
     }

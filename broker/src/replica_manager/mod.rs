@@ -14,6 +14,8 @@ mod log_runtime;
 mod purgatory;
 mod read;
 mod replicas;
+mod slow_reads;
+mod stalls;
 mod throttle;
 mod timers;
 

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use foldhash::HashMap;
 use minikafka_model::{Ticket, TopicPartition};
-use minikafka_replication::{ProduceDone, StreamId};
+use minikafka_replication::{ProduceDone, StreamId, Written};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -15,9 +15,16 @@ use tokio::sync::{Notify, oneshot};
 #[derive(Debug, Default)]
 pub(crate) struct Purgatory {
     next: AtomicU64,
-    writes: Mutex<HashMap<Ticket, oneshot::Sender<ProduceDone>>>,
+    writes: Mutex<HashMap<Ticket, WaitingWrite>>,
     fetches: Mutex<HashMap<Ticket, Arc<Notify>>>,
     streams: Mutex<HashMap<StreamId, Arc<StreamWakes>>>,
+}
+
+#[derive(Debug)]
+struct WaitingWrite {
+    at: TopicPartition,
+    written: Written,
+    sender: oneshot::Sender<ProduceDone>,
 }
 
 /// The changed partitions that a follower stream has not processed yet. A replica wakes a stream once for each
@@ -55,18 +62,30 @@ impl Purgatory {
     }
 
     /// Registers a write that waits.
-    pub(crate) fn write(&self, ticket: Ticket) -> oneshot::Receiver<ProduceDone> {
+    pub(crate) fn write(
+        &self,
+        ticket: Ticket,
+        at: TopicPartition,
+        written: Written,
+    ) -> oneshot::Receiver<ProduceDone> {
         let (sender, receiver) = oneshot::channel();
-        self.writes.lock().insert(ticket, sender);
+        self.writes.lock().insert(ticket, WaitingWrite { at, written, sender });
         receiver
     }
 
     /// Completes a delayed write.
     pub(crate) fn written(&self, ticket: Ticket, done: ProduceDone) {
         let waiting = self.writes.lock().remove(&ticket);
-        if let Some(sender) = waiting {
+        if let Some(WaitingWrite { sender, .. }) = waiting {
             // The client may have disconnected. The record stays in the log.
             let _disconnected = sender.send(done);
+        }
+    }
+
+    /// Fails the writes of a replica that cannot complete them itself, because it hangs.
+    pub(super) fn fail_writes(&self, at: TopicPartition) {
+        for (_, write) in self.writes.lock().extract_if(|_, write| write.at == at) {
+            let _disconnected = write.sender.send(ProduceDone::Offline(write.written));
         }
     }
 

@@ -1,9 +1,11 @@
 //! Reads records below the high watermark for consumers, and waits for new ones.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, Ticket, TopicPartition};
+use minikafka_node::IoKind;
 use minikafka_replication::{
     Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
 };
@@ -12,7 +14,10 @@ use tokio::sync::Notify;
 
 use super::replicas::ReplicaManager;
 use crate::error_code::HasErrorCode;
-use crate::partition::Partition;
+use crate::partition::{Partition, ReplicaGuard};
+
+/// How often a waiting request looks at a partition whose disk is slow.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One partition of a consumer's fetch.
 #[derive(Debug, Clone, Copy)]
@@ -20,10 +25,12 @@ pub(crate) struct ReadRequest {
     pub(crate) at: TopicPartition,
     pub(crate) params: ConsumerFetch,
     pub(crate) isolation: Isolation,
+    /// Whether the fetch has no other partition, so that it can wait for a slow disk.
+    pub(crate) is_alone: bool,
 }
 
 /// The result of reading one partition.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum ReadResult {
     /// Zero or more batches and, for `read_committed`, the aborted transactions among them.
     Records {
@@ -52,7 +59,11 @@ impl ReplicaManager {
     /// Without `counts_bytes`, the caller adds the records to `bytes_out` if it sends them.
     pub(crate) fn read_counting(&self, request: &ReadRequest, counts_bytes: bool) -> ReadResult {
         let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
-        let result = self.execute_read(&hosted, request);
+        let locked = if request.is_alone { Some(hosted.lock()) } else { lock_if_quick(&hosted) };
+        let result = match locked {
+            Some(locked) => self.execute_read(&hosted, locked, request),
+            None => self.read_in_background(&hosted, request),
+        };
         hosted.traffic.reads.one();
         match &result {
             ReadResult::Records { records, .. } if counts_bytes => {
@@ -66,14 +77,15 @@ impl ReplicaManager {
         result
     }
 
-    fn execute_read(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> ReadResult {
-        let (result, last_stable) = {
-            let replica = &hosted.lock().replica;
-            (
-                replica.consumer_fetch_with(&request.params, request.isolation),
-                replica.last_stable_offset().unwrap_or(Offset::ZERO),
-            )
-        };
+    pub(super) fn execute_read(
+        &self,
+        hosted: &Arc<Partition>,
+        locked: ReplicaGuard<'_>,
+        request: &ReadRequest,
+    ) -> ReadResult {
+        let result = locked.replica.consumer_fetch_with(&request.params, request.isolation);
+        let last_stable = locked.replica.last_stable_offset().unwrap_or(Offset::ZERO);
+        drop(locked);
         let run = |plan: ReadPlan| match request.isolation {
             Isolation::ReadUncommitted => plan.run().map(|read| (read, Vec::new())),
             Isolation::ReadCommitted => plan.run_committed(),
@@ -109,7 +121,7 @@ impl ReplicaManager {
 
     /// Whether this broker has led the partition without a gap from `epoch` on.
     pub(crate) fn has_led_since(&self, at: TopicPartition, epoch: LeaderEpoch) -> bool {
-        self.get(at).and_then(|hosted| hosted.lock().replica.leader_since()).is_some_and(|it| it <= epoch)
+        self.get(at).and_then(|hosted| hosted.summary().leader_since).is_some_and(|it| it <= epoch)
     }
 
     /// Reports a failed read: damage starts a repair, and a disk error takes the directory offline.
@@ -125,8 +137,14 @@ impl ReplicaManager {
             ticket,
             changed: self.purgatory.fetch(ticket),
             parked: Vec::new(),
+            polls: false,
         }
     }
+}
+
+/// Returns `None` if the lock or a read would wait for a slow disk.
+fn lock_if_quick(hosted: &Partition) -> Option<ReplicaGuard<'_>> {
+    hosted.try_lock().filter(|it| it.is_stand_in || hosted.slow_time(IoKind::Read).is_none())
 }
 
 /// Wakes a delayed Fetch or DeleteRecords request when one of its partitions changes.
@@ -135,6 +153,8 @@ pub(crate) struct PartitionWatcher {
     ticket: Ticket,
     changed: Arc<Notify>,
     parked: Vec<Arc<Partition>>,
+    /// Whether a partition could not be watched.
+    polls: bool,
 }
 
 impl PartitionWatcher {
@@ -142,20 +162,41 @@ impl PartitionWatcher {
     /// should read again immediately.
     pub(crate) fn park(&mut self, at: TopicPartition, position: Offset) -> bool {
         let Some(hosted) = self.replicas.get(at) else { return false };
-        let parked = hosted.lock().replica.park(self.ticket, position);
+        // The last read may have passed over records that are there already.
+        self.polls |= self.replicas.slow_reads.has_partition(at);
+        let locked = lock_if_quick(&hosted).filter(|it| !it.is_stand_in);
+        let Some(parked) = locked.map(|mut it| it.replica.park(self.ticket, position)) else {
+            self.polls = true;
+            return true;
+        };
         self.parked.push(hosted);
         parked
     }
 
     /// Waits for a change, then stops watching all partitions.
     pub(crate) async fn changed(&mut self) {
-        self.changed.notified().await;
+        if self.polls {
+            let _unchanged = tokio::time::timeout(POLL_INTERVAL, self.changed.notified()).await;
+        } else {
+            self.changed.notified().await;
+        }
         self.unwatch();
     }
 
     fn unwatch(&mut self) {
+        self.polls = false;
+        let ticket = self.ticket;
         for hosted in self.parked.drain(..) {
-            hosted.lock().replica.forget(self.ticket);
+            if let Some(mut locked) = hosted.try_lock().filter(|it| !it.is_stand_in) {
+                locked.replica.forget(ticket);
+            } else {
+                let waker = Arc::clone(&self.changed);
+                self.replicas.deliver(&hosted, move |replica, _| {
+                    replica.forget(ticket);
+                    // The request may have parked again meanwhile.
+                    waker.notify_one();
+                });
+            }
         }
     }
 }

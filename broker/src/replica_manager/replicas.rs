@@ -1,10 +1,12 @@
 //! Passes inputs and timer ticks to the replica state machines.
 
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use minikafka_model::{Mono, TopicPartition};
-use minikafka_node::{Clock, Faults, Shutdown};
+use minikafka_node::{Clock, Shutdown};
 use minikafka_replication::{Effect, Replica};
 use minikafka_storage::Log;
 use tokio::sync::Notify;
@@ -14,11 +16,13 @@ use super::fetcher_updates::FetcherUpdates;
 use super::flush_queue::FlushQueue;
 use super::isr_queue::IsrQueue;
 use super::purgatory::Purgatory;
+use super::slow_reads::SlowReads;
 use super::throttle::Throttle;
 use super::timers::Timers;
 use crate::diagnostics::Diagnostics;
+use crate::hangs::Hangs;
 use crate::metadata_cache::MetadataCache;
-use crate::partition::{Logs, Partition, Partitions};
+use crate::partition::{Logs, Partition, Partitions, ReplicaGuard};
 
 /// Drives the replicas of this broker.
 #[derive(Debug)]
@@ -31,9 +35,13 @@ pub(crate) struct ReplicaManager {
     pub(crate) follower_throttle: Throttle,
     pub(super) clock: Clock,
     pub(crate) logs: Arc<Logs>,
-    pub(super) metadata: Arc<MetadataCache>,
+    pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) diagnostics: Arc<Diagnostics>,
-    pub(super) faults: Arc<Faults>,
+    pub(crate) hangs: Arc<ArcSwap<Hangs>>,
+    /// Whether the replicas lack metadata, because applying it waits for a hung disk.
+    pub(super) is_metadata_blocked: AtomicBool,
+    pub(super) slow_reads: SlowReads,
+    this: Weak<ReplicaManager>,
     pub(super) flushes: FlushQueue,
     pub(super) maintenance_due: Notify,
     pub(super) directory_failed: Notify,
@@ -49,9 +57,8 @@ impl ReplicaManager {
         logs: Arc<Logs>,
         metadata: Arc<MetadataCache>,
         diagnostics: Arc<Diagnostics>,
-        faults: Arc<Faults>,
-    ) -> ReplicaManager {
-        ReplicaManager {
+    ) -> Arc<ReplicaManager> {
+        Arc::new_cyclic(|this| ReplicaManager {
             partitions: Arc::default(),
             purgatory: Arc::default(),
             isr_queue: IsrQueue::default(),
@@ -62,13 +69,21 @@ impl ReplicaManager {
             logs,
             metadata,
             diagnostics,
-            faults,
+            hangs: Arc::default(),
+            is_metadata_blocked: AtomicBool::new(false),
+            slow_reads: SlowReads::default(),
+            this: Weak::clone(this),
             flushes: FlushQueue::default(),
             maintenance_due: Notify::new(),
             directory_failed: Notify::new(),
             epochs_written: Notify::new(),
             timers: Timers::default(),
-        }
+        })
+    }
+
+    /// Returns a handle for work on another thread.
+    pub(super) fn shared(&self) -> Arc<ReplicaManager> {
+        self.this.upgrade().expect("the manager is in use")
     }
 
     /// Returns the partition if this broker hosts a replica of it.
@@ -103,8 +118,17 @@ impl ReplicaManager {
         hosted: &Arc<Partition>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>) {
+        self.input_locked(hosted, hosted.lock(), input)
+    }
+
+    /// Like [`ReplicaManager::input`], for a caller that has chosen how long to wait for the lock.
+    pub(crate) fn input_locked<T>(
+        &self,
+        hosted: &Arc<Partition>,
+        mut core: ReplicaGuard<'_>,
+        input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+    ) -> (T, Vec<Effect>) {
         let mut effects = Vec::new();
-        let mut core = hosted.lock();
         let locked = Instant::now();
         let log_end = core.replica.log().map(Log::end_offset);
         let result = input(&mut core.replica, &mut effects);
@@ -124,6 +148,7 @@ impl ReplicaManager {
         let next_segment = appended.is_some_and(Log::needs_next_segment);
         let watched =
             self.diagnostics.tracer.any().then(|| core.replica.bounds().map(|bounds| bounds.high_watermark));
+        hosted.publish_summary(&core);
         drop(core);
         self.diagnostics.metrics.lock_hold.took(locked.elapsed());
         if next_segment {
@@ -153,8 +178,11 @@ impl ReplicaManager {
         let now = self.clock.mono();
         for at in self.timers.take_due(now) {
             let Some(hosted) = self.partitions.get(at) else { continue };
-            hosted.lock().armed = None;
-            self.with_replica(&hosted, |replica, out| replica.tick(now, out));
+            self.when_unlocked(&hosted, move |this, hosted, mut core| {
+                core.armed = None;
+                let ((), effects) = this.input_locked(hosted, core, |replica, out| replica.tick(now, out));
+                this.perform(hosted, effects);
+            });
         }
         self.timers.next()
     }

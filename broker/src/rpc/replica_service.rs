@@ -11,7 +11,7 @@ use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
 use minikafka_replication::NotServed;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::stream;
+use super::LeaderContext;
 use crate::coordinator::{SharePartitionManager, TransactionCoordinator};
 use crate::error_code::HasErrorCode;
 use crate::event::NodeEvent;
@@ -21,7 +21,7 @@ use crate::metadata_cache::MetadataCache;
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaService {
     pub(crate) metadata: Arc<MetadataCache>,
-    pub(crate) leader: Arc<stream::LeaderContext>,
+    pub(crate) leader: Arc<LeaderContext>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) shares: Arc<SharePartitionManager>,
 }
@@ -89,7 +89,8 @@ impl Replica for ReplicaService {
         let request = request.into_inner();
         let caller = request.caller.as_ref().ok_or_else(|| Status::invalid_argument("caller is missing"))?;
         self.check_peer(caller).map_err(|reason| self.refuse(caller.broker_id, reason))?;
-        Ok(Response::new(self.bounds(&request)))
+        let this = self.clone();
+        Ok(Response::new(self.leader.diagnostics.disk.isolate(async move { this.bounds(&request) }).await))
     }
 }
 

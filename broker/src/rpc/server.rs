@@ -3,6 +3,7 @@
 //! h2 serves the connections directly, because tonic's server takes only contiguous response buffers.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -80,12 +81,14 @@ async fn serve_connection(stream: Stream, replica: ReplicaService, routes: Route
     let mut connection =
         Box::pin(timeout(PEER_TIMEOUT, handshake)).await.map_err(|_| Reason::SETTINGS_TIMEOUT)??;
     let (mut tasks, mut pings) = (JoinSet::new(), connection.ping_pong().expect("it is taken once"));
-    tasks.spawn(async move {
+    // A fetch stream wakes it for each response, which is cheaper on the same executor.
+    let executor = Arc::clone(&replica.leader.diagnostics.disk.executor);
+    tasks.spawn(executor.spawn(async move {
         while let Some((request, respond)) = connection.accept().await.transpose()? {
             tokio::spawn(route(replica.clone(), routes.clone(), request, respond));
         }
         Ok(())
-    });
+    }));
     tasks.spawn(async move {
         loop {
             sleep(PING_INTERVAL).await;

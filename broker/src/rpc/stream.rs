@@ -8,41 +8,25 @@ use std::time::Duration;
 use h2::SendStream;
 use hyper::HeaderMap;
 use minikafka_explain::StreamTimes;
-use minikafka_model::{BrokerId, Mono, TopicPartition};
-use minikafka_node::{Clock, Direction, FaultKind, Faults, LazyTimer};
-use minikafka_proto::replica::{Diverging, FetchRequest, PartitionData};
+use minikafka_model::{Mono, TopicPartition};
+use minikafka_node::{Direction, FaultKind, LazyTimer};
+use minikafka_proto::replica::FetchRequest;
 use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
-use minikafka_replication::{
-    Bounds, FetchState, FollowerFetch, FollowerFetchResult, LeaderSession, NotServed, Served, SessionError,
-    SessionRequest, StreamId,
-};
+use minikafka_replication::{FetchState, LeaderSession, Served, SessionError, SessionRequest, StreamId};
 use minikafka_wire::Frame;
 use tonic::Status;
 
 use super::chunks::messages;
+use super::partition_reader::{LeaderContext, Outcome, PartitionReader, Turn};
 use super::response_body::send;
-use crate::diagnostics::Diagnostics;
-use crate::error_code::HasErrorCode;
 use crate::fetch_codec::{CodecError, MessageReader, encode};
-use crate::replica_manager::{ReplicaManager, StreamWakes, THROTTLE_INTERVAL};
-
-/// What all follower streams on this broker share.
-#[derive(Debug)]
-pub(crate) struct LeaderContext {
-    pub(crate) id: BrokerId,
-    pub(crate) clock: Clock,
-    pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) diagnostics: Arc<Diagnostics>,
-    pub(crate) faults: Arc<Faults>,
-    /// How far the leader may send ahead of a stream's acknowledgements
-    /// (`minikafka.replica.fetch.max.outstanding`).
-    pub(crate) max_outstanding: usize,
-}
+use crate::replica_manager::{StreamWakes, THROTTLE_INTERVAL};
 
 /// A stream from one fetcher thread of a follower.
 pub(super) struct FollowerStream {
     context: Arc<LeaderContext>,
     session: LeaderSession,
+    reader: PartitionReader,
     stream: StreamId,
     wakes: Arc<StreamWakes>,
     times: Arc<StreamTimes>,
@@ -75,7 +59,8 @@ impl FollowerStream {
         let (stream, wakes) = context.replicas.purgatory.open_stream();
         let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, context.max_outstanding);
         let times = context.diagnostics.followers.open(peer.broker, peer.fetcher);
-        FollowerStream { context, session, stream, wakes, times, delayed: None, responses }
+        let reader = PartitionReader::new(Arc::clone(&context));
+        FollowerStream { context, session, reader, stream, wakes, times, delayed: None, responses }
     }
 
     /// Serves until either end closes.
@@ -171,6 +156,7 @@ impl FollowerStream {
             max_partition_bytes: request.max_partition_bytes as usize,
             max_outstanding: request.max_outstanding as usize,
         };
+        request.forgotten.iter().for_each(|at| self.reader.forget(*at));
         self.session.request(now, request)?;
         Ok(())
     }
@@ -182,7 +168,11 @@ impl FollowerStream {
             let mut responses = Vec::new();
             while let Some((at, fetch)) = self.session.next_turn(now) {
                 let generation = self.session.generation(at).unwrap_or_default();
-                let (served, data) = self.read_within_throttle(now, at, fetch, generation);
+                let turn = Turn { at, fetch, generation };
+                let Some((served, data)) = self.read_within_throttle(now, turn).await else {
+                    self.session.postpone(at, &fetch);
+                    continue;
+                };
                 if self.session.record_served(at, served)
                     && let Some(data) = data
                 {
@@ -203,25 +193,23 @@ impl FollowerStream {
     }
 
     /// Reads a partition, or delays it if its follower is out of sync and the leader throttle is used up.
-    fn read_within_throttle(
-        &mut self,
-        now: Mono,
-        at: TopicPartition,
-        mut fetch: FollowerFetch,
-        generation: u64,
-    ) -> (Served, Option<PartitionData>) {
+    async fn read_within_throttle(&mut self, now: Mono, mut turn: Turn) -> Option<Outcome> {
+        let Turn { at, ref mut fetch, .. } = turn;
         let (replicas, follower) = (&self.context.replicas, fetch.broker);
         let throttle = Some(&replicas.leader_throttle).filter(|it| it.applies(at, self.context.id));
         let throttled = throttle.is_some() || replicas.follower_throttle.applies(at, follower);
         let Some(hosted) = throttled.then(|| replicas.get(at)).flatten() else {
-            return self.read_partition(now, at, &fetch, generation);
+            return self.reader.read(now, turn).await;
         };
-        let in_sync = hosted.lock().replica.is_in_sync(follower);
+        let in_sync = match hosted.try_lock() {
+            Some(locked) => locked.replica.is_in_sync(follower),
+            None => replicas.metadata.load().partition(at).is_some_and(|it| it.isr.contains(&follower)),
+        };
         let available =
             throttle.filter(|_| !in_sync).map_or(usize::MAX, |it| it.bucket.lock().read_limit(now));
         fetch.limit.max_bytes = fetch.limit.max_bytes.min(available);
         fetch.limit.at_least_one &= available > 0;
-        let (served, data) = self.read_partition(now, at, &fetch, generation);
+        let (served, data) = self.reader.read(now, turn).await?;
         let behind = match served {
             Served::Records { bytes, end, bounds, .. } => {
                 if let Some(throttle) = throttle {
@@ -237,83 +225,13 @@ impl FollowerStream {
             Served::News { .. } | Served::Parked { .. } | Served::Ended => false,
         };
         if behind && !in_sync {
-            replicas.with_replica(&hosted, |replica, out| replica.follower_throttled(now, follower, out));
+            replicas.deliver(&hosted, move |replica, out| replica.follower_throttled(now, follower, out));
         }
         if served == Served::Later && available == 0 {
             self.delayed.get_or_insert_with(|| (now.after(THROTTLE_INTERVAL), Vec::new())).1.push(at);
-            return (Served::Parked { untold: false }, None);
+            return Some((Served::Parked { untold: false }, None));
         }
-        (served, data)
-    }
-
-    fn read_partition(
-        &self,
-        now: Mono,
-        at: TopicPartition,
-        fetch: &FollowerFetch,
-        generation: u64,
-    ) -> (Served, Option<PartitionData>) {
-        let about = || PartitionData::about(at, generation);
-        let refused = |refused: NotServed| {
-            let code = i32::from(HasErrorCode::code(&refused).code());
-            let data = PartitionData { error_code: code, ..about() };
-            (Served::other(&FollowerFetchResult::Refused(refused)), Some(data))
-        };
-        let Some(hosted) = self.context.replicas.get(at) else { return refused(NotServed::NotLeader) };
-        // Take the timestamp first, so that a trace shows the acknowledgement before the commit it causes.
-        let acknowledged = fetch.acknowledged.filter(|_| self.context.diagnostics.tracer.any());
-        let acknowledged = acknowledged.map(|log_end| (log_end, self.context.clock.wall_us()));
-        let result = self
-            .context
-            .replicas
-            .with_replica(&hosted, |replica, out| replica.follower_fetch(now, fetch, out));
-        if let (Some((log_end, at_us)), false) =
-            (acknowledged, matches!(result, FollowerFetchResult::Refused(_)))
-        {
-            self.context.diagnostics.tracer.record_acknowledgement(&hosted, fetch.broker, log_end, at_us);
-        }
-        let marked = |bounds: Bounds| PartitionData {
-            high_watermark: bounds.high_watermark.0,
-            log_start_offset: bounds.log_start.0,
-            log_end_offset: bounds.log_end.0,
-            leader_epoch: fetch.leader_epoch.0,
-            ..about()
-        };
-        let served = Served::other(&result);
-        match result {
-            FollowerFetchResult::Read { plan, bounds } => match plan.run() {
-                Ok(read) => {
-                    let served = Served::read(&read, bounds);
-                    let bytes: usize = read.batches.iter().map(bytes::Bytes::len).sum();
-                    self.context.diagnostics.metrics.replication_out.add(bytes as u64);
-                    let traced = match &served {
-                        Served::Records { end, .. } if self.context.diagnostics.tracer.any() => self
-                            .context
-                            .diagnostics
-                            .tracer
-                            .record_sent(&hosted, fetch.broker, fetch.position, *end),
-                        _ => Vec::new(),
-                    };
-                    (served, Some(PartitionData { batches: read.batches, traced, ..marked(bounds) }))
-                }
-                Err(error) => {
-                    self.context.replicas.read_failed(&hosted, &error);
-                    refused(NotServed::Offline)
-                }
-            },
-            FollowerFetchResult::News { bounds } => (served, Some(marked(bounds))),
-            FollowerFetchResult::Diverging(divergence) => {
-                let diverging =
-                    Diverging { epoch: Some(divergence.epoch.0), end_offset: divergence.end_offset.0 };
-                (served, Some(PartitionData { diverging: Some(diverging), ..about() }))
-            }
-            FollowerFetchResult::OutOfRange => {
-                let code = minikafka_model::ErrorCode::OffsetOutOfRange.code();
-                (served, Some(PartitionData { error_code: i32::from(code), ..about() }))
-            }
-            FollowerFetchResult::Refused(not_served) => refused(not_served),
-            FollowerFetchResult::Later | FollowerFetchResult::Parked { .. } => (served, None),
-        }
+        Some((served, data))
     }
 }
 

@@ -80,7 +80,7 @@ async fn serve(
                 continue;
             }
         };
-        // The lock is held until the markers are appended.
+        // The lock is held until the markers are in the queues of their partitions.
         let mut newest = newest.lock().await;
         if *newest > generation {
             return None;
@@ -96,7 +96,7 @@ async fn serve(
 /// Returns `None` if the call is malformed.
 fn start(
     call: TransactionCall,
-    transactions: &TransactionCoordinator,
+    transactions: &Arc<TransactionCoordinator>,
     shares: &SharePartitionManager,
 ) -> Option<BoxFuture<'static, TransactionResult>> {
     match call.operation {

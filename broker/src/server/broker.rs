@@ -9,12 +9,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError, SendError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use minikafka_node::{
-    Clock, DirLock, Faults, HttpAccess, HttpHandler, HttpThread, NodeSecurity, PanicScope, ReadyFile,
-    Shutdown, block_on_thread, platform,
+    Clock, DirLock, Faults, HttpAccess, HttpHandler, HttpThread, IoMonitor, NodeSecurity, PanicScope,
+    ReadyFile, Shutdown, block_on_thread, platform, spawn_named,
 };
 use minikafka_replication::ShutDown;
 use tokio::sync::watch;
@@ -24,7 +25,8 @@ use super::error::StartError;
 use super::network::{NetworkThread, start_network};
 use super::registration::registration;
 use crate::controller_link::{ControllerLink, Forwarder, LifecycleEnd, LinkParts};
-use crate::diagnostics::Diagnostics;
+use crate::diagnostics::{Diagnostics, SLOW_APPEND};
+use crate::disk_watchdog::WatchdogThread;
 use crate::event::{NodeEvent, reason_of};
 use crate::fetcher::ReplicaFetcherManager;
 use crate::http::BrokerHttp;
@@ -36,6 +38,8 @@ use crate::status::{BrokerEpochCell, ListenerState};
 
 /// Extra time beyond the controlled shutdown timeout, after which the broker stops regardless.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+/// How often a shutdown checks whether it waits for a hung disk.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a broker stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +74,7 @@ pub struct Broker {
     network: JoinHandle<()>,
     listener_state: watch::Receiver<ListenerState>,
     maintenance_thread: JoinHandle<()>,
+    watchdog: WatchdogThread,
     http: Option<HttpThread>,
     _dir_lock: Option<DirLock>,
     /// Stops the network threads. `stop_background` stops log maintenance and HTTP.
@@ -94,10 +99,17 @@ impl Broker {
         let security = NodeSecurity::load(&settings.config).map_err(|it| SettingsError(it.to_string()))?;
         minikafka_node::warn_if_exposed(&settings.config);
         let secured = ListenerSecurity::load_all(&settings)?;
-        let (logs, dir_lock) = crate::log_dir::open(&settings, clock.mono())?;
+        let io = IoMonitor::new(SLOW_APPEND);
+        let (logs, dir_lock) = crate::log_dir::open(&settings, Arc::clone(&io), clock.mono())?;
         let stores = secured.values().filter_map(ListenerSecurity::stores).chain(security.brokers.stores());
-        let components =
-            Components::new(Arc::clone(&settings), security.clone(), stores.collect(), clock, Arc::new(logs));
+        let components = Components::new(
+            Arc::clone(&settings),
+            security.clone(),
+            stores.collect(),
+            clock,
+            Arc::new(logs),
+            io,
+        );
 
         let (forwarder, forwards) = Forwarder::pair(settings.request_timeout);
         let producer_ids = Arc::clone(&components.producer_ids);
@@ -126,6 +138,7 @@ impl Broker {
         let maintenance = components.log_maintenance();
         let task = maintenance.clone().run(stop_background.clone());
         let maintenance_thread = block_on_thread("log-maintenance", move || task)?;
+        let watchdog = components.disk_watchdog().start()?;
 
         let addresses = BrokerAddresses { listeners, http: http.as_ref().map(|it| it.address) };
         write_ready_file(&settings, &addresses)?;
@@ -143,6 +156,7 @@ impl Broker {
             network,
             listener_state,
             maintenance_thread,
+            watchdog,
             http,
             _dir_lock: dir_lock,
             stop_network,
@@ -237,8 +251,28 @@ impl Broker {
         self.diagnostics.emit(NodeEvent::Shutdown { reason: reason.to_owned() });
     }
 
-    /// Stops the broker. Blocks until every thread has exited and the logs are closed.
+    /// Stops the broker. Blocks until every thread has exited and the logs are closed. If a disk operation hangs,
+    /// it returns earlier, and the shutdown continues in the background.
     pub fn stop(self) {
+        let hangs = Arc::clone(&self.replicas.hangs);
+        let (sender, receiver) = mpsc::channel();
+        let (running, stopped) = mpsc::channel::<()>();
+        drop(spawn_named("shutdown", move || {
+            let _running = running;
+            receiver.recv().map(Broker::stop_in_order)
+        }));
+        if let Err(SendError(broker)) = sender.send(self) {
+            // The system has no thread to spare.
+            return broker.stop_in_order();
+        }
+        while stopped.recv_timeout(HANG_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            if let Some(operation) = &hangs.load().oldest {
+                return tracing::error!("Cannot close the logs: {operation}. The next start recovers them");
+            }
+        }
+    }
+
+    fn stop_in_order(self) {
         let Broker {
             fetchers,
             epoch,
@@ -256,6 +290,7 @@ impl Broker {
         link.stop();
         stop_background.request();
         join("log-maintenance", maintenance_thread);
+        self.watchdog.stop();
         // After a panic the state in memory is not trusted: the next start recovers as after a crash.
         if self.panics.message().is_none() {
             self.maintenance.close_logs(epoch.get());

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use minikafka_metadata::Image;
 use minikafka_model::BrokerId;
 use minikafka_model::config::{RACK_AWARE_SELECTOR, keys};
-use minikafka_node::{Clock, Faults, NodeSecurity, Shutdown};
+use minikafka_node::{Clock, Faults, IoMonitor, NodeSecurity, Shutdown};
 use minikafka_security::tls::ListenerTls;
 use tokio::sync::watch;
 
 use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
 use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, TransactionCoordinator};
-use crate::diagnostics::Diagnostics;
+use crate::diagnostics::{Diagnostics, DiskMonitor};
+use crate::disk_watchdog::DiskWatchdog;
 use crate::explain::Explainer;
 use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
 use crate::http::{BrokerHttp, Gauges, StateReader};
@@ -56,19 +57,15 @@ impl Components {
         stores: Arc<[Arc<ListenerTls>]>,
         clock: Clock,
         logs: Arc<Logs>,
+        io: Arc<IoMonitor>,
     ) -> Components {
         let (id, identity) = (settings.id, logs.identity());
         let faults = Arc::clone(&settings.fault_table);
         let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
-        let diagnostics =
-            Arc::new(Diagnostics::new(id, clock, settings.event_order.clone(), Arc::clone(&faults)));
-        let replicas = Arc::new(ReplicaManager::new(
-            clock,
-            Arc::clone(&logs),
-            Arc::clone(&metadata),
-            Arc::clone(&diagnostics),
-            Arc::clone(&faults),
-        ));
+        let disk = DiskMonitor::new(clock, Arc::clone(&faults), io, settings.front_threads);
+        let diagnostics = Arc::new(Diagnostics::new(id, clock, settings.event_order.clone(), disk));
+        let replicas =
+            ReplicaManager::new(clock, Arc::clone(&logs), Arc::clone(&metadata), Arc::clone(&diagnostics));
         let groups =
             Arc::new(GroupCoordinator::new(&settings, clock, Arc::clone(&metadata), Arc::clone(&replicas)));
         let epoch = Arc::new(BrokerEpochCell::default());
@@ -219,8 +216,13 @@ impl Components {
         }
     }
 
+    pub(super) fn disk_watchdog(&self) -> DiskWatchdog {
+        DiskWatchdog::new(Arc::clone(&self.settings), Arc::clone(&self.replicas), Arc::clone(&self.fetchers))
+    }
+
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
+            hangs: Arc::clone(&self.replicas.hangs),
             transactions: Arc::clone(&self.transactions),
             security: self.security.clone(),
             groups: Arc::clone(&self.groups),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use futures::future::join_all;
-use minikafka_node::{Shutdown, block_on_threads};
+use minikafka_node::Shutdown;
 use tokio::sync::watch;
 
 use super::components::Components;
@@ -46,7 +46,7 @@ pub(super) fn start_network(
     let groups = Arc::clone(&components.groups);
     let transactions = Arc::clone(&components.transactions);
     let shares = Arc::clone(&components.shares);
-    let thread = block_on_threads("network", settings.front_threads, move || async move {
+    let thread = components.diagnostics.disk.executor.start("network", async move {
         tokio::spawn(groups.run());
         tokio::spawn(transactions.run());
         tokio::spawn(disk.isolate(shares.run()));

@@ -106,6 +106,8 @@ pub struct Heartbeat {
     pub offline_log_dirs: Vec<DirectoryId>,
     /// It lacks the disk space or the file descriptors to append records.
     pub cannot_append: bool,
+    /// Its replicas that wait for a disk operation which does not return.
+    pub hung_replicas: Vec<TopicPartition>,
     /// The highest level of `minikafka.version` that it supports.
     pub max_level: u16,
 }

@@ -25,6 +25,7 @@ mod election;
 mod event;
 mod feature;
 mod heartbeat;
+mod hung_replicas;
 mod isr_edit;
 mod key_rules;
 mod mutation_quota;

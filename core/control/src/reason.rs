@@ -30,5 +30,6 @@ minikafka_model::reasons! {
         ReplicaResigned = "its replica is damaged or offline",
         LeaderCannotAppend = "the leader lacks disk space or file descriptors",
         ConnectionRefused = "its connection closed and its port refuses new ones",
+        DiskHung = "its disk does not respond",
     }
 }

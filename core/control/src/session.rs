@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_metadata::Image;
-use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono};
+use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono, TopicPartition};
 
 /// An unbroken series of heartbeats that agree on whether the broker can append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub(crate) struct Session {
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     by_broker: BTreeMap<BrokerId, Session>,
+    /// From the last heartbeat of each broker.
+    hung_replicas: BTreeMap<BrokerId, BTreeSet<TopicPartition>>,
 }
 
 impl Sessions {
@@ -66,7 +68,7 @@ impl Sessions {
                 (broker.id, session)
             })
             .collect();
-        Sessions { by_broker }
+        Sessions { by_broker, hung_replicas: BTreeMap::new() }
     }
 
     pub(crate) fn get(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Session> {
@@ -81,6 +83,14 @@ impl Sessions {
     pub(crate) fn unable_to_append(&self) -> BTreeSet<BrokerId> {
         let unable = |id: &BrokerId| self.space(*id).is_some_and(|report| report.cannot_append);
         self.by_broker.keys().copied().filter(unable).collect()
+    }
+
+    pub(crate) fn set_hung_replicas(&mut self, broker: BrokerId, partitions: &[TopicPartition]) {
+        self.hung_replicas.insert(broker, partitions.iter().copied().collect());
+    }
+
+    pub(crate) fn is_hung(&self, broker: BrokerId, at: TopicPartition) -> bool {
+        self.hung_replicas.get(&broker).is_some_and(|partitions| partitions.contains(&at))
     }
 
     /// Records a heartbeat. Neither the contact time nor the broker epoch can decrease.
@@ -125,6 +135,7 @@ impl Sessions {
 
     pub(crate) fn end(&mut self, broker: BrokerId) {
         self.by_broker.remove(&broker);
+        self.hung_replicas.remove(&broker);
     }
 
     /// How much is left of a session; none when there is no session or it is over.

@@ -14,10 +14,11 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__sha
 type Check = fn(&ClusterView<'_>) -> Option<Verdict>;
 
 /// The checks that apply to every writer, including a coordinator, in the order of the produce path.
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     |view| view.no_leader(),
     |view| view.deposed(),
     |view| view.leader_silent(),
+    |view| view.leader_hung(),
     |view| view.leader_not_serving(),
     |view| view.isr_too_small(),
     |view| view.batch(),

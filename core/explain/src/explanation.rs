@@ -75,6 +75,8 @@ pub enum Cause {
     ClientWritesFail,
     /// The cluster is healthy, but a quota throttles a client of the topic or a member of the group.
     ClientThrottled,
+    /// A disk operation of a broker does not return.
+    DiskHung,
 }
 
 /// The predicted outcome of a write.

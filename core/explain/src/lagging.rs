@@ -11,6 +11,8 @@ use crate::view::{ClusterView, SLOW_APPEND_MS};
 const SLOW_MS: u64 = 200;
 /// A follower that has not fetched for this long is considered stopped.
 const STOPPED_MS: u64 = 1000;
+/// The default time until a broker reports a hung replica.
+const HEARTBEAT_MS: u64 = 2000;
 /// Two nodes are taken to report the same request if its ages differ by less than this.
 const SAME_MS: u64 = 300;
 
@@ -85,6 +87,7 @@ impl ClusterView<'_> {
             leaves_ms: match cause {
                 // It reports the failed append in its next fetch.
                 Cause::DiskFull if leader.isr.len() > leader.needed => STOPPED_MS + acknowledges_ms,
+                Cause::DiskHung => HEARTBEAT_MS,
                 _ => removal_ms(leader, lag_ms).min(fenced_ms),
             },
         })
@@ -94,6 +97,9 @@ impl ClusterView<'_> {
     fn unable_to_fetch(&self, broker: BrokerId) -> Option<(Cause, String)> {
         if !self.brokers.contains_key(&broker) {
             return Some((Cause::FollowerSilent, "is not responding".to_owned()));
+        }
+        if let Some(reason) = self.hung_replica(broker) {
+            return Some((Cause::DiskHung, format!("has a hung disk: {reason}")));
         }
         let replica = self.replica_of(broker);
         if let Some(ReplicaDiagnostics { role: Role::Offline, offline_because: Some(why), .. }) = replica {

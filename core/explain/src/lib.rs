@@ -14,6 +14,7 @@ mod deprecated;
 mod diagnose;
 mod explanation;
 mod group;
+mod hung_disk;
 mod lagging;
 mod problems;
 mod query;
@@ -37,8 +38,8 @@ pub use problems::{diagnose_cluster, problems};
 pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{
     AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Fetching, FollowerDiagnostics,
-    IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, Recent, ReplicaDiagnostics,
-    Role, StreamDiagnostics, StreamPace,
+    HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, Recent,
+    ReplicaDiagnostics, Role, StreamDiagnostics, StreamPace,
 };
 pub use risks::{quorum_risk, setting_risk};
 pub use stability::{

@@ -42,7 +42,7 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
     Diagnosis { cause, text, details: view.details(), facts: reports.iter().map(Source::of).collect() }
 }
 
-fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem {
+pub(crate) fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem {
     Problem { cause, node: Some(Node::Broker(broker).to_string()), text }
 }
 
@@ -76,12 +76,15 @@ impl ClusterView<'_> {
 
     fn node_problems(&self, report: &NodeReport) -> Vec<Problem> {
         match (&report.node, &report.said) {
-            (Node::Broker(id), Ok(_)) => {
-                [self.space_problem(*id), self.heartbeat_problem(*id), self.metadata_problem(*id)]
-                    .into_iter()
-                    .flatten()
-                    .collect()
-            }
+            (Node::Broker(id), Ok(_)) => [
+                self.hung_disk_problem(*id),
+                self.space_problem(*id),
+                self.heartbeat_problem(*id),
+                self.metadata_problem(*id),
+            ]
+            .into_iter()
+            .flatten()
+            .collect(),
             (Node::Broker(id), Err(_)) => {
                 vec![on_broker(*id, Cause::BrokerSilent, format!("Broker {id} {}.", self.silent(*id)))]
             }

@@ -99,6 +99,18 @@ pub struct BrokerDiagnostics {
     /// Some partitions of the topic whose local replica is offline or waits for a follower.
     #[serde(default)]
     pub troubled_partitions: Vec<i32>,
+    /// Set while a disk operation hangs.
+    #[serde(default)]
+    pub hung_disk: Option<HungDisk>,
+}
+
+/// A disk operation that does not return.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HungDisk {
+    /// Names the operation, its file and its age.
+    pub reason: String,
+    /// Whether it has stopped the replica of the queried partition.
+    pub stops_replica: bool,
 }
 
 /// The defaults of a topic that is created automatically.

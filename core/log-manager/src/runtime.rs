@@ -6,6 +6,7 @@ use minikafka_model::{Now, TopicPartition};
 use minikafka_replication::{Effect, IsrProposal, Replica};
 
 use crate::event::LogEvent;
+use crate::replica_update::ReplicaUpdate;
 use crate::topic_settings::TopicSettings;
 
 /// A replica for the runtime to host.
@@ -46,6 +47,23 @@ pub trait Runtime {
         handle: &Self::Handle,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>);
+
+    /// Applies an update and returns its effects unperformed. If the replica is stalled, the runtime may
+    /// instead apply and perform it later, in order.
+    fn submit(&self, handle: &Self::Handle, update: ReplicaUpdate) -> Vec<Effect> {
+        let now = self.now();
+        self.lock(handle, |replica, out| update.apply(now, replica, out)).1
+    }
+
+    /// Whether a slow operation on the replica's files is in progress, or updates wait for one.
+    fn is_stalled(&self, _: &Self::Handle) -> bool {
+        false
+    }
+
+    /// Waits for the replica's lock to be free. Returns false if its disk hangs or it has updates to apply.
+    fn wait_until_available(&self, _: &Self::Handle) -> bool {
+        true
+    }
 
     /// Performs effects. Those that concern the disk go to [`LogManager::write_epochs`] and
     /// [`LogManager::schedule`].

@@ -28,6 +28,8 @@ pub(crate) enum Garbage {
 pub(crate) struct Tasks {
     ready: BTreeSet<(Task, TopicPartition)>,
     postponed: BTreeSet<(Task, TopicPartition)>,
+    /// The partitions of the tasks in progress.
+    running: BTreeSet<TopicPartition>,
     garbage: Vec<(Mono, Garbage)>,
 }
 
@@ -42,11 +44,20 @@ impl Tasks {
         self.postponed.insert((task, at));
     }
 
-    pub(crate) fn take(&mut self, with_postponed: bool) -> BTreeSet<(Task, TopicPartition)> {
+    pub(crate) fn ready(&mut self, with_postponed: bool) -> BTreeSet<(Task, TopicPartition)> {
         if with_postponed {
             self.ready.append(&mut self.postponed);
         }
-        std::mem::take(&mut self.ready)
+        self.ready.clone()
+    }
+
+    /// Takes a task, unless it is gone or another of its partition is in progress.
+    pub(crate) fn start(&mut self, task: Task, at: TopicPartition) -> bool {
+        !self.running.contains(&at) && self.ready.remove(&(task, at)) && self.running.insert(at)
+    }
+
+    pub(crate) fn finish(&mut self, at: TopicPartition) {
+        self.running.remove(&at);
     }
 
     pub(crate) fn discard(&mut self, due: Mono, garbage: Garbage) {

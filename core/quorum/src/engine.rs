@@ -39,6 +39,7 @@ use crate::metadata_log::MetadataLog;
 use crate::recovery::Recovery;
 use crate::seeded::SeededBug;
 use crate::store::Store;
+use crate::takeover::Takeover;
 
 /// The largest snapshot accepted from a leader.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
@@ -64,6 +65,8 @@ pub enum Input<R> {
     PeerClosed(ControllerId),
     /// Transfer leadership to the voter with the longest log.
     TransferLeadership,
+    /// A broker reaches this controller, but not the active one.
+    Unreachable { broker: BrokerId, active: ControllerId },
     /// A command from a broker.
     Command(Request<R>),
 }
@@ -182,6 +185,7 @@ pub struct Engine<R> {
     feed: Arc<Feed>,
     tasks: VecDeque<Task>,
     stall: Option<Stall>,
+    takeover: Takeover,
     outputs: Vec<Output<R>>,
     last_snapshot: Mono,
     snapshot_retry_at: Mono,
@@ -226,6 +230,7 @@ impl<R> Engine<R> {
             feed: Arc::default(),
             tasks: VecDeque::new(),
             stall: None,
+            takeover: Takeover::default(),
             outputs: Vec::new(),
             last_snapshot: now.mono,
             snapshot_retry_at: now.mono,
@@ -248,6 +253,17 @@ impl<R> Engine<R> {
             Input::PeerOpened(peer) => raft::Input::PeerOpened(peer),
             Input::PeerClosed(peer) => raft::Input::PeerClosed(peer),
             Input::TransferLeadership => raft::Input::TransferLeadership { to: None },
+            Input::Unreachable { broker, active } => {
+                if !self.should_take_over(now.mono, broker, active) {
+                    return Ok(());
+                }
+                self.emit(QuorumEvent::takeover(
+                    self.directory.config.id,
+                    active,
+                    &self.takeover.reporters(),
+                ));
+                raft::Input::TakeOver
+            }
             Input::Command(request) => {
                 match self.stall.as_ref().map(|stall| self.stalled_outcome(&request.command, &stall.cause)) {
                     Some(outcome) => self.queue.replies.push((request.reply, outcome)),
@@ -463,6 +479,19 @@ impl<R> Engine<R> {
     pub fn stats(&self) -> Stats {
         let (waiting_commands, uncommitted_commands) = self.queue.lengths();
         Stats { waiting_commands, uncommitted_commands, stalled: self.stall.is_some(), ..self.stats }
+    }
+
+    fn should_take_over(&mut self, now: Mono, broker: BrokerId, active: ControllerId) -> bool {
+        let Voter { raft, committed, .. } = &self.voter;
+        let config = &self.directory.config;
+        let can_win = self.is_running() && raft.is_admitted() && raft.is_caught_up();
+        if !can_win || raft.leads() || raft.leader() != Some(active) {
+            return false;
+        }
+        self.takeover.record(now, raft.term(), broker);
+        let unfenced = committed.image.brokers().values().filter(|it| !it.fenced).map(|it| it.id);
+        let rank = config.voters.iter().filter(|id| **id != active && **id < config.id).count();
+        self.takeover.is_due(now, unfenced, rank as u32)
     }
 
     /// Whether Raft receives inputs.

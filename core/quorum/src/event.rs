@@ -40,6 +40,12 @@ impl QuorumEvent {
         QuorumEvent { kind: "quorum_storage", reason, controller, sentence }
     }
 
+    pub(crate) fn takeover(controller: ControllerId, active: ControllerId, brokers: &[i32]) -> QuorumEvent {
+        let sentence =
+            format!("Taking over from controller {active}: the brokers {brokers:?} cannot reach it");
+        QuorumEvent { kind: "quorum_election", reason: "unreachable-for-brokers", controller, sentence }
+    }
+
     pub(crate) fn is_damage(&self) -> bool {
         [QuorumEvent::DAMAGED, QuorumEvent::COVERED].contains(&self.reason)
     }

@@ -6,6 +6,7 @@
 //! - `scan` verifies a log, and `metadata_log` appends to it.
 //! - `store` keeps log, vote and checkpoint in step; `directory` opens a store and handles damage.
 //! - `committed`, `feed` and `event_queue` hold the state in memory; `recovery` restarts a lost quorum.
+//! - `takeover` replaces an active controller that brokers cannot reach.
 //! - `engine` connects all of them to Raft.
 
 mod checkpoint;
@@ -25,6 +26,7 @@ mod scan;
 mod seeded;
 mod snapshot;
 mod store;
+mod takeover;
 mod vote_file;
 
 pub use checkpoint::CHECKPOINT_FILE;

@@ -163,6 +163,10 @@ impl Raft {
                 leader.start_transfer(node, now, to, out);
             }
 
+            (Input::TakeOver, Role::Follower(_)) if node.is_admitted() => {
+                self.start_election(now, log, true, out)?;
+            }
+
             (Input::SnapshotInstalled(info), role) if info.end > node.committed => {
                 node.install_snapshot(&info, out);
                 if let Role::Follower(follower) = role {
@@ -176,6 +180,7 @@ impl Raft {
                 | Input::PeerClosed(_)
                 | Input::PeerOpened(_)
                 | Input::TransferLeadership { .. }
+                | Input::TakeOver
                 | Input::SnapshotInstalled(_)
                 | Input::SnapshotRejected(_),
                 _,

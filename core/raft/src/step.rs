@@ -39,6 +39,8 @@ pub enum Input {
         /// The target of the transfer.
         to: Option<ControllerId>,
     },
+    /// Campaign at once although the leader is alive, as if it had transferred its leadership.
+    TakeOver,
     /// The log now starts here, because a snapshot at or after it is durable.
     Trimmed {
         /// The new first offset.

@@ -408,6 +408,15 @@ impl LeaderSession {
         None
     }
 
+    /// Ends a partition's turn without a result, because its replica waits for the disk. After
+    /// [`LeaderSession::wake`] it gets the same fetch again, including the acknowledgement.
+    pub fn postpone(&mut self, partition: TopicPartition, fetch: &FollowerFetch) {
+        if let Some(entry) = self.entries.get_mut(&partition) {
+            entry.updated |= fetch.acknowledged.is_some();
+            entry.state = EntryState::Parked;
+        }
+    }
+
     /// Records the outcome of serving a partition. Returns whether it belongs in the response, tagged with
     /// [`LeaderSession::generation`].
     pub fn record_served(&mut self, partition: TopicPartition, served: Served) -> bool {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use minikafka_model::batch::{Assigned, Batch, BatchRefusal, Checked};
+use minikafka_model::batch::{Assigned, Batch, BatchRefusal, Checked, ProducerStamp};
 use minikafka_model::{Mono, Now, Offset, Ticket, WallMs, seeded_bug};
 use minikafka_storage::{LogError, ProducerVerdict, Reach};
 
@@ -72,6 +72,14 @@ impl Replica {
             }
         });
         produced.unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.unavailable_error())))
+    }
+
+    /// Records that a batch was refused with a retriable error before it reached this replica. A new producer's
+    /// next batch could otherwise become its first, and the retry would pass for a duplicate.
+    pub fn batch_refused(&mut self, stamp: ProducerStamp) {
+        if let Some(online) = self.online_mut() {
+            online.state.log.batch_delayed(stamp);
+        }
     }
 
     /// Explains why a record is not committed. `None` if this replica is no longer the leader.

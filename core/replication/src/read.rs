@@ -57,6 +57,11 @@ pub(crate) enum Plan {
 }
 
 impl ReadPlan {
+    /// Whether [`ReadPlan::run`] may wait for the disk.
+    pub fn reads_files(&self) -> bool {
+        !matches!(self.0, Plan::BatchCache(_))
+    }
+
     /// Performs the read. Returns no batches if the log was truncated or deleted, or its start offset moved,
     /// since planning; the caller then retries.
     ///

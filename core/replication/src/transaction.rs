@@ -89,9 +89,7 @@ impl Replica {
         stamp: ProducerStamp,
         v2: bool,
     ) -> Result<VerificationGuard, TransactionRefusal> {
-        if let Some(online) = self.online_mut() {
-            online.state.log.batch_delayed(stamp);
-        }
+        self.batch_refused(stamp);
         let (replica, _) = self.writable_leader()?;
         let entry = replica.unfenced_producer(stamp.id, stamp.epoch)?;
         Ok(VerificationGuard {

@@ -66,7 +66,8 @@ pub struct RegisterBrokerResponse {
     #[prost(int64, tag = "2")]
     pub broker_epoch: i64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
@@ -83,6 +84,16 @@ pub struct HeartbeatRequest {
     /// the broker lacks disk space or file descriptors
     #[prost(bool, tag = "7")]
     pub cannot_append: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub hung_replicas: ::prost::alloc::vec::Vec<HungReplica>,
+}
+/// A replica that waits for a disk operation which does not return.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HungReplica {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatResponse {
@@ -671,6 +682,9 @@ pub struct ConfirmMetadataRequest {
     /// the last entry applied
     #[prost(int64, tag = "2")]
     pub offset: i64,
+    /// the active controller, if it does not respond to this broker
+    #[prost(int32, optional, tag = "3")]
+    pub unreachable_controller: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmMetadataResponse {
@@ -1043,6 +1057,7 @@ pub mod cluster_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Reports a broker's applied offset, so that admin responses can wait for all live brokers.
+        /// A broker whose heartbeats get no response sends it to every voter, to find out which it can reach.
         pub async fn confirm_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfirmMetadataRequest>,
@@ -1132,6 +1147,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Reports a broker's applied offset, so that admin responses can wait for all live brokers.
+        /// A broker whose heartbeats get no response sends it to every voter, to find out which it can reach.
         async fn confirm_metadata(
             &self,
             request: tonic::Request<super::ConfirmMetadataRequest>,

@@ -210,7 +210,7 @@ impl Fetch {
         let at = view.partition(&wanted.topic, wanted.params.partition).ok()?;
         let in_rack = |id| view.endpoint(id).is_some_and(|(broker, _)| broker.rack.as_ref() == Some(rack));
         let (replicas, position) = (&self.handler.replicas, Offset(wanted.params.fetch_offset));
-        let preferred = replicas.get(at)?.lock().replica.preferred_read_replica(position, in_rack)?;
+        let preferred = replicas.get(at)?.try_lock()?.replica.preferred_read_replica(position, in_rack)?;
         // An empty read validates the consumer's epoch and position.
         let result = replicas.read(&self.read_params(at, wanted, 0, false));
         round.immediate = true;
@@ -278,6 +278,7 @@ impl Fetch {
         ReadRequest {
             at,
             isolation: self.isolation(),
+            is_alone: self.context.wanted().len() == 1,
             params: ConsumerFetch {
                 leader_epoch: (params.current_leader_epoch >= 0)
                     .then_some(LeaderEpoch(params.current_leader_epoch)),

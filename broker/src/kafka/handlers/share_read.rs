@@ -202,6 +202,7 @@ impl<'a> Round<'a> {
         };
         let request = ReadRequest {
             at,
+            is_alone: false,
             isolation: if settings.read_committed {
                 Isolation::ReadCommitted
             } else {

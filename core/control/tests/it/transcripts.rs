@@ -29,6 +29,7 @@ transcripts! {
     configs: "configs.txt",
     producer_ids: "producer-ids.txt",
     full_disks: "full-disks.txt",
+    hung_disks: "hung-disks.txt",
     log_dirs: "log-dirs.txt",
     resignation: "resignation.txt",
 }

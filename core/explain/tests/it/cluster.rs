@@ -78,6 +78,7 @@ impl Cluster {
             throttled_clients: Vec::new(),
             auto_creation: None,
             troubled_partitions: Vec::new(),
+            hung_disk: None,
             id: BrokerId(id),
             fenced: false,
             controller_silence_ms: Some(20),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, Delta, PartitionState, local_plan};
 use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, seeded_bug};
-use minikafka_replication::{Effect, PartitionMetadata, Replica, Severity, brokers_of};
+use minikafka_replication::{PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
 use super::copying::Copying;
@@ -15,6 +15,7 @@ use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::{MetadataWentBack, fingerprint};
+use crate::replica_update::{ReplicaUpdate, take_log};
 use crate::runtime::{NewReplica, Runtime};
 use crate::set_aside::{RepairCheckpoint, SetAside};
 use crate::store::{Inventory, Opened, Source};
@@ -135,6 +136,7 @@ impl<H: Clone> LogManager<H> {
             copying,
             orphaned_copies,
             leaving,
+            closing: Vec::new(),
         };
         self.rename_leaving(rt, &mut logs);
         let existing = sources.iter().filter(|(_, source)| matches!(source, Source::Existing(_))).count();
@@ -167,9 +169,9 @@ impl<H: Clone> LogManager<H> {
         rt.leaders_ready();
         logs.assign_roles(rt, plan.follow.keys());
         if !delta.brokers.is_empty() {
-            let (now, brokers) = (rt.now().mono, brokers_of(&logs.image));
+            let brokers = Arc::new(brokers_of(&logs.image));
             for hosted in logs.hosted.values().filter(|hosted| !changed.contains(&hosted.at)) {
-                rt.update(&hosted.handle, |replica, out| replica.brokers_changed(now, &brokers, out));
+                hosted.update(rt, ReplicaUpdate::Brokers(Arc::clone(&brokers)));
             }
         }
     }
@@ -180,7 +182,8 @@ impl<H: Clone> LogManager<H> {
         }
         rt.remove(partitions);
         for hosted in partitions.iter().filter_map(|at| logs.hosted.remove(at)) {
-            drop(hosted.take_log(rt));
+            hosted.update(rt, ReplicaUpdate::Removal);
+            logs.closing.push(hosted.clone());
             let delay = hosted.settings.delete_delay();
             logs.leaving.entry(hosted.name()).or_insert(Departure::Delete(delay));
             logs.unhealthy.remove(&hosted.at);
@@ -197,7 +200,7 @@ impl<H: Clone> LogManager<H> {
         self.rename_leaving(rt, logs);
     }
 
-    fn rename_leaving(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
+    fn rename_leaving(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         logs.orphaned_copies.retain(|copy| {
             let renamed = self.store.keep_as_stray(copy).map(|path| {
                 let reason = format!("{} belongs to no assigned replica and can be deleted", path.display());
@@ -206,7 +209,9 @@ impl<H: Clone> LogManager<H> {
             renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
         });
         let (mut deleted, mut delays, mut strays) = (Vec::new(), Vec::new(), Vec::new());
-        for (name, departure) in &logs.leaving {
+        logs.closing.retain(|hosted| rt.is_stalled(&hosted.handle));
+        let in_use: BTreeSet<_> = logs.closing.iter().map(Hosted::name).collect();
+        for (name, departure) in logs.leaving.iter().filter(|(name, _)| !in_use.contains(name)) {
             match *departure {
                 Departure::Delete(delay) => {
                     deleted.push(name.clone());
@@ -377,7 +382,7 @@ impl<H: Clone> LogManager<H> {
         }
         let all = changed.contains(&ConfigResource::ClusterDefault)
             || changed.contains(&ConfigResource::Broker(self.config.broker));
-        let (now, mut resolved) = (rt.now().mono, BTreeMap::new());
+        let mut resolved = BTreeMap::new();
         for hosted in logs.hosted.values_mut() {
             if !all && !changed.contains(&ConfigResource::Topic(hosted.at.topic)) {
                 continue;
@@ -385,10 +390,7 @@ impl<H: Clone> LogManager<H> {
             hosted.settings = self.settings(&mut resolved, &logs.image, hosted.at.topic);
             rt.configure(&hosted.handle, Arc::clone(&hosted.settings));
             let config = hosted.settings.log_config(rt.random());
-            rt.update(&hosted.handle, |replica, out| {
-                replica.set_log_config(config);
-                replica.reconfigure(now, hosted.settings.replica.clone(), out);
-            });
+            hosted.update(rt, ReplicaUpdate::Config(config, hosted.settings.replica.clone()));
         }
     }
 
@@ -423,28 +425,30 @@ impl<H: Clone> Logs<H> {
         rt: &impl Runtime<Handle = H>,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
     ) {
-        let (now, brokers) = (rt.now(), brokers_of(&self.image));
+        let brokers = Arc::new(brokers_of(&self.image));
         let effects = partitions.into_iter().filter_map(|at| {
             let (handle, state) = (&self.hosted.get(at)?.handle, self.image.partition(*at)?);
             if state.leader == Some(self.broker) && self.has_set_aside(*at) {
                 return None;
             }
             let metadata = PartitionMetadata::from(&**state);
-            let ((), effects) =
-                rt.lock(handle, |replica, out| replica.metadata(now, &metadata, &brokers, out));
+            let effects = rt.submit(handle, ReplicaUpdate::Role(metadata, Arc::clone(&brokers)));
             Some((handle.clone(), effects))
         });
         rt.perform(effects.collect());
     }
 }
 
-impl<H> Hosted<H> {
-    /// Ends the replica and fails whatever waits on it. Returns its log if that may be written.
+impl<H: Clone> Hosted<H> {
+    fn update(&self, rt: &impl Runtime<Handle = H>, update: ReplicaUpdate) {
+        let effects = rt.submit(&self.handle, update);
+        if !effects.is_empty() {
+            rt.perform(vec![(self.handle.clone(), effects)]);
+        }
+    }
+
+    /// See [`take_log`].
     pub(super) fn take_log(&self, rt: &impl Runtime<Handle = H>) -> Option<Log> {
-        rt.update(&self.handle, |replica, out| {
-            let writable = replica.writable_log().is_some();
-            out.push(Effect::AskChanged);
-            std::mem::replace(replica, Replica::removed(self.at)).remove(out).filter(|_| writable)
-        })
+        rt.update(&self.handle, take_log)
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Offsets are read while the checkpoint is locked. A replica that was deleted meanwhile has none, so its
 //! offsets cannot reappear under a name that now belongs to another topic. A read-only replica has none either,
-//! which preserves the evidence of what it has lost.
+//! which preserves the evidence of what it has lost. A stalled replica keeps its last entries, because the creation
+//! and deletion of other logs wait for the checkpoint.
 
 use std::sync::Mutex;
 
@@ -33,7 +34,7 @@ impl<H: Clone> LogManager<H> {
         rt: &impl Runtime<Handle = H>,
         all: &[Hosted<H>],
     ) -> Result<(), LogError> {
-        let entries = all.iter().filter_map(|hosted| {
+        let entries = not_stalled(rt, all).filter_map(|hosted| {
             let bounds =
                 rt.update(&hosted.handle, |replica, _| replica.writable_log().and(replica.bounds()))?;
             Some((hosted.name(), Some(bounds.high_watermark)))
@@ -48,14 +49,14 @@ impl<H: Clone> LogManager<H> {
         all: &[Hosted<H>],
     ) -> Result<(), LogError> {
         let mut saved = Vec::with_capacity(all.len());
-        let points = all.iter().filter_map(|hosted| {
+        let points = not_stalled(rt, all).filter_map(|hosted| {
             let point = hosted.with_log(rt, |log| log.recovery_point())?;
             saved.push((hosted, point));
             Some((hosted.name(), Some(point)))
         });
         self.store.directory.save(Checkpoint::RecoveryPoint, points)?;
-        let starts =
-            all.iter().filter_map(|it| Some((it.name(), it.with_log(rt, |log| log.start_to_checkpoint())?)));
+        let starts = not_stalled(rt, all)
+            .filter_map(|it| Some((it.name(), it.with_log(rt, |log| log.start_to_checkpoint())?)));
         self.store.directory.save(Checkpoint::LogStart, starts)?;
         saved
             .into_iter()
@@ -108,4 +109,11 @@ impl<H: Clone> LogManager<H> {
         self.store.directory.save(Checkpoint::LogStart, starts)?;
         result.map(|()| complete)
     }
+}
+
+fn not_stalled<'a, H>(
+    rt: &impl Runtime<Handle = H>,
+    all: &'a [Hosted<H>],
+) -> impl Iterator<Item = &'a Hosted<H>> {
+    all.iter().filter(move |hosted| !rt.is_stalled(&hosted.handle))
 }

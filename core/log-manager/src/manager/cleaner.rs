@@ -15,7 +15,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{Mono, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round, Shortage};
 
-use super::{Hosted, LogManager, Logs, lock};
+use super::{Hosted, LogManager, Logs, State, lock};
 use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::LogEvent;
 use crate::metadata::RegisteredImage;
@@ -357,23 +357,30 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Runs `work` with the log and its high watermark, under the conditions at the top of this file. No
-    /// metadata is applied meanwhile.
+    /// metadata is applied to this replica meanwhile.
     fn with_cleanable_log<T>(
         &self,
         rt: &impl Runtime<Handle = H>,
         hosted: &Hosted<H>,
         work: impl FnOnce(&mut Log, Offset) -> T,
     ) -> Result<T, CompactionError> {
-        let result = self.with_logs(|logs| {
-            lock(&self.lease).current(rt.now().mono)?;
-            rt.update(&hosted.handle, |replica, out| {
-                if !logs.still_compacts(hosted) || replica.damage().is_some() {
-                    return None;
-                }
-                replica.with_log(out, |log, high_watermark| Ok(work(log, high_watermark)))
-            })
+        if !rt.wait_until_available(&hosted.handle) {
+            return Err(CompactionError::Interrupted);
+        }
+        let state = lock(&self.state);
+        let compacts = matches!(&*state, State::Running(logs) if logs.still_compacts(hosted));
+        if !compacts || self.has_failed() || lock(&self.lease).current(rt.now().mono).is_none() {
+            return Err(CompactionError::Interrupted);
+        }
+        let result = rt.update(&hosted.handle, |replica, out| {
+            // The metadata of other partitions must not wait for this log's files.
+            drop(state);
+            if replica.damage().is_some() {
+                return None;
+            }
+            replica.with_log(out, |log, high_watermark| Ok(work(log, high_watermark)))
         });
-        result.flatten().ok_or(CompactionError::Interrupted)
+        result.ok_or(CompactionError::Interrupted)
     }
 
     fn round_failed(

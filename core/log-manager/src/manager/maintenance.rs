@@ -2,7 +2,7 @@
 //!
 //! Disk work is planned under a replica's lock and carried out without it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::{Mono, TopicPartition};
@@ -33,7 +33,12 @@ enum Job {
 
 /// When each job runs next.
 #[derive(Debug)]
-pub(super) struct Timers(BTreeMap<Job, Mono>);
+pub(super) struct Timers {
+    next: BTreeMap<Job, Mono>,
+    running: BTreeSet<Job>,
+    /// See [`Timers::checkpoint_recovery_points_next`].
+    wants_recovery_points: bool,
+}
 
 impl Timers {
     pub(super) fn new(config: &LogManagerConfig, now: Mono) -> Timers {
@@ -48,36 +53,73 @@ impl Timers {
         ];
         let enabled =
             first.into_iter().filter(|(job, _)| *job != Job::Scrub || config.scrub_bytes_per_second > 0);
-        Timers(enabled.map(|(job, delay)| (job, now.after(delay))).collect())
+        let next = enabled.map(|(job, delay)| (job, now.after(delay))).collect();
+        Timers { next, running: BTreeSet::new(), wants_recovery_points: false }
     }
 
     /// Has the recovery points checkpointed in the next tick, after its queued syncs.
     pub(super) fn checkpoint_recovery_points_next(&mut self) {
-        self.0.insert(Job::RecoveryPoints, Mono::default());
+        self.wants_recovery_points = true;
+    }
+
+    fn waiting(&self) -> impl Iterator<Item = (Job, Mono)> {
+        self.next.iter().filter(|(job, _)| !self.running.contains(job)).map(|(job, at)| match job {
+            Job::RecoveryPoints if self.wants_recovery_points => (*job, Mono::default()),
+            _ => (*job, *at),
+        })
+    }
+
+    fn due(&mut self, now: Mono) -> Vec<Job> {
+        let due = self.waiting().filter(|(_, at)| *at <= now).map(|(job, _)| job).collect();
+        self.wants_recovery_points = false;
+        due
+    }
+
+    /// Returns false if the job is running already.
+    fn start(&mut self, job: Job) -> bool {
+        self.running.insert(job)
+    }
+
+    fn finish(&mut self, job: Job, next: Mono) {
+        self.running.remove(&job);
+        self.next.insert(job, next);
     }
 }
 
 impl<H: Clone> LogManager<H> {
     /// Runs the queued tasks and the periodic jobs that are due. Returns when to call it next.
+    ///
+    /// If a call hangs in a disk operation, another may run beside it, and does all the other work.
     pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
         let now = rt.now().mono;
-        let due: Vec<Job> =
-            lock(&self.timers).0.extract_if(.., |_, at| *at <= now).map(|(job, _)| job).collect();
-        let tasks = lock(&self.tasks).take(due.contains(&Job::Retry));
+        let due = lock(&self.timers).due(now);
+        let tasks = lock(&self.tasks).ready(due.contains(&Job::Retry));
         for (task, at) in tasks {
-            let Some(hosted) = self.hosted(at) else { continue };
-            if let Err(error) = self.run_task(rt, &hosted, task) {
-                if error.is_resource_exhaustion() {
-                    lock(&self.tasks).postpone(task, at);
-                }
-                self.replica_error(rt, &hosted.handle, &error);
+            if lock(&self.tasks).start(task, at) {
+                self.run_queued_task(rt, task, at);
+                lock(&self.tasks).finish(at);
             }
         }
         for job in due {
-            let pause = self.run_job(rt, job).max(MIN_INTERVAL);
-            lock(&self.timers).0.entry(job).or_insert(rt.now().mono.after(pause));
+            if lock(&self.timers).start(job) {
+                let pause = self.run_job(rt, job).max(MIN_INTERVAL);
+                lock(&self.timers).finish(job, rt.now().mono.after(pause));
+            }
         }
-        lock(&self.timers).0.values().copied().min().unwrap_or(now).max(now)
+        lock(&self.timers).waiting().map(|(_, at)| at).min().unwrap_or(now.after(RETRY_INTERVAL)).max(now)
+    }
+
+    fn run_queued_task(&self, rt: &impl Runtime<Handle = H>, task: Task, at: TopicPartition) {
+        let Some(hosted) = self.hosted(at) else { return };
+        if !rt.wait_until_available(&hosted.handle) {
+            return lock(&self.tasks).postpone(task, at);
+        }
+        if let Err(error) = self.run_task(rt, &hosted, task) {
+            if error.is_resource_exhaustion() {
+                lock(&self.tasks).postpone(task, at);
+            }
+            self.replica_error(rt, &hosted.handle, &error);
+        }
     }
 
     /// Syncs a log on the calling thread, for writes that should not wait for the next tick.
@@ -147,7 +189,9 @@ impl<H: Clone> LogManager<H> {
             }
             Task::RetryEpochs => rt.update(&hosted.handle, |replica, out| replica.retry_epochs(out)),
             Task::SaveEpochs => {
-                if let Some(checkpoint) = hosted.with_log(rt, |log| log.epoch_checkpoint()) {
+                let checkpoint =
+                    rt.update(&hosted.handle, |replica, _| replica.writable_log().map(Log::epoch_checkpoint));
+                if let Some(checkpoint) = checkpoint {
                     checkpoint.run()?;
                 }
             }
@@ -212,12 +256,16 @@ fn sync<R: Runtime>(rt: &R, handle: &R::Handle, upto: SyncUpto) -> Result<(), Lo
 }
 
 impl<H> Hosted<H> {
-    /// Runs `work` under the replica's lock. Returns `None` if the log is offline, read-only or removed.
+    /// Runs `work` under the replica's lock. Returns `None` if the log is offline, read-only, removed
+    /// or [unavailable](Runtime::wait_until_available).
     pub(super) fn with_log<T>(
         &self,
         rt: &impl Runtime<Handle = H>,
         work: impl FnOnce(&mut Log) -> T,
     ) -> Option<T> {
+        if !rt.wait_until_available(&self.handle) {
+            return None;
+        }
         rt.update(&self.handle, |replica, out| replica.with_log(out, |log, _| Ok(work(log))))
     }
 }

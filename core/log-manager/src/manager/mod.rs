@@ -18,7 +18,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, ClusterId, LeaderEpoch, Mono, Offset, SteadyClock, TopicPartition, WallMs};
+use minikafka_model::{
+    BrokerId, ClusterId, LeaderEpoch, Mono, Offset, PartitionIndex, SteadyClock, TopicPartition, WallMs,
+};
 use minikafka_replication::{Effect, Next, Severity};
 use minikafka_storage::{
     CheckpointName, Damage, DirectoryError, Disk, EpochCheckpoint, LogError, OpenMode, Reach, Reserve,
@@ -86,6 +88,8 @@ struct Logs<H> {
     orphaned_copies: Vec<PathBuf>,
     /// Directories that could not be renamed yet. Their names are not free for new logs.
     leaving: BTreeMap<CheckpointName, Departure>,
+    /// The replicas of those among them that still wait for a disk operation.
+    closing: Vec<Hosted<H>>,
 }
 
 #[derive(Debug, Clone)]
@@ -180,6 +184,11 @@ impl<H: Clone> LogManager<H> {
     /// The logs that were found at start-up, with their topic names, until the first metadata opens them.
     pub fn awaiting_metadata(&self) -> Vec<(String, TopicPartition)> {
         lock(&self.awaiting_metadata).clone()
+    }
+
+    /// The directory of a partition's log.
+    pub fn directory_of(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
+        self.store.path_of(topic, partition)
     }
 
     /// Whether the disk has failed.

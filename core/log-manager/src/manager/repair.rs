@@ -78,6 +78,10 @@ impl<H: Clone> LogManager<H> {
             if let Some(copying) = logs.copying.get_mut(&at) {
                 copying.observe(&state);
             }
+            // Metadata for all partitions would wait. The step is retried.
+            if rt.is_stalled(&hosted.handle) {
+                continue;
+            }
             let result = match logs.unhealthy.get(&at).cloned() {
                 Some(Condition::Unopened(_)) => {
                     if state.isr.contains(&me) && self.has_successor(logs, &state) {

@@ -54,6 +54,9 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         delete: impl FnOnce(&mut Log, Offset) -> Result<Retained, LogError>,
     ) {
+        if !rt.wait_until_available(&hosted.handle) {
+            return;
+        }
         let result = rt.update(&hosted.handle, |replica, out| {
             replica.with_log(out, |log, high_watermark| Ok(delete(log, high_watermark)))
         });

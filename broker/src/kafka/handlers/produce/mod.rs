@@ -141,7 +141,7 @@ async fn verify(
     appends: &mut Appends,
     transactional_id: String,
     version: i16,
-    coordinator: &TransactionCoordinator,
+    coordinator: &Arc<TransactionCoordinator>,
 ) {
     let (mut slots, mut producers, mut batches) = (Vec::new(), Vec::new(), Vec::new());
     for slot in &mut appends.slots {

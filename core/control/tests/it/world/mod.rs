@@ -49,6 +49,8 @@ pub struct World {
     pub alive: BTreeSet<BrokerId>,
     /// The brokers that report a full disk.
     pub full: BTreeSet<BrokerId>,
+    /// The brokers that report all their replicas as hung.
+    pub hung: BTreeSet<BrokerId>,
     incarnations: BTreeMap<BrokerId, u128>,
     seed: u128,
     /// Every (partition, leader epoch) and its leader, for M1.
@@ -67,6 +69,7 @@ impl World {
             term: Term(1),
             alive: BTreeSet::new(),
             full: BTreeSet::new(),
+            hung: BTreeSet::new(),
             incarnations: BTreeMap::new(),
             seed: 0,
             leaders: BTreeMap::new(),
@@ -178,6 +181,12 @@ impl World {
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
             cannot_append: self.full.contains(&broker),
+            hung_replicas: self
+                .leaders
+                .keys()
+                .map(|(at, _)| *at)
+                .filter(|_| self.hung.contains(&broker))
+                .collect(),
             max_level: MAX_LEVEL,
         }
     }

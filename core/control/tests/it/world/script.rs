@@ -95,6 +95,10 @@ impl World {
                 self.full = brokers(line.word(1)).into_iter().collect();
                 Vec::new()
             }
+            "hung" => {
+                self.hung = brokers(line.word(1)).into_iter().collect();
+                Vec::new()
+            }
             "heartbeat" => self.heartbeat(line),
             "wait" => {
                 let decisions = self.wait(number(line.word(1)));

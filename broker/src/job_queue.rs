@@ -1,0 +1,95 @@
+//! Runs work for one partition in order on a task of its own, so that the caller never waits for its disk.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::mem::Discriminant;
+use std::sync::Arc;
+
+use minikafka_log_manager::ReplicaUpdate;
+use parking_lot::Mutex;
+
+type Key = Discriminant<ReplicaUpdate>;
+type Job = Box<dyn FnOnce() + Send>;
+
+#[derive(Default, Clone)]
+pub(crate) struct JobQueue(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    jobs: VecDeque<(Option<Key>, Job)>,
+    has_task: bool,
+}
+
+impl fmt::Debug for JobQueue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobQueue").finish_non_exhaustive()
+    }
+}
+
+impl JobQueue {
+    /// Whether every job has finished.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.0.lock().has_task
+    }
+
+    /// Queues a job, and drops a waiting one with the same key. The caller must spawn the task, if one is returned.
+    #[must_use]
+    pub(crate) fn push(&self, key: Option<Key>, job: Job) -> Option<impl Future<Output = ()> + use<>> {
+        let mut state = self.0.lock();
+        if key.is_some() {
+            state.jobs.retain(|(waiting, _)| *waiting != key);
+        }
+        state.jobs.push_back((key, job));
+        if std::mem::replace(&mut state.has_task, true) {
+            return None;
+        }
+        let drain = Drain(Some(self.clone()));
+        Some(async move { drain.for_each(|job| job()) })
+    }
+}
+
+/// Takes jobs until the queue is idle.
+struct Drain(Option<JobQueue>);
+
+impl Iterator for Drain {
+    type Item = Job;
+
+    fn next(&mut self) -> Option<Job> {
+        let queue = self.0.take()?;
+        let mut state = queue.0.lock();
+        state.has_task = !state.jobs.is_empty();
+        let (_, job) = state.jobs.pop_front()?;
+        drop(state);
+        self.0 = Some(queue);
+        Some(job)
+    }
+}
+
+impl Drop for Drain {
+    /// Jobs refer to their partition, which would outlive a broker that stops before they run.
+    fn drop(&mut self) {
+        self.for_each(drop);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn jobs_run_in_order_and_a_key_keeps_only_its_last() {
+        let queue = JobQueue::default();
+        let (sender, done) = std::sync::mpsc::channel();
+        let push = |key, number| {
+            let sender = sender.clone();
+            queue.push(key, Box::new(move || sender.send(number).unwrap()))
+        };
+        let key = Some(std::mem::discriminant(&ReplicaUpdate::Removal));
+        let task = push(key, 1).unwrap();
+        assert!([push(None, 2), push(None, 3), push(key, 4)].iter().all(Option::is_none));
+        assert!(!queue.is_idle());
+        task.await;
+        assert_eq!(Vec::from_iter(done.try_iter()), [2, 3, 4]);
+        assert!(queue.is_idle());
+    }
+}

@@ -1,0 +1,35 @@
+//! Explains the effects of a disk operation that does not return.
+
+use minikafka_model::{BrokerId, ErrorCode};
+
+use crate::explanation::{Cause, Problem, Verdict};
+use crate::problems::on_broker;
+use crate::view::ClusterView;
+
+impl ClusterView<'_> {
+    /// The operation that has stopped this broker's replica, if one has.
+    pub(crate) fn hung_replica(&self, broker: BrokerId) -> Option<&str> {
+        let hung = self.brokers.get(&broker)?.hung_disk.as_ref()?;
+        hung.stops_replica.then_some(&hung.reason)
+    }
+
+    pub(crate) fn hung_disk_problem(&self, id: BrokerId) -> Option<Problem> {
+        let reason = &self.brokers.get(&id)?.hung_disk.as_ref()?.reason;
+        Some(on_broker(id, Cause::DiskHung, format!("Broker {id} has a hung disk: {reason}.")))
+    }
+
+    pub(crate) fn leader_hung(&self) -> Option<Verdict> {
+        let partition = self.partition?;
+        let leader = partition.leader?;
+        let reason = self.hung_replica(leader)?;
+        let next = if partition.isr.iter().all(|id| self.hung_replica(*id).is_some()) {
+            "No healthy replica is in sync, so the partition waits for that disk.".to_owned()
+        } else if self.has_quorum() {
+            "Its heartbeats ask the controller to elect another in-sync replica.".to_owned()
+        } else {
+            format!("No other leader can be elected: only {}.", self.quorum())
+        };
+        let text = format!("Broker {leader} leads {}, but has a hung disk: {reason}. {next}", self.at());
+        Some(Verdict::refused(Cause::DiskHung, ErrorCode::KafkaStorageError, text))
+    }
+}

@@ -1,0 +1,42 @@
+//! The changes that metadata causes in one replica. They are values, so that they can wait for its disk.
+
+use std::sync::Arc;
+
+use minikafka_model::Now;
+use minikafka_replication::{Brokers, Effect, PartitionMetadata, Replica, ReplicaConfig};
+use minikafka_storage::{Log, LogConfig};
+
+/// Each is a complete state, so a later one makes an earlier one of its kind unnecessary.
+#[derive(Debug)]
+pub enum ReplicaUpdate {
+    /// The partition's leader, ISR and assignment.
+    Role(PartitionMetadata, Arc<Brokers>),
+    /// The registrations of the brokers.
+    Brokers(Arc<Brokers>),
+    /// The topic's settings.
+    Config(LogConfig, ReplicaConfig),
+    /// The partition was deleted or reassigned.
+    Removal,
+}
+
+impl ReplicaUpdate {
+    /// Call it under the replica's lock.
+    pub fn apply(self, now: Now, replica: &mut Replica, out: &mut Vec<Effect>) {
+        match self {
+            ReplicaUpdate::Role(metadata, brokers) => replica.metadata(now, &metadata, &brokers, out),
+            ReplicaUpdate::Brokers(brokers) => replica.brokers_changed(now.mono, &brokers, out),
+            ReplicaUpdate::Config(log, config) => {
+                replica.set_log_config(log);
+                replica.reconfigure(now.mono, config, out);
+            }
+            ReplicaUpdate::Removal => drop(take_log(replica, out)),
+        }
+    }
+}
+
+/// Ends the replica and fails whatever waits on it. Returns its log if that may be written.
+pub(crate) fn take_log(replica: &mut Replica, out: &mut Vec<Effect>) -> Option<Log> {
+    let writable = replica.writable_log().is_some();
+    out.push(Effect::AskChanged);
+    std::mem::replace(replica, Replica::removed(replica.partition())).remove(out).filter(|_| writable)
+}
