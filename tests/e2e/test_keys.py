@@ -29,12 +29,64 @@ EXTENSIONS = {
     "crl-signer": "basicConstraints=CA:TRUE\nkeyUsage=cRLSign",
     "team": "basicConstraints=CA:TRUE\nkeyUsage=keyCertSign\nnameConstraints=critical,permitted;DNS:team.test",
     "constrained": "basicConstraints=CA:TRUE\nnameConstraints=critical,permitted;dirName:name\n[name]\nO=other",
+    "qualifier": "certificatePolicies=critical,@policy\n[policy]\npolicyIdentifier=1.2.3.4\nCPS.1=http://a.test",
+    "unknown": "1.2.3.4=critical,ASN1:NULL",
+    "other-name": "subjectAltName=dirName:name\n[name]\nO=other",
+    "own-email": "subjectAltName=email:a@corp.test",
+    "other-email": "subjectAltName=email:a@other.test",
+    "other-host": "subjectAltName=DNS:other.test",
+    "explicit": "basicConstraints=CA:TRUE\npolicyConstraints=critical,requireExplicitPolicy:0",
+    "maps-any": "basicConstraints=CA:TRUE\npolicyMappings=critical,2.5.29.32.0:1.2.3.4",
+    "company": """basicConstraints=critical,CA:TRUE
+        certificatePolicies=critical,1.2.3.4
+        inhibitAnyPolicy=critical,0
+        policyMappings=critical,1.2.3.4:1.2.3.5
+        policyConstraints=critical,inhibitPolicyMapping:0
+        nameConstraints=critical,@constraints
+        [constraints]
+        permitted;dirName=corp
+        permitted;DNS=localhost
+        permitted;email=corp.test
+        permitted;IP=10.0.0.0/255.0.0.0
+        excluded;dirName=board
+        [corp]
+        O=corp
+        [board]
+        O=corp
+        OU=board""",
+}
+# Certificates under a company's CAs: the issuers, the extensions, the subject, and why it is refused.
+COMPANY = {
+    "employee": (["company"], "policies", "/O=corp/CN=localhost", None),
+    "v1-employee": (["company"], None, "/O=corp/CN=localhost", None),
+    "upper-case": (["company"], "own-email", "/O=CORP/OU=sales/CN=svc_orders", None),
+    "own-address": (["company"], "leaf", "/O=corp/CN=10.1.1.1", None),
+    "in-division": (["division", "company"], "host", "/O=corp/CN=a", None),
+    "in-company-root": (["company-root"], "host", "/O=corp/CN=a", None),
+    "outside-company-root": (["company-root"], "host", "/O=other/CN=a", "directory name outside"),
+    "longer-value": (["company"], "host", "/O=corporation/CN=a", "directory name outside"),
+    "other-order": (["company"], "host", "/CN=a/O=corp", "directory name outside"),
+    "two-values": (["company"], "host", "/O=corp+OU=x/CN=a", "directory name outside"),
+    "excluded": (["company"], "host", "/O=corp/OU=Board/CN=a", "directory name outside"),
+    "other-name": (["company"], "other-name", "/O=corp/CN=localhost", "directory name outside"),
+    "in-outsider": (["outsider", "company"], "host", "/O=corp/CN=a", "directory name outside"),
+    "other-email": (["company"], "other-email", "/O=corp/CN=localhost", "email address outside"),
+    "subject-email": (["company"], "leaf", "/O=corp/emailAddress=a@other.test", "email address outside"),
+    "other-host": (["company"], "other-host", "/O=corp/CN=a", "subjectAltName outside"),
+    "other-address": (["company"], "leaf", "/O=corp/CN=11.1.1.1", "common name is outside"),
+    "forged-company": (["false-company"], "host", "/O=corp/CN=a", "not signed by a trusted CA"),
+    "qualifier": (["ca"], "qualifier", "a", "a policy with a qualifier"),
+    "unknown": (["ca"], "unknown", "a", "critical extension that is not supported"),
+    "under-explicit": (["explicit"], "leaf", "a", "requireExplicitPolicy"),
+    "under-maps-any": (["maps-any"], "leaf", "a", "critical extension that is not supported"),
+    "under-weak": (["weak"], "leaf", "a", "issuer with an RSA key of fewer than 2048 bits"),
 }
 
 
 def sign(s, name, ca="ca", kind=None, subject=None, flags="", key=NEW_KEY, chain=()):
     """Writes NAME.key, NAME.crt and NAME.pem. Without a `kind` of extensions, the certificate has version 1."""
-    s.openssl(f"req {key} -subj /CN={subject or name} -keyout {name}.key -out request")
+    subject = subject if subject and subject.startswith("/") else f"/CN={subject or name}"
+    s.openssl(f"req {key} -subj {subject} -keyout {name}.key -out request")
     (s.directory / "extensions").write_text(EXTENSIONS.get(kind, ""))
     signer = f"-CA {ca}.crt -CAkey {ca}.key" if ca else f"-signkey {name}.key"
     s.openssl(
@@ -73,6 +125,10 @@ def write_stores(s):
         ("under-crl-root", "crl-root", "leaf"),
         ("team", "ca", "team"),
         ("bob", "ca", "leaf"),
+        ("company", "ca", "company"),
+        ("company-root", None, "company"),
+        ("explicit", "ca", "explicit"),
+        ("maps-any", "ca", "maps-any"),
     ]:
         sign(s, name, ca, kind)
     sign(s, "under-crl-signer", "crl-signer", "leaf", chain=["crl-signer"])
@@ -96,8 +152,18 @@ def write_stores(s):
     sign(s, "v1-server", subject="localhost")
     sign(s, "ip-only", kind="ip", subject="localhost")
     sign(s, "rsa1024", key="-newkey rsa:1024 -nodes")
+    sign(s, "pinned-rsa1024", "stranger", "leaf", key="-newkey rsa:1024 -nodes")
+    sign(s, "weak", kind="ca", key="-newkey rsa:1024 -nodes")
+    sign(s, "division", "company", "ca", "/O=corp/OU=division")
+    sign(s, "outsider", "company", "ca", "/O=other")
+    sign(s, "false-company", "false-ca", "company")
+    for name, (issuers, kind, subject, _) in COMPANY.items():
+        sign(s, name, issuers[0], kind, subject, chain=issuers)
+    sign(s, "old-key", kind="ca", subject="intermediate")
+    sign(s, "rekeyed-issuer", "intermediate", "leaf", chain=["old-key", "intermediate"])
     s.openssl("x509 -in ca.crt -outform DER -out ca.der")
     trusted = ["ca", "v1root", "pinned", "pinned-v1", "pinned-expired", "pinned-server", "crl-root"]
+    trusted += ["company-root", "pinned-rsa1024"]
     s.concatenate("trusted.pem", *(f"{name}.crt" for name in trusted))
 
 
@@ -127,6 +193,7 @@ def s(tmp_path_factory):
             "MTLS": ("SSL", required | {"ssl.truststore.location": s / "trusted.pem"}),
             "V1": ("SSL", key_store(s, "v1-server.pem")),
             "IP": ("SSL", key_store(s, "ip-only.pem")),
+            "COMPANY": ("SSL", key_store(s, "employee.pem")),
             "TEAM": ("SSL", key_store(s, "outside-team.pem")),
             "ALICE": (
                 "SSL",
@@ -168,6 +235,9 @@ def s(tmp_path_factory):
         "any-purpose",
         "in-team",
         "renewed-issuer",
+        "rekeyed-issuer",
+        "policies",
+        *(name for name, (*_, reason) in COMPANY.items() if not reason),
     ],
 )
 def test_an_accepted_client_certificate(s, name, protocol):
@@ -179,7 +249,7 @@ def test_an_accepted_client_certificate(s, name, protocol):
     [
         ("v1-expired", "expired"),
         ("v1-forged", "not signed by a trusted CA"),
-        ("v1-constrained", "NameConstraintViolation"),
+        ("v1-constrained", "directory name outside"),
         ("under-v1", "not an X.509 v3 CA"),
         ("v1-under-v1", "not an X.509 v3 CA"),
         ("sibling", "not signed by a trusted CA"),
@@ -193,7 +263,7 @@ def test_an_accepted_client_certificate(s, name, protocol):
         ("under-crl-signer", "keyUsage lacks keyCertSign"),
         ("under-crl-root", "keyUsage lacks keyCertSign"),
         ("outside-team", "common name is outside the name constraints"),
-        ("policies", "critical extension that is not supported"),
+        *((name, reason) for name, (*_, reason) in COMPANY.items() if reason),
         ("sha1", "signed with SHA-1; issue it again"),
     ],
 )
@@ -249,7 +319,7 @@ def test_keytools_stores(s):
 
 def test_server_certificates_that_java_accepts(s):
     succeeds(s, s.java("SSL") | {"ssl.truststore.location": s / "ca.der"})
-    for listener in ["V1", "IP"]:
+    for listener in ["V1", "IP", "COMPANY"]:
         succeeds(s, s.java(listener))
         by_address = {"bootstrap.servers": f"127.0.0.1:{s.port(listener)}"}
         assert "not valid for the host name" in fails(s, s.java(listener) | by_address)
@@ -258,6 +328,31 @@ def test_server_certificates_that_java_accepts(s):
 
 def test_a_weak_key_is_refused_with_a_remedy(s, tmp_path):
     assert "keytool -genkeypair" in refused_start(s, tmp_path, key_store(s, "rsa1024.pem"))
+
+
+@pytest.mark.parametrize("name", ["rsa1024", "pinned-rsa1024"])
+def test_a_peers_weak_key_is_named(s: Setup, name: str) -> None:
+    context = ssl.create_default_context(cafile=s / "ca.crt")
+    context.set_ciphers("DEFAULT:@SECLEVEL=0")
+    context.load_cert_chain(s / f"{name}.pem")
+    with (
+        logs(s, "has an RSA key of fewer than 2048 bits"),
+        socket.create_connection(("127.0.0.1", s.port("MTLS")), 30) as tcp,
+        context.wrap_socket(tcp, server_hostname="localhost") as tls,
+        pytest.raises(ssl.SSLError),
+    ):
+        tls.recv(1)
+
+
+@pytest.mark.slow
+def test_a_jks_key_is_served_with_its_own_chain(s: Setup) -> None:
+    require("keytool")
+    sign(s, "former", "stranger", "ca", subject="intermediate")
+    s.openssl(f"pkcs12 -export -name localhost -in v1-in-chain.pem -passout pass:{PASSWORD} -out chain.p12")
+    for alias, file in [("caroot", "old-intermediate.crt"), ("a", "former.crt"), ("z", "former.crt")]:
+        keytool(s, f"-importcert -alias {alias} -file {file} -keystore chain.jks -storetype JKS")
+    keytool(s, f"-importkeystore -srckeystore chain.p12 -srcstorepass {PASSWORD} -destkeystore chain.jks")
+    succeeds(s, s.java("MTLS") | key_store(s, "chain.jks"))
 
 
 def presented(s, listener):

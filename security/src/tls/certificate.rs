@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::asn1_rs::{Tag, ToDer};
-use x509_parser::prelude::{ASN1Time, AttributeTypeAndValue, X509Certificate};
+use x509_parser::prelude::{ASN1Time, AttributeTypeAndValue, X509Certificate, X509Version};
 
 /// The attributes that RFC 2253 prints by name.
 const KEYWORDS: &[(&str, &str)] = &[
@@ -23,6 +23,15 @@ pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certi
     x509_parser::parse_x509_certificate(certificate).ok().map(|(_, parsed)| parsed)
 }
 
+/// Whether a certificate has X.509 version 1.
+pub fn is_version_1(certificate: &CertificateDer<'_>) -> bool {
+    parse(certificate).is_some_and(|parsed| parsed.version() == X509Version::V1)
+}
+
+pub(super) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
+    certificate.subject().as_raw() == certificate.issuer().as_raw()
+}
+
 pub(crate) fn date(time: UnixTime) -> String {
     let date = i64::try_from(time.as_secs()).ok().and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());
     date.map_or_else(|| format!("Unix time {}", time.as_secs()), |date| date.to_string())
@@ -38,15 +47,19 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(names.join(","))
 }
 
+pub(super) fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let value = attribute.attr_value();
+    match value.tag() {
+        Tag::TeletexString => Some(value.data.iter().copied().map(char::from).collect()),
+        _ => attribute.as_str().ok().map(str::to_owned),
+    }
+}
+
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let (oid, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
-    let text = match value.tag() {
-        Tag::TeletexString => Some(value.data.iter().copied().map(char::from).collect()),
-        _ => attribute.as_str().ok().map(str::to_owned),
-    };
     let mut shown = format!("{}=", keyword.unwrap_or(&oid));
-    let Some(text) = keyword.and(text) else {
+    let Some(text) = keyword.and(attribute_text(attribute)) else {
         shown.push('#');
         value.to_der_vec().ok()?.iter().try_for_each(|byte| write!(shown, "{byte:02x}")).ok()?;
         return Some(shown);

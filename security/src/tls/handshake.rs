@@ -33,7 +33,7 @@ const REFUSED_SIGNATURES: &[(&[u8], &str)] = &[
 #[non_exhaustive]
 pub enum HandshakeError {
     /// One side rejected the other. A retry fails in the same way.
-    #[error("TLS handshake failed: {}", explain(.0))]
+    #[error("{}", explain_rejection(.0, "ssl.truststore.location"))]
     Rejected(Error),
     /// The peer closed the connection.
     #[error(
@@ -97,10 +97,11 @@ pub async fn accept(config: Arc<ServerConfig>, tcp: TcpStream) -> Result<Stream,
     Err(error.into())
 }
 
-fn explain(error: &Error) -> String {
-    match error {
+/// `trust_setting` says where the trusted CAs of this connection are configured.
+pub(crate) fn explain_rejection(error: &Error, trust_setting: &str) -> String {
+    let reason = match error {
         Error::InvalidCertificate(problem) => {
-            format!("the peer's certificate {}", certificate_problem(problem))
+            format!("the peer's certificate {}", certificate_problem(problem, trust_setting))
         }
         Error::AlertReceived(alert) => format!("{} (alert {alert:?})", alert_meaning(*alert)),
         Error::NoCertificatesPresented => "the peer sent no certificate, but one is required".to_owned(),
@@ -112,10 +113,11 @@ fn explain(error: &Error) -> String {
              ssl.enabled.protocols and ssl.cipher.suites"
         ),
         other => other.to_string(),
-    }
+    };
+    format!("TLS handshake failed: {reason}")
 }
 
-fn certificate_problem(problem: &CertificateError) -> String {
+fn certificate_problem(problem: &CertificateError, trust_setting: &str) -> String {
     match problem {
         CertificateError::ExpiredContext { not_after, .. } => format!("expired on {}", date(*not_after)),
         CertificateError::Expired => "has expired".to_owned(),
@@ -128,7 +130,10 @@ fn certificate_problem(problem: &CertificateError) -> String {
             presented.join(", ").replace(char::is_control, "?")
         ),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is not signed by a trusted CA; add its CA, which needs CA:TRUE, to ssl.truststore.location".to_owned()
+            format!(
+                "is not signed by a trusted CA; add its CA, which needs CA:TRUE, to {trust_setting} (to a PKCS#12 or \
+                 JKS file with `keytool -importcert`)"
+            )
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { signature_algorithm_id: id, .. } => {
             let known = REFUSED_SIGNATURES.iter().find(|(oid, _)| id.get(2..).is_some_and(|id| id.starts_with(oid)));
@@ -139,8 +144,8 @@ fn certificate_problem(problem: &CertificateError) -> String {
             "or its CA has an unsupported kind of key; use RSA, Ed25519, or ECDSA with P-256, P-384 or P-521".to_owned()
         }
         CertificateError::InvalidPurpose => {
-            "has an extendedKeyUsage that excludes this use; a client needs clientAuth, a server serverAuth, and a \
-             node both".to_owned()
+            "or its issuer has an extendedKeyUsage that excludes this use; a client needs clientAuth, a server \
+             serverAuth, and a node both".to_owned()
         }
         CertificateError::Other(other) if other.0.is::<Restriction>() => other.to_string(),
         CertificateError::Other(other) => match other.to_string().as_str() {
@@ -149,12 +154,15 @@ fn certificate_problem(problem: &CertificateError) -> String {
             }
             "CaUsedAsEndEntity" => "is an untrusted or CA certificate; issue one with CA:FALSE".to_owned(),
             "UnsupportedCriticalExtension" => {
-                "or its issuer has a critical extension that is not supported, such as certificatePolicies or \
-                 inhibitAnyPolicy; issue it again with that extension not critical".to_owned()
+                "or its issuer has a critical extension that is not supported: an unknown one, a policy with a \
+                 qualifier, a mapping of anyPolicy, or requireExplicitPolicy; issue it again without that".to_owned()
             }
             "NameConstraintViolation" => {
-                "has a name that its CA may not certify, or a CA with a constraint on directory names, which is not \
-                 supported (NameConstraintViolation); change the name or the constraint".to_owned()
+                "or its issuer has a subjectAltName outside the name constraints of its CA, or a URI or otherName \
+                 under a constraint of that kind, which is not supported; issue it again without that name".to_owned()
+            }
+            "PathLenConstraintViolated" => {
+                "has more intermediates than the pathlen of a CA allows; issue it from a higher CA".to_owned()
             }
             other => format!("is invalid ({other:.60}); issue it again"),
         },
@@ -176,7 +184,7 @@ fn alert_meaning(alert: AlertDescription) -> &'static str {
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnsupportedCertificate => {
-            "the peer rejected our certificate or expected one; check its CA, expiry and host names"
+            "the peer rejected our certificate or expected one; check its CA, expiry and host names, and the peer's log"
         }
         AlertDescription::ProtocolVersion => {
             "protocol mismatch: no TLS version in common; check ssl.enabled.protocols"

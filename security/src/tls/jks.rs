@@ -52,11 +52,12 @@ pub(super) fn read(
 ) -> Result<Store, StoreError> {
     let (content, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or(StoreError::DamagedJks)?;
     let (mut store, mut reader, mut first_key) = (Store::default(), Reader { rest: content }, None);
+    let mut single_certificates = Vec::new();
     let (_magic, version) = (reader.number(4)?, reader.number(4)?);
     for _ in 0..reader.number(4)? {
         let (kind, _alias, _date) = (reader.number(4)?, reader.field(2)?, reader.bytes(8)?);
         match kind {
-            CERTIFICATE_ENTRY => store.certificates.push(reader.certificate(version)?),
+            CERTIFICATE_ENTRY => single_certificates.push(reader.certificate(version)?),
             PRIVATE_KEY_ENTRY => {
                 first_key.get_or_insert(reader.field(4)?);
                 for position in 0..reader.number(4)? {
@@ -69,6 +70,8 @@ pub(super) fn read(
             _ => return Err(StoreError::Jceks),
         }
     }
+    // A key's own chain comes first, because another entry may hold its issuer from before a renewal.
+    store.certificates.extend(single_certificates);
     if !password.text.is_empty() && hash(&[&utf16(password), DIGEST_SALT, content]) != *digest {
         return Err(StoreError::Password(password.key));
     }

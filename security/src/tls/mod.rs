@@ -1,20 +1,21 @@
 //! TLS: key stores, rustls configurations and handshakes.
 
 mod certificate;
+mod converted;
 mod ecdsa;
 mod handshake;
 mod jks;
 mod listener;
+mod name_constraints;
 mod restrictions;
 mod settings;
 mod store;
 mod trust;
 mod verifier;
-mod version1;
 
 pub(crate) use certificate::date;
-pub use certificate::subject;
+pub use certificate::{is_version_1, subject};
+pub(crate) use handshake::explain_rejection;
 pub use handshake::{HandshakeError, accept, connect, is_tls_record};
 pub use listener::ListenerTls;
 pub use settings::{ClientAuth, TlsSettings};
-pub use version1::is_version_1;

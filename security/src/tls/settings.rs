@@ -11,15 +11,14 @@ use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
-use x509_parser::prelude::X509Certificate;
+use x509_parser::prelude::{ParsedExtension, X509Certificate};
 use x509_parser::time::ASN1Time;
 
-use super::certificate::parse;
+use super::certificate::{is_self_issued, is_version_1, parse};
 use super::ecdsa;
 use super::store::{Password, Store};
 use super::trust::{Peer, Trust};
 use super::verifier::{ClientVerifier, ServerVerifier};
-use super::version1::is_version_1;
 use crate::error::SetupError;
 
 /// Returns the value of a key, or `None` if it is not set.
@@ -313,7 +312,22 @@ fn chain_of(public_key: &[u8], all: &[CertificateDer<'static>]) -> Vec<Certifica
     while let Some((der, last)) = next {
         chain.push((*der).clone());
         let issuers = all.iter().filter(|(_, it)| it.subject().as_raw() == last.issuer().as_raw());
-        next = issuers.filter(|(der, _)| !chain.contains(der)).min_by_key(is_outdated);
+        let is_old_root = |it: &_| is_self_issued(last) && is_outdated(it);
+        next = issuers
+            .filter(|it| !chain.contains(it.0) && !is_old_root(it))
+            .min_by_key(|it| (names_another_key(last, &it.1), is_outdated(it)));
     }
     chain
+}
+
+/// Whether the key identifiers show that a CA of the same name, but with another key, has issued `certificate`.
+fn names_another_key(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+    let named = certificate.iter_extensions().find_map(|it| match it.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref(),
+        _ => None,
+    });
+    issuer.iter_extensions().any(|it| match (it.parsed_extension(), named) {
+        (ParsedExtension::SubjectKeyIdentifier(own), Some(named)) => own.0 != named.0,
+        _ => false,
+    })
 }

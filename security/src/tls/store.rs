@@ -123,8 +123,15 @@ impl Store {
         })?;
         self.keys
             .extend(archive.keys.iter().map(|bag| PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())));
-        let takes_all = !is_trust_store || archive.keys.is_empty();
-        let taken = archive.certs.iter().filter(|bag| takes_all || bag.trusted || bag.local_key_id.is_some());
+        // `openssl pkcs12 -nokeys` marks nothing as trusted, and such a file can have no other purpose.
+        let is_plain_list = archive.keys.is_empty() && !archive.certs.iter().any(|bag| bag.trusted);
+        let taken = archive.certs.iter().filter(|bag| {
+            let has_key = archive.keys.iter().any(|key| match &key.local_key_id {
+                Some(id) => bag.local_key_id.as_deref() == Some(id.as_ref()),
+                None => key.friendly_name.is_some() && key.friendly_name == bag.friendly_name,
+            });
+            !is_trust_store || is_plain_list || bag.trusted || has_key
+        });
         self.certificates.extend(taken.map(|bag| bag.cert.as_der().to_vec().into()));
         Ok(())
     }

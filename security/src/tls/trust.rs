@@ -4,6 +4,7 @@
 //! byte for byte. Everything else follows the WebPKI rules, and those of `restrictions.rs`.
 
 use std::cell::Cell;
+use std::iter::{once, zip};
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
@@ -14,10 +15,10 @@ use webpki::{
 };
 use x509_parser::prelude::{X509Certificate, X509Version};
 
-use super::certificate::parse;
+use super::certificate::{is_self_issued, parse};
+use super::converted::{Converted, OnOriginal};
 use super::ecdsa::ALGORITHMS;
-use super::restrictions::{self, Restriction};
-use super::version1::{Converted, OnOriginal};
+use super::restrictions::{self, Restriction, has_weak_key};
 
 /// The side of the connection that presents a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +57,9 @@ impl Trust {
     pub(super) fn new(certificates: Vec<CertificateDer<'static>>) -> Trust {
         let mut trust = Trust::default();
         for der in certificates {
-            let (Some(parsed), Ok(anchor)) = (parse(&der), webpki::anchor_from_trusted_cert(&der)) else {
+            let copy = Converted::issuer(&der);
+            let usable = copy.as_ref().map_or(&der, |it| &it.certificate);
+            let (Some(parsed), Ok(anchor)) = (parse(&der), webpki::anchor_from_trusted_cert(usable)) else {
                 continue;
             };
             let is_root = parsed.is_ca() || is_version_1_root(&parsed);
@@ -78,40 +81,65 @@ impl Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), CertificateError> {
-        if self.certificates.iter().any(|trusted| trusted[..] == leaf[..]) {
-            return check_pinned(peer, &parse(leaf).ok_or(CertificateError::BadEncoding)?, now);
+        let parsed = parse(leaf).ok_or(CertificateError::BadEncoding)?;
+        if has_weak_key(&parsed) {
+            return Err(Restriction::WeakKey.into());
         }
-        let converted = Converted::new(leaf);
+        if self.certificates.iter().any(|trusted| trusted[..] == leaf[..]) {
+            return check_pinned(peer, &parsed, now);
+        }
+        let originals: Vec<_> = once(leaf).chain(intermediates).collect();
+        let copies: Vec<_> =
+            once(Converted::new(leaf)).chain(intermediates.iter().map(Converted::issuer)).collect();
+        let usable: Vec<CertificateDer<'_>> = zip(&copies, &originals)
+            .map(|(copy, original)| copy.as_ref().map_or(&original[..], |it| &it.certificate[..]).into())
+            .collect();
         let algorithms: Vec<OnOriginal<'_>> =
-            ALGORITHMS.all.iter().map(|it| OnOriginal { algorithm: *it, leaf: converted.as_ref() }).collect();
+            ALGORITHMS.all.iter().map(|it| OnOriginal { algorithm: *it, copies: &copies }).collect();
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
             algorithms.iter().map(|it| it as _).collect();
-        let parsed = parse(leaf).ok_or(CertificateError::BadEncoding)?;
-        let leaf = converted.as_ref().map_or(leaf, |it| &it.certificate);
-        let leaf = EndEntityCert::try_from(leaf).map_err(rejection)?;
         // `webpki` goes on to look for another path, and reports only its own kinds of error.
         let violated = Cell::new(None);
         let check = |path: &VerifiedPath<'_>| {
-            self.check_path(&parsed, path).map_err(|restriction| {
-                violated.set(Some(restriction));
-                webpki::Error::UnknownIssuer
-            })
+            let issuers = self.issuers_on(path, &usable, &originals).ok_or(Restriction::MalformedIssuer);
+            issuers.and_then(|it| restrictions::check(&parsed, &it, peer == Peer::Server)).map_err(
+                |restriction| {
+                    violated.set(Some(restriction));
+                    webpki::Error::UnknownIssuer
+                },
+            )
         };
+        let leaf = EndEntityCert::try_from(&usable[0]).map_err(rejection)?;
         let path =
-            leaf.verify_for_usage(&algorithms, &self.roots, intermediates, now, peer, None, Some(&check));
-        path.map(drop).map_err(|error| match violated.get() {
-            Some(restriction) => CertificateError::Other(OtherError(Arc::new(restriction))),
-            None => rejection(error),
+            leaf.verify_for_usage(&algorithms, &self.roots, &usable[1..], now, peer, None, Some(&check));
+        path.map(drop).map_err(|error| match (violated.get(), rejection(error)) {
+            (Some(restriction), _) => restriction.into(),
+            (None, CertificateError::BadSignature) if self.has_weak_issuer(&originals) => {
+                Restriction::WeakIssuerKey.into()
+            }
+            (None, error) => error,
         })
     }
 
-    fn check_path(&self, leaf: &X509Certificate<'_>, path: &VerifiedPath<'_>) -> Result<(), Restriction> {
-        let mut issuers: Vec<_> = path.intermediate_certificates().map(|it| it.der()).collect();
-        let root = self.roots.iter().position(|it| std::ptr::addr_eq(it, path.anchor()));
-        issuers.push(self.root_certificates[root.expect("a path ends at one of the roots")].clone());
-        let issuers: Option<Vec<_>> = issuers.iter().map(parse).collect();
-        // The key usage of an issuer that cannot be parsed is unknown.
-        restrictions::check(leaf, &issuers.ok_or(Restriction::IssuerKeyUsage)?)
+    /// The originals of a path's intermediates and root. They are found by address, as in [`OnOriginal`].
+    fn issuers_on<'a>(
+        &'a self,
+        path: &VerifiedPath<'_>,
+        usable: &[CertificateDer<'_>],
+        originals: &[&'a CertificateDer<'_>],
+    ) -> Option<Vec<X509Certificate<'a>>> {
+        let intermediates = path.intermediate_certificates().map(|issuer| {
+            parse(originals[usable.iter().position(|it| it.as_ptr() == issuer.der().as_ptr())?])
+        });
+        let root = self.roots.iter().position(|it| std::ptr::addr_eq(it, path.anchor()))?;
+        intermediates.chain([parse(&self.root_certificates[root])]).collect()
+    }
+
+    fn has_weak_issuer(&self, presented: &[&CertificateDer<'_>]) -> bool {
+        let presented: Vec<_> = presented.iter().filter_map(|it| parse(it)).collect();
+        let roots: Vec<_> = self.root_certificates.iter().filter_map(parse).collect();
+        let mut weak = presented.iter().chain(&roots).filter(|it| has_weak_key(it));
+        weak.any(|issuer| presented.iter().any(|it| it.issuer().as_raw() == issuer.subject().as_raw()))
     }
 }
 
@@ -127,7 +155,7 @@ fn is_version_1_root(certificate: &X509Certificate<'_>) -> bool {
     let (key, signature) =
         (&certificate.public_key().subject_public_key.data, &certificate.signature_value.data);
     certificate.version() == X509Version::V1
-        && certificate.subject().as_raw() == certificate.issuer().as_raw()
+        && is_self_issued(certificate)
         && (algorithms.peek().is_none()
             || algorithms
                 .any(|it| it.verify_signature(key, certificate.tbs_certificate.as_ref(), signature).is_ok()))

@@ -11,10 +11,10 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::certificate::parse;
+use super::converted::Converted;
 use super::ecdsa::ALGORITHMS;
-use super::restrictions::common_name_as_host;
+use super::name_constraints::common_name_as_host;
 use super::trust::{Peer, Trust};
-use super::version1::Converted;
 
 #[derive(Debug)]
 pub(super) struct ServerVerifier {

@@ -1,0 +1,199 @@
+//! Compares the names that `webpki` does not with a CA's name constraints (RFC 5280, section 4.2.1.10): the
+//! common name, directory names and email addresses.
+
+use std::net::IpAddr;
+
+use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, NameConstraints, X509Certificate, X509Name};
+
+use super::certificate::attribute_text;
+
+/// The name constraints of one CA.
+pub(super) struct Constraints<'a>(pub(super) &'a NameConstraints<'a>);
+
+/// How a name relates to a subtree of its own kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Position {
+    Outside,
+    /// It counts as excluded, but not as permitted.
+    PossiblyInside,
+    Inside,
+}
+
+impl Position {
+    fn inside_if(condition: bool) -> Position {
+        if condition { Position::Inside } else { Position::Outside }
+    }
+}
+
+impl Constraints<'_> {
+    /// `locate` returns `None` for a subtree of another kind, which does not constrain the name.
+    fn permit(&self, locate: impl Fn(&GeneralName<'_>) -> Option<Position>) -> bool {
+        let [permitted, excluded] = [&self.0.permitted_subtrees, &self.0.excluded_subtrees].map(|subtrees| {
+            let positions = subtrees.iter().flatten().filter_map(|subtree| match &subtree.base {
+                GeneralName::Invalid(..) => Some(Position::PossiblyInside),
+                base => locate(base),
+            });
+            positions.max()
+        });
+        permitted.is_none_or(|it| it == Position::Inside) && excluded.is_none_or(|it| it == Position::Outside)
+    }
+
+    /// As in Java, a common name counts as a DNS name or IP address unless there is an alternative name of that kind.
+    pub(super) fn permit_common_name(&self, leaf: &X509Certificate<'_>, is_server: bool) -> bool {
+        let Some(alternatives) = alternative_names(leaf) else { return false };
+        let Some(name) = leaf.subject().iter_common_name().last().and_then(attribute_text) else {
+            return true;
+        };
+        if let Ok(address) = name.parse() {
+            return alternatives.iter().any(|it| matches!(it, GeneralName::IPAddress(_)))
+                || self.permit(|base| match base {
+                    GeneralName::IPAddress(network) => Some(locate_address(address, network)),
+                    _ => None,
+                });
+        }
+        // A user such as `Jane Doe` or `svc_orders` is no host. Whatever could match a server's host is one.
+        let punctuation = if is_server { "-._*" } else { "-." };
+        !name.chars().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(it))
+            || has_dns_name(alternatives)
+            || self.permit(|base| match base {
+                GeneralName::DNSName(domain) => Some(locate_host(&name, domain)),
+                _ => None,
+            })
+    }
+
+    pub(super) fn permit_directory_names(&self, certificate: &X509Certificate<'_>) -> bool {
+        let permit = |name: &X509Name<'_>| {
+            self.permit(|base| match base {
+                GeneralName::DirectoryName(base) => Some(locate_directory_name(name, base)),
+                _ => None,
+            })
+        };
+        let Some(alternatives) = alternative_names(certificate) else { return false };
+        (certificate.subject().iter().next().is_none() || permit(certificate.subject()))
+            && alternatives.iter().all(|it| !matches!(it, GeneralName::DirectoryName(name) if !permit(name)))
+    }
+
+    pub(super) fn permit_email_addresses(&self, certificate: &X509Certificate<'_>) -> bool {
+        let permit = |address: &str| {
+            self.permit(|base| match base {
+                GeneralName::RFC822Name(base) => Some(locate_email_address(address, base)),
+                _ => None,
+            })
+        };
+        match alternative_names(certificate) {
+            None => false,
+            Some([]) => certificate.subject().iter_email().all(|it| permit(it.as_str().unwrap_or_default())),
+            Some(names) => {
+                names.iter().all(|it| !matches!(it, GeneralName::RFC822Name(name) if !permit(name)))
+            }
+        }
+    }
+}
+
+/// The common name, if it stands in for missing DNS names.
+pub(super) fn common_name_as_host<'a>(leaf: &'a X509Certificate<'_>) -> Option<&'a str> {
+    if has_dns_name(alternative_names(leaf)?) {
+        return None;
+    }
+    leaf.subject().iter_common_name().last()?.as_str().ok()
+}
+
+/// Returns `None` if a name is malformed.
+fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [GeneralName<'a>]> {
+    let names = certificate.subject_alternative_name().ok()?.map_or(&[][..], |it| &it.value.general_names);
+    names.iter().all(|it| !matches!(it, GeneralName::Invalid(..))).then_some(names)
+}
+
+fn has_dns_name(names: &[GeneralName<'_>]) -> bool {
+    names.iter().any(|it| matches!(it, GeneralName::DNSName(_)))
+}
+
+fn locate_host(host: &str, domain: &str) -> Position {
+    let [host, domain] = [host.trim_end_matches('.'), domain].map(str::to_ascii_lowercase);
+    match (host.strip_suffix(&domain), host.strip_prefix("*.").zip(domain.split_once('.'))) {
+        (Some(rest), _) => Position::inside_if(
+            domain.is_empty() || domain.starts_with('.') || rest.is_empty() || rest.ends_with('.'),
+        ),
+        (None, Some((covered, (_, parent)))) if covered == parent => Position::PossiblyInside,
+        (None, _) => Position::Outside,
+    }
+}
+
+/// `network` is an address followed by its mask.
+fn locate_address(address: IpAddr, network: &[u8]) -> Position {
+    let octets = match address {
+        IpAddr::V4(it) => it.octets().to_vec(),
+        IpAddr::V6(it) => it.octets().to_vec(),
+    };
+    let (base, mask) = network.split_at(network.len() / 2);
+    let mut differences = octets.iter().zip(base).zip(mask).map(|((own, base), mask)| (own ^ base) & mask);
+    Position::inside_if(base.len() == octets.len() && differences.all(|it| it == 0))
+}
+
+/// `base` is an address, a host, or a dot and a domain.
+fn locate_email_address(address: &str, base: &str) -> Position {
+    let [address, base] = [address, base].map(str::to_ascii_lowercase);
+    let Some((_, host)) = address.rsplit_once('@') else { return Position::PossiblyInside };
+    let is_domain = base.is_empty() || base.starts_with('.');
+    Position::inside_if(address == base || host == base || (is_domain && host.ends_with(&base)))
+}
+
+/// A name is inside if it begins with all parts of `base`. Each part is a set of attributes.
+fn locate_directory_name(name: &X509Name<'_>, base: &X509Name<'_>) -> Position {
+    let mut parts = name.iter();
+    let mut position = Position::Inside;
+    for expected in base.iter() {
+        let Some(part) = parts.next() else { return Position::Outside };
+        for (one, other) in [(part, expected), (expected, part)] {
+            for attribute in one.iter() {
+                let best = other.iter().map(|it| compare(attribute, it)).max();
+                position = position.min(best.unwrap_or(Position::Outside));
+            }
+        }
+    }
+    position
+}
+
+/// Ignores case, repeated spaces and the type of string.
+fn compare(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<'_>) -> Position {
+    if one.attr_type() != other.attr_type() {
+        return Position::Outside;
+    }
+    match [attribute_text(one), attribute_text(other)].map(|text| text.map(|it| it.to_lowercase())) {
+        [Some(one), Some(other)] => Position::inside_if(one.split_whitespace().eq(other.split_whitespace())),
+        _ if one == other => Position::Inside,
+        _ => Position::PossiblyInside,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Position::{Inside, Outside, PossiblyInside};
+    use super::*;
+
+    #[test]
+    fn a_constraint_covers_complete_labels() {
+        for (host, domain, expected) in [
+            ("team.test", "team.test", Inside),
+            ("A.Team.Test.", "team.test", Inside),
+            ("*.a.team.test", "team.test", Inside),
+            ("steam.test", "team.test", Outside),
+            ("a.below.test", ".below.test", Inside),
+            ("below.test", ".below.test", Outside),
+            ("*.team.test", "db.team.test", PossiblyInside),
+            ("*.a.team.test", "db.team.test", Outside),
+        ] {
+            assert_eq!(locate_host(host, domain), expected, "{host} in {domain}");
+        }
+    }
+
+    #[test]
+    fn an_email_constraint_names_an_address_a_host_or_a_domain() {
+        for base in ["ab@mail.team.test", "Mail.Team.Test", ".team.test"] {
+            assert_eq!(locate_email_address("ab@mail.team.test", base), Inside, "{base}");
+        }
+        for base in ["b@mail.team.test", "team.test", ".mail.team.test"] {
+            assert_eq!(locate_email_address("ab@mail.team.test", base), Outside, "{base}");
+        }
+    }
+}
