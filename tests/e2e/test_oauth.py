@@ -234,9 +234,11 @@ def test_https_needs_a_trusted_certificate(s):
     secure = {TOKEN_URL: f"{p.https}/https"}
     succeeds(s, client(s, "", "TLS", **s.trust_store()) | secure)
     succeeds(s, client(s, "", "TLS") | secure | {"https.ca.location": s / "ca.crt"})
-    assert "not signed by a trusted CA" in fails(s, client(s, "", "TLS") | secure)
+    output = fails(s, client(s, "", "TLS") | secure)
+    assert "not signed by a trusted CA" in output and "to https.ca.location" in output
     with logs(s, f"the keys are not loaded: {p.https}/tls: TLS handshake failed"):
         assert not accepts(s, "UNTRUSTED", p.token())
+    assert "to the ssl.truststore.location option inside sasl.jaas.config" in s.node.log()
 
 
 def test_a_listener_without_a_validator_does_not_offer_the_mechanism(s):
@@ -323,8 +325,15 @@ def test_the_subject_is_the_principal_of_a_file_token_and_an_unsigned_one(s):
 
 
 def test_an_id_token_stands_in_for_a_missing_access_token(s):
-    s.provider.responses["/id-token"] = 200, {"id_token": s.provider.token()}
-    succeeds(s, client(s, "/id-token"))
+    for rest in [{}, {"access_token": ""}]:
+        s.provider.responses["/id-token"] = 200, {"id_token": s.provider.token()} | rest
+        succeeds(s, client(s, "/id-token"))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_token_file_with_a_byte_order_mark(s, encoding):
+    (s.directory / "saved-token").write_text(s.provider.token() + "\r\n", encoding)
+    succeeds(s, client(s, "") | {TOKEN_URL: f"file:{s / 'saved-token'}"})
 
 
 def test_a_slow_token_endpoint_does_not_count_against_the_broker(s):

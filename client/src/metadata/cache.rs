@@ -329,6 +329,10 @@ impl MetadataCache {
             .partition(|broker| self.pool.has_broker(broker.id));
         let mut attempts = Vec::new();
         for broker in shuffled(connected).into_iter().chain(shuffled(others)) {
+            if !self.pool.has_broker(broker.id) {
+                // The token endpoint has its own timeouts, and its delay is not the broker's.
+                self.pool.await_token().await;
+            }
             match with_attempt_timeout(self.pool.broker(broker.id, &broker.address, Lane::Control)).await {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((broker.address.clone(), reason)),
@@ -338,7 +342,6 @@ impl MetadataCache {
             self.config.bootstrap_servers.iter().partition(|address| self.pool.has_bootstrap(address));
         for address in connected.into_iter().chain(others).filter(|address| is_new(address)) {
             if !self.pool.has_bootstrap(address) {
-                // The token endpoint has its own timeouts, and its delay is not the broker's.
                 self.pool.await_token().await;
             }
             match with_attempt_timeout(self.pool.bootstrap(address)).await {

@@ -34,6 +34,8 @@ pub(super) struct Endpoint {
     /// The URL without its query, which may hold a secret.
     pub(super) url: String,
     location: Location,
+    /// Where its CA is configured. The trust store for brokers does not apply.
+    pub(super) trust_setting: &'static str,
     pub(super) connect_timeout: Duration,
     pub(super) read_timeout: Duration,
 }
@@ -89,7 +91,13 @@ impl Endpoint {
             }
         };
         let url = url.split('?').next().unwrap_or(url).escape_debug().to_string();
-        Ok(Endpoint { url, location, connect_timeout: DEFAULT_TIMEOUT, read_timeout: DEFAULT_TIMEOUT })
+        Ok(Endpoint {
+            url,
+            location,
+            trust_setting: "the ssl.truststore.location option inside sasl.jaas.config",
+            connect_timeout: DEFAULT_TIMEOUT,
+            read_timeout: DEFAULT_TIMEOUT,
+        })
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -119,9 +127,13 @@ impl Endpoint {
         let late =
             |what, limit: Duration| self.error(format!("no {what} within {} ms", limit.as_millis()), true);
         let stream = timeout(self.connect_timeout, Box::pin(connect(uri, tls))).await;
-        let stream = stream
-            .map_err(|_| late("connection", self.connect_timeout))?
-            .map_err(|error| self.error(&error, !matches!(error, HandshakeError::Rejected(_))))?;
+        let stream =
+            stream.map_err(|_| late("connection", self.connect_timeout))?.map_err(|error| match error {
+                HandshakeError::Rejected(why) => {
+                    self.error(tls::explain_rejection(&why, self.trust_setting), false)
+                }
+                other => self.error(other, true),
+            })?;
         let response = timeout(self.read_timeout, Box::pin(exchange(stream, uri, form))).await;
         match response.map_err(|_| late("response", self.read_timeout))? {
             Ok((status, body)) if status.is_success() => Ok(body),

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_model::properties;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Settings;
 use super::endpoint::{Endpoint, Form};
@@ -19,7 +22,7 @@ use crate::secret::Secret;
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The least time between two requests to the endpoint. It also paces the connections of a refused client.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
-/// How long logins wait for a renewal while the old token is still valid.
+/// For how long after its start logins wait for a renewal, if the old token is valid and the endpoint was healthy.
 const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 /// A longer lifetime counts as this.
 const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
@@ -36,6 +39,8 @@ pub struct TokenRetriever {
     source: Source,
     extensions: Vec<(String, String)>,
     cache: watch::Sender<Cache>,
+    /// Starts the next renewal. Dropping it cancels that.
+    timer: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug)]
@@ -61,12 +66,17 @@ impl Cache {
         self.token.as_ref().filter(|(_, expiry)| Instant::now() < *expiry).map(|(token, _)| token)
     }
 
+    fn renewal_before_expiry(&self) -> Option<Instant> {
+        let (_, expiry) = self.token.as_ref()?;
+        self.next_request.filter(|due| due < expiry)
+    }
+
     fn store(&mut self, started: Instant, response: Result<(Secret, Duration), EndpointError>) {
         match response {
             Ok((token, lifetime)) => {
                 self.token = Some((token, started + lifetime));
                 self.failure = None;
-                self.next_request = Some(started + MIN_REQUEST_INTERVAL.max(lifetime / 2));
+                self.next_request = Some((Instant::now() + MIN_REQUEST_INTERVAL).max(started + lifetime / 2));
             }
             Err(error) => {
                 if self.token.is_some() && self.failure.is_none() {
@@ -124,6 +134,7 @@ impl TokenRetriever {
             source,
             extensions: extensions.collect::<Result<_, _>>()?,
             cache: watch::Sender::default(),
+            timer: Mutex::default(),
         })
     }
 
@@ -133,9 +144,13 @@ impl TokenRetriever {
     /// The endpoint has failed, and there is no earlier token that is still valid.
     pub async fn initial_response(&self) -> Result<Secret, EndpointError> {
         let token = match &self.source {
-            Source::ClientCredentials(source) => self.cached(source).await?,
+            Source::ClientCredentials(source) => {
+                let token = self.cached(source).await?;
+                self.schedule_renewal(source);
+                token
+            }
             Source::File(endpoint) => {
-                checked(endpoint, String::from_utf8_lossy(&endpoint.read(None).await?).trim())?
+                checked(endpoint, properties::decode(&endpoint.read(None).await?).trim())?
             }
             Source::Unsecured(login) => Secret::new(login.token()),
         };
@@ -150,11 +165,12 @@ impl TokenRetriever {
     }
 
     async fn cached(&self, source: &Arc<(Endpoint, Form)>) -> Result<Secret, EndpointError> {
-        self.renew_if_due(source);
+        renew_if_due(&self.cache, source);
         let mut cache = self.cache.subscribe();
         let is_done = |cache: &Cache| cache.renewing_since.is_none();
-        let since = cache.borrow().renewing_since;
-        if let Some(since) = since {
+        let renewing_since = cache.borrow().renewing_since;
+        let has_failed = cache.borrow().failure.is_some();
+        if let Some(since) = renewing_since.filter(|_| !has_failed) {
             drop(timeout_at(since + RENEWAL_WAIT, cache.wait_for(is_done)).await);
         }
         if let Some(token) = cache.borrow().valid_token() {
@@ -169,24 +185,37 @@ impl TokenRetriever {
         }
     }
 
-    fn renew_if_due(&self, source: &Arc<(Endpoint, Form)>) {
-        let now = Instant::now();
-        let starts = self.cache.send_if_modified(|cache| {
-            let is_due = cache.renewing_since.is_none() && cache.next_request.is_none_or(|due| due <= now);
-            if is_due {
-                cache.renewing_since = Some(now);
-            }
-            is_due
+    /// Gets the next token before a login needs it. A client that stops logging in stops asking.
+    fn schedule_renewal(&self, source: &Arc<(Endpoint, Form)>) {
+        let Some(due) = self.cache.borrow().renewal_before_expiry() else { return };
+        let cache = self.cache.clone();
+        let source = Arc::clone(source);
+        let mut timer = JoinSet::new();
+        timer.spawn(async move {
+            sleep_until(due).await;
+            renew_if_due(&cache, &source);
         });
-        if starts {
-            let renewal = Renewal(self.cache.clone());
-            let source = Arc::clone(source);
-            tokio::spawn(async move {
-                let response = request(&source.0, &source.1).await;
-                renewal.0.send_modify(|cache| cache.store(now, response));
-                drop(renewal);
-            });
+        *self.timer.lock() = timer;
+    }
+}
+
+fn renew_if_due(cache: &watch::Sender<Cache>, source: &Arc<(Endpoint, Form)>) {
+    let now = Instant::now();
+    let starts = cache.send_if_modified(|cache| {
+        let is_due = cache.renewing_since.is_none() && cache.next_request.is_none_or(|due| due <= now);
+        if is_due {
+            cache.renewing_since = Some(now);
         }
+        is_due
+    });
+    if starts {
+        let renewal = Renewal(cache.clone());
+        let source = Arc::clone(source);
+        tokio::spawn(async move {
+            let response = request(&source.0, &source.1).await;
+            renewal.0.send_modify(|cache| cache.store(now, response));
+            drop(renewal);
+        });
     }
 }
 
@@ -200,6 +229,7 @@ fn endpoint_source(url: &str, get: Settings<'_>, module: Option<&LoginModule>) -
     if endpoint.is_file() {
         return Ok(Source::File(endpoint));
     }
+    endpoint.trust_setting = "https.ca.location";
     for (key, timeout) in [
         ("sasl.login.connect.timeout.ms", &mut endpoint.connect_timeout),
         ("sasl.login.read.timeout.ms", &mut endpoint.read_timeout),
@@ -234,7 +264,7 @@ async fn request(endpoint: &Endpoint, form: &Form) -> Result<(Secret, Duration),
     let malformed = || endpoint.error("the response is not JSON with an access_token", false);
     let TokenResponse { access_token, id_token, expires_in } =
         serde_json::from_slice(&endpoint.read(Some(form)).await?).map_err(|_| malformed())?;
-    let access_token = access_token.or(id_token).ok_or_else(malformed)?;
+    let access_token = access_token.filter(|it| !it.is_empty()).or(id_token).ok_or_else(malformed)?;
     let stated = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok()).map(Duration::from_secs);
     let claimed = || Some(Jwt::parse(&access_token).ok()?.time("exp").ok()??.saturating_sub(jwt::now()));
     // Brokers go by the claim, whatever the response states.
@@ -256,6 +286,7 @@ fn checked(endpoint: &Endpoint, token: &str) -> Result<Secret, EndpointError> {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+    use std::task::{Context, Waker};
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
@@ -315,6 +346,38 @@ mod tests {
         assert_eq!(token_after(HOUR, &retriever).await, Ok(2));
         retriever.expire().await;
         assert_eq!(token_after(MIN_REQUEST_INTERVAL, &retriever).await, Ok(3));
+    }
+
+    #[tokio::test]
+    async fn a_token_is_renewed_before_a_login_needs_it() {
+        let (_, retriever) = start().await;
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(1));
+        tokio::time::pause();
+        let mut cache = retriever.cache.subscribe();
+        let started = cache.wait_for(|it| it.renewing_since.is_some());
+        assert!(tokio::time::timeout(6 * HOUR, started).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn no_login_waits_for_an_endpoint_that_has_failed() {
+        let (provider, retriever) = start().await;
+        assert_eq!(token_after(HOUR, &retriever).await, Ok(1));
+        provider.is_down.store(true, Ordering::Relaxed);
+        assert_eq!(token_after(6 * HOUR, &retriever).await, Ok(1));
+        drop(retriever.cache.subscribe().wait_for(|it| it.renewing_since.is_none()).await);
+        tokio::time::pause();
+        tokio::time::advance(HOUR).await;
+        let login = std::pin::pin!(retriever.initial_response());
+        assert!(login.poll(&mut Context::from_waker(Waker::noop())).is_ready());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_token_without_a_lifetime_serves_the_login_that_waited_for_it() {
+        let started = Instant::now();
+        tokio::time::advance(4 * MIN_REQUEST_INTERVAL).await;
+        let mut cache = Cache::default();
+        cache.store(started, Ok((Secret::new("opaque"), Duration::ZERO)));
+        assert!(cache.next_request > Some(Instant::now()));
     }
 
     #[tokio::test]
