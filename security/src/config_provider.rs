@@ -110,7 +110,10 @@ impl ConfigProviders {
             Some("DirectoryConfigProvider") if key.contains('/') => Err("expected a file name".to_owned()),
             Some("DirectoryConfigProvider") => {
                 let path = allowed(path, setting("param.allowed.paths"))?.join(key);
-                File::open(&path).and_then(properties::read_text).map_err(|it| unreadable(&path, it))
+                let text =
+                    File::open(&path).and_then(properties::read_text).map_err(|it| unreadable(&path, it))?;
+                // Editors and `echo` add a line end, which would stay inside the quotes of a JAAS option.
+                Ok(text.trim_end_matches(['\r', '\n']).to_owned())
             }
             _ => Err(format!(
                 "set {PROVIDERS}.{name}.class to {PACKAGE}.EnvVarConfigProvider, FileConfigProvider or \

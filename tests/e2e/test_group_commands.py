@@ -178,3 +178,21 @@ def test_exit_eof_ends_a_member_that_is_given_no_partition(run, bootstrap, topic
             assert run(f"{line} -e") == ""
         finally:
             owner.kill()
+
+
+def test_a_groups_name_cannot_add_a_line(bootstrap, run, topic):
+    def output(*words: str) -> str:
+        command = [str(BINARY), *words, "first\nsecond", "-b", bootstrap]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        return done.stdout + done.stderr
+
+    output("consume", topic, "--from", "beginning", "-c", "1", "-g")
+    assert r"Group first\nsecond: " in output("group", "describe")
+    assert r"Deleted group first\nsecond." in output("group", "delete")
+    assert r"group first\nsecond does not exist" in output("group", "describe")
+
+
+def test_cr_line_ends_separate_records(run):
+    run("produce NAME -p 1", stdin="e\rf\r")
+    run("kafka-console-producer.sh --topic NAME", stdin="g\rh\r\ni")
+    assert run("consume NAME --from beginning -e --output json").count("\n") == 9

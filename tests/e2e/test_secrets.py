@@ -80,6 +80,25 @@ def test_providers_supply_secrets_that_appear_nowhere(s):
     assert "broker.rack = ${file:" in s.node.log() and PASSWORD not in s.node.log()
 
 
+def test_a_secret_file_as_editors_save_it(s: Setup) -> None:
+    placeholder = f"${{dir:{s.directory}:saved}}"
+    quoted = s.java("SASL_PLAINTEXT", "PLAIN", placeholder) | PROVIDERS
+    alone = s.librdkafka("SASL_PLAINTEXT", "PLAIN", placeholder) | PROVIDERS
+    for config, end in [(quoted, "\n"), (quoted, "\r\n"), (alone, "\n"), (alone, " \t\n")]:
+        (s.directory / "saved").write_text(PASSWORD + end)
+        succeeds(s, config)
+    (s.directory / "saved").write_text("\n")
+    assert f"sasl.password: {placeholder} is empty" in fails(s, alone)
+
+
+def test_an_empty_client_file_is_named(s: Setup) -> None:
+    (s.directory / "empty.properties").write_text("# nothing\n")
+    flags = ["-b", f"localhost:{s.port('SASL_PLAINTEXT')}", "--command-config", s / "empty.properties"]
+    words = [str(BINARY), "topic", "list", "--timeout", "2s", *flags]
+    errors = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False).stderr
+    assert errors.count("empty.properties has no settings") == 1, errors
+
+
 @pytest.mark.parametrize(
     ("placeholder", "change", "reason"),
     [

@@ -7,7 +7,7 @@ use minikafka_client::{
     Client, ConfigEntry, ConfigResource, ConfigSource, EligibleLeaders, Error, PartitionView,
     TopicDescription, TopicView,
 };
-use minikafka_command::{Failure, Outcome, Output, connect, print_line};
+use minikafka_command::{Failure, Outcome, Output, connect, print_line, printable};
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex};
 use serde_json::{Value, json};
 
@@ -136,7 +136,7 @@ fn lines(described: &Described, filter: &Filter<'_>) -> String {
             described.set_configs().map(|(key, value)| format!("{key}={value}")).collect();
         let id = topic.id.map(|id| id.to_string()).unwrap_or_default();
         let (name, count, factor) = (&topic.name, topic.partitions.len(), replication_factor(topic));
-        let configs = configs.join(",");
+        let configs = printable(&configs.join(","));
         writeln!(
             text,
             "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: {factor}\tConfigs: \

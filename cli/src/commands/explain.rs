@@ -1,6 +1,6 @@
 //! `minikafka explain`: asks the cluster about a write, a consumer group or its nodes, and prints the result.
 
-use minikafka_command::{Outcome, Output, print_line};
+use minikafka_command::{Outcome, Output, print_line, printable};
 use serde_json::Value;
 
 use super::diagnostics;
@@ -33,7 +33,7 @@ fn params(args: &Explain) -> Vec<(&'static str, String)> {
 
 /// Formats the prediction, the expected client errors, the details and their sources.
 fn to_text(response: &Value) -> String {
-    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let word = |value: &Value| printable(value.as_str().unwrap_or_default());
     let list = |key: &str| response[key].as_array().cloned().unwrap_or_default();
     let mut lines = vec![word(&response["text"])];
     if let (Some(code), Some(error)) = (response["code"].as_i64(), response["error"].as_str()) {
@@ -66,6 +66,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_name_cannot_add_a_line() {
+        assert_eq!(to_text(&json!({"text": "Transaction a\nb is open."})), r"Transaction a\nb is open.");
+    }
 
     #[test]
     fn a_prediction_is_formatted() {

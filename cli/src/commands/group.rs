@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use minikafka_client::{Admin, Error, GroupListing, ResetTo, TopicPartition};
-use minikafka_command::{Failure, Kind, Outcome, Output, call_each, connect, print_line, run};
+use minikafka_command::{Failure, Kind, Outcome, Output, call_each, connect, print_line, printable, run};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 use serde::Serialize;
 
@@ -179,11 +179,10 @@ async fn description(admin: &Admin, id: &str) -> Result<(Description, Option<Err
 async fn describe(admin: &Admin, id: &str, output: Output) -> Outcome {
     let (group, _) = description(admin, id).await.map_err(|error| failure(id, error))?;
     let Description { state, protocol, coordinator, .. } = &group;
-    let mut parts = vec![format!(
-        "Group {}: {state}, {protocol} protocol, coordinator {coordinator}, lag {}",
-        minikafka_command::printable(id),
+    let mut parts = vec![printable(&format!(
+        "Group {id}: {state}, {protocol} protocol, coordinator {coordinator}, lag {}",
         cell(group.lag)
-    )];
+    ))];
     if !group.members.is_empty() {
         let rows = group.members.iter().map(|it| {
             [
@@ -234,8 +233,11 @@ async fn reset(admin: &Admin, args: &GroupReset, output: Output) -> Outcome {
         partitions(admin, &args.topic, &args.partition).await?
     };
     if selected.is_empty() {
-        return Err(Failure::of(Kind::NotFound, format!("group {group} has no committed offsets"))
-            .hint("name a topic with --topic"));
+        return Err(Failure::of(
+            Kind::NotFound,
+            format!("group {} has no committed offsets", printable(group)),
+        )
+        .hint("name a topic with --topic"));
     }
     let targets = selected.into_iter().map(|key| (key, target)).collect();
     let plan = admin.plan_offset_reset(group, &targets).await?;
@@ -288,7 +290,10 @@ async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
             results => results?.into_iter().map(|((topic, _), result)| (topic, result)).collect(),
         };
         results.into_iter().try_for_each(|(topic, result)| {
-            result.map_err(|error| Error::Broker { subject: format!("group {group}, topic {topic}"), error })
+            result.map_err(|error| Error::Broker {
+                subject: format!("group {}, topic {topic}", printable(group)),
+                error,
+            })
         })
     };
     let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
@@ -307,20 +312,21 @@ async fn delete(admin: &Admin, args: &GroupDelete, output: Output) -> Outcome {
     } else {
         format!("the offsets of {} from ", args.topic.join(", "))
     };
-    let text: String = deleted.iter().map(|group| format!("Deleted {what}group {group}.\n")).collect();
+    let text: String =
+        deleted.iter().map(|group| format!("Deleted {what}group {}.\n", printable(group))).collect();
     print(output, &text, Deletion { deleted, topics: &args.topic }).and(outcome)
 }
 
 fn failure(group: &str, error: Error) -> Failure {
     match error.kafka_code() {
         Some(code @ ErrorCode::GroupIdNotFound) => {
-            Failure::kafka(code, format!("group {group} does not exist"))
+            Failure::kafka(code, format!("group {} does not exist", printable(group)))
                 .hint("`minikafka group list` shows the groups")
         }
         Some(
             code
             @ (ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic),
-        ) => Failure::kafka(code, format!("group {group} has active members"))
+        ) => Failure::kafka(code, format!("group {} has active members", printable(group)))
             .hint("stop them first; `minikafka group describe` lists them"),
         _ => Failure::from(error).about_group(group),
     }

@@ -90,8 +90,16 @@ impl Settings {
             let is_used = KEYS.iter().any(|it| it.name == key) || self.security.clone().set(key, "");
             let value = match value {
                 Err(error) if is_used => return Err(ConfigError::Conflict(format!("{key}: {error}"))),
+                // Kafka trims a value after it has replaced the placeholders.
+                Ok(value) if value != written.expose() => value.trim().to_owned(),
                 value => value.unwrap_or_default(),
             };
+            if is_used && value.is_empty() {
+                tracing::warn!(
+                    "{key}: {} is empty; put the value in that file or variable",
+                    written.expose()
+                );
+            }
             resolved.apply(key, &value).map_err(|error| match error {
                 ConfigError::BadValue { key, problem, .. } => {
                     let problem = problem.replace(value.trim(), written.expose());

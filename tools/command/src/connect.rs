@@ -1,6 +1,7 @@
 //! Builds a connected client from the connection flags.
 
 use std::future::Future;
+use std::sync::Once;
 use std::time::Duration;
 
 use minikafka_client::{Admin, BrokerError, Client, ClientBuilder, ConfigError, Error, TopicView};
@@ -51,6 +52,14 @@ pub(crate) fn builder(
         let text = read_text(path)
             .map_err(|it| Failure::usage(format!("{} cannot be read: {it}", path.display())))?;
         file = properties::parse(&text);
+        if file.is_empty() && path.is_file() {
+            // A command builds a second client to explain a failure.
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| { crate::errln!(
+                "warning: {} has no settings; a secured cluster needs security.protocol and credentials there",
+                path.display()
+            ); });
+        }
     }
     let mut arguments: Vec<(&str, &str)> = extra.to_vec();
     arguments.extend(flags.set.iter().map(|(key, value)| (key.as_str(), value.as_str())));

@@ -26,7 +26,15 @@ pub enum LineError {
     Io(#[from] io::Error),
 }
 
-/// Splits a producer's input into lines that end with LF or CRLF.
+/// Whether a CR without an LF ends a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LoneCr {
+    EndsLine,
+    /// It is part of a record, unless the input has CR line ends throughout.
+    Detect,
+}
+
+/// Splits a producer's input into lines.
 ///
 /// A leading byte order mark is dropped, and UTF-16 text that has one becomes UTF-8. All other bytes are
 /// passed on unchanged, because records need not be text.
@@ -38,6 +46,9 @@ pub struct Lines {
     number: u64,
     /// The rest of an oversized line has yet to be discarded.
     skipping: bool,
+    lone_cr: LoneCr,
+    /// The last line ended with a CR, so an LF that follows belongs to it.
+    after_cr: bool,
 }
 
 impl Lines {
@@ -49,7 +60,20 @@ impl Lines {
                 let _ = sender.blocking_send(Err(error));
             }
         });
-        Lines { chunks, chunk: Bytes::new(), limit, number: 0, skipping: false }
+        Lines {
+            chunks,
+            chunk: Bytes::new(),
+            limit,
+            number: 0,
+            skipping: false,
+            lone_cr: LoneCr::Detect,
+            after_cr: false,
+        }
+    }
+
+    /// Makes every CR end a line, as in Kafka's console producer.
+    pub fn ending_at_any_cr(self) -> Lines {
+        Lines { lone_cr: LoneCr::EndsLine, ..self }
     }
 
     /// Returns the next line, or `None` at the end of the input. Not cancel safe.
@@ -64,16 +88,19 @@ impl Lines {
                     Some(Ok(chunk)) => self.chunk = chunk,
                     Some(Err(error)) => return Some(Err(error.into())),
                     None if line.is_empty() => return None,
+                    None if self.may_have_cr_ends() && line.ends_with(b"\r") => self.split_at_cr(&mut line),
                     None => break,
                 }
             }
-            let read = io::BufRead::read_until(&mut &self.chunk[..], b'\n', &mut line);
-            self.chunk.advance(read.expect("reading a slice cannot fail"));
-            let complete = line.pop_if(|byte| *byte == b'\n').is_some();
+            let complete = self.take_until_line_end(&mut line);
             if self.skipping {
                 self.skipping = !complete;
                 line.clear();
             } else if line.len() > self.limit {
+                if !complete && self.may_have_cr_ends() && line[..self.limit].contains(&b'\r') {
+                    self.split_at_cr(&mut line);
+                    continue;
+                }
                 self.skipping = !complete;
                 return Some(Err(LineError::TooLong { number: self.number, limit: self.limit }));
             } else if complete {
@@ -85,6 +112,32 @@ impl Lines {
             line.drain(..BYTE_ORDER_MARK.len());
         }
         Some(Ok(line))
+    }
+
+    /// Moves the chunk's bytes to `line`, up to a line end. Returns whether there was one.
+    fn take_until_line_end(&mut self, line: &mut Vec<u8>) -> bool {
+        if !self.chunk.is_empty() && std::mem::take(&mut self.after_cr) && self.chunk[0] == b'\n' {
+            self.chunk.advance(1);
+        }
+        let other_end = if self.lone_cr == LoneCr::EndsLine { b'\r' } else { b'\n' };
+        let end = memchr::memchr2(b'\n', other_end, &self.chunk);
+        let length = end.unwrap_or(self.chunk.len());
+        line.extend_from_slice(&self.chunk[..length]);
+        self.chunk.advance(length);
+        if end.is_some() {
+            self.after_cr = self.chunk.get_u8() == b'\r';
+        }
+        end.is_some()
+    }
+
+    fn may_have_cr_ends(&self) -> bool {
+        self.lone_cr == LoneCr::Detect && self.number == 1
+    }
+
+    /// Starts again with `read`, which is all the input so far.
+    fn split_at_cr(&mut self, read: &mut Vec<u8>) {
+        self.lone_cr = LoneCr::EndsLine;
+        self.chunk = std::mem::take(read).into();
     }
 }
 
@@ -124,7 +177,8 @@ impl Utf16 {
             [0xfe, 0xff, ..] => u16::from_be_bytes,
             _ => return None,
         };
-        let has_newline = start.as_chunks().0.iter().any(|pair| unit(*pair) == u16::from(b'\n'));
+        let has_newline =
+            start.as_chunks().0.iter().any(|pair| matches!(u8::try_from(unit(*pair)), Ok(b'\n' | b'\r')));
         has_newline.then_some(Utf16 { unit, pending: Vec::new() })
     }
 
@@ -160,6 +214,27 @@ mod tests {
             assert_eq!(lines.next_line().await.unwrap().unwrap(), expected);
         }
         assert!(lines.next_line().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_lone_cr_ends_a_line_as_in_kafka_or_if_no_line_ends_otherwise() {
+        for (lone_cr, input, expected) in [
+            (LoneCr::EndsLine, "a\rb\r\n\r\rc\n\nd", "a|b|||c||d"),
+            (LoneCr::Detect, "a\rb\rc\r", "a|b|c"),
+            (LoneCr::Detect, "above\rthe\rlimit", "above|the|limit"),
+            (LoneCr::Detect, "a\rb\r\nc\rd\r", "a\rb|c\rd"),
+            (LoneCr::Detect, "a\rb", "a\rb"),
+        ] {
+            for split in 0..input.len() {
+                let (first, second) = input.as_bytes().split_at(split);
+                let mut lines = Lines { lone_cr, ..Lines::spawn(Read::chain(first, second), 10) };
+                let mut found = Vec::new();
+                while let Some(line) = lines.next_line().await {
+                    found.push(String::from_utf8(line.unwrap()).unwrap());
+                }
+                assert_eq!(found.join("|"), expected, "{input:?} split at {split}");
+            }
+        }
     }
 
     #[tokio::test]

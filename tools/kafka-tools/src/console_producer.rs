@@ -279,7 +279,7 @@ async fn send(
     mut interrupts: Interrupts,
 ) -> Result<(), Stop> {
     let (producer, acks) = (client.producer(), client.config().acks);
-    let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size);
+    let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size).ending_at_any_cr();
     let (deliveries, mut to_watch) = mpsc::channel::<Delivery>(MAX_PENDING);
     let watching = tokio::spawn(async move {
         while let Some(delivery) = to_watch.recv().await {
