@@ -80,7 +80,7 @@ pub enum Action {
 pub struct FaultSpec {
     /// The affected activity.
     pub kind: FaultKind,
-    /// Node id of the other side, `*`, or `controllers`. Unlike `*`, the last spares the traffic that a
+    /// Node id of the other side, `*`, `controllers` or `controller-ID`. The last two spare the traffic that a
     /// combined node serves as a controller.
     #[serde(default = "any_peer")]
     pub peer: String,
@@ -101,6 +101,11 @@ fn any_peer() -> String {
 }
 
 const CONTROLLERS: &str = "controllers";
+
+/// The id in a peer of the form `controller-ID`.
+fn named_controller(spec: &FaultSpec) -> Option<i32> {
+    spec.peer.strip_prefix("controller-")?.parse().ok()
+}
 
 /// The other side of a message.
 #[derive(Clone, Copy)]
@@ -206,8 +211,12 @@ impl Faults {
                 spec.kind, spec.action
             ));
         }
-        if spec.peer != "*" && spec.peer != CONTROLLERS && spec.peer.parse::<i32>().is_err() {
-            return Err(format!("peer '{}' is neither a node id nor * nor {CONTROLLERS}", spec.peer));
+        let names_node = spec.peer.parse::<i32>().is_ok() || named_controller(&spec).is_some();
+        if spec.peer != "*" && spec.peer != CONTROLLERS && !names_node {
+            return Err(format!(
+                "peer '{}' is neither a node id nor * nor {CONTROLLERS} nor controller-ID",
+                spec.peer
+            ));
         }
         if spec.for_ms == 0 || Duration::from_millis(spec.for_ms) > MAX_DURATION {
             return Err(format!(
@@ -313,6 +322,22 @@ impl Faults {
         }
     }
 
+    /// Whether faults drop all kinds of traffic with this one controller. A broker then treats it as unreachable,
+    /// and tries the others.
+    pub fn is_cut_from_controller(&self, id: i32) -> bool {
+        if !self.any.load(Ordering::Acquire) {
+            return false;
+        }
+        let mut cuts = self.list();
+        cuts.retain(|ListedFault { spec, .. }| {
+            named_controller(spec) == Some(id)
+                && spec.action == Action::Drop
+                && spec.direction == Direction::Both
+        });
+        let kinds = [FaultKind::Heartbeats, FaultKind::Isr, FaultKind::Metadata];
+        kinds.iter().all(|kind| cuts.iter().any(|cut| cut.spec.kind == *kind))
+    }
+
     /// If a fault has stopped fetching, returns when it expires.
     pub fn fetching_stopped(&self) -> Option<Instant> {
         if !self.any.load(Ordering::Acquire) {
@@ -379,7 +404,7 @@ fn hits(spec: &FaultSpec, kind: FaultKind, peer: Option<Peer>, direction: Direct
     let side = peer.is_none_or(|peer| {
         spec.peer == "*"
             || spec.peer == peer.id.to_string()
-            || (spec.peer == CONTROLLERS && peer.is_controller)
+            || (peer.is_controller && (spec.peer == CONTROLLERS || named_controller(spec) == Some(peer.id)))
     });
     spec.kind == kind && way && side
 }
@@ -395,6 +420,20 @@ mod tests {
         faults.set(serde_json::from_str(cut).unwrap()).unwrap();
         assert_eq!(faults.pass(FaultKind::Heartbeats, 2, Direction::Out).await, Err(Blocked));
         assert_eq!(faults.pass_as_controller(FaultKind::Heartbeats, 2, Direction::In).await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_cut_from_one_controller_spares_the_others_and_the_broker_of_that_node() {
+        let faults = Faults::new();
+        for kind in [FaultKind::Heartbeats, FaultKind::Isr, FaultKind::Metadata] {
+            assert!(!faults.is_cut_from_controller(2));
+            let peer = "controller-2".to_owned();
+            faults.set(FaultSpec { peer, direction: Direction::Both, ..spec(kind, Action::Drop) }).unwrap();
+            assert_eq!(faults.pass(kind, 2, Direction::Out).await, Err(Blocked));
+            assert_eq!(faults.pass(kind, 3, Direction::Out).await, Ok(()));
+            assert_eq!(faults.pass_as_controller(kind, 2, Direction::In).await, Ok(()));
+        }
+        assert!(faults.is_cut_from_controller(2) && !faults.is_cut_from_controller(3));
     }
 
     fn spec(kind: FaultKind, action: Action) -> FaultSpec {

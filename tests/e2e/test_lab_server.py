@@ -6,6 +6,7 @@ import json
 import os
 import socket
 import subprocess
+from typing import Any
 
 import clients
 import pytest
@@ -246,3 +247,30 @@ def test_a_container_outlives_only_the_exits_that_the_lab_causes(tmp_path):
         os.kill(lab.until("a new process", lambda t: t["nodes"]["1"]["pid"])["nodes"]["1"]["pid"], 9)
         assert container.wait(30) == 137
         lab.until("the node is silent", lambda t: t["nodes"]["1"]["state"] == "silent")
+
+
+def test_the_rate_of_no_topics_has_no_sign() -> None:
+    with Cluster("--lab", "--brokers", "1", "--controllers", "1") as cluster:
+        assert '"records_per_s": 0.0' in json.dumps(Lab.of(cluster).call("GET", "/v1/topics"))
+
+
+@pytest.mark.parametrize("combined", [False, True])
+def test_a_broker_is_cut_from_one_controller(combined: bool) -> None:
+    with Cluster("--lab", *(["--combined"] if combined else []), timers=TIMERS) as cluster:
+        lab = Lab.of(cluster)
+        active = lab.heal()["meta"]["cluster"]["quorum"]["active"]
+        broker = 3 if active == 2 else 2
+
+        def fenced(tables: dict[str, Any]) -> list[int]:
+            return [node["id"] for node in tables["nodes"].values() if node["fenced"]]
+
+        other_end = f"controller-{active}" if combined else active
+        record = json.loads(run("lab", "cut", broker, "--from", other_end, "--ui", lab.url, "-o", "json"))
+        assert record["controller"] == active
+        assert "fenced" in [it["kind"] for it in record["predictions"]]
+        lab.until("only that broker is fenced", lambda t: fenced(t) == [broker])
+        assert f"heartbeats (controller-{active})" in run("lab", "status", "--ui", lab.url)
+        # The broker finds the next active controller while the cut lasts.
+        lab.act("stop", active)
+        tables = lab.until("the broker is back", lambda t: broker not in fenced(t))
+        assert tables["nodes"][str(broker)]["faults"]

@@ -160,6 +160,14 @@ def test_a_cut_off_file_opens_with_a_warning(page):
     expect(page.get_by_role("slider")).to_have_attribute("max", "15")
 
 
+def test_skipped_lines_are_named_with_any_line_end(page):
+    text = rec.lines([rec.snapshot(), {"type": "updat"}, {"type": "future"}])
+    choose(page, "edited", text.replace("\n", "\r"))
+    expect(page.get_by_role("alert")).to_contain_text(
+        "2 records of an unknown type in edited, starting at line 2"
+    )
+
+
 def test_the_stream_explains_a_rejection_and_follows_a_new_cluster(visit):
     def serve(record):
         response.update(status=200, content_type="text/event-stream", body=f"data: {rec.lines([record])}\n")

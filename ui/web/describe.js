@@ -61,8 +61,8 @@ export function nodeName(state, id) {
 }
 
 /** @param {ActionRequest} request */
-export function actionCode({ action, node, peer }) {
-  if (action === "cut" && peer == null) return "isolate";
+export function actionCode({ action, node, peer, controller }) {
+  if (action === "cut" && peer == null) return controller == null ? "isolate" : "cut_controller";
   return action === "heal" && node == null ? "heal_all" : action;
 }
 

@@ -19,11 +19,13 @@ export function actionsFor(state, target) {
   const common = plain(...(target.faults.length ? ["heal"] : []), "kill", "stop", "pause", "restart");
   if (target.role === "controller") return common;
   const peers = [...state.nodes.values()].filter((it) => it.role !== "controller" && it.id !== node);
+  const voters = [...state.nodes.values()].filter((it) => it.role !== "broker");
   return [
     ...common,
     { action: "slow_disk", node, delay_ms: 1000 },
     ...plain("stop_fetching"),
     ...peers.map((peer) => ({ action: "cut", node, peer: peer.id })),
+    ...(voters.length > 1 ? voters : []).map((voter) => ({ action: "cut", node, controller: voter.id })),
     ...plain("cut"),
   ];
 }

@@ -73,7 +73,11 @@ export async function openFile(file) {
   try {
     if (file.size > FILE_BYTES) throw new Error(t("file.size", { limit: FILE_BYTES >> 20 }));
     const loaded = await Recording.parse(await file.text());
-    const warning = loaded.cutLine ? t("file.cut", { name, line: loaded.cutLine }) : null;
+    const warnings = [
+      loaded.cutLine && t("file.cut", { name, line: loaded.cutLine }),
+      loaded.unknown.n && t("file.unknown", { name, ...loaded.unknown }),
+    ];
+    const warning = warnings.filter(Boolean).join(" ") || null;
     update({ file: { name, recording: loaded }, error: warning, dialog: null });
     seek(loaded.start);
     watch({ selected: null, pinned: [] });

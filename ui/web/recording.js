@@ -20,6 +20,8 @@ export class Recording {
   entries = [];
   /** @type {number | null} The number of the file's last line, if it was cut off and skipped. */
   cutLine = null;
+  /** The lines that were skipped for their unknown type: how many, and the number of the first. */
+  unknown = { n: 0, line: 0 };
   #bytes = 0;
   #untilCheckpoint = 0;
   #state = EMPTY;
@@ -34,7 +36,7 @@ export class Recording {
    */
   static async parse(text) {
     const recording = new Recording();
-    const lines = text.split("\n");
+    const lines = text.split(/\r\n?|\n/);
     let resumed = performance.now();
     for (const [index, line] of lines.entries()) {
       if (performance.now() - resumed > SLICE_MS) {
@@ -42,8 +44,10 @@ export class Recording {
         resumed = performance.now();
       }
       try {
-        const record = line.trim() ? parse(line) : null;
+        if (!line.trim()) continue;
+        const record = parse(line);
         if (record) recording.append(record, line.length);
+        else recording.unknown = { n: recording.unknown.n + 1, line: recording.unknown.line || index + 1 };
       } catch (cause) {
         const error = /** @type {Error} */ (cause);
         const cut = error.cause instanceof SyntaxError && index === lines.length - 1;

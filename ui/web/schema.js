@@ -237,6 +237,7 @@ export const TABLES = {
     action: string,
     node: optional(number),
     peer: optional(number),
+    controller: optional(number),
     predictions: list(prediction),
   }),
 };
@@ -252,7 +253,8 @@ export const TABLES = {
  * @typedef {ReturnType<typeof TABLES.requests>} ClientRequest
  * @typedef {ReturnType<typeof TABLES.actions>} Action
  * @typedef {ReturnType<typeof META.trace>} Trace
- * @typedef {{action: string, node?: number | null, peer?: number | null, delay_ms?: number}} ActionRequest
+ * @typedef {{action: string, node?: number | null, peer?: number | null, controller?: number | null,
+ *   delay_ms?: number}} ActionRequest
  * @typedef {{name: string, title: Text, summary: Text, steps: Text[], conclusion: Text}} Scenario
  * @typedef {{[K in keyof typeof META]?: ReturnType<(typeof META)[K]>}} Meta
  * @typedef {{[K in keyof typeof TABLES]: Map<string, ReturnType<(typeof TABLES)[K]>>}} Tables

@@ -147,7 +147,11 @@ impl Controllers {
     /// Returns a client of the presumed active controller, connecting if necessary.
     pub(crate) async fn connect(&self) -> Result<Connection, String> {
         let (voter, generation) = {
-            let current = self.current.lock();
+            let mut current = self.current.lock();
+            if current.voter.id.is_some_and(|id| self.faults.is_cut_from_controller(id.0)) {
+                current.rotate(&self.voters);
+                return Err("dropped by an injected fault".to_owned());
+            }
             if let Some((client, received)) = current.client.clone() {
                 let (voter, generation) = (current.voter.clone(), current.generation);
                 return Ok(Connection { client, voter, received, generation });

@@ -78,13 +78,14 @@ pub(crate) enum LabCommand {
     },
     /// Stop the fetcher threads of a broker
     StopFetching(Temporary),
-    /// Cut a broker off from the controllers or from another broker
+    /// Cut a broker off from the controllers, from one of them or from another broker
     Cut {
         #[command(flatten)]
         fault: Temporary,
-        /// The broker at the other end of the link [default: cut it from the controllers]
-        #[arg(long, value_name = "NODE", value_parser = node_id)]
-        from: Option<i32>,
+        /// The broker or controller at the other end, such as 2, 101, or controller-2 for the controller of a
+        /// combined node [default: all controllers]
+        #[arg(long, value_name = "NODE", value_parser = link_end)]
+        from: Option<LinkEnd>,
     },
     /// Resume or start nodes and clear their faults; for all nodes, also end the rules, wait for health and
     /// restore the preferred leaders
@@ -178,6 +179,13 @@ pub(crate) enum Loss {
     ZeroedPage,
     /// Choose for each file and directory
     Random,
+}
+
+/// What `lab cut` separates a broker from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LinkEnd {
+    Node(i32),
+    Controller(i32),
 }
 
 #[derive(Debug, Args)]
@@ -318,6 +326,10 @@ fn node_id(text: &str) -> Result<i32, &'static str> {
     let id = ["broker", "controller", "node"].iter().find_map(|role| text.strip_prefix(role));
     let id = id.map_or(text, |id| id.trim_start_matches('-'));
     id.parse().map_err(|_| "expected a node id such as 2; `minikafka lab status` lists them")
+}
+
+fn link_end(text: &str) -> Result<LinkEnd, &'static str> {
+    node_id(text).map(if text.starts_with("controller") { LinkEnd::Controller } else { LinkEnd::Node })
 }
 
 fn partition(text: &str) -> Result<String, &'static str> {

@@ -28,7 +28,8 @@ pub(crate) use check::{Check, Guarantee};
 pub(crate) use explain::{Clients, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{
-    DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, LabScenario, Language, Loss, Target, Ui,
+    DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, LabScenario, Language, LinkEnd, Loss,
+    Target, Ui,
 };
 pub(crate) use partition::{Partition, PartitionReassign};
 pub(crate) use values::Position;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line};
+use minikafka_lab::view::Fault;
 use minikafka_lab::{Action, ActionKind, Heal, RollingRestart};
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
 use minikafka_watch::partition_key;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::server::LabServer;
-use crate::args::{Lab, LabCommand, Target};
+use crate::args::{Lab, LabCommand, LinkEnd, Target};
 use crate::table::Table;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -106,7 +107,9 @@ async fn nodes(server: &LabServer, target: &Target) -> Outcome<Vec<i32>> {
 }
 
 fn action(command: &LabCommand) -> Option<(Action, &Target)> {
-    let (mut peer, mut delay_ms) = (None, None);
+    let mut peer = None;
+    let mut controller = None;
+    let mut delay_ms = None;
     let (action, target, duration) = match command {
         LabCommand::Kill(outage) => (ActionKind::Kill, &outage.target, outage.duration),
         LabCommand::Stop(outage) => (ActionKind::Stop, &outage.target, outage.duration),
@@ -121,13 +124,17 @@ fn action(command: &LabCommand) -> Option<(Action, &Target)> {
             (ActionKind::SlowDisk, &fault.target, fault.duration)
         }
         LabCommand::Cut { fault, from } => {
-            peer = *from;
+            match *from {
+                Some(LinkEnd::Node(id)) => peer = Some(id),
+                Some(LinkEnd::Controller(id)) => controller = Some(id),
+                None => {}
+            }
             (ActionKind::Cut, &fault.target, fault.duration)
         }
         _ => return None,
     };
     let for_ms = duration.map(|it| it.as_millis() as u64);
-    Some((Action { action, node: None, peer, delay_ms, for_ms }, target))
+    Some((Action { action, node: None, peer, controller, delay_ms, for_ms }, target))
 }
 
 async fn tables(server: &LabServer) -> Outcome<Tables> {
@@ -152,6 +159,14 @@ fn cell(value: &Value) -> String {
     }
 }
 
+fn fault_name(fault: &Value) -> String {
+    let kind = cell(&fault["kind"]);
+    match fault["peer"].as_str() {
+        Some(peer) if peer.starts_with(Fault::CONTROLLER_PREFIX) => format!("{kind} ({peer})"),
+        _ => kind,
+    }
+}
+
 fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
     let (health, cluster) = (&tables.meta["health"], &tables.meta["cluster"]);
     if output == Output::Json {
@@ -161,7 +176,7 @@ fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
     }
     let mut table = Table::new(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
     for node in tables.nodes.values() {
-        let faults: Vec<_> = items(&node["faults"]).map(|fault| cell(&fault["kind"])).collect();
+        let faults: Vec<_> = items(&node["faults"]).map(fault_name).collect();
         let cells = ["id", "role", "state", "pid", "leads"].map(|field| cell(&node[field]));
         table.add_row(cells.into_iter().chain([faults.join(", ")]));
     }

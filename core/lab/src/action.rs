@@ -37,8 +37,11 @@ pub struct Action {
     pub action: ActionKind,
     /// Only `heal` may omit the node, and then applies to all.
     pub node: Option<i32>,
-    /// For `cut`: the broker at the other end of the link. The default is the controllers.
+    /// For `cut`: the node at the other end of the link. The default is the controllers.
     pub peer: Option<i32>,
+    /// For `cut`: the one controller at the other end. As a `peer`, a combined node stands for its broker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub controller: Option<i32>,
     /// For `slow_disk`: the added time per append.
     pub delay_ms: Option<u64>,
     /// How long a pause or a fault lasts, or how long a killed or stopped node stays down.
@@ -53,6 +56,8 @@ pub enum ActionError {
     WrongState(i32, &'static str),
     #[error("node {0} is a controller, and this action applies to brokers")]
     NotABroker(i32),
+    #[error("node {0} is not a controller; the controllers are {1:?}")]
+    NotAController(i32, Vec<i32>),
     #[error("{0} must be between 1 and {1} ms")]
     OutOfRange(&'static str, u64),
     #[error("{0}")]
@@ -60,8 +65,24 @@ pub enum ActionError {
 }
 
 impl Action {
-    pub const HEAL_ALL: Self =
-        Self { action: ActionKind::Heal, node: None, peer: None, delay_ms: None, for_ms: None };
+    pub const HEAL_ALL: Self = Self {
+        action: ActionKind::Heal,
+        node: None,
+        peer: None,
+        controller: None,
+        delay_ms: None,
+        for_ms: None,
+    };
+
+    /// Turns a `peer` that is only a controller into the `controller`.
+    pub fn resolved(self, view: &View) -> Action {
+        match self.peer.and_then(|id| view.nodes.get(&id)) {
+            Some(peer) if peer.role == Role::Controller && self.controller.is_none() => {
+                Action { peer: None, controller: self.peer, ..self }
+            }
+            _ => self,
+        }
+    }
 
     pub fn affects(&self, node: i32) -> bool {
         self.node.is_none_or(|id| id == node)
@@ -80,8 +101,12 @@ impl Action {
             ActionKind::Cut => (&["heartbeats", "isr", "metadata"], 0),
             _ => (&[], 0),
         };
-        let others = if self.action == ActionKind::Cut { "controllers" } else { "*" };
-        let peer = || self.peer.map_or_else(|| others.to_owned(), |id| id.to_string());
+        let peer = || match (self.peer, self.controller) {
+            (Some(id), _) => id.to_string(),
+            (None, Some(id)) => format!("{}{id}", Fault::CONTROLLER_PREFIX),
+            (None, None) if self.action == ActionKind::Cut => "controllers".to_owned(),
+            (None, None) => "*".to_owned(),
+        };
         let ends_at_ms = self.duration_ms();
         kinds
             .iter()
@@ -98,6 +123,9 @@ impl Action {
             if view.nodes.get(&id).ok_or_else(unknown)?.role == Role::Controller && is_fault {
                 return Err(ActionError::NotABroker(id));
             }
+        }
+        if let Some(id) = self.controller.filter(|id| !view.voters().any(|voter| voter == *id)) {
+            return Err(ActionError::NotAController(id, view.voters().collect()));
         }
         let Some(id) = self.node else { return Ok(()) };
         let problem = match (self.action, view.nodes[&id].state) {
@@ -125,7 +153,11 @@ impl Action {
             || !self.faults().is_empty();
         let problems = [
             (self.node.is_none() && self.action != ActionKind::Heal, "the action needs a node"),
-            (self.peer.is_some() && self.action != ActionKind::Cut, "only cut takes a peer"),
+            (
+                self.peer.or(self.controller).is_some() && self.action != ActionKind::Cut,
+                "only cut takes a peer or a controller",
+            ),
+            (self.peer.is_some() && self.controller.is_some(), "cut takes a peer or a controller, not both"),
             (self.peer.is_some() && self.peer == self.node, "a broker cannot be cut from itself"),
             (self.delay_ms.is_some() && self.action != ActionKind::SlowDisk, "only slow_disk takes a delay"),
             (self.for_ms.is_some() && !expires, "only kill, stop, pause and faults take a duration"),

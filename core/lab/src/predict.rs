@@ -41,9 +41,11 @@ pub fn predict(
         lines: Vec::new(),
     };
     let quorum_at = model.quorum();
-    view.brokers().for_each(|broker| model.session(broker, quorum_at));
-    if let Some(row) = view.partitions.get(key) {
-        model.partition(row, quorum_at.is_some());
+    if quorum_at.is_none() || !model.depends_on_next_controller() {
+        view.brokers().for_each(|broker| model.session(broker, quorum_at));
+        if let Some(row) = view.partitions.get(key) {
+            model.partition(row, quorum_at.is_some());
+        }
     }
     let predictions = model.lines.into_iter().map(|(condition, [earliest, latest])| Prediction {
         condition,
@@ -80,10 +82,6 @@ fn is_up(node: &Node) -> bool {
     node.state.responds() && node.state != State::Stopping
 }
 
-fn sends_heartbeats(node: &Node) -> bool {
-    is_up(node) && node.fault("heartbeats").is_none()
-}
-
 fn fetches(node: &Node, leader: &Node) -> bool {
     is_up(node) && node.fault("fetching").is_none() && !node.is_cut_from(leader)
 }
@@ -109,6 +107,26 @@ impl Model<'_> {
     /// The time by which everything predicted so far has happened.
     fn settled_at(&self) -> u64 {
         self.lines.iter().map(|(_, window)| window[1]).max().unwrap_or(0)
+    }
+
+    /// Whether a broker's heartbeats reach the active controller.
+    fn sends_heartbeats(&self, node: &Node) -> bool {
+        let active = self.view.cluster.quorum.active;
+        let mut faults = node.faults.iter().filter(|fault| fault.kind == "heartbeats");
+        is_up(node) && !faults.any(|fault| fault.controller().is_none_or(|id| Some(id) == active))
+    }
+
+    /// Whether a broker is cut from one controller while an election may come, whose winner is unknown. A standby
+    /// also takes over when most brokers cannot reach the active controller.
+    fn depends_on_next_controller(&self) -> bool {
+        let stays_active = self.view.cluster.quorum.active.is_some_and(|id| {
+            let brokers = || self.view.brokers().map(|it| &self.after[&it.id]).filter(|it| is_up(it));
+            let cut_off = brokers().filter(|it| it.faults.iter().any(|fault| fault.controller() == Some(id)));
+            let served = brokers().filter(|it| self.sends_heartbeats(it));
+            is_up(&self.after[&id]) && !self.terminates(id) && cut_off.count() <= served.count()
+        });
+        let mut faults = self.after.values().filter(|node| is_up(node)).flat_map(|node| &node.faults);
+        !stays_active && faults.any(|fault| fault.controller().is_some())
     }
 
     /// Whether the action sends SIGTERM to this node.
@@ -147,8 +165,8 @@ impl Model<'_> {
     fn session(&mut self, before: &Node, quorum_at: Option<u64>) {
         let (broker, after) = (before.id, &self.after[&before.id]);
         let Timers { session_ms, heartbeat_ms, .. } = self.timers;
-        let connected = sends_heartbeats(before) && self.view.cluster.quorum.active.is_some();
-        let departure = if before.fenced || (sends_heartbeats(after) && after.state != State::Starting) {
+        let connected = self.sends_heartbeats(before) && self.view.cluster.quorum.active.is_some();
+        let departure = if before.fenced || (self.sends_heartbeats(after) && after.state != State::Starting) {
             None
         } else if connected && self.terminates(broker) {
             Some([0, self.shutdown_ms()])
@@ -161,7 +179,7 @@ impl Model<'_> {
             quorum_at.map(|at| [earliest, at + session_ms + self.timers.sweep_ms()])
         };
         self.departures.extend(departure.map(|window| (broker, window)));
-        if !sends_heartbeats(after) {
+        if !self.sends_heartbeats(after) {
             self.lines.extend(departure.map(|window| (Condition::Fenced { broker }, window)));
         } else if let Some(at) = quorum_at.filter(|_| before.fenced || departure.is_some()) {
             let latest = departure.map_or(at, |window| window[1].max(at)) + STARTUP_MS + 2 * heartbeat_ms;
@@ -216,7 +234,7 @@ impl Model<'_> {
                 |id| self.view.nodes[id].exit.as_ref().is_none_or(|how| how == Process::CLEAN_EXIT);
             if next.unclean
                 || next.elr.iter().any(|id| self.arrivals.contains_key(id) && is_clean(id))
-                || next.replicas.iter().all(|id| sends_heartbeats(&self.after[id]))
+                || next.replicas.iter().all(|id| self.sends_heartbeats(&self.after[id]))
             {
                 self.lines.push((Condition::AnyLeader, [0, self.settled_at()]));
             }
@@ -260,7 +278,7 @@ impl Model<'_> {
                 }
             } else if 3 * delay > lag_ms || (!in_isr && delay > interval / 2) {
                 certain = false;
-            } else if !in_isr && sends_heartbeats(node) {
+            } else if !in_isr && self.sends_heartbeats(node) {
                 let joins = Condition::JoinsIsr { broker, since: next.partition_epoch };
                 self.lines.push((joins, [0, start + CATCH_UP_MS]));
                 next.isr.push(broker);

@@ -144,6 +144,26 @@ fn a_cut_has_the_same_effect_from_either_end() {
 }
 
 #[test]
+fn a_cut_from_one_controller_fences_a_broker_only_if_that_one_is_active() {
+    for voters in [SEPARATE, COMBINED] {
+        let cut = |controller| conditions(&cluster(voters), Action { controller, ..Cut.on(3) });
+        assert!(cut(Some(voters[0])).contains(&Fenced { broker: 3 }));
+        assert_eq!(cut(Some(voters[1])), [write(Write::OK), Unchanged { partition_epoch: 0 }]);
+    }
+}
+
+#[test]
+fn nothing_is_predicted_that_depends_on_which_controller_wins() {
+    let cut = |broker| Action { controller: Some(101), ..Cut.on(broker) };
+    let mut view = cluster(SEPARATE).view(0, &[]);
+    view.nodes.get_mut(&1).unwrap().faults = cut(1).faults();
+    assert!(predict(&view, &cut(3), "lab:0", None).is_empty());
+    let election: Vec<_> =
+        predict(&view, &Kill.on(101), "lab:0", None).iter().map(|it| it.condition).collect();
+    assert_eq!(election, [Condition::Controller { term: 1 }]);
+}
+
+#[test]
 fn a_short_pause_predicts_no_fencing() {
     assert_eq!(conditions(&cluster(SEPARATE), Action { for_ms: Some(1000), ..Pause.on(3) }), []);
 }
@@ -185,6 +205,9 @@ fn invalid_actions_say_what_is_wrong() {
         (SlowDisk.on(101), "is a controller"),
         (Action { node: None, ..Kill.on(1) }, "needs a node"),
         (Action { peer: Some(1), ..Cut.on(1) }, "itself"),
+        (Action { controller: Some(2), ..Cut.on(1) }, "the controllers are [101, 102, 103]"),
+        (Action { controller: Some(101), ..Kill.on(1) }, "only cut"),
+        (Action { controller: Some(101), peer: Some(2), ..Cut.on(1) }, "not both"),
         (Action { for_ms: Some(u64::MAX), ..Pause.on(1) }, "between 1 and"),
     ] {
         let error = action.validate(&view).unwrap_err().to_string();

@@ -190,6 +190,16 @@ pub struct Fault {
     pub ends_at_ms: u64,
 }
 
+impl Fault {
+    /// Starts a `peer` that is one controller.
+    pub const CONTROLLER_PREFIX: &str = "controller-";
+
+    /// The one controller that the fault is limited to.
+    pub fn controller(&self) -> Option<i32> {
+        self.peer.strip_prefix(Self::CONTROLLER_PREFIX)?.parse().ok()
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct PartitionRow {
     #[serde(flatten)]

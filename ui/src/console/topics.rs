@@ -112,7 +112,8 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
         "internal": internal,
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
         "bytes": topics.iter().map(|it| it.bytes).sum::<u64>(),
-        "records_per_s": topics.iter().map(|it| it.records_per_s).sum::<f64>(),
+        // The `sum` of no numbers is -0.
+        "records_per_s": topics.iter().fold(0.0, |sum, it| sum + it.records_per_s),
         "unhealthy": topics.iter().filter(|it| it.status != Some(Severity::Healthy)).count(),
     });
     topics.retain(|it| listing.matches(it.name));

@@ -28,6 +28,7 @@ impl Actions {
     pub(crate) async fn predict(&self, action: &Action) -> Result<Vec<Prediction>, Error> {
         self.hub.refresh(POLL_TIMEOUT).await;
         let state = self.hub.lock();
+        let action = &action.resolved(&state.view);
         action.validate(&state.view)?;
         Ok(predict(&state.view, action, &subject(&state, action), state.producer.as_ref()))
     }
@@ -52,6 +53,7 @@ impl Actions {
             // Each prediction assumes that the other nodes stay as they are.
             several => self.validate_together(several).await.map(|()| Vec::new())?,
         };
+        let actions: Vec<Action> = actions.iter().map(|it| it.resolved(&hub.lock().view)).collect();
         let (time_ms, links) = (hub.now(), hub.lock().links.clone());
         let targets =
             |action: &Action| links.iter().filter(|(id, _)| action.affects(**id)).collect::<Vec<_>>();
@@ -93,7 +95,8 @@ impl Actions {
             return Err(Error::Invalid("a list of actions must name a different node in each".to_owned()));
         }
         self.hub.refresh(POLL_TIMEOUT).await;
-        Ok(actions.iter().try_for_each(|action| action.validate(&self.hub.lock().view))?)
+        let view = &self.hub.lock().view;
+        Ok(actions.iter().try_for_each(|action| action.resolved(view).validate(view))?)
     }
 }
 

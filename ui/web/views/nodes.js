@@ -28,6 +28,12 @@ function opener(state, node) {
   };
 }
 
+/** @param {ClusterNode["faults"][number]} fault */
+function faultName(fault) {
+  const id = fault.peer?.match(/^controller-(\d+)$/)?.[1];
+  return id ? t("fault.controller", { id }) : term("fault", fault.kind, fault);
+}
+
 /** @param {State} state @param {ClusterNode} node */
 function brokerCard(state, node) {
   const { repairs, label, open, props } = opener(state, node);
@@ -37,7 +43,7 @@ function brokerCard(state, node) {
     node.exit ? printable(node.exit) : age > 0 && t("node.silent", { age: seconds(age) }),
     fencing && t("leaves.fencing", { time: interval(fencing) }),
     node.fenced && node.state !== "fenced" && t("state.fenced"),
-    ...new Set(node.faults.map((fault) => term("fault", fault.kind, fault))),
+    ...new Set(node.faults.map(faultName)),
   ].filter(Boolean);
   return h(
     "li.broker",

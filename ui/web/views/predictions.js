@@ -119,7 +119,10 @@ function preview() {
 export function actionDialog(state) {
   const node = state.nodes.get(String(ui.draft.node));
   const choices = (node ? actionsFor(state, node) : []).map((request) => {
-    const checked = request.action === ui.draft.action && request.peer === ui.draft.peer;
+    const checked =
+      request.action === ui.draft.action &&
+      request.peer === ui.draft.peer &&
+      request.controller === ui.draft.controller;
     const input = h("input", {
       type: "radio",
       name: "action",
