@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use minikafka_metadata::Image;
+use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::{PartitionIndex, TopicPartition};
 use minikafka_node::{DescriptorCache, IoOperation, spawn_named};
 use minikafka_storage::{Disk, OpenMode};
@@ -117,8 +117,7 @@ impl DiskWatchdog {
         let mut replicas = BTreeMap::new();
         if is_whole_disk || self.replicas.is_metadata_blocked() {
             for (at, state) in image.partitions().filter(|(_, it)| it.replicas.contains(&self.settings.id)) {
-                let applied = self.replicas.get(at).and_then(|hosted| hosted.summary().leader);
-                if is_whole_disk || applied.map(|(_, epoch)| epoch) != Some(state.leader_epoch) {
+                if is_whole_disk || self.has_missed_change(image, at, state) {
                     replicas.insert(at, oldest.clone());
                 }
             }
@@ -127,6 +126,14 @@ impl DiskWatchdog {
             replicas.extend(self.partition_of(image, &operation.path).map(|at| (at, operation.clone())));
         }
         Hangs { oldest: Some(oldest.clone()), is_whole_disk, replicas }
+    }
+
+    /// A follower can do without a change of the ISR, but its leader cannot.
+    fn has_missed_change(&self, image: &Image, at: TopicPartition, state: &PartitionState) -> bool {
+        let Some((status, _)) = self.replicas.get(at).map(|hosted| hosted.status(image)) else { return true };
+        status.leader_epoch < Some(state.leader_epoch)
+            || (state.leader == Some(self.settings.id)
+                && status.partition_epoch < Some(state.partition_epoch))
     }
 
     fn apply(&self, image: &Image, mut hangs: Hangs) {
@@ -140,6 +147,9 @@ impl DiskWatchdog {
             let leads = image.partition(*at).is_some_and(|it| it.leader == Some(self.settings.id));
             self.replicas.suspend(*at, leads);
         }
+        // This comes before the event, whose log may be on the same disk.
+        let hangs = Arc::new(hangs);
+        self.replicas.hangs.store(Arc::clone(&hangs));
         let replicas = hangs.replicas.len();
         let new = hangs.replicas.iter().find(|(at, _)| !before.replicas.contains_key(at)).map(|(_, it)| it);
         if let Some(operation) = new.or(hangs.oldest.as_ref().filter(|_| before.oldest.is_none())) {
@@ -147,7 +157,6 @@ impl DiskWatchdog {
         } else if before.oldest.is_some() && hangs.oldest.is_none() {
             self.replicas.diagnostics.emit(NodeEvent::DiskRecovered);
         }
-        self.replicas.hangs.store(Arc::new(hangs));
     }
 
     /// Writes a new file, to tell a hung disk from a hung file. Otherwise a producer would find the partitions of

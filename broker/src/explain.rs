@@ -257,7 +257,7 @@ impl Explainer {
             .try_lock()
             .and_then(|it| it.replica.log().map(|log| (log.reader(), refusal(log.producers(), query))));
         let (reader, producer_refused) = log.unzip();
-        let reader = reader.filter(|_| !hosted.is_stalled());
+        let reader = reader.filter(|_| !hosted.is_stalled() && hosted.slow_time(IoKind::Read).is_none());
         let failed_write =
             status.no_room.clone().filter(|_| !status.takes_writes || self.logs.shortage().is_some());
         let isr_change = status

@@ -1,6 +1,7 @@
 """A file whose system calls are slow or never return delays only its own partition."""
 
 import contextlib
+import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
@@ -110,6 +111,19 @@ def test_a_stalled_append_delays_nothing_else(patient, broker):
         assert not any(it.done() for it in waiting)
     assert [it.result() for it in waiting] == [0, 0, 0]
     assert c.partition("hung")["epoch"] == 0
+
+
+def test_expensive_writes_to_a_stalled_file_leave_workers_for_others(patient):
+    def write_compressed(topic):
+        config = {"compression_type": "lz4", "message_max_bytes": 16 << 20}
+        return produce_all(c.bootstrap, topic, [bytes(8 << 20)], **config)[0][1]
+
+    c, count = patient, max(os.cpu_count(), 4) + 1
+    with ThreadPoolExecutor(count) as pool, hang(c, 1) as trace:
+        waiting = [pool.submit(write_compressed, "hung") for _ in range(count)]
+        await_call(trace)
+        assert [write_compressed("other") for _ in range(3)] == [None] * 3
+    assert [it.result() for it in waiting] == [None] * count
 
 
 def test_a_stalled_read_delays_neither_consumers_nor_followers_of_other_topics(patient):

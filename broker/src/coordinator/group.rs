@@ -144,14 +144,11 @@ impl GroupCoordinator {
             return CoordinatorStatus { partition: None, state, group: None };
         };
         let now = self.runtime.clock.mono();
-        CoordinatorStatus {
-            partition: Some(at.partition),
-            state: self
-                .runtime
-                .inspect(at, |shard| shard.state(now))
-                .unwrap_or(CoordinatorState::NotCoordinator),
-            group: self.read(group_id, |groups| groups.status(group_id, now)).ok().flatten(),
-        }
+        let status = self.runtime.try_inspect(at, |shard| {
+            (shard.state(now), shard.machine().ok().and_then(|groups| groups.status(group_id, now)))
+        });
+        let (state, group) = status.unwrap_or((CoordinatorState::NotCoordinator, None));
+        CoordinatorStatus { partition: Some(at.partition), state, group }
     }
 
     pub(crate) fn scrape(&self, scrape: &mut Scrape) {

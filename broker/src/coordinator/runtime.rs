@@ -85,8 +85,18 @@ where
         if hosted.is_hung() { Err(ErrorCode::NotCoordinator) } else { Ok(hosted) }
     }
 
-    /// Reads a shard. One that waits for the disk counts as loading, so that the client tries again.
     pub(super) fn inspect<T>(
+        &self,
+        at: TopicPartition,
+        read: impl FnOnce(&LocalShard<S>) -> T,
+    ) -> Result<T, ErrorCode> {
+        let slot = self.slot(at)?;
+        let shard = self.hosted(at)?.lock_unless_hung(&slot.shard).ok_or(ErrorCode::NotCoordinator)?;
+        Ok(read(&shard))
+    }
+
+    /// A shard that waits for the disk counts as loading, so that a client tries again.
+    pub(super) fn try_inspect<T>(
         &self,
         at: TopicPartition,
         read: impl FnOnce(&LocalShard<S>) -> T,
@@ -165,7 +175,7 @@ where
 
     /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
     pub(super) fn read_all(&self, mut visit: impl FnMut(&S)) -> Vec<ErrorCode> {
-        let mut read = |at| self.inspect(at, |shard| shard.machine().map(&mut visit))?;
+        let mut read = |at| self.try_inspect(at, |shard| shard.machine().map(&mut visit))?;
         self.led().into_iter().map(|at| read(at).err().unwrap_or(ErrorCode::None)).collect()
     }
 

@@ -246,8 +246,11 @@ async fn start<B: RequestHandler>(
         None => handler.begin(client, frame)?.into_reply(&client.offload)?,
         Some(work) => {
             let offload = client.offload.clone();
-            let (offloaded, _permit) = offload.start(work).await;
-            handler.begin(client, frame)?.into_reply(&offload)?.holding(offloaded)
+            let (offloaded, permit) = offload.start(work).await;
+            let begun = handler.begin(client, frame)?;
+            // An append may wait for the disk.
+            drop(permit);
+            begun.into_reply(&offload)?.holding(offloaded)
         }
     };
     while let Reply::Deferred(rest) = reply {

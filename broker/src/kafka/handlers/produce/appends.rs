@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use minikafka_model::batch::{CheckRules, CompressionType};
 use minikafka_model::{ErrorCode, TopicPartition, WallMs};
 use minikafka_replication::Acks;
+use tokio::sync::SemaphorePermit;
 
 use super::response::ResponseBuilder;
 use super::slot::{Slot, State};
@@ -97,7 +98,7 @@ impl Appends {
 
     /// Appends what is cheap and need not wait, and defers the rest.
     pub(crate) fn start(mut self, offload: &Offload) -> Result<Reply, CloseReason> {
-        let Err(mut pause) = self.append_for_one_slice(true) else { return self.finish() };
+        let Err(mut pause) = self.append_for_one_slice(None) else { return self.finish() };
         let offload = offload.clone();
         Ok(Reply::Deferred(Box::pin(async move {
             loop {
@@ -110,8 +111,8 @@ impl Appends {
                     return self.start(&offload);
                 }
                 // Other connections get their turn between two batches.
-                let (offloaded, _permit) = offload.start(Work::Codec).await;
-                match self.append_for_one_slice(false) {
+                let (offloaded, permit) = offload.start(Work::Codec).await;
+                match self.append_for_one_slice(Some(permit)) {
                     Ok(()) => return Ok(self.finish()?.holding(offloaded)),
                     Err(next) => pause = next,
                 }
@@ -129,7 +130,8 @@ impl Appends {
         self.deferred = self.next;
     }
 
-    fn append_for_one_slice(&mut self, inline: bool) -> Result<(), Pause> {
+    /// A worker's permit allows one expensive batch.
+    fn append_for_one_slice(&mut self, mut permit: Option<SemaphorePermit<'_>>) -> Result<(), Pause> {
         let mut started = None;
         while let Some(slot) = self.slots.get(self.next) {
             if let (State::Payload(_) | State::Held(_), Some(at)) = (&slot.state, slot.at) {
@@ -137,7 +139,7 @@ impl Appends {
                 if now >= *started.get_or_insert(now) + TIME_SLICE {
                     return Err(Pause::Busy);
                 }
-                self.slots[self.next].state = self.append_next(at, inline)?;
+                self.slots[self.next].state = self.append_next(at, permit.take())?;
                 if let State::Held(_) = self.slots[self.next].state {
                     return Err(Pause::Held(at));
                 }
@@ -148,7 +150,11 @@ impl Appends {
     }
 
     /// Returns the new state of the next slot. After a pause the slot is unchanged.
-    fn append_next(&mut self, at: TopicPartition, inline: bool) -> Result<State, Pause> {
+    fn append_next(
+        &mut self,
+        at: TopicPartition,
+        permit: Option<SemaphorePermit<'_>>,
+    ) -> Result<State, Pause> {
         const NOT_HOSTED: State = State::Ended(WriteOutcome::NotHosted);
         let slot = &mut self.slots[self.next];
         let handler = &self.builder.handler;
@@ -160,7 +166,7 @@ impl Appends {
         let write = if let State::Payload(records) = &mut slot.state {
             let rules = hosted.settings().rules;
             let now = handler.clock.wall();
-            let validated = if inline {
+            let validated = if permit.is_none() {
                 Ok(self.budget.check_inline(records, &rules, now).ok_or(Pause::Busy)?)
             } else {
                 self.budget.check(std::mem::take(records), &rules, now)
@@ -178,6 +184,8 @@ impl Appends {
                 decided => return Ok(decided),
             }
         };
+        // Writes that wait for one slow file must not occupy all workers.
+        drop(permit);
         Ok(handler.replicas.write_verified(&hosted, write, slot.guard).into())
     }
 

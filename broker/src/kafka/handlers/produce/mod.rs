@@ -90,8 +90,9 @@ pub(crate) fn handle(
         if is_small {
             return begin(request, responder, &client, access.as_ref(), &handler).into_reply(&client.offload);
         }
-        let (offloaded, _permit) = client.offload.start(Work::Request).await;
+        let (offloaded, permit) = client.offload.start(Work::Request).await;
         let begun = begin(request, responder, &client, access.as_ref(), &handler);
+        drop(permit);
         Ok(begun.into_reply(&client.offload)?.holding(offloaded))
     })))
 }
