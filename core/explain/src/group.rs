@@ -77,6 +77,12 @@ pub fn diagnose_group(
         .iter()
         .find(|diagnostics| view.partition.is_none_or(|it| it.leader == Some(diagnostics.broker)));
     let (cause, state) = match coordinator {
+        // It cannot read its groups during a slow append.
+        Some(it)
+            if it.status.state == CoordinatorState::NotCoordinator && view.slow_leader_disk().is_some() =>
+        {
+            (Cause::LeaderDiskSlow, "has a coordinator that waits for its disk.".to_owned())
+        }
         Some(diagnostics) => coordinator_state(diagnostics, &view),
         None => (Cause::BrokerSilent, "has no coordinator that responds.".to_owned()),
     };
