@@ -6,6 +6,7 @@
 mod admin;
 pub mod channel;
 mod convert_acl;
+mod convert_history;
 mod convert_replica;
 mod deprecated;
 mod diagnostics;

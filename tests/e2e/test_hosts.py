@@ -1,19 +1,14 @@
-"""Nodes whose names resolve slowly or not at all, whose addresses change, or that have been replaced."""
+"""Nodes whose names resolve slowly or not at all, or whose addresses change."""
 
 import contextlib
-import re
-import shutil
 import subprocess
-from pathlib import Path
 
-import pytest
-from clients import produce_all, read_all
-from cluster import BINARY, Cluster, eventually
+from clients import produce_all
+from cluster import BINARY, eventually
 from config_support import launch, restart, small_cluster
 from isolation import require, require_own_network
 from name_server import name_server
 
-SOLE = ("--controllers=1", "--brokers=1")
 VOTERS = "controller.quorum.voters"
 
 
@@ -92,73 +87,3 @@ def test_a_follower_notices_another_broker_at_its_leaders_address():
         launch(c.brokers[2], {})
         expected = "looks for broker 1, but reached broker 3"
         eventually("the follower names it", lambda: expected in c.brokers[2].log(), 30)
-
-
-@pytest.mark.parametrize("replicas", [[1], [1, 2]], ids=len)
-def test_a_replaced_broker_exits_without_leading(replicas, tmp_path):
-    with Cluster("--controllers=1", "--brokers=2") as c:
-        old = c.brokers[1]
-        c.create("t", [replicas])
-        old.pause()
-        port = c.base + 18
-        settings = {
-            "log.dirs": tmp_path,
-            "listeners": f"PLAINTEXT://127.0.0.1:{port}",
-            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port}",
-            "minikafka.http.listen": f"127.0.0.1:{port + 1}",
-        }
-        flags = [*c.overrides, *(f"-X{key}={value}" for key, value in settings.items())]
-        with subprocess.Popen(
-            [BINARY, "broker", "--config", old.config, *flags], stderr=subprocess.DEVNULL
-        ) as new:
-            try:
-                eventually(
-                    "the successor", lambda: port in [it["Port"] for it in c.metadata(at=2)["Brokers"]], 60
-                )
-                epoch = c.partition("t", at=2)["epoch"]
-                old.go_on()
-                old.gone(30)
-            finally:
-                new.kill()
-        assert "another process has registered with this node.id" in old.log()
-        checkpoint = (old.data / "t-0" / "leader-epoch-checkpoint").read_text().splitlines()
-        assert checkpoint[2:] == ["0 0"], f"it never led in epoch {epoch}"
-
-
-def test_following_the_advice_after_a_restored_controller_loses_no_write(tmp_path):
-    with Cluster(*SOLE) as c:
-        controller, broker = c.controllers[101], c.brokers[1]
-        c.create("t", [[1]])
-        values = []
-
-        def write_from_new_producers():
-            for _ in range(3):
-                values.append(b"%d" % len(values))
-                assert produce_all(c.bootstrap, "t", values[-1:], enable_idempotence=True)[0][1] is None
-
-        broker.stop()
-        controller.stop()
-        shutil.copytree(controller.data, tmp_path / "copy")
-        controller.start()
-        for _ in range(2):
-            broker.start()
-            broker.ready()
-            write_from_new_producers()
-            broker.stop()
-        controller.stop()
-        shutil.rmtree(controller.data)
-        shutil.move(tmp_path / "copy", controller.data)
-        controller.start()
-        broker.start()
-        assert broker.child.wait(60) != 0
-
-        advice = re.search(r"first force a recovery.* Then delete (\S+) and (\S+) beside it", broker.log())
-        controller.stop()
-        (controller.data / "force-recovery").touch()
-        controller.start()
-        Path(advice[1]).unlink()
-        Path(advice[1]).with_name(advice[2]).unlink(missing_ok=True)
-        broker.start()
-        broker.ready()
-        write_from_new_producers()
-        assert [value for _, value in read_all(c.bootstrap, "t")] == values

@@ -65,6 +65,7 @@ pub(crate) struct LifecycleManager {
     pub(super) is_waiting: watch::Sender<bool>,
     unfenced: watch::Sender<bool>,
     end: watch::Sender<Option<LifecycleEnd>>,
+    broken: watch::Sender<Option<String>>,
 }
 
 /// Where the lifecycle manager publishes its state.
@@ -72,6 +73,7 @@ pub(crate) struct LifecycleOutputs {
     pub(crate) epoch: Arc<BrokerEpochCell>,
     pub(crate) unfenced: watch::Sender<bool>,
     pub(crate) end: watch::Sender<Option<LifecycleEnd>>,
+    pub(crate) broken: watch::Sender<Option<String>>,
 }
 
 impl LifecycleManager {
@@ -84,7 +86,7 @@ impl LifecycleManager {
         replicas: Arc<ReplicaManager>,
         outputs: LifecycleOutputs,
     ) -> Rc<LifecycleManager> {
-        let LifecycleOutputs { epoch, unfenced, end } = outputs;
+        let LifecycleOutputs { epoch, unfenced, end, broken } = outputs;
         let config = LifecycleConfig {
             heartbeat_interval: settings.heartbeat_interval,
             session_timeout: settings.session_timeout,
@@ -107,6 +109,7 @@ impl LifecycleManager {
             is_waiting: watch::Sender::new(false),
             unfenced,
             end,
+            broken,
         })
     }
 
@@ -129,6 +132,14 @@ impl LifecycleManager {
     /// The epoch of this process's registration, once the controller has responded.
     pub(crate) fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.epoch.get()
+    }
+
+    /// Makes the broker exit.
+    pub(crate) fn fail(&self, why: String) {
+        if self.broken.borrow().is_none() {
+            tracing::error!("{why}");
+            self.broken.send_replace(Some(why));
+        }
     }
 
     /// Applies an input and reschedules the timer.
@@ -213,6 +224,7 @@ impl LifecycleManager {
             rack: it.rack.clone(),
             log_dirs: vec![it.directory.0.to_bytes().to_vec().into()],
             previous_broker_epoch: it.previous_epoch.map(|epoch| epoch.0),
+            history: self.replicas.logs.history().map(Into::into),
             timeout_ms: i64::try_from(within.as_millis()).unwrap_or(i64::MAX),
         };
         let call =
@@ -227,6 +239,12 @@ impl LifecycleManager {
                         self.me
                     );
                     self.epoch.set_refused(Some(message));
+                    if code == ErrorCode::OffsetOutOfRange
+                        && self.broker_epoch().is_none()
+                        && let Err(error) = self.replicas.logs.history_refused()
+                    {
+                        self.fail(error.to_string());
+                    }
                     Err(Some(code))
                 }
             },

@@ -57,7 +57,7 @@ pub(crate) struct ControllerLink {
     pub(crate) unfenced: watch::Receiver<bool>,
     /// Set when the lifecycle ends.
     pub(crate) end: watch::Receiver<Option<LifecycleEnd>>,
-    /// Set when the metadata loader fails.
+    /// Set when the metadata cannot be loaded or another process has taken over.
     pub(crate) broken: watch::Receiver<Option<String>>,
     thread: JoinHandle<()>,
 }
@@ -122,7 +122,7 @@ async fn run(
         clock,
         Arc::clone(&diagnostics),
         Arc::clone(&replicas),
-        LifecycleOutputs { epoch: Arc::clone(&epoch), unfenced, end },
+        LifecycleOutputs { epoch: Arc::clone(&epoch), unfenced, end, broken },
     );
     spawn_local({
         let lifecycle = std::rc::Rc::clone(&lifecycle);
@@ -158,13 +158,14 @@ async fn run(
         caught_up,
     );
     spawn_local(loader.confirmations());
-    let loader = spawn_local(async move {
-        let why = match loader.follow().await {
-            LoadError::Replaced(replaced) => replaced.to_string(),
-            error => format!("cannot load the cluster metadata: {error}"),
-        };
-        tracing::error!("{why}");
-        broken.send_replace(Some(why));
+    let loader = spawn_local({
+        let lifecycle = std::rc::Rc::clone(&lifecycle);
+        async move {
+            lifecycle.fail(match loader.follow().await {
+                LoadError::Replaced(replaced) => replaced.to_string(),
+                error => format!("cannot load the cluster metadata: {error}"),
+            });
+        }
     });
     while let Some(command) = commands.recv().await {
         match command {

@@ -77,7 +77,7 @@ pub(crate) enum LoadError {
     #[error(
         "the cluster metadata went backwards or diverged: this broker has applied it up to offset {applied}, \
          but {evidence}. The broker applied none of it and deleted nothing. Restore the controllers' \
-         latest metadata, or see \"lost quorum\" in docs/operations.md"
+         latest metadata, or see \"older metadata\" in docs/operations.md"
     )]
     Diverged { applied: MetadataOffset, evidence: String },
 }
@@ -329,7 +329,7 @@ impl MetadataLoader {
 
     async fn apply_to_replicas(&mut self, delta: Option<Delta>) -> Result<(), MetadataWentBack> {
         let image = self.lifecycle.broker_epoch().and_then(|epoch| RegisteredImage::new(&self.image, epoch));
-        let image = image.expect("the broker has seen its registration");
+        let image = image.expect("the broker has seen its registration").with_checksum(self.last_checksum);
         self.updater.apply(image, delta).await
     }
 

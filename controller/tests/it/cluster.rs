@@ -190,6 +190,7 @@ pub(crate) fn registration(node: i32, incarnation: u8) -> wire::RegisterBrokerRe
         rack: None,
         log_dirs: vec![vec![node as u8; 16].into()],
         previous_broker_epoch: None,
+        history: None,
         timeout_ms: TIMEOUT_MS,
     }
 }

@@ -123,7 +123,7 @@ impl Control {
 }
 
 /// Whether the cluster has no metadata yet.
-fn is_new(image: &Image) -> bool {
+pub(crate) fn is_new(image: &Image) -> bool {
     image.feature(METADATA_VERSION) == 0
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::quota::QuotaValue;
-use minikafka_metadata::{ConfigResource, Listener};
+use minikafka_metadata::{BrokerHistory, ConfigResource, Listener};
 use minikafka_model::acl::RawAcl;
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
@@ -88,6 +88,8 @@ pub struct RegisterBroker {
     pub log_dirs: Vec<DirectoryId>,
     /// The epoch noted at its last clean shutdown; none after an unclean one.
     pub previous_epoch: Option<BrokerEpoch>,
+    /// `None` from a new directory and from release 0.2.0.
+    pub history: Option<BrokerHistory>,
     /// The highest level of `minikafka.version` that it supports.
     pub max_level: u16,
 }

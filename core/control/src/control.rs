@@ -6,11 +6,13 @@ use minikafka_metadata::quota::Buckets;
 use minikafka_metadata::{Image, Position, Record};
 use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, ErrorCode, Mono, seeded_bug};
 
+use crate::background::is_new;
 use crate::command::{BrokerIdentity, Command};
 use crate::config::ControlConfig;
 use crate::draft::{DecisionContext, Draft};
 use crate::event::ControlEvent;
 use crate::node_levels::{NodeLevels, VoterLevels};
+use crate::producer_ids::first_id_by_clock;
 use crate::response::{Refusal, Response};
 use crate::seeded::SeededBug;
 use crate::session::Sessions;
@@ -47,6 +49,8 @@ pub(crate) struct Active {
     /// Committed metadata and what was decided on top of it.
     pub(crate) image: Image,
     pub(crate) sessions: Sessions,
+    /// Whether this controller has been active since the cluster began, and so has lost nothing.
+    is_founder: bool,
     snapshot_size: SnapshotSize,
     /// The usage of `controller_mutation_rate`. A new active controller starts without any.
     mutations: Buckets,
@@ -71,6 +75,7 @@ impl Control {
         seeded_bug!(self.config.faults, NoFreshSessions => let sessions = Sessions::default());
         self.active = Some(Active {
             sessions,
+            is_founder: is_new(&image),
             image,
             snapshot_size: SnapshotSize::default(),
             mutations: Buckets::new(self.config.mutation_burst),
@@ -165,7 +170,11 @@ impl Control {
 
 impl Active {
     pub(crate) fn draft<'a>(&self, config: &'a ControlConfig, at: &DecisionContext) -> Draft<'a> {
-        Draft::new(config, at, self.image.clone(), self.sessions.unable_to_append())
+        let mut draft = Draft::new(config, at, self.image.clone(), self.sessions.unable_to_append());
+        if !self.is_founder {
+            draft.min_producer_id = first_id_by_clock(at.now.wall);
+        }
+        draft
     }
 
     /// Applies a draft to the speculative image.

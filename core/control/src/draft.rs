@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource, Image, PartitionChange, PartitionState, Position, Record};
-use minikafka_model::{BrokerId, DirectoryId, Mono, Now, TopicId, TopicPartition};
+use minikafka_model::{BrokerId, DirectoryId, Mono, Now, ProducerId, TopicId, TopicPartition};
 
 use crate::command::Overrides;
 use crate::config::ControlConfig;
@@ -42,6 +42,8 @@ pub(crate) struct Draft<'a> {
     /// Brokers that are elected only if no other is equally eligible.
     pub(crate) avoided_leaders: BTreeSet<BrokerId>,
     pub(crate) mutation_quota: Option<MutationQuota>,
+    /// Lower ids may have been allocated in metadata that was lost.
+    pub(crate) min_producer_id: ProducerId,
 }
 
 /// Exceptions to the rule that active brokers may lead.
@@ -69,6 +71,7 @@ impl<'a> Draft<'a> {
             rng: SeededRng::new(at.seed),
             avoided_leaders,
             mutation_quota: None,
+            min_producer_id: ProducerId(0),
         }
     }
 

@@ -28,6 +28,7 @@ mod heartbeat;
 mod hung_replicas;
 mod isr_edit;
 mod key_rules;
+mod lost_metadata;
 mod mutation_quota;
 mod node_levels;
 mod placement;

@@ -1,7 +1,7 @@
 //! Allocates blocks of producer ids to brokers (KIP-730).
 
 use minikafka_metadata::Record;
-use minikafka_model::{ErrorCode, ProducerId};
+use minikafka_model::{ErrorCode, ProducerId, WallMs};
 
 use crate::command::BrokerIdentity;
 use crate::draft::Draft;
@@ -11,12 +11,21 @@ use crate::response::{Refusal, Response};
 /// How many ids a broker gets at once.
 pub const PRODUCER_ID_BLOCK: u32 = 1000;
 
+/// 2025-01-01. At one block for each millisecond since then, ids stay exact in JSON for centuries.
+const CLOCK_ORIGIN: WallMs = WallMs(1_735_689_600_000);
+
+/// The lowest id for a controller that has taken the metadata over. It may be running on an old copy, and all
+/// brokers that could tell may be down. The clock is then the only thing that has not gone back.
+pub(crate) fn first_id_by_clock(now: WallMs) -> ProducerId {
+    ProducerId(now.0.saturating_sub(CLOCK_ORIGIN.0).saturating_mul(PRODUCER_ID_BLOCK.into()))
+}
+
 impl Draft<'_> {
     pub(crate) fn allocate_producer_ids(&mut self, from: BrokerIdentity) -> Response {
         if let Err(refusal) = self.check_identity(from) {
             return Response::Refused(refusal);
         }
-        let first = self.image.next_producer_id();
+        let first = self.image.next_producer_id().max(self.min_producer_id);
         let Some(next) = first.0.checked_add(i64::from(PRODUCER_ID_BLOCK)) else {
             return Response::Refused(Refusal::new(
                 ErrorCode::UnknownServerError,

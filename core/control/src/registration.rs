@@ -24,7 +24,7 @@ impl Draft<'_> {
         // A broker that was killed and rolled back must wait for the session of its newer predecessor to
         // expire. It counts as old from its first attempt.
         sessions.cap_level(it.broker, it.max_level);
-        if let Err(refusal) = self.check_registration(sessions, &it) {
+        if let Err(refusal) = self.check_registration(sessions, &it).and_then(|()| self.check_history(&it)) {
             self.emit(ControlEvent::RegistrationRefused {
                 broker: it.broker,
                 code: refusal.code.code(),

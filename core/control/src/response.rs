@@ -89,6 +89,8 @@ pub enum Response {
 /// The periodic task that produced a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Background {
+    /// An empty entry took an offset that lost metadata had used.
+    BrokerEpochSkipped,
     /// Wrote the feature levels of a new cluster.
     NewCluster,
     /// Fenced a broker whose session had ended.

@@ -8,8 +8,10 @@
 //! and compaction also need a current metadata lease, and repair needs proof that the replica cannot be
 //! elected.
 
+mod checked_line;
 mod config;
 mod event;
+mod history_file;
 mod manager;
 mod metadata;
 mod metadata_checkpoint;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use minikafka_metadata::{ConfigResource, Image, PartitionState};
+use minikafka_metadata::{ConfigResource, Image, PartitionState, UsedIds};
 use minikafka_model::config::Dynamic;
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono};
 
@@ -11,13 +11,28 @@ use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono};
 pub struct RegisteredImage {
     image: Image,
     epoch: BrokerEpoch,
+    checksum: Option<u32>,
 }
 
 impl RegisteredImage {
     /// Returns `None` if `image` is older than the registration that was given `epoch`. A broker epoch is the
     /// offset of its registration.
     pub fn new(image: &Image, epoch: BrokerEpoch) -> Option<RegisteredImage> {
-        (image.offset()?.0 >= epoch.0).then(|| RegisteredImage { image: image.clone(), epoch })
+        (image.offset()?.0 >= epoch.0).then(|| RegisteredImage {
+            image: image.clone(),
+            epoch,
+            checksum: None,
+        })
+    }
+
+    /// Adds the CRC-32 of the last entry's records, which is unknown after a snapshot.
+    #[must_use]
+    pub fn with_checksum(self, checksum: Option<u32>) -> RegisteredImage {
+        RegisteredImage { checksum, ..self }
+    }
+
+    pub(crate) fn used_ids(&self) -> Option<UsedIds> {
+        UsedIds::of(&self.image, self.checksum, self.epoch)
     }
 
     pub(crate) fn dynamic_configs(&self, broker: BrokerId) -> Dynamic<'_> {

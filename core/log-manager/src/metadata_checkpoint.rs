@@ -1,28 +1,32 @@
 //! Remembers how much metadata the broker has applied, so that it notices controllers that lost some.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use minikafka_metadata::{ConfigResource, Image};
-use minikafka_model::{BrokerEpoch, MetadataOffset};
-use minikafka_storage::{Disk, DiskOp, FileWrite, LogError, OpenMode};
+use minikafka_metadata::{BrokerHistory, ConfigResource, Image, MetadataLoss, Position, UsedIds};
+use minikafka_model::{BrokerEpoch, MetadataOffset, PartitionEpoch, ProducerId, Term};
+use minikafka_storage::{Disk, FileWrite, LogError, OpenMode};
+
+use crate::checked_line;
+use crate::history_file::HistoryFile;
 
 /// The name of the file in the log directory.
 pub const METADATA_CHECKPOINT: &str = "minikafka-metadata-checkpoint";
-const MAX_BYTES: usize = 64;
+/// No entry has this term.
+const UNKNOWN_TERM: Term = Term(-1);
 
 /// The controllers have lost metadata that this broker applied before it restarted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the metadata went backwards: this broker had applied offset {applied}, but the controllers have lost that \
-     history (they registered it at offset {registered}). No log was changed. Restore the controllers' latest \
-     data. To accept the loss instead, first force a recovery of the controllers (\"lost quorum\" in \
-     docs/operations.md): without it, producer ids are used again and acknowledged writes are dropped. Then delete \
-     {} and .kafka_cleanshutdown beside it. Logs of unknown topics are then renamed to *-stray",
+     history. No log was changed. Restore the controllers' latest data. Or accept the loss: delete {} on each \
+     broker that says so, and start them together. That can lose records: logs of unknown topics are renamed to \
+     *-stray, older retention settings apply, and a replica that was out of sync may lead. Controllers of release \
+     0.2.0 need a forced recovery first (\"older metadata\" in docs/operations.md)",
     path.display()
 )]
 pub struct MetadataWentBack {
     applied: MetadataOffset,
-    registered: BrokerEpoch,
     path: PathBuf,
 }
 
@@ -38,6 +42,9 @@ struct Applied {
 pub(crate) struct MetadataCheckpoint {
     path: PathBuf,
     applied: Option<Applied>,
+    /// The operator accepts a loss by deleting the file.
+    is_deleted: bool,
+    history: HistoryFile,
 }
 
 /// A checksum of what decides whether a broker keeps records: the assignments and the dynamic configuration.
@@ -61,14 +68,50 @@ impl MetadataCheckpoint {
     /// A missing or damaged file gives way to the epoch of the last clean shutdown, which is a lower bound.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, previous: Option<BrokerEpoch>) -> Result<Self, LogError> {
         let path = dir.join(METADATA_CHECKPOINT);
-        let found = match disk.open(&path, OpenMode::Read).and_then(|file| file.read_bytes_at(0, MAX_BYTES)) {
-            Ok(bytes) => decode(&bytes),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-            Err(source) => return Err(LogError::Io { op: DiskOp::Read, path, source }),
-        };
+        let found = checked_line::read(disk, &path)?.and_then(|line| decode(&line));
         let bound =
             previous.map(|it| Applied { offset: MetadataOffset(it.0), fingerprint: 0, suspect: false });
-        Ok(MetadataCheckpoint { path, applied: found.or(bound) })
+        let is_deleted = disk.open(&path, OpenMode::Read).is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        Ok(MetadataCheckpoint {
+            path,
+            applied: found.or(bound),
+            is_deleted,
+            history: HistoryFile::read(disk, dir)?,
+        })
+    }
+
+    /// What to register with. Until a loss is accepted the controllers judge again, since they may have been
+    /// given their latest data.
+    pub(crate) fn history(&self) -> Option<BrokerHistory> {
+        let loss = if self.accepts_loss() { MetadataLoss::Accepted } else { MetadataLoss::Unknown };
+        let used = self.history.get()?.used;
+        // The controllers would take an unknown term for another entry.
+        (used.applied.term != UNKNOWN_TERM || self.accepts_loss()).then_some(BrokerHistory { used, loss })
+    }
+
+    pub(crate) fn accepts_loss(&self) -> bool {
+        self.history.get().is_some_and(|it| match it.loss {
+            MetadataLoss::Unknown => false,
+            MetadataLoss::Found => self.is_deleted,
+            MetadataLoss::Accepted => true,
+        })
+    }
+
+    /// Records that the controllers lack applied metadata, and returns the error with which the broker exits
+    /// unless the operator has accepted that.
+    pub(crate) fn found_loss(&mut self, disk: &dyn Disk) -> MetadataWentBack {
+        let offset = self.applied.map_or(MetadataOffset::ZERO, |it| it.offset);
+        let used = self.history.get().map_or_else(|| only_offset(offset), |it| it.used);
+        // If these cannot be written, the broker exits and the next start finds the loss again.
+        let _ = self.history.save(disk, BrokerHistory { used, loss: MetadataLoss::Found });
+        if let Some(applied) = self.applied.filter(|_| !self.is_deleted) {
+            let _ = self.write(disk, Applied { suspect: true, ..applied });
+        }
+        MetadataWentBack { applied: used.applied.offset.max(offset), path: self.path.clone() }
+    }
+
+    pub(crate) fn save_history(&mut self, disk: &dyn Disk, history: BrokerHistory) -> Result<(), LogError> {
+        self.history.save(disk, history)
     }
 
     /// Whether nothing shows that metadata was ever applied to this directory.
@@ -84,13 +127,14 @@ impl MetadataCheckpoint {
         registered: BrokerEpoch,
         fingerprint: u32,
     ) -> Result<(), MetadataWentBack> {
+        if self.is_deleted && self.accepts_loss() {
+            self.applied = None;
+        }
         let Some(applied) = self.applied else { return Ok(()) };
         if registered.0 > applied.offset.0 && (!applied.suspect || applied.fingerprint == fingerprint) {
             return Ok(());
         }
-        // The broker exits whether or not this can be written.
-        let _ = self.write(disk, Applied { suspect: true, ..applied });
-        Err(MetadataWentBack { applied: applied.offset, registered, path: self.path.clone() })
+        Err(self.found_loss(disk))
     }
 
     pub(crate) fn save(
@@ -108,23 +152,33 @@ impl MetadataCheckpoint {
     fn write(&mut self, disk: &dyn Disk, applied: Applied) -> Result<(), LogError> {
         FileWrite { path: self.path.clone(), bytes: encode(applied) }.run(disk)?;
         self.applied = Some(applied);
+        self.is_deleted = false;
         Ok(())
     }
 }
 
-fn encode(Applied { offset, fingerprint, suspect }: Applied) -> Vec<u8> {
-    let body = format!("0\n{offset} {fingerprint} {suspect}\n");
-    format!("{body}{:08x}\n", crc32fast::hash(body.as_bytes())).into_bytes()
+/// All that a directory of release 0.2.0 knows. The controllers' margins cover the rest.
+fn only_offset(offset: MetadataOffset) -> UsedIds {
+    UsedIds {
+        applied: Position { offset, term: UNKNOWN_TERM },
+        checksum: None,
+        broker_epoch: BrokerEpoch(0),
+        partition_epoch: PartitionEpoch::ZERO,
+        next_producer_id: ProducerId(0),
+    }
 }
 
-fn decode(bytes: &[u8]) -> Option<Applied> {
-    let mut fields = str::from_utf8(bytes).ok()?.lines().nth(1)?.split(' ');
-    let applied = Applied {
+fn encode(Applied { offset, fingerprint, suspect }: Applied) -> Vec<u8> {
+    checked_line::encode(&format!("{offset} {fingerprint} {suspect}"))
+}
+
+fn decode(line: &str) -> Option<Applied> {
+    let mut fields = line.split(' ');
+    Some(Applied {
         offset: MetadataOffset(fields.next()?.parse().ok()?),
         fingerprint: fields.next()?.parse().ok()?,
         suspect: fields.next()?.parse().ok()?,
-    };
-    (encode(applied) == bytes).then_some(applied)
+    })
 }
 
 #[cfg(test)]
@@ -146,14 +200,17 @@ mod tests {
     }
 
     #[test]
-    fn no_flipped_bit_goes_unnoticed() {
-        let applied = Applied { offset: MetadataOffset(1234), fingerprint: 7, suspect: false };
-        let bytes = encode(applied);
-        assert_eq!(decode(&bytes), Some(applied));
-        for bit in 0..bytes.len() * 8 {
-            let mut flipped = bytes.clone();
-            flipped[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode(&flipped), None);
-        }
+    fn only_deleting_the_file_accepts_a_loss() {
+        let (disk, dir) = (SimDisk::new(), Path::new("/data"));
+        disk.create_dir(dir).unwrap();
+        let restart = || MetadataCheckpoint::read(&disk, dir, Some(BrokerEpoch(30))).unwrap();
+        restart().save(&disk, MetadataOffset(40), || 7).unwrap();
+        let error = restart().check(&disk, BrokerEpoch(20), 7).unwrap_err();
+        assert_eq!(restart().history(), None);
+        disk.flip_bit(&error.path, 3, 0).unwrap();
+        assert!(!restart().accepts_loss());
+        disk.remove_file(&error.path).unwrap();
+        let history = restart().history().unwrap();
+        assert_eq!((history.used.applied.offset, history.loss), (MetadataOffset(40), MetadataLoss::Accepted));
     }
 }

@@ -7,6 +7,7 @@ use minikafka_storage::{
     Disk, DiskOp, EpochHistory, FileWrite, Log, LogConfig, LogError, OpenMode, Opening, Reach,
 };
 
+use crate::checked_line;
 use crate::store::{Store, io_error};
 
 const REPAIR_CHECKPOINT: &str = "minikafka-repair-checkpoint";
@@ -47,12 +48,11 @@ impl RepairCheckpoint {
         let RepairCheckpoint { start, recovery_point, high_watermark, end, damaged_at, .. } = self;
         let (topic, epoch) = (self.topic.0.0, self.source_epoch.map_or(-1, |epoch| epoch.0));
         let offsets = format!("{start} {recovery_point} {high_watermark} {end} {damaged_at}");
-        let body = format!("0\n{topic:032x} {offsets} {epoch} {}\n", self.needed_to_commit);
-        format!("{body}{:08x}\n", crc32fast::hash(body.as_bytes())).into_bytes()
+        checked_line::encode(&format!("{topic:032x} {offsets} {epoch} {}", self.needed_to_commit))
     }
 
     fn decode(bytes: &[u8]) -> Option<RepairCheckpoint> {
-        let mut fields = str::from_utf8(bytes).ok()?.lines().nth(1)?.split(' ');
+        let mut fields = checked_line::decode(bytes)?.split(' ');
         let topic = TopicId(Uuid(u128::from_str_radix(fields.next()?, 16).ok()?));
         let mut offset = || fields.next()?.parse().ok().map(Offset);
         let checkpoint = RepairCheckpoint {
@@ -65,7 +65,7 @@ impl RepairCheckpoint {
             source_epoch: Some(LeaderEpoch(fields.next()?.parse().ok()?)).filter(|epoch| epoch.0 >= 0),
             needed_to_commit: fields.next()?.parse().ok()?,
         };
-        (checkpoint.encode() == bytes).then_some(checkpoint)
+        Some(checkpoint)
     }
 }
 

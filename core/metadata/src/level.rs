@@ -9,6 +9,8 @@ use crate::image::Image;
 pub const MINIKAFKA_VERSION: &str = "minikafka.version";
 /// From this level on, an acknowledgement in a share group is stored as a change to the previous state.
 pub const SHARE_UPDATES_LEVEL: u16 = 1;
+/// From this level on, one partition change may skip epochs.
+const EPOCH_SKIPS_LEVEL: u16 = 1;
 /// The highest level that this release supports. It supports all lower ones too.
 pub const MAX_LEVEL: u16 = SHARE_UPDATES_LEVEL;
 
@@ -21,6 +23,11 @@ impl Image {
     /// Whether updates of share state may be written.
     pub fn share_updates_enabled(&self) -> bool {
         self.level() >= SHARE_UPDATES_LEVEL
+    }
+
+    /// Whether a partition change may skip epochs.
+    pub fn epoch_skips_enabled(&self) -> bool {
+        self.level() >= EPOCH_SKIPS_LEVEL
     }
 
     /// Checks that a node which supports the levels up to `max_level` may join the cluster.

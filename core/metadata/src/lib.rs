@@ -20,6 +20,7 @@ mod plan;
 pub mod quota;
 mod record;
 mod snapshot;
+mod used_ids;
 
 pub use authorizer::{Acls, Denial, Requester};
 pub use broker::{BrokerRegistration, Listener};
@@ -35,3 +36,4 @@ pub use record::{
     TRANSACTION_TOPIC, TRANSACTION_VERSION,
 };
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot, snapshot_len};
+pub use used_ids::{BrokerHistory, MetadataLoss, SKIPPED_EPOCHS, SKIPPED_PRODUCER_IDS, UsedIds};

@@ -6,6 +6,7 @@ use minikafka_model::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicP
 use serde::{Deserialize, Serialize};
 
 use crate::error::Violation;
+use crate::used_ids::SKIPPED_EPOCHS;
 
 /// The `LeaderRecoveryState` of a partition (KIP-704).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,7 +137,7 @@ fn distinct(ids: &[BrokerId]) -> Option<BTreeSet<BrokerId>> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionChange {
     pub at: TopicPartition,
-    /// The partition epoch after the change: one more than before.
+    /// The partition epoch after the change: one more than before, unless epochs are skipped.
     pub partition_epoch: PartitionEpoch,
     /// The leader epoch after the change: as before, or one more where `leader` is present or replicas are
     /// taken away.
@@ -184,18 +185,26 @@ impl PartitionChange {
         }
     }
 
+    /// Whether both epochs rise by the same large amount, as they do after a loss of metadata.
+    fn skips_epochs(&self, before: &PartitionState) -> bool {
+        let step = self.leader_epoch.0.saturating_sub(before.leader_epoch.0);
+        step >= SKIPPED_EPOCHS / 2
+            && before.partition_epoch.0.checked_add(step) == Some(self.partition_epoch.0)
+    }
+
     /// The state after the change.
     ///
     /// # Errors
     /// An epoch that does not follow from the state before, or a state that breaks a rule.
     pub fn onto(&self, before: &PartitionState) -> Result<PartitionState, Violation> {
-        if self.partition_epoch != before.partition_epoch.next() {
+        let skips = self.skips_epochs(before);
+        if !skips && self.partition_epoch != before.partition_epoch.next() {
             return Err(Violation::PartitionEpochNotNext {
                 before: before.partition_epoch,
                 after: self.partition_epoch,
             });
         }
-        let raised = self.leader_epoch == before.leader_epoch.next();
+        let raised = skips || self.leader_epoch == before.leader_epoch.next();
         let leader_moves = self.leader.is_some_and(|leader| leader != before.leader);
         if !raised && (leader_moves || self.leader_epoch != before.leader_epoch) {
             return Err(Violation::LeaderEpochDoesNotFollow {

@@ -310,7 +310,7 @@ impl<R> Engine<R> {
         self.queue.expire(now.mono);
         if self.is_active() && self.is_running() && self.raft().accepts_proposals().is_ok() {
             let next = Position { offset: self.raft().log_end(), term: self.raft().term() };
-            let batch = self.queue.decide(now, next, self.raft().committed(), &mut self.rng);
+            let batch = self.queue.decide(now, next, self.raft().committed(), &self.feed, &mut self.rng);
             self.outputs.extend(batch.events.into_iter().map(ControllerEvent::Control).map(Output::Event));
             if !batch.entries.is_empty() {
                 self.step(now, raft::Input::Propose { ticket: Ticket::ZERO, payloads: batch.entries });

@@ -7,10 +7,12 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use minikafka_control::{Command, Control, ControlEvent, Decision, DecisionContext, Response};
-use minikafka_metadata::{Image, Position, encode_records};
+use minikafka_metadata::{Image, MetadataLoss, Position, encode_records};
 use minikafka_model::{ErrorCode, MetadataOffset, Mono, NOT_EXECUTED, Now, Term};
 use rand::RngExt;
 use rand::rngs::StdRng;
+
+use crate::feed::Feed;
 
 /// Commands beyond this many undecided ones are refused.
 const MAX_WAITING: usize = 4096;
@@ -189,6 +191,7 @@ impl<R> EventQueue<R> {
         now: Now,
         next: Position,
         committed: MetadataOffset,
+        feed: &Feed,
         rng: &mut StdRng,
     ) -> Batch {
         let mut batch = Batch { entries: Vec::new(), events: Vec::new(), bytes: 0, next };
@@ -201,9 +204,16 @@ impl<R> EventQueue<R> {
             && batch.bytes < MAX_BATCH_BYTES
             && self.pending.len() < MAX_PENDING
         {
-            let Some(Request { command, deadline, reply }) = self.waiting.pop_front() else { break };
+            let Some(Request { mut command, deadline, reply }) = self.waiting.pop_front() else { break };
+            let at = moment(batch.next, Some(deadline));
+            if let Some(decision) = self.control.skip_broker_epoch(&at, &command) {
+                batch.add(decision);
+                self.waiting.push_back(Request { command, deadline, reply });
+                continue;
+            }
+            compare_history(&mut command, feed);
             let before = batch.bytes;
-            let response = batch.add(self.control.handle(&moment(batch.next, Some(deadline)), command));
+            let response = batch.add(self.control.handle(&at, command));
             let (end, size, limit) = (batch.next.offset, batch.bytes - before, self.max_entry_bytes);
             if size > limit {
                 // Raft refuses the proposal. The other callers retry, but this one never could succeed.
@@ -219,5 +229,16 @@ impl<R> EventQueue<R> {
             }
         }
         batch
+    }
+}
+
+/// Compares a registration with the committed entries, which [`Control`] does not have.
+fn compare_history(command: &mut Command, feed: &Feed) {
+    if let Command::RegisterBroker(registration) = command
+        && let Some(history) = &mut registration.history
+        && history.loss == MetadataLoss::Unknown
+        && feed.lacks(&history.used)
+    {
+        history.loss = MetadataLoss::Found;
     }
 }

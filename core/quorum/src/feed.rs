@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use minikafka_metadata::Position;
+use minikafka_metadata::{Position, UsedIds};
 use minikafka_model::{MetadataOffset, Mono, Term, WallMs};
 use minikafka_raft::{Entry, Payload};
 
@@ -151,6 +151,15 @@ impl Feed {
     /// The offset after the last committed entry.
     pub fn end(&self) -> MetadataOffset {
         self.state().end()
+    }
+
+    /// Whether the last entry that a broker remembers is missing, or another is in its place.
+    pub(crate) fn lacks(&self, used: &UsedIds) -> bool {
+        let state = self.state();
+        used.applied.offset >= state.end() || {
+            let cursor = Cursor::after(Some(used.applied), Mono::default());
+            state.conflict(&Cursor { last_checksum: used.checksum, ..cursor }).is_some()
+        }
     }
 
     /// Returns what follows the cursor and moves the cursor past it. The last entry may exceed `max_bytes`.

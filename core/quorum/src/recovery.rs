@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use minikafka_metadata::{
-    ConfigResource, Image, PartitionState, Position, Record, decode_snapshot, encode_snapshot,
+    ConfigResource, Image, PartitionState, Position, Record, SKIPPED_EPOCHS, SKIPPED_PRODUCER_IDS,
+    decode_snapshot, encode_snapshot,
 };
 use minikafka_model::{
     BrokerEpoch, BrokerId, ControllerId, DirectoryId, MetadataOffset, Mono, ProducerId, Term, TopicPartition,
@@ -26,11 +27,6 @@ use crate::files::{self, FORCE_RECOVERY_FILE, LOG_DIR};
 use crate::scan::Scan;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
-
-/// Brokers may have seen terms and epochs from the lost entries. This many are skipped to avoid reusing one.
-const SKIPPED_EPOCHS: i32 = 100_000;
-/// The same for producer ids.
-const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
@@ -104,8 +100,7 @@ impl Recovery {
         files::sync_dir(disk, &config.directory)?;
         let text = format!(
             "forced recovery kept the metadata below offset {offset} from {} ({} topics); any later change \
-             is lost. A broker that applied later metadata stops until minikafka-metadata-checkpoint and \
-             .kafka_cleanshutdown are deleted from its log directory",
+             is lost. A broker that applied later metadata exits, and says how to accept the loss",
             best.dir.display(),
             image.topics().len()
         );

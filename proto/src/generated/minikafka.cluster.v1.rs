@@ -58,6 +58,26 @@ pub struct RegisterBrokerRequest {
     pub previous_broker_epoch: ::core::option::Option<i64>,
     #[prost(int64, tag = "7")]
     pub timeout_ms: i64,
+    #[prost(message, optional, tag = "30")]
+    pub history: ::core::option::Option<BrokerHistory>,
+}
+/// The last metadata that a broker applied. If the quorum has lost it, the response is OFFSET_OUT_OF_RANGE.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerHistory {
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    #[prost(int32, tag = "2")]
+    pub term: i32,
+    #[prost(uint32, optional, tag = "3")]
+    pub checksum: ::core::option::Option<u32>,
+    #[prost(int64, tag = "4")]
+    pub broker_epoch: i64,
+    #[prost(int32, tag = "5")]
+    pub partition_epoch: i32,
+    #[prost(int64, tag = "6")]
+    pub next_producer_id: i64,
+    #[prost(bool, tag = "7")]
+    pub accepts_loss: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterBrokerResponse {

@@ -102,6 +102,9 @@ impl Broker {
         }
         match call {
             Call::Register { attempt } => {
+                if matches!(result, Err(Some(ErrorCode::OffsetOutOfRange))) {
+                    self.rt.logs.history_refused().unwrap_or_else(|error| self.cx.exit(error));
+                }
                 let result = result.map(|response| match response {
                     Response::Registered(epoch) => epoch,
                     other => unreachable!("{other:?} for a registration"),
@@ -204,6 +207,7 @@ impl Broker {
             rack: None,
             log_dirs: vec![identity.directory],
             previous_epoch: identity.previous_epoch,
+            history: self.rt.logs.history(),
             max_level: minikafka_metadata::MAX_LEVEL,
         })
     }

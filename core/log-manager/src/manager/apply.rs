@@ -10,6 +10,7 @@ use minikafka_replication::{PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
 use super::copying::Copying;
+use super::lost_metadata::UNVERIFIED;
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
@@ -122,7 +123,10 @@ impl<H: Clone> LogManager<H> {
         }
         let mut orphaned_copies: Vec<_> = damaged.into_iter().map(|it| it.path).collect();
         orphaned_copies.retain(|it| !copying.values().flat_map(Copying::paths).any(|path| path == it));
-        self.checkpoint_metadata(rt, &image);
+        let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
+        let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
+        let unverified =
+            sources.iter().map(|(at, _)| *at).filter(|at| accepts_loss && is_replicated(*at)).collect();
 
         for at in copying.keys() {
             self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
@@ -135,9 +139,12 @@ impl<H: Clone> LogManager<H> {
             unhealthy: BTreeMap::new(),
             copying,
             orphaned_copies,
+            unverified,
             leaving,
             closing: Vec::new(),
         };
+        self.checkpoint_history(rt, &logs);
+        self.checkpoint_metadata(rt, &logs.image);
         self.rename_leaving(rt, &mut logs);
         let existing = sources.iter().filter(|(_, source)| matches!(source, Source::Existing(_))).count();
         let recovered = self.open_logs(rt, &mut logs, sources);
@@ -161,6 +168,9 @@ impl<H: Clone> LogManager<H> {
         let new: Vec<_> = new.map(|at| (*at, Source::New)).collect();
         if !new.is_empty() || !plan.delete.is_empty() || !delta.configs.is_empty() {
             self.checkpoint_metadata(rt, &logs.image);
+        }
+        if plan.lead.values().chain(plan.follow.values()).any(|it| it.leader_epoch_rose) {
+            self.checkpoint_history(rt, logs);
         }
         self.delete(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());
         self.reconfigure(rt, logs, &delta.configs);
@@ -187,6 +197,7 @@ impl<H: Clone> LogManager<H> {
             let delay = hosted.settings.delete_delay();
             logs.leaving.entry(hosted.name()).or_insert(Departure::Delete(delay));
             logs.unhealthy.remove(&hosted.at);
+            logs.unverified.remove(&hosted.at);
             lock(&self.repairs).remove(&hosted.at);
             for path in logs.copying.remove(&hosted.at).unwrap_or_default().paths().cloned() {
                 if logs.image.topic(hosted.at.topic).is_some() {
@@ -352,11 +363,14 @@ impl<H: Clone> LogManager<H> {
                 let misleads = state.is_some_and(|state| self.leads_next(state) && state.replicas.len() > 1);
                 let severity = misleads.then_some(Severity::Shortened);
                 seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
-                let Some(severity) = severity.filter(|_| end < committed) else {
+                if let Some(severity) = severity.filter(|_| end < committed) {
+                    (log, severity, reason)
+                } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
+                    (log, Severity::Shortened, UNVERIFIED.to_owned())
+                } else {
                     logs.unhealthy.remove(&it.at);
                     return online(log);
-                };
-                (log, severity, reason)
+                }
             }
             Opened::Damaged { log, severity, reason } => (log, severity, reason),
             Opened::Unusable { reason } => {

@@ -77,6 +77,7 @@ impl<H: Clone> LogManager<H> {
             State::AwaitingMetadata(inventory) => inventory.clean,
             State::Running(logs) if !self.has_failed() => {
                 self.checkpoint_metadata(rt, &logs.image);
+                self.checkpoint_history(rt, &logs);
                 self.close_logs(rt, &logs.hosted.into_values().collect::<Vec<_>>())?
             }
             State::Running(_) | State::Closed => false,

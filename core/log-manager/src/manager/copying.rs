@@ -138,7 +138,8 @@ impl<H: Clone> LogManager<H> {
         let nothing_committed = hosted.settings.replica.min_insync_replicas >= state.replicas.len()
             && copying.set_aside.iter().all(|it| it.checkpoint.is_some_and(|it| it.needed_to_commit));
         let complete = copying.caught_up || copying.clean_until.is_some() || nothing_committed;
-        let blocked = !(complete || hosted.settings.unclean_elections);
+        let accepts_loss = hosted.settings.unclean_elections || logs.unverified.contains(&hosted.at);
+        let blocked = !(complete || accepts_loss);
         seeded_bug!(self.config, SetAsideLogForgotten => let blocked = false);
 
         let copy = hosted.lineage(rt).unwrap_or_default();
@@ -262,6 +263,7 @@ impl<H: Clone> LogManager<H> {
         logs.unhealthy.insert(hosted.at, Condition::Unopened(source.clone()));
         let stray = restored?;
         logs.copying.remove(&hosted.at);
+        logs.unverified.remove(&hosted.at);
         lock(&self.repairs).remove(&hosted.at);
         rt.emit(LogEvent::RepairAbandoned {
             topic: hosted.topic.to_string(),
@@ -304,8 +306,12 @@ impl<H: Clone> LogManager<H> {
         }
         let (healthy, clean) = (!logs.unhealthy.contains_key(&hosted.at), copying.clean_until.is_some());
         let mut reason = reason.to_owned();
-        while let Some(set_aside) = copying.set_aside.last() {
-            let replaced = healthy && copying.caught_up && set_aside.is_replaced_by(&copy, clean);
+        while let Some(set_aside) = copying.set_aside.last_mut() {
+            let replaced = healthy
+                && copying.caught_up
+                && set_aside.is_replaced_by(&copy, clean)
+                && (!logs.unverified.contains(&hosted.at)
+                    || self.has_copied_last_batch(rt, hosted, set_aside));
             seeded_bug!(self.config, SetAsideLogForgotten => let replaced = true);
             if replaced {
                 let path = self.store.mark_deleted(&set_aside.path);
@@ -318,6 +324,7 @@ impl<H: Clone> LogManager<H> {
             copying.set_aside.pop();
         }
         logs.copying.remove(&hosted.at);
+        logs.unverified.remove(&hosted.at);
         rt.update(&hosted.handle, |replica, _| replica.report_set_aside(None));
         if healthy {
             self.repaired(rt, hosted, &reason);

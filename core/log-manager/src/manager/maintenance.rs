@@ -163,6 +163,7 @@ impl<H: Clone> LogManager<H> {
             Job::HighWatermarks => {
                 if let Some(image) = self.with_logs(|logs| logs.image.clone()) {
                     self.checkpoint_metadata(rt, &image);
+                    self.with_logs(|logs| self.checkpoint_history(rt, logs));
                 }
                 let result = self.checkpoint_high_watermarks(rt, &self.all_hosted());
                 or_retry(result, config.high_watermark_checkpoint_interval)

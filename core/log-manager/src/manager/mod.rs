@@ -4,6 +4,7 @@ mod apply;
 mod checkpoints;
 mod cleaner;
 mod copying;
+mod lost_metadata;
 mod maintenance;
 mod repair;
 mod retention;
@@ -12,7 +13,7 @@ mod space;
 
 pub use cleaner::CleanerStats;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -84,6 +85,8 @@ struct Logs<H> {
     unhealthy: BTreeMap<TopicPartition, Condition>,
     /// The replicas that have set their damaged files aside.
     copying: BTreeMap<TopicPartition, copying::Copying>,
+    /// The logs that were written under lost metadata, until they lead or have been copied again.
+    unverified: BTreeSet<TopicPartition>,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     orphaned_copies: Vec<PathBuf>,
     /// Directories that could not be renamed yet. Their names are not free for new logs.

@@ -95,8 +95,10 @@ impl<H: Clone> LogManager<H> {
                 Some(Condition::Damaged { reason, fetched_in }) => {
                     let proof = Unelectable::of(me, &state, fetched_in);
                     seeded_bug!(self.config, RepairWhileElectable => let proof = Unelectable::forged());
+                    let needs_copy = logs.unverified.contains(&at)
+                        && hosted.lineage(rt).is_some_and(|it| it.start < it.end);
                     match proof {
-                        Some(_) if hosted.severity(rt) == Some(Severity::Shortened) => {
+                        Some(_) if hosted.severity(rt) == Some(Severity::Shortened) && !needs_copy => {
                             self.accept_log_end(rt, logs, &hosted, "it follows a more complete replica")
                         }
                         Some(proof) => self.start_copying(rt, logs, &hosted, &state, &reason, proof),
@@ -173,6 +175,7 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<(), LogError> {
         self.store.set_restored(&self.store.path_of(&hosted.topic, hosted.at.partition), false)?;
         logs.unhealthy.remove(&hosted.at);
+        logs.unverified.remove(&hosted.at);
         rt.update(&hosted.handle, Replica::accept_log_end);
         if logs.copying.contains_key(&hosted.at) {
             self.set_stage(rt, hosted.at, RepairStage::Copying, reason);
@@ -199,7 +202,12 @@ impl<H: Clone> LogManager<H> {
             self.run_task(rt, hosted, Task::SyncAll)?;
         }
         let lineage = hosted.lineage(rt).unwrap_or_default();
-        let checkpoint = self.repair_checkpoint(rt, hosted, state, &lineage);
+        let mut checkpoint = self.repair_checkpoint(rt, hosted, state, &lineage);
+        if logs.unverified.contains(&at) {
+            // Any of its records may be committed, and the leader's election may only look clean.
+            checkpoint.high_watermark = checkpoint.high_watermark.max(lineage.end);
+            checkpoint.source_epoch = None;
+        }
         if exists {
             checkpoint.write(&*self.store.disk, &dir)?;
         }

@@ -49,6 +49,7 @@ pub(crate) fn registration(broker: i32) -> Command {
         rack: None,
         log_dirs: vec![DirectoryId(uuid)],
         previous_epoch: None,
+        history: None,
         max_level: minikafka_metadata::MAX_LEVEL,
     })
 }

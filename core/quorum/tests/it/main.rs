@@ -5,3 +5,4 @@ mod damage;
 mod faults;
 mod feed;
 mod full_disk;
+mod restored;

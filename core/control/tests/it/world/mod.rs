@@ -167,6 +167,7 @@ impl World {
                 security_protocol: "PLAINTEXT".into(),
             }],
             rack: None,
+            history: None,
             log_dirs: vec![DirectoryId(Uuid(1000 + broker.0 as u128))],
             previous_epoch: None,
             max_level: MAX_LEVEL,

@@ -1,0 +1,105 @@
+//! Keeps controllers that were restored from an older copy from using a producer id or an epoch twice.
+//!
+//! They cannot see the loss themselves, so each broker reports what it remembers when it registers. Otherwise:
+//!
+//! 1. A producer gets the id 1000 and writes sequence 0. The controllers are restored to an earlier time.
+//! 2. Another producer gets the id 1000. The leader acknowledges its first batch as a retry, and drops it.
+//!
+//! A leader epoch that is used twice makes different logs look alike, so that followers do not truncate.
+
+use minikafka_metadata::{
+    BrokerHistory, MetadataLoss, PartitionChange, PartitionState, Record, SKIPPED_EPOCHS,
+    SKIPPED_PRODUCER_IDS, UsedIds,
+};
+use minikafka_model::{BrokerId, ErrorCode, ProducerId};
+
+use crate::command::{Command, RegisterBroker};
+use crate::control::{Control, Decision};
+use crate::draft::{DecisionContext, Draft};
+use crate::response::{Background, Refusal, Response};
+
+/// How many epochs are skipped while nodes of release 0.2.0 may run. They need one record for each.
+const SKIPPED_SINGLY: i32 = 100;
+/// Keeps those records within one entry.
+const MAX_SINGLE_STEPS: i64 = 200_000;
+/// Leaves room for later elections.
+const MAX_EPOCH: i32 = i32::MAX / 2;
+
+impl Control {
+    /// Returns an empty entry for as long as `command` is a registration that would get a used broker epoch.
+    /// A broker epoch is the offset of its registration, so the log must first grow past the lost one.
+    pub fn skip_broker_epoch(&mut self, at: &DecisionContext, command: &Command) -> Option<Decision> {
+        let Command::RegisterBroker(RegisterBroker { history: Some(history), .. }) = command else {
+            return None;
+        };
+        if history.loss != MetadataLoss::Accepted || at.next.offset > history.used.applied.offset {
+            return None;
+        }
+        let active = self.active.as_mut()?;
+        let mut draft = active.draft(&self.config, at);
+        draft.put(Record::NoOp);
+        Some(active.settle(at, draft, Response::Background(Background::BrokerEpochSkipped)))
+    }
+}
+
+impl Draft<'_> {
+    /// Skips what the broker has seen in use, if metadata was lost. That includes a broker which is then
+    /// refused, because others that saw nothing of the lost metadata may be serving.
+    pub(crate) fn check_history(&mut self, it: &RegisterBroker) -> Result<(), Refusal> {
+        let Some(BrokerHistory { used, loss }) = it.history else { return Ok(()) };
+        let known = self.image.broker(it.broker);
+        let is_retry = known.is_some_and(|known| known.incarnation == it.incarnation);
+        // This shows a loss even after a snapshot has replaced the entry that the broker names.
+        let lacks_registration = known.is_some_and(|known| known.epoch < used.broker_epoch);
+        if is_retry || (loss == MetadataLoss::Unknown && !lacks_registration) {
+            return Ok(());
+        }
+        self.skip_producer_ids(it.broker, &used);
+        let skipped = self.skip_partition_epochs(&used);
+        if loss == MetadataLoss::Accepted {
+            return skipped;
+        }
+        let text = format!(
+            "broker {} has applied metadata up to offset {}, and the controllers have lost some of it",
+            it.broker, used.applied.offset
+        );
+        Err(Refusal::new(ErrorCode::OffsetOutOfRange, text))
+    }
+
+    /// Always writes a record, so that the response waits for a commit. A deposed controller also lacks
+    /// entries, and must not make a broker exit.
+    fn skip_producer_ids(&mut self, broker: BrokerId, used: &UsedIds) {
+        let unused = ProducerId(used.next_producer_id.0.saturating_add(SKIPPED_PRODUCER_IDS));
+        let next = unused.max(self.image.next_producer_id());
+        self.put(Record::ProducerIds { broker, epoch: used.broker_epoch, next });
+    }
+
+    /// Covers all partitions, because the brokers that return later may host others.
+    fn skip_partition_epochs(&mut self, used: &UsedIds) -> Result<(), Refusal> {
+        let in_one_step = self.image.epoch_skips_enabled();
+        let margin = if in_one_step { SKIPPED_EPOCHS } else { SKIPPED_SINGLY };
+        let target = used.partition_epoch.0.clamp(0, MAX_EPOCH) + margin;
+        let distance = |state: &PartitionState| target - state.leader_epoch.0;
+        // Half of the margin is enough, so that the next broker's report changes nothing.
+        let behind = self.partitions_where(|state| distance(state) >= margin / 2);
+        let steps: i64 = behind.iter().map(|(_, state)| i64::from(distance(state))).sum();
+        if !in_one_step && steps > MAX_SINGLE_STEPS {
+            return Err(Refusal::new(
+                ErrorCode::InvalidRegistration,
+                "the lost leader epochs are too many to skip while minikafka.version is 0; force a recovery of \
+                 the controllers (\"lost quorum\" in docs/operations.md)",
+            ));
+        }
+        for (at, state) in behind {
+            let step = if in_one_step { distance(&state) } else { 1 };
+            let mut state = PartitionState::clone(&state);
+            while distance(&state) > 0 {
+                let before = state.clone();
+                state.leader_epoch.0 += step;
+                state.partition_epoch.0 += step;
+                self.put(Record::PartitionChange(PartitionChange::between(at, &before, &state)));
+            }
+        }
+        Ok(())
+    }
+}

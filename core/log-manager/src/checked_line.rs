@@ -1,0 +1,41 @@
+//! A small file of three lines: the version `0`, the content, and the CRC-32 of both.
+
+use std::path::Path;
+
+use minikafka_storage::{Disk, DiskOp, LogError, OpenMode};
+
+const MAX_BYTES: usize = 256;
+
+pub(crate) fn encode(line: &str) -> Vec<u8> {
+    let body = format!("0\n{line}\n");
+    format!("{body}{:08x}\n", crc32fast::hash(body.as_bytes())).into_bytes()
+}
+
+/// Returns the content, or `None` if the file is missing or damaged.
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<String>, LogError> {
+    match disk.open(path, OpenMode::Read).and_then(|file| file.read_bytes_at(0, MAX_BYTES)) {
+        Ok(bytes) => Ok(decode(&bytes).map(str::to_owned)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(LogError::Io { op: DiskOp::Read, path: path.to_owned(), source }),
+    }
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok()?.lines().nth(1).filter(|line| encode(line) == bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_flipped_bit_goes_unnoticed() {
+        let bytes = encode("1234 7 false");
+        assert_eq!(decode(&bytes), Some("1234 7 false"));
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(decode(&flipped), None);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Stores the [`BrokerHistory`]. It has a file of its own, because the operator deletes the metadata checkpoint
+//! to accept a loss, which is just when the history is needed.
+
+use std::path::{Path, PathBuf};
+
+use minikafka_metadata::{BrokerHistory, MetadataLoss, Position, UsedIds};
+use minikafka_model::{BrokerEpoch, MetadataOffset, PartitionEpoch, ProducerId, Term};
+use minikafka_storage::{Disk, FileWrite, LogError};
+
+use crate::checked_line;
+
+const FILE_NAME: &str = "minikafka-used-ids";
+
+#[derive(Debug)]
+pub(crate) struct HistoryFile {
+    path: PathBuf,
+    stored: Option<BrokerHistory>,
+}
+
+impl HistoryFile {
+    /// A damaged file counts as missing.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<HistoryFile, LogError> {
+        let path = dir.join(FILE_NAME);
+        let stored = checked_line::read(disk, &path)?.and_then(|line| decode(&line));
+        Ok(HistoryFile { path, stored })
+    }
+
+    pub(crate) fn get(&self) -> Option<BrokerHistory> {
+        self.stored
+    }
+
+    pub(crate) fn save(&mut self, disk: &dyn Disk, history: BrokerHistory) -> Result<(), LogError> {
+        if self.stored != Some(history) {
+            FileWrite { path: self.path.clone(), bytes: checked_line::encode(&encode(history)) }.run(disk)?;
+            self.stored = Some(history);
+        }
+        Ok(())
+    }
+}
+
+fn encode(BrokerHistory { used, loss }: BrokerHistory) -> String {
+    let UsedIds {
+        applied: Position { offset, term }, broker_epoch, partition_epoch, next_producer_id, ..
+    } = used;
+    let checksum = used.checksum.map_or(-1, i64::from);
+    let loss = match loss {
+        MetadataLoss::Unknown => "none",
+        MetadataLoss::Found => "found",
+        MetadataLoss::Accepted => "accepted",
+    };
+    format!("{offset} {term} {checksum} {broker_epoch} {partition_epoch} {next_producer_id} {loss}")
+}
+
+fn decode(line: &str) -> Option<BrokerHistory> {
+    let mut fields = line.split(' ');
+    let used = UsedIds {
+        applied: Position {
+            offset: MetadataOffset(fields.next()?.parse().ok()?),
+            term: Term(fields.next()?.parse().ok()?),
+        },
+        checksum: fields.next()?.parse().ok(),
+        broker_epoch: BrokerEpoch(fields.next()?.parse().ok()?),
+        partition_epoch: PartitionEpoch(fields.next()?.parse().ok()?),
+        next_producer_id: ProducerId(fields.next()?.parse().ok()?),
+    };
+    let loss = match fields.next()? {
+        "none" => MetadataLoss::Unknown,
+        "found" => MetadataLoss::Found,
+        "accepted" => MetadataLoss::Accepted,
+        _ => return None,
+    };
+    Some(BrokerHistory { used, loss })
+}

@@ -1,0 +1,66 @@
+//! Starts a broker under controllers that have lost metadata.
+//!
+//! Their ISRs no longer say who has every committed record. So each replicated log is *unverified*: it leads
+//! only if no follower reports more. As a follower it is repaired instead of truncated, which keeps the records
+//! that the leader lacks. Truncation could also go wrong:
+//!
+//! 1. Broker 1 dies, and the controllers are copied. Broker 2 writes `x` in epoch 1.
+//! 2. The copy is restored. Broker 1 returns first, cannot know of the loss, and writes `y` in epoch 1.
+//! 3. Broker 2 returns. Both logs end in epoch 1, so it would keep `x` where its leader has `y`.
+
+use minikafka_metadata::{BrokerHistory, MetadataLoss};
+use minikafka_model::Offset;
+use minikafka_storage::{Log, ReadLimit};
+
+use super::{Hosted, LogManager, Logs, lock};
+use crate::metadata_checkpoint::MetadataWentBack;
+use crate::runtime::Runtime;
+use crate::set_aside::SetAside;
+
+pub(super) const UNVERIFIED: &str = "the controllers have lost metadata that this log was written under";
+
+impl<H: Clone> LogManager<H> {
+    /// What the broker's next registration reports.
+    pub fn history(&self) -> Option<BrokerHistory> {
+        lock(&self.metadata_checkpoint).history()
+    }
+
+    /// The controller has refused a registration because it lacks that history.
+    ///
+    /// # Errors
+    /// The operator has not accepted the loss. The broker must exit.
+    pub fn history_refused(&self) -> Result<(), MetadataWentBack> {
+        let mut checkpoint = lock(&self.metadata_checkpoint);
+        let error = checkpoint.found_loss(&*self.store.disk);
+        if checkpoint.accepts_loss() { Ok(()) } else { Err(error) }
+    }
+
+    /// Whether the copy has the last batch of an unverified log, whose epochs prove nothing.
+    pub(super) fn has_copied_last_batch(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+        old: &mut SetAside,
+    ) -> bool {
+        let end = old.lineage.end;
+        let limit = ReadLimit { max_bytes: 0, upto: end, at_least_one: true };
+        let readers = [
+            old.open(&self.store, &hosted.settings.log, rt.now().wall).ok().map(Log::reader),
+            hosted.with_log(rt, |log| log.reader()),
+        ];
+        let [old, copy] = readers.map(|it| Some(it?.read(Offset(end.0 - 1), limit).ok()?.records));
+        old.is_some() && old == copy
+    }
+
+    /// Must precede the first use of a leader epoch. An accepted loss stays in the file until every unverified
+    /// log leads or is repaired.
+    pub(super) fn checkpoint_history(&self, rt: &impl Runtime, logs: &Logs<H>) {
+        let Some(used) = logs.image.used_ids() else { return };
+        let loss = if logs.unverified.is_empty() { MetadataLoss::Unknown } else { MetadataLoss::Accepted };
+        let saved =
+            lock(&self.metadata_checkpoint).save_history(&*self.store.disk, BrokerHistory { used, loss });
+        if let Err(error) = saved {
+            self.directory_error(rt, &error);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! What a broker remembers of the metadata, so that controllers which lost some hand nothing out twice.
+
+use minikafka_model::{BrokerEpoch, PartitionEpoch, ProducerId};
+
+use crate::image::{Image, Position};
+
+/// After a loss of metadata this many epochs are skipped, because a broker that is down may have seen more.
+pub const SKIPPED_EPOCHS: i32 = 100_000;
+/// The same for producer ids.
+pub const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
+
+/// The last entry that a broker has applied, and the highest numbers that were in use by then.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UsedIds {
+    /// No broker epoch is above its offset.
+    pub applied: Position,
+    /// The CRC-32 of that entry's records, unless it came in a snapshot. A restored quorum repeats terms.
+    pub checksum: Option<u32>,
+    /// The broker's own registration.
+    pub broker_epoch: BrokerEpoch,
+    /// The highest of any partition. No leader epoch is above it.
+    pub partition_epoch: PartitionEpoch,
+    pub next_producer_id: ProducerId,
+}
+
+impl UsedIds {
+    /// Returns `None` for an empty image.
+    pub fn of(image: &Image, checksum: Option<u32>, broker_epoch: BrokerEpoch) -> Option<UsedIds> {
+        let epochs = image.partitions().map(|(_, state)| state.partition_epoch);
+        Some(UsedIds {
+            applied: image.position()?,
+            checksum,
+            broker_epoch,
+            partition_epoch: epochs.max().unwrap_or(PartitionEpoch::ZERO),
+            next_producer_id: image.next_producer_id(),
+        })
+    }
+}
+
+/// Whether the controllers lack metadata that a broker has applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetadataLoss {
+    /// Nothing has shown a loss.
+    Unknown,
+    /// The broker must not start.
+    Found,
+    /// The operator lets the broker start nevertheless.
+    Accepted,
+}
+
+/// What a registering broker reports of its earlier incarnations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BrokerHistory {
+    pub used: UsedIds,
+    pub loss: MetadataLoss,
+}
