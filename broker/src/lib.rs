@@ -31,6 +31,7 @@ mod metrics;
 mod partition;
 mod replica_manager;
 mod request_faults;
+mod response_gate;
 mod rpc;
 mod run;
 mod server;

@@ -172,6 +172,7 @@ impl ClusterService {
                 is_caught_up: reply.caught_up,
                 is_fenced: reply.fenced,
                 should_shut_down: reply.should_shut_down,
+                registered_epoch: None,
             }),
             other => Err(self.unexpected(&other)),
         }
@@ -300,8 +301,11 @@ impl Cluster for ClusterService {
             let applied = (it.metadata_offset >= 0).then_some(MetadataOffset(it.metadata_offset));
             self.note(caller, it.broker_epoch, applied);
         }
+        let is_of_this_cluster = caller.is_ok();
+        let registered_epoch = || self.shared.picture.load().image.broker(broker).map(|it| it.epoch.0);
         let response = self.beat(caller, &it).await.unwrap_or_else(|refused| wire::HeartbeatResponse {
             status: Some(refused),
+            registered_epoch: registered_epoch().filter(|_| is_of_this_cluster),
             ..wire::HeartbeatResponse::default()
         });
         self.pass(FaultKind::Heartbeats, broker, Direction::Out).await?;

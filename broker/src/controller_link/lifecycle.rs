@@ -22,6 +22,7 @@ use super::controllers::{CallError, Client, Controllers, HasStatus, response_err
 use crate::diagnostics::Diagnostics;
 use crate::event::{NodeEvent, reason_of};
 use crate::replica_manager::ReplicaManager;
+use crate::response_gate::ResponseGate;
 use crate::settings::BrokerSettings;
 use crate::status::BrokerEpochCell;
 
@@ -55,6 +56,7 @@ pub(crate) struct LifecycleManager {
     diagnostics: Arc<Diagnostics>,
     replicas: Arc<ReplicaManager>,
     epoch: Arc<BrokerEpochCell>,
+    gate: Arc<ResponseGate>,
     heartbeat_interval: Duration,
     session_timeout: Duration,
     /// Notified when the next timer deadline may have changed.
@@ -71,6 +73,7 @@ pub(crate) struct LifecycleManager {
 /// Where the lifecycle manager publishes its state.
 pub(crate) struct LifecycleOutputs {
     pub(crate) epoch: Arc<BrokerEpochCell>,
+    pub(crate) gate: Arc<ResponseGate>,
     pub(crate) unfenced: watch::Sender<bool>,
     pub(crate) end: watch::Sender<Option<LifecycleEnd>>,
     pub(crate) broken: watch::Sender<Option<String>>,
@@ -86,7 +89,7 @@ impl LifecycleManager {
         replicas: Arc<ReplicaManager>,
         outputs: LifecycleOutputs,
     ) -> Rc<LifecycleManager> {
-        let LifecycleOutputs { epoch, unfenced, end, broken } = outputs;
+        let LifecycleOutputs { epoch, gate, unfenced, end, broken } = outputs;
         let config = LifecycleConfig {
             heartbeat_interval: settings.heartbeat_interval,
             session_timeout: settings.session_timeout,
@@ -104,6 +107,7 @@ impl LifecycleManager {
             diagnostics,
             replicas,
             epoch,
+            gate,
             changed: Notify::new(),
             seen: Notify::new(),
             is_waiting: watch::Sender::new(false),
@@ -134,8 +138,9 @@ impl LifecycleManager {
         self.epoch.get()
     }
 
-    /// Makes the broker exit.
+    /// Stops all responses to clients at once, and makes the broker exit.
     pub(crate) fn fail(&self, why: String) {
+        self.gate.close_for_good();
         if self.broken.borrow().is_none() {
             tracing::error!("{why}");
             self.broken.send_replace(Some(why));
@@ -158,6 +163,7 @@ impl LifecycleManager {
     ) -> T {
         let mut out = Vec::new();
         let response = input(&mut self.core.borrow_mut(), self.clock.mono(), &mut out);
+        self.gate.open_until(self.core.borrow().responds_until());
         for effect in out {
             self.perform(effect);
         }
@@ -271,6 +277,10 @@ impl LifecycleManager {
         };
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
         let response = self.call(within, call).await;
+        let registered = response.as_ref().ok().and_then(|it| it.registered_epoch).map(BrokerEpoch);
+        if let Err(replaced) = self.core.borrow().check_not_replaced(registered) {
+            return self.fail(replaced.to_string());
+        }
         let response = match response {
             Ok(response) => match response_error(response.status.as_ref()) {
                 None => Ok(HeartbeatResponse {

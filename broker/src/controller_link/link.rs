@@ -19,6 +19,7 @@ use crate::diagnostics::Diagnostics;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::metadata_publisher::MetadataPublisher;
 use crate::replica_manager::ReplicaManager;
+use crate::response_gate::ResponseGate;
 use crate::settings::BrokerSettings;
 use crate::status::{BrokerEpochCell, ListenerState};
 
@@ -32,6 +33,7 @@ pub(crate) struct LinkParts {
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) registration: Registration,
     pub(crate) epoch: Arc<BrokerEpochCell>,
+    pub(crate) gate: Arc<ResponseGate>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) forwards: ForwardQueue,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
@@ -108,6 +110,7 @@ async fn run(
         diagnostics,
         registration,
         epoch,
+        gate,
         producer_ids,
         forwards,
         fetchers,
@@ -122,7 +125,7 @@ async fn run(
         clock,
         Arc::clone(&diagnostics),
         Arc::clone(&replicas),
-        LifecycleOutputs { epoch: Arc::clone(&epoch), unfenced, end, broken },
+        LifecycleOutputs { epoch: Arc::clone(&epoch), gate, unfenced, end, broken },
     );
     spawn_local({
         let lifecycle = std::rc::Rc::clone(&lifecycle);

@@ -27,6 +27,7 @@ use super::quota::hold;
 use super::reply::{CloseReason, Reply};
 use super::response_writer::{Response, ResponseWriter, WriteEnd};
 use crate::metrics::Stopwatch;
+use crate::response_gate::ResponseGate;
 
 /// Produce requests are gathered until they reach this size. More would leave the processor's cache.
 const GATHER_BYTES: usize = 256 << 10;
@@ -47,6 +48,9 @@ pub(crate) trait RequestHandler {
 
     /// Response bytes that clients have not read yet, over all connections.
     fn unsent(&self) -> &AtomicUsize;
+
+    /// Responses are sent only while it is open.
+    fn gate(&self) -> &ResponseGate;
 }
 
 /// How a connection ended.
@@ -86,6 +90,7 @@ where
     let mut connection = Connection {
         responses: ResponseWriter::new(
             stream.clone(),
+            handler.gate(),
             handler.unsent(),
             client.activity.clone(),
             client.turn.clone(),
@@ -274,10 +279,11 @@ async fn start_intercepted<B: RequestHandler>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::Ordering;
+    use std::sync::{Arc, OnceLock};
     use std::time::Duration;
 
+    use minikafka_model::Mono;
     use minikafka_wire::{
         Frame, api_versions::ApiVersionsResponse, encode_response, metadata::MetadataResponse,
     };
@@ -296,6 +302,7 @@ mod tests {
         waits: Mutex<Vec<oneshot::Sender<()>>>,
         started: Mutex<Vec<u8>>,
         unsent: AtomicUsize,
+        gate: OnceLock<ResponseGate>,
     }
 
     fn frame(id: u8) -> Frame {
@@ -339,6 +346,10 @@ mod tests {
             Stopwatch::none()
         }
 
+        fn gate(&self) -> &ResponseGate {
+            self.gate.get_or_init(|| ResponseGate::new(minikafka_node::Clock::new()))
+        }
+
         fn unsent(&self) -> &AtomicUsize {
             &self.unsent
         }
@@ -359,6 +370,31 @@ mod tests {
         let mut body = vec![0; length as usize];
         from.read_exact(&mut body).await.expect("a complete frame");
         body[3]
+    }
+
+    #[tokio::test]
+    async fn a_waiting_response_passes_only_an_open_gate() {
+        for is_replaced in [false, true] {
+            let (mut here, there) = tokio::io::duplex(1 << 16);
+            let (handler, mut client) = (MockHandler::default(), client());
+            let mut serving = pin!(serve(there, b"", MAX_BYTES, &mut client, &handler));
+            here.write_all(&request(b'w', 1)).await.expect("open");
+            while handler.waits.lock().is_empty() {
+                assert!(futures::poll!(&mut serving).is_pending());
+            }
+            handler.gate().open_until(Mono(0));
+            handler.waits.lock().remove(0).send(()).expect("it waits");
+            let mut received = pin!(response(&mut here));
+            assert!(futures::poll!(&mut serving).is_pending());
+            assert!(futures::poll!(&mut received).is_pending());
+
+            if is_replaced {
+                handler.gate().close_for_good();
+            }
+            handler.gate().open_until(Mono(u64::MAX));
+            assert!(futures::poll!(&mut serving).is_pending());
+            assert_eq!(futures::poll!(&mut received).is_pending(), is_replaced);
+        }
     }
 
     #[tokio::test]

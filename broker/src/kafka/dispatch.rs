@@ -50,6 +50,7 @@ use crate::metadata_cache::MetadataCache;
 use crate::metrics::Stopwatch;
 use crate::partition::Logs;
 use crate::replica_manager::ReplicaManager;
+use crate::response_gate::ResponseGate;
 use crate::settings::BrokerSettings;
 
 /// Holds the handlers' dependencies and passes each handler the ones that it uses.
@@ -73,6 +74,7 @@ pub(crate) struct KafkaApis {
     pub(crate) workers: Arc<Workers>,
     pub(crate) interceptor: Interceptor,
     pub(crate) quotas: Arc<QuotaManager>,
+    pub(crate) gate: Arc<ResponseGate>,
 }
 
 impl RequestHandler for KafkaApis {
@@ -116,6 +118,10 @@ impl RequestHandler for KafkaApis {
 
     fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_> {
         self.diagnostics.metrics.requests.watch(frame, arrived)
+    }
+
+    fn gate(&self) -> &ResponseGate {
+        &self.gate
     }
 
     fn unsent(&self) -> &AtomicUsize {

@@ -17,6 +17,7 @@ use super::pipeline::{Turn, WriteWindow};
 use super::reply::CloseReason;
 use crate::diagnostics::Activity;
 use crate::metrics::Stopwatch;
+use crate::response_gate::ResponseGate;
 
 /// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
 pub(super) const MAX_IN_FLIGHT: usize = 256;
@@ -49,6 +50,8 @@ struct Writing<'a> {
 /// It has no task of its own, and makes progress whenever the connection waits in one of its methods.
 pub(super) struct ResponseWriter<'a, W> {
     to: W,
+    gate: &'a ResponseGate,
+    gate_opened: Option<BoxFuture<'a, ()>>,
     queue: VecDeque<(Response, Stopwatch<'a>)>,
     /// The responses that are being written.
     gathered: Frame,
@@ -63,10 +66,18 @@ pub(super) struct ResponseWriter<'a, W> {
 }
 
 impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
-    pub(super) fn new(to: W, unsent: &'a AtomicUsize, activity: Activity, turn: Turn) -> Self {
+    pub(super) fn new(
+        to: W,
+        gate: &'a ResponseGate,
+        unsent: &'a AtomicUsize,
+        activity: Activity,
+        turn: Turn,
+    ) -> Self {
         let (queue, gathered, writing) = Default::default();
         ResponseWriter {
             to,
+            gate,
+            gate_opened: None,
             queue,
             gathered,
             writing,
@@ -214,6 +225,11 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
 
     /// Writes headers and record slices with vectored I/O, without copying them into one buffer.
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.gate.is_open() {
+            let gate = self.gate;
+            ready!(self.gate_opened.get_or_insert_with(|| Box::pin(gate.opened())).as_mut().poll(context));
+            self.gate_opened = None;
+        }
         while !self.gathered.is_empty() {
             if ready!(poll_write_buf(Pin::new(&mut self.to), context, &mut self.gathered))? == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));

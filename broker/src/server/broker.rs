@@ -126,6 +126,7 @@ impl Broker {
             replicas: Arc::clone(&components.replicas),
             diagnostics: Arc::clone(&components.diagnostics),
             epoch: Arc::clone(&components.epoch),
+            gate: Arc::clone(&components.gate),
             fetchers: Arc::clone(&components.fetchers),
             clock,
             producer_ids,
@@ -234,8 +235,12 @@ impl Broker {
         tracing::info!("Starting controlled shutdown");
         self.link.shut_down();
         let mut end = self.link.end.clone();
+        let mut broken = self.link.broken.clone();
         let max = self.settings.shutdown_timeout + SHUTDOWN_GRACE;
-        let ended = tokio::time::timeout(max, end.wait_for(Option::is_some)).await;
+        let ended = tokio::select! {
+            ended = tokio::time::timeout(max, end.wait_for(Option::is_some)) => ended,
+            Ok(_) = broken.wait_for(Option::is_some) => return,
+        };
         let reason = match ended.ok().and_then(Result::ok).and_then(|end| *end) {
             Some(LifecycleEnd::ShutDown(ShutDown::Granted)) => {
                 "Controlled shutdown request returned successfully"

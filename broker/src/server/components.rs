@@ -24,6 +24,7 @@ use crate::metadata_cache::MetadataCache;
 use crate::metadata_publisher::MetadataPublisher;
 use crate::partition::Logs;
 use crate::replica_manager::ReplicaManager;
+use crate::response_gate::ResponseGate;
 use crate::rpc::{LeaderContext, ReplicaService};
 use crate::settings::BrokerSettings;
 use crate::status::BrokerEpochCell;
@@ -46,6 +47,7 @@ pub(super) struct Components {
     pub(super) shares: Arc<SharePartitionManager>,
     pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) epoch: Arc<BrokerEpochCell>,
+    pub(super) gate: Arc<ResponseGate>,
     pub(super) fetchers: Arc<ReplicaFetcherManager>,
     pub(super) sessions: Arc<FetchSessions>,
 }
@@ -109,6 +111,7 @@ impl Components {
             shares,
             producer_ids,
             epoch,
+            gate: Arc::new(ResponseGate::new(clock)),
             fetchers,
             sessions,
         }
@@ -133,6 +136,7 @@ impl Components {
             rack_aware: self.settings.config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_AWARE_SELECTOR),
         });
         KafkaApis {
+            gate: Arc::clone(&self.gate),
             stores: Arc::clone(&self.stores),
             settings: Arc::clone(&self.settings),
             metadata: Arc::clone(&self.metadata),

@@ -248,6 +248,7 @@ impl Cluster for Controller {
         });
         let fenced = self.state.lock().image.broker(broker).is_none_or(|known| known.fenced);
         Ok(Response::new(HeartbeatResponse {
+            registered_epoch: None,
             status: ok(),
             is_caught_up: caught_up,
             is_fenced: fenced,

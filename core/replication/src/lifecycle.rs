@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use minikafka_model::{BrokerEpoch, ErrorCode, MetadataOffset, Mono};
+use minikafka_model::{BrokerEpoch, ErrorCode, MetadataOffset, Mono, seeded_bug};
+
+use crate::seeded::SeededBug;
 
 /// Timers of the broker lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +72,8 @@ pub struct OwnRegistration {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "another process has registered with this node.id (broker epoch {successor}; this one had {own}), so this \
-     one exits. Its logs are kept. Start it again only if the other has stopped"
+     one exits. Its logs are kept, but lack what the other has written since. Starting it again in the other's place \
+     loses those records, unless another in-sync replica has them"
 )]
 pub struct Replaced {
     own: BrokerEpoch,
@@ -141,6 +144,11 @@ pub struct BrokerLifecycle {
     heartbeat_again: bool,
     next: Mono,
     stopping: Option<Stopping>,
+    /// Outlasts [`Phase::Registered`], because a broker serves for a moment after its lifecycle has ended.
+    registered_as: Option<BrokerEpoch>,
+    last_heartbeat: Mono,
+    responds_until: Mono,
+    bug: Option<SeededBug>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,7 +181,30 @@ impl BrokerLifecycle {
             heartbeat_again: false,
             next: now,
             stopping: None,
+            registered_as: None,
+            last_heartbeat: now,
+            responds_until: now,
+            bug: None,
         }
+    }
+
+    /// Plants a bug. It has no effect without the `seeded-bugs` feature.
+    pub fn seed_bug(&mut self, bug: SeededBug) {
+        self.bug = Some(bug);
+    }
+
+    /// From this time on, responses to clients must wait. It passes only if the process is frozen for a session,
+    /// which is long enough to be replaced. The writes that arrived meanwhile would otherwise be acknowledged
+    /// before anything shows the successor.
+    ///
+    /// The wait ends with the next heartbeat, also if that fails: a leader serves without controllers.
+    pub fn responds_until(&self) -> Mono {
+        self.responds_until
+    }
+
+    fn keep_responding(&mut self, awake_at: Mono) {
+        let longest_gap = self.config.session_timeout.max(2 * self.config.heartbeat_interval);
+        self.responds_until = self.responds_until.max(awake_at.after(longest_gap));
     }
 
     /// The epoch, once registered.
@@ -201,11 +232,13 @@ impl BrokerLifecycle {
     /// 2. The old process wakes up, reads that broker 1 leads, and acknowledges writes that nobody else has.
     ///
     /// STALE_BROKER_EPOCH in a heartbeat proves nothing: a deposed controller may not know this registration.
+    /// The response therefore names the committed one, which is checked here too.
     ///
     /// # Errors
     /// The broker must exit without applying the metadata.
     pub fn check_not_replaced(&self, registered: Option<BrokerEpoch>) -> Result<(), Replaced> {
-        match self.broker_epoch().zip(registered) {
+        seeded_bug!(self.bug, SuccessorIgnored => return Ok(()));
+        match self.registered_as.zip(registered) {
             Some((own, successor)) if successor > own => Err(Replaced { own, successor }),
             _ => Ok(()),
         }
@@ -232,6 +265,9 @@ impl BrokerLifecycle {
 
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
+        if now < self.responds_until {
+            self.keep_responding(now);
+        }
         if let Some(stopping) = self.stopping
             && self.phase != Phase::Ended
             && now >= self.stop_limit(stopping)
@@ -253,6 +289,7 @@ impl BrokerLifecycle {
             Phase::Registered(broker_epoch) => {
                 if !self.heartbeat_in_flight && now >= self.next {
                     self.heartbeat_in_flight = true;
+                    self.last_heartbeat = now;
                     self.heartbeat_again = false;
                     self.next = now.after(self.config.heartbeat_interval);
                     out.push(LifecycleEffect::SendHeartbeat(Heartbeat {
@@ -282,6 +319,7 @@ impl BrokerLifecycle {
         match response {
             Ok(broker_epoch) => {
                 self.phase = Phase::Registered(broker_epoch);
+                self.registered_as = Some(broker_epoch);
                 self.next = now;
                 out.push(LifecycleEffect::Registered { broker_epoch });
                 if self.sees_itself() {
@@ -344,6 +382,9 @@ impl BrokerLifecycle {
         out: &mut Vec<LifecycleEffect>,
     ) {
         self.heartbeat_in_flight = false;
+        if response != Err(Some(ErrorCode::StaleBrokerEpoch)) {
+            self.keep_responding(self.last_heartbeat);
+        }
         if self.phase == Phase::Ended {
             return;
         }

@@ -142,3 +142,38 @@ fn only_a_later_registration_replaces_the_broker() {
         assert_eq!(it.lifecycle.check_not_replaced(registered.map(BrokerEpoch)).is_err(), is_replaced);
     }
 }
+
+#[test]
+fn a_successor_is_noticed_after_a_shutdown_has_timed_out() {
+    let mut it = Fixture::unfenced();
+    it.lifecycle.shut_down(at(40), &mut it.out);
+    it.lifecycle.tick(at(20_000), &mut it.out);
+    assert_eq!(it.took().last(), Some(&LifecycleEffect::ShutDownNow(ShutDown::NoController)));
+    assert!(it.lifecycle.check_not_replaced(Some(BrokerEpoch(18))).is_err());
+}
+
+#[test]
+fn after_a_freeze_responses_wait_for_a_new_heartbeat() {
+    let fine = Ok(response(false, false));
+    for (outcome, responds) in
+        [(fine, true), (Err(None), true), (Err(Some(ErrorCode::StaleBrokerEpoch)), false)]
+    {
+        let mut it = Fixture::unfenced();
+        it.lifecycle.tick(at(3000), &mut it.out);
+        it.lifecycle.handle_heartbeat_response(at(20_000), fine, &mut it.out);
+        it.lifecycle.tick(at(20_000), &mut it.out);
+        assert!(it.lifecycle.responds_until() < at(20_000), "that heartbeat was sent before the freeze");
+        it.lifecycle.handle_heartbeat_response(at(20_001), outcome, &mut it.out);
+        assert_eq!(it.lifecycle.responds_until() > at(20_001), responds);
+    }
+}
+
+#[test]
+fn responses_do_not_wait_while_the_controllers_are_down() {
+    let mut it = Fixture::unfenced();
+    for sent in (3000..60_000).step_by(4600) {
+        it.lifecycle.tick(at(sent), &mut it.out);
+        assert!(it.lifecycle.responds_until() > at(sent + 4600));
+        it.lifecycle.handle_heartbeat_response(at(sent + 4500), Err(None), &mut it.out);
+    }
+}

@@ -46,6 +46,8 @@ pub enum SeededBug {
     LeadershipContinuesOverGap,
     /// A replica outside the ISR counts as caught up when it has what the leader had before it existed.
     NewReplicaCreditedWithPast,
+    /// A broker carries on although another process has registered in its place.
+    SuccessorIgnored,
 }
 
 impl SeededBug {

@@ -125,6 +125,9 @@ pub struct HeartbeatResponse {
     pub is_fenced: bool,
     #[prost(bool, tag = "4")]
     pub should_shut_down: bool,
+    /// With an error: the epoch of this broker id in the committed metadata.
+    #[prost(int64, optional, tag = "30")]
+    pub registered_epoch: ::core::option::Option<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IsrMember {

@@ -26,6 +26,7 @@ use crate::kafka::intercept::Interceptor;
 use crate::kafka::offload::Work;
 use crate::kafka::reply::{CloseReason, Reply};
 use crate::metrics::Stopwatch;
+use crate::response_gate::ResponseGate;
 
 /// What is left to do after a successful handshake.
 #[derive(Default)]
@@ -211,5 +212,9 @@ impl RequestHandler for Authenticated<'_> {
 
     fn unsent(&self) -> &AtomicUsize {
         self.apis.unsent()
+    }
+
+    fn gate(&self) -> &ResponseGate {
+        self.apis.gate()
     }
 }

@@ -1,0 +1,54 @@
+//! Holds back the responses to clients while another process may have taken this broker's place.
+//!
+//! The check comes just before the socket, so that it also covers waiting writes, offset commits and transactions.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use minikafka_model::Mono;
+use minikafka_node::Clock;
+use tokio::sync::Notify;
+
+#[derive(Debug)]
+pub(crate) struct ResponseGate {
+    clock: Clock,
+    /// A [`Mono`].
+    open_until: AtomicU64,
+    is_closed_for_good: AtomicBool,
+    extended: Notify,
+}
+
+impl ResponseGate {
+    /// Creates an open gate.
+    pub(crate) fn new(clock: Clock) -> ResponseGate {
+        ResponseGate {
+            clock,
+            open_until: u64::MAX.into(),
+            is_closed_for_good: false.into(),
+            extended: Notify::new(),
+        }
+    }
+
+    pub(crate) fn open_until(&self, end: Mono) {
+        self.open_until.store(end.0, Ordering::Release);
+        self.extended.notify_waiters();
+    }
+
+    pub(crate) fn close_for_good(&self) {
+        self.is_closed_for_good.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.clock.mono().0 < self.open_until.load(Ordering::Acquire)
+            && !self.is_closed_for_good.load(Ordering::Acquire)
+    }
+
+    pub(crate) async fn opened(&self) {
+        loop {
+            let extended = self.extended.notified();
+            if self.is_open() {
+                return;
+            }
+            extended.await;
+        }
+    }
+}
