@@ -28,7 +28,7 @@ pub enum DirectoryProblem {
     /// It belongs to another cluster.
     #[error(
         "{} belongs to the cluster {found}, but minikafka.cluster.id (CLUSTER_ID) is {configured}: \
-         correct it, or use another directory",
+         correct it. With an empty directory instead, this node starts without any of its metadata or records",
         path.display()
     )]
     OtherCluster {
@@ -41,7 +41,8 @@ pub enum DirectoryProblem {
     },
     /// It belongs to another node.
     #[error(
-        "{} belongs to the node {found}, but node.id is {configured}: correct it, or use another directory",
+        "{} belongs to the node {found}, but node.id is {configured}: correct it. With an empty directory \
+         instead, this node starts without any of its metadata or records",
         path.display()
     )]
     OtherNode {

@@ -181,3 +181,25 @@ def test_a_broker_that_saw_nothing_of_the_lost_metadata_returns_first(tmp_path: 
         assert stored(c) == values
         assert all(value in segments(second) for value in values)
         assert all(value in segments(second, "*-stray") for value in lost)
+
+
+@pytest.mark.slow
+def test_restoring_the_named_files_of_a_combined_node_keeps_its_records(tmp_path: Path) -> None:
+    with Cluster("--combined", "--brokers=1") as c:
+        (node,) = c.nodes
+        c.create("t", [[1]])
+        node.stop()
+        shutil.copytree(node.data, tmp_path / "backup")
+        start([node])
+        values = write(c, "before")
+        node.stop()
+        (node.data / "quorum-state").write_text("damaged")
+        node.start()
+        node.gone(WAIT)
+        for name in re.findall(r"restore (\S+), (\S+) and (\S+) from a backup", node.log())[-1]:
+            shutil.move(node.data / name, tmp_path / name)
+            shutil.move(tmp_path / "backup" / name, node.data / name)
+        follow_advice(node)
+        start([node])
+        values += write(c, "after")
+        assert stored(c) == values

@@ -53,9 +53,10 @@ pub enum QuorumError {
     /// The only copy of the metadata is damaged.
     #[error(
         "the cluster metadata is damaged: {damage}. This controller is the only voter, so there is no other \
-         copy. The damaged files were not changed. Restore the metadata directory from a backup. Or, to \
-         recover the metadata before the damage and lose every later change, run `touch {}` and start again \
-         (see docs/operations.md)",
+         copy. The damaged files were not changed. To keep the metadata before the damage and lose every \
+         later change, run `touch {}` and start again. Or restore __cluster_metadata-0, quorum-state and \
+         quorum-checkpoint from a backup, which loses every change since then. Either way the records of lost \
+         topics are no longer served (see docs/operations.md)",
         marker.display()
     )]
     SoleVoterDamaged {

@@ -33,7 +33,8 @@ pub struct MetadataLog {
 pub(crate) fn refuse_kafka_log(disk: &dyn Disk, directory: &Path) -> Result<(), MetadataLogError> {
     let dir = directory.join(LOG_DIR);
     if is_kafka_metadata(disk, &dir)? {
-        let what = "it is the metadata log of Apache Kafka, which is not read here: use another directory";
+        let what = "it is the metadata log of Apache Kafka, which is not read here: use another directory. \
+                    The cluster then starts without Kafka's topics and records";
         return Err(MetadataLogError::damaged(&dir, what));
     }
     Ok(())

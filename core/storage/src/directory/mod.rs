@@ -56,7 +56,8 @@ pub enum DirectoryError {
     },
     /// It holds the metadata log of a controller of Apache Kafka.
     #[error(
-        "{} is the metadata log of Apache Kafka, which minikafka cannot read: use another directory",
+        "{} is the metadata log of Apache Kafka, which minikafka cannot read: use another directory. The \
+         cluster then starts without Kafka's topics and records",
         path.display()
     )]
     KafkaMetadataLog {
