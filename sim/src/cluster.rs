@@ -26,6 +26,7 @@ use crate::controller::Controller;
 use crate::coverage::Event;
 use crate::message::{Message, Node, WriteResult};
 use crate::net::{Delivery, Network};
+use crate::replaced::ReplacedBroker;
 
 /// More steps than this in one simulated second are a busy loop.
 const MAX_STEPS_PER_SECOND: u64 = 100_000;
@@ -51,7 +52,7 @@ pub(crate) struct Machine {
     pub(crate) crash_at_op: Option<u64>,
     /// What the operator restores if a sole voter refuses to start.
     pub(crate) backup: Option<SimDisk>,
-    incarnation: u64,
+    pub(crate) incarnation: u64,
 }
 
 impl Machine {
@@ -79,6 +80,7 @@ pub(crate) struct Cluster {
     pub(crate) broker_ids: Vec<BrokerId>,
     pub(crate) voters: Vec<ControllerId>,
     pub(crate) machines: BTreeMap<Node, Machine>,
+    pub(crate) replaced: Option<ReplacedBroker>,
     pub(crate) clients: Vec<(TopicPartition, Client)>,
     /// The responses that [`PROBER`] has received.
     pub(crate) probe_results: Vec<(RecordId, WriteResult)>,
@@ -98,14 +100,19 @@ impl Cluster {
         let voters: Vec<_> = (FIRST_CONTROLLER..FIRST_CONTROLLER + controllers).map(ControllerId).collect();
         let nodes =
             broker_ids.iter().copied().map(Node::Broker).chain(voters.iter().copied().map(Node::Controller));
+        let mut network = Network::default();
+        for (broker, voter) in broker_ids.iter().zip(&voters).filter(|_| cx.workload.is_combined) {
+            network.combine(Node::Broker(*broker), Node::Controller(*voter));
+        }
         Cluster {
             cx: Rc::clone(cx),
             machines: nodes.map(|node| (node, Machine::default())).collect(),
             broker_ids,
             voters,
+            replaced: None,
             clients: Vec::new(),
             probe_results: Vec::new(),
-            network: Network::default(),
+            network,
             checker: Checker::new(cx),
             queue: BinaryHeap::new(),
             slots: Vec::new(),
@@ -172,13 +179,34 @@ impl Cluster {
         Ok(true)
     }
 
+    /// The role that stands for a node's process: on a combined node, the broker.
+    pub(crate) fn main_role(&self, node: Node) -> Node {
+        self.network.other_role(node).filter(|it| matches!(it, Node::Broker(_))).unwrap_or(node)
+    }
+
+    /// The roles in a node's process, in the order in which they start.
+    pub(crate) fn roles(&self, node: Node) -> Vec<Node> {
+        let main = self.main_role(node);
+        self.network.other_role(main).into_iter().chain([main]).collect()
+    }
+
     /// Starts a process. Returns `false` if it has to be tried again later.
     pub(crate) fn start(&mut self, node: Node) -> Checked<bool> {
-        let (cx, voters) = (Rc::clone(&self.cx), self.voters.clone());
-        let machine = self.machine(node);
-        if machine.process.is_some() {
+        if self.is_running(node) {
             return Ok(false);
         }
+        for role in self.roles(node) {
+            if !self.start_role(role)? {
+                self.kill(node);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn start_role(&mut self, node: Node) -> Checked<bool> {
+        let (cx, voters) = (Rc::clone(&self.cx), self.voters.clone());
+        let machine = self.machine(node);
         cx.log(format_args!("--- {node:?} starts"));
         machine.process = Some(match node {
             Node::Broker(id) => match Broker::start(&cx, id, voters, &machine.disk) {
@@ -218,6 +246,15 @@ impl Cluster {
 
     /// Ends a process at once. What it has written stays in the page cache.
     pub(crate) fn kill(&mut self, node: Node) {
+        self.roles(node).into_iter().for_each(|role| self.kill_role(role));
+    }
+
+    /// Sends SIGTERM. The controller of a combined node stops after its broker.
+    pub(crate) fn terminate(&mut self, node: Node) -> Checked {
+        self.step(self.main_role(node), Input::Terminate)
+    }
+
+    fn kill_role(&mut self, node: Node) {
         let machine = self.machine(node);
         // First, so that destructors cannot write.
         machine.disk.fail_op(1, SimFault::Crash);
@@ -232,11 +269,21 @@ impl Cluster {
 
     pub(crate) fn pause(&mut self, node: Node) {
         self.cx.log(format_args!("--- {node:?} is paused"));
-        self.machine(node).paused.get_or_insert_default();
+        for role in self.roles(node) {
+            self.machine(role).paused.get_or_insert_default();
+        }
     }
 
     pub(crate) fn resume(&mut self, node: Node) -> Checked {
-        self.machine(node).paused.take().into_iter().flatten().try_for_each(|input| self.step(node, input))
+        for role in self.roles(node) {
+            self.machine(role)
+                .paused
+                .take()
+                .into_iter()
+                .flatten()
+                .try_for_each(|input| self.step(role, input))?;
+        }
+        Ok(())
     }
 
     fn notify_voters(&mut self, from: Node, message: &Message) {
@@ -249,6 +296,10 @@ impl Cluster {
 
     fn schedule(&mut self, at: Mono, to: Node, input: Input) {
         let incarnation = self.machines.get(&to).map_or(0, |it| it.incarnation);
+        self.schedule_for(at, to, incarnation, input);
+    }
+
+    pub(crate) fn schedule_for(&mut self, at: Mono, to: Node, incarnation: u64, input: Input) {
         let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
@@ -257,7 +308,7 @@ impl Cluster {
         self.queue.push(Reverse((at, self.cx.next_id(), slot)));
     }
 
-    fn send(&mut self, from: Node, to: Node, message: Message) {
+    pub(crate) fn send(&mut self, from: Node, to: Node, message: Message) {
         match self.network.route(&self.cx, from, to, &message) {
             Delivery::Lost => {}
             Delivery::At(at) => self.schedule(at, to, Input::Message(from, message)),
@@ -293,7 +344,13 @@ impl Cluster {
             self.steps += 1;
             (at.0, id).hash(&mut self.hasher);
             ensure!(self.steps < limit, "busy loop: the next input of {to:?} is {input:?}");
-            if self.machines.get(&to).is_none_or(|it| it.process.is_some() && it.incarnation == incarnation) {
+            if self.replaced.as_ref().is_some_and(|it| it.receives(to, incarnation, &input)) {
+                self.step_replaced(input)?;
+            } else if self
+                .machines
+                .get(&to)
+                .is_none_or(|it| it.process.is_some() && it.incarnation == incarnation)
+            {
                 self.step(to, input)?;
             } else if let Input::Message(from, message) = input
                 && !matches!(message, Message::StreamClosed { .. })
@@ -327,6 +384,11 @@ impl Cluster {
         }
         cx.observations.borrow_mut().drain(..).try_for_each(|it| self.observe(node, it)).map_err(located)?;
         if exited {
+            if matches!(node, Node::Broker(id) if self.broker(id).is_some_and(|it| it.exited))
+                && let Some(controller) = self.network.other_role(node)
+            {
+                self.step(controller, Input::Terminate)?;
+            }
             self.kill(node);
         } else if let Node::Controller(id) = node
             && let Some(Process::Controller(controller)) = &self.machines[&node].process
@@ -390,6 +452,7 @@ impl Cluster {
     fn observe(&mut self, node: Node, observation: Observation) -> Checked {
         match observation {
             Observation::Exit(error) => Err(format!("the process exits: {error}")),
+            Observation::Replaced => Err("the process exits, although nothing has replaced it".to_owned()),
             Observation::Committed(entry) => {
                 self.checker.committed(entry)?.into_iter().for_each(|at| self.add_clients(at));
                 Ok(())

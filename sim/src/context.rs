@@ -51,6 +51,8 @@ pub(crate) enum Timer {
 pub(crate) enum Observation {
     /// The process would exit with this error.
     Exit(String),
+    /// The broker exits because it has seen its successor.
+    Replaced,
     Committed(minikafka_raft::Entry),
     Log(TopicPartition, LogEvent),
     Replica(TopicPartition, ReplicaEvent),

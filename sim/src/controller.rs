@@ -1,39 +1,32 @@
 //! A controller process: connects the production [`Engine`] to the simulated network.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_control::{Command, ControlConfig, Response};
 use minikafka_model::{ControllerId, Mono};
-use minikafka_quorum::{self as quorum, Cursor, Engine, EngineConfig, Next, Output, QuorumError, Request};
+use minikafka_quorum::{self as quorum, Engine, EngineConfig, Output, QuorumError, Request};
 use minikafka_raft::Limits;
-use minikafka_replication::StreamId;
 use minikafka_storage::{Disk, SimDisk};
 
 use crate::context::{Context, Input, Observation, Timer, Timers};
-use crate::message::{FeedItem, Message, Node};
+use crate::feed::Subscription;
+use crate::message::{Message, Node};
 use crate::setup::{DATA_DIR, NODE_CONFIG, SESSION, cluster_id, ms};
 
-const PROGRESS_INTERVAL: Duration = ms(500);
 const COMMAND_TIMEOUT: Duration = ms(500);
 
 /// The caller and its call id.
 type ReplyTo = (Node, u64);
-
-struct Subscription {
-    stream: StreamId,
-    cursor: Cursor,
-    next_progress: Mono,
-}
 
 pub(crate) struct Controller {
     cx: Rc<Context>,
     id: ControllerId,
     pub(crate) engine: Engine<ReplyTo>,
     pub(crate) exited: bool,
-    subscriptions: BTreeMap<Node, Subscription>,
+    subscriptions: Vec<Subscription>,
     timers: Timers,
 }
 
@@ -88,7 +81,7 @@ impl Controller {
             id,
             engine,
             exited: false,
-            subscriptions: BTreeMap::new(),
+            subscriptions: Vec::new(),
             timers: Timers::default(),
         })
     }
@@ -104,7 +97,13 @@ impl Controller {
                         Ok(Response::Refused(refusal)) => Err(refusal.code),
                         other => other.map_err(|error| error.code),
                     };
-                    cx.send(to, Message::Response { call, result: Box::new(result) });
+                    let registered = match to {
+                        Node::Broker(id) if result.is_err() => {
+                            self.engine.image().broker(id).map(|it| it.epoch)
+                        }
+                        _ => None,
+                    };
+                    cx.send(to, Message::Response { call, registered, result: Box::new(result) });
                 }
                 Output::Event(event) => cx.log(format_args!("controller {}: {event}", self.id)),
                 Output::Applied { entry, .. } => cx.observe(Observation::Committed(entry)),
@@ -119,7 +118,7 @@ impl Controller {
             self.timers.set(cx, cx.now().after(cx.millis(0..6)), Timer::Sync);
         }
         self.timers.set(cx, self.engine.next_wake().max(Mono(cx.now().0 + 100)), Timer::Tick);
-        self.publish();
+        self.subscriptions.iter_mut().for_each(|it| it.publish(cx, &self.engine));
     }
 
     fn handle(&mut self, input: Input) -> Result<(), QuorumError> {
@@ -158,42 +157,15 @@ impl Controller {
                 quorum::Input::Command(Request { command: *command, deadline, reply: (from, call) })
             }
             (_, Message::FollowMetadata { stream, applied }) => {
-                let cursor = Cursor::after(applied, now);
-                self.subscriptions.insert(from, Subscription { stream, cursor, next_progress: now });
+                self.subscriptions.push(Subscription::new(from, stream, applied, now));
                 return Ok(());
             }
             (_, Message::StreamClosed { stream }) => {
-                self.subscriptions.retain(|_, it| it.stream != stream);
+                self.subscriptions.retain(|it| it.stream != stream);
                 return Ok(());
             }
             (_, message) => unreachable!("{message:?} from {from:?}"),
         };
         self.engine.handle(self.cx.clocks(), input)
-    }
-
-    /// Sends each broker what its metadata feed has for it.
-    fn publish(&mut self) {
-        let (cx, feed) = (&self.cx, self.engine.feed());
-        if !self.engine.is_active() {
-            for (broker, Subscription { stream, .. }) in std::mem::take(&mut self.subscriptions) {
-                cx.send(broker, Message::StreamClosed { stream });
-            }
-        }
-        for (broker, it) in &mut self.subscriptions {
-            while it.next_progress <= cx.now() || it.cursor.next != feed.end() {
-                let item = match feed.next(&mut it.cursor, 1, usize::MAX) {
-                    Next::Entries(mut entries) => FeedItem::Entry(entries.remove(0)),
-                    Next::Snapshot(snapshot) => FeedItem::Snapshot(snapshot),
-                    Next::UpToDate { committed } => {
-                        it.next_progress = cx.now().after(PROGRESS_INTERVAL);
-                        cx.after(PROGRESS_INTERVAL, Timer::Feed);
-                        FeedItem::Progress(committed)
-                    }
-                    Next::Ahead => break,
-                    Next::Diverged(divergence) => return cx.exit(format_args!("{broker:?}: {divergence}")),
-                };
-                cx.send(*broker, Message::Metadata { stream: it.stream, item });
-            }
-        }
     }
 }

@@ -54,6 +54,8 @@ kinds! {
         ClusterPowerLoss,
         FaultDuringRepair,
         OverlappingDamage,
+        BrokerReplaced,
+        BrokersCutFromActiveController,
     }
 }
 
@@ -117,6 +119,8 @@ kinds! {
         SuccessPredicted,
         DelayPredicted,
         FailurePredicted,
+        ReplacedBrokerExited,
+        StandbyFedBroker,
     }
 }
 

@@ -41,6 +41,7 @@ impl Cluster {
     /// Every broker is active and has the current metadata, every ISR is full, and nothing is under repair.
     pub(crate) fn is_healthy(&self) -> Checked {
         self.quorum_is_healthy()?;
+        ensure!(self.replaced.is_none(), "a replaced broker has not exited");
         let image = self.image();
         for id in &self.broker_ids {
             let broker = self.broker(*id).ok_or_else(|| format!("broker {id} is down"))?;

@@ -123,6 +123,8 @@ pub(crate) enum Message {
     },
     Response {
         call: u64,
+        /// With an error: the epoch of the caller's id in the committed metadata.
+        registered: Option<BrokerEpoch>,
         result: Box<Result<minikafka_control::Response, ErrorCode>>,
     },
     FollowMetadata {

@@ -25,16 +25,27 @@ pub(crate) struct Network {
     pub(crate) loss_percent: u64,
     /// How much longer the responses to each follower take.
     pub(crate) fetch_delays: BTreeMap<Node, Duration>,
+    /// The two roles of each combined node, in both directions. Nothing is lost between them.
+    combined: BTreeMap<Node, Node>,
     last_arrival: BTreeMap<(Node, Node), Mono>,
     failed: BTreeSet<StreamId>,
 }
 
 impl Network {
+    pub(crate) fn combine(&mut self, broker: Node, controller: Node) {
+        self.combined.extend([(broker, controller), (controller, broker)]);
+    }
+
+    pub(crate) fn other_role(&self, node: Node) -> Option<Node> {
+        self.combined.get(&node).copied()
+    }
+
     pub(crate) fn route(&mut self, cx: &Context, from: Node, to: Node, message: &Message) -> Delivery {
         let arrival = Mono(cx.now().0 + cx.range(50..500 + self.max_extra_delay_micros));
         let delay = self.fetch_delays.get(&to).filter(|_| matches!(message, Message::Fetched { .. }));
         let arrival = delay.map_or(arrival, |delay| arrival.after(*delay));
-        let lost = self.cut.contains(&(from, to)) || cx.chance(self.loss_percent);
+        let is_local = self.other_role(from) == Some(to);
+        let lost = !is_local && (self.cut.contains(&(from, to)) || cx.chance(self.loss_percent));
         match (message.stream(), message) {
             (Some(stream), _) if self.failed.contains(&stream) => Delivery::Lost,
             (Some(stream), _) if lost => {

@@ -108,6 +108,8 @@ pub enum Runs {
 /// What runs on the cluster. The default is one topic with idle producers.
 #[derive(Default)]
 pub(crate) struct Workload {
+    /// Whether each controller shares a process with a broker. The roles keep their own disks.
+    pub(crate) is_combined: bool,
     /// Whether the topic `events` exists beside `archive`.
     pub(crate) has_events_topic: bool,
     /// Whether the plain producers write all the time, or only on request.
@@ -135,6 +137,7 @@ impl Workload {
         let has_share_group = seed >= Setup::FIRST_SHARE_SEED;
         let has_operator = seed % 4 < 2;
         Workload {
+            is_combined: seed % 17 < 4,
             has_events_topic: true,
             writes_continuously: true,
             has_transactions: (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed),

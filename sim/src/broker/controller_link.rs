@@ -15,7 +15,7 @@ use minikafka_replication::{
 };
 
 use super::Broker;
-use crate::context::{Context, Timer};
+use crate::context::{Context, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{FeedItem, Message, Node};
 use crate::setup::ms;
@@ -73,7 +73,12 @@ impl Broker {
     pub(super) fn receive_from_controller(&mut self, message: Message) {
         let current = message.stream() == self.link.feed.map(|(_, stream)| stream);
         match message {
-            Message::Response { call, result } => self.complete_call(call, result.map_err(Some)),
+            Message::Response { call, registered, result } => {
+                let is_heartbeat = matches!(self.link.calls.get(&call), Some((_, Call::Heartbeat)));
+                if !self.exit_if_replaced(registered.filter(|_| is_heartbeat)) {
+                    self.complete_call(call, result.map_err(Some));
+                }
+            }
             Message::Metadata { item, .. } if current => {
                 self.link.feed_deadline = self.cx.now().after(FEED_TIMEOUT);
                 self.link.last_metadata = Some(self.cx.now());
@@ -215,7 +220,8 @@ impl Broker {
     pub(super) fn check_feed(&mut self) {
         let (cx, link) = (&self.cx, &mut self.link);
         if link.feed_deadline <= cx.now() {
-            if let Some((controller, _)) = link.feed {
+            if let Some((controller, stream)) = link.feed {
+                cx.send(Node::Controller(controller), Message::StreamClosed { stream });
                 link.avoid(controller);
             }
             let (controller, stream) = *link.feed.insert((link.voters[0], StreamId(cx.next_id())));
@@ -240,6 +246,7 @@ impl Broker {
                 self.image_changed(&Delta::between(&old, &self.image));
             }
             FeedItem::Progress(end) => {
+                self.exit_if_replaced(self.image.broker(self.id).map(|it| it.epoch));
                 if self.link.logs_open && self.image.offset().is_some_and(|applied| applied.next() >= end) {
                     self.rt.logs.metadata_is_current(self.cx.now());
                     if !std::mem::replace(&mut self.link.ready, true) {
@@ -263,11 +270,14 @@ impl Broker {
         }
     }
 
+    fn exit_if_replaced(&self, registered: Option<BrokerEpoch>) -> bool {
+        let checked = self.lifecycle.check_not_replaced(registered);
+        checked.inspect_err(|_| self.cx.observe(Observation::Replaced)).is_err()
+    }
+
     fn image_changed(&mut self, delta: &Delta) {
-        if let Err(replaced) =
-            self.lifecycle.check_not_replaced(self.image.broker(self.id).map(|it| it.epoch))
-        {
-            return self.cx.exit(replaced);
+        if self.exit_if_replaced(self.image.broker(self.id).map(|it| it.epoch)) {
+            return;
         }
         if self.link.logs_open && self.link.held_at.is_none() {
             self.apply_to_logs(delta);

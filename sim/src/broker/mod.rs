@@ -14,14 +14,14 @@ use std::rc::Rc;
 
 use minikafka_log_manager::{LogEvent, Runtime};
 use minikafka_metadata::Image;
-use minikafka_model::{BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
+use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
 use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig};
 use minikafka_storage::{DirectoryError, SimDisk};
 
 use crate::context::{Context, Input, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{Message, Node};
-use crate::setup::{SESSION, cluster_id, ms};
+use crate::setup::{Bug, SESSION, cluster_id, ms};
 pub(crate) use runtime::Hosted;
 use runtime::{Deferred, SimRuntime};
 
@@ -57,6 +57,10 @@ impl Broker {
             registration_timeout: ms(3_600_000),
             shutdown_timeout: ms(2000),
         };
+        let mut lifecycle = BrokerLifecycle::new(config, cx.now());
+        if let Some(Bug::Replication(bug)) = cx.bug {
+            lifecycle.seed_bug(bug);
+        }
         rt.wake();
         if cx.workload.compacts {
             rt.timers.set(cx, cx.now(), Timer::Cleaner);
@@ -66,7 +70,7 @@ impl Broker {
             cx: Rc::clone(cx),
             id,
             rt,
-            lifecycle: BrokerLifecycle::new(config, cx.now()),
+            lifecycle,
             image: Image::empty(cluster_id()),
             exited: false,
             disk_exhausted: false,
@@ -77,6 +81,11 @@ impl Broker {
             shares: share::Shares::new(cx),
             parked: BTreeMap::new(),
         })
+    }
+
+    /// The epoch of this process's registration.
+    pub(crate) fn epoch(&self) -> Option<BrokerEpoch> {
+        self.link.epoch
     }
 
     pub(crate) fn step(&mut self, input: Input) {

@@ -6,23 +6,25 @@ use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch};
 use minikafka_replication::Replica;
 
+use crate::broker::Broker;
 use crate::context::{Checked, FollowerEvent};
 
 #[derive(Default)]
 pub(super) struct Fencing {
-    leaders: BTreeMap<LeaderEpoch, BrokerId>,
+    leaders: BTreeMap<LeaderEpoch, (BrokerId, Option<BrokerEpoch>)>,
     /// The newest incarnation of each follower that has fetched in a leader epoch.
     fetched: BTreeMap<(LeaderEpoch, BrokerId), BrokerEpoch>,
 }
 
 impl Fencing {
-    pub(super) fn elected(&mut self, broker: BrokerId, epoch: LeaderEpoch, replica: &Replica) -> Checked {
-        let first = *self.leaders.entry(epoch).or_insert(broker);
-        ensure!(first == broker, "broker {first} also leads epoch {epoch}");
+    pub(super) fn elected(&mut self, broker: &Broker, epoch: LeaderEpoch, replica: &Replica) -> Checked {
+        let process = (broker.id, broker.epoch());
+        let first = *self.leaders.entry(epoch).or_insert(process);
+        ensure!(first == process, "two processes lead epoch {epoch}: {first:?} and {process:?}");
         // Writes, locks and coordinators outlive an epoch only if nobody else can have led in between.
         for kept in (replica.leader_since().unwrap_or(epoch).0..epoch.0).map(LeaderEpoch) {
             ensure!(
-                self.leaders.get(&kept) == Some(&broker),
+                self.leaders.get(&kept) == Some(&process),
                 "the leadership spans epoch {kept}, which it did not lead"
             );
         }

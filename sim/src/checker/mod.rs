@@ -329,13 +329,32 @@ impl Checker {
         }
     }
 
+    /// The logs of a replaced process no longer count as copies, so only its use of epochs is checked.
+    pub(crate) fn replaced_broker_event(
+        &mut self,
+        broker: &Broker,
+        at: TopicPartition,
+        observation: &Observation,
+    ) -> Checked {
+        let Some(hosted) = broker.rt.get(at) else { return Ok(()) };
+        let replica = hosted.replica.borrow();
+        let fencing = &mut self.partition(at).fencing;
+        match observation {
+            Observation::Follower(_, event) => fencing.follower_event(*event, &replica),
+            Observation::Replica(_, ReplicaEvent::Election { leader_epoch, .. }) => {
+                fencing.elected(broker, *leader_epoch, &replica)
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn replica_event(&mut self, broker: &Broker, replica: &Replica, event: &ReplicaEvent) -> Checked {
         let (cx, partition) = (Rc::clone(&self.cx), self.partition(replica.partition()));
         cx.log(format_args!("broker {}: [Partition {}] {event}", broker.id, partition.name));
         match event {
             ReplicaEvent::Election { leader_epoch, .. } => {
                 cx.count(Event::Election);
-                partition.fencing.elected(broker.id, *leader_epoch, replica)?;
+                partition.fencing.elected(broker, *leader_epoch, replica)?;
                 partition.check(|it| {
                     // A leader that knows of its loss neither appends nor makes followers truncate.
                     let end = it.end_before(*leader_epoch);

@@ -68,8 +68,8 @@ impl Injector {
             self.after(ms(310), Action::Start(node));
             self.wait(self.cx.millis(320..2500))?;
         }
-        self.destroy(|it| it.nodes().into_iter().for_each(|node| it.lose_power(node)))?;
-        for node in self.nodes() {
+        self.destroy(|it| it.processes().into_iter().for_each(|node| it.lose_power(node)))?;
+        for node in self.processes() {
             self.after(self.duration(), Action::Start(node));
         }
         Ok(())

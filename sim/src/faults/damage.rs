@@ -9,7 +9,7 @@ use minikafka_storage::{META_PROPERTIES, SimDisk, Unsynced};
 
 use super::{Action, Injector};
 use crate::admin::ARCHIVE;
-use crate::context::{Checked, Input};
+use crate::context::Checked;
 use crate::coverage::Fault;
 use crate::message::Node;
 use crate::setup::{DATA_DIR, Power, SESSION, ms};
@@ -34,6 +34,10 @@ fn is_in_base_offset(disk: &SimDisk, path: &Path, position: u64) -> bool {
 impl Injector {
     pub(super) fn lose_power(&mut self, node: Node) {
         self.cluster.kill(node);
+        self.cluster.roles(node).into_iter().for_each(|role| self.lose_unsynced(role));
+    }
+
+    fn lose_unsynced(&mut self, node: Node) {
         let seed = self.cx.random() as u64;
         let mut unsynced = self.cx.pick(&[Unsynced::Lost, Unsynced::Torn(seed)]);
         if self.cx.workload.has_operator && matches!(node, Node::Broker(_)) && self.cx.chance(50) {
@@ -56,7 +60,7 @@ impl Injector {
     /// Ends a process, by SIGTERM or SIGKILL.
     fn take_down(&mut self, node: Node) -> Checked {
         if self.cx.chance(60) {
-            self.cluster.step(node, Input::Terminate)?;
+            self.cluster.terminate(node)?;
             self.wait(ms(700))?;
         }
         self.cluster.kill(node);
@@ -88,6 +92,9 @@ impl Injector {
         if !self.is_undisturbed(node) || self.unreliable.iter().any(|other| *other != id) {
             return Ok(false);
         }
+        if fault == Fault::BrokerReplaced && self.cluster.network.other_role(node).is_some() {
+            return Ok(false);
+        }
         if overlapping && !self.cx.setup.elr {
             self.cluster.checker.exceed_budget();
         }
@@ -99,6 +106,14 @@ impl Injector {
                 self.take_down(node)?;
                 self.cluster.machine(node).disk = SimDisk::new();
                 self.cluster.checker.wiped = Some(id);
+            }
+            Fault::BrokerReplaced => {
+                self.cluster.replace(id)?;
+                if self.cx.chance(50) {
+                    // This breaks its metadata stream, so it runs for a while before it learns of its successor.
+                    self.isolate(node, |peer| matches!(peer, Node::Controller(_)), ms(600));
+                }
+                self.after(self.cx.millis(1000..6000), Action::WakeReplaced);
             }
             _ => injected = self.damage_replica(id)?,
         }
@@ -226,7 +241,12 @@ impl Injector {
     pub(super) fn impair_controller(&mut self, fault: Fault) -> Checked<bool> {
         let id = self.cx.pick(&self.cluster.voters);
         let (node, sole) = (Node::Controller(id), self.cluster.voters.len() == 1);
-        if !self.is_undisturbed(node) {
+        let is_combined = self.cx.workload.is_combined;
+        if is_combined && fault == Fault::ControllerPowerLoss {
+            // The broker would lose data too, which is `BrokerPowerLoss`.
+            return Ok(false);
+        }
+        if !self.is_undisturbed(node) || !self.may_become_unreliable(node) {
             return Ok(false);
         }
         let mut injected = true;

@@ -31,7 +31,7 @@ impl Injector {
             let set = it.cluster.image().config(ConfigResource::Topic(at.topic), "segment.ms");
             Ok(set == Some(&value.to_string()))
         })?;
-        if self.cx.chance(40) {
+        if !self.cx.workload.is_combined && self.cx.chance(40) {
             self.wait(ms(300))?;
             for id in self.cluster.voters.clone() {
                 self.pause(Node::Controller(id), ms(8000));

@@ -2,8 +2,8 @@
 //!
 //! The fault budget limits only the faults that destroy data:
 //!
-//! - One broker at a time loses power, is damaged or is wiped. [`Power`] says what else may happen until it has
-//!   recovered. Damage and wipes start from a healthy cluster.
+//! - One broker at a time loses power, or is damaged, wiped or replaced. [`Power`] says what else may happen
+//!   until it has recovered. Damage and wipes start from a healthy cluster.
 //! - One controller at a time is damaged or wiped, starting from a healthy quorum.
 //!
 //! The faults in `beyond_budget` ignore it, and have checks of their own.
@@ -43,6 +43,7 @@ pub(crate) enum Action {
     FreeResources(Node),
     Reconnect(Vec<(Node, Node)>),
     RestoreNetwork,
+    WakeReplaced,
 }
 
 pub(crate) struct Injector {
@@ -71,7 +72,7 @@ impl Injector {
 
     pub(crate) fn run(&mut self) -> Checked {
         let cx = Rc::clone(&self.cx);
-        for node in self.nodes() {
+        for node in self.processes() {
             self.after(cx.millis(0..500), Action::Start(node));
         }
         self.recover()?;
@@ -167,7 +168,10 @@ impl Injector {
             Fault::ConfigChange => self.change_config(),
             Fault::TopicDeletion => self.cluster.submit(admin::delete_topic(EVENTS)),
             Fault::Reassignment => self.reassign(),
-            Fault::BrokerPowerLoss | Fault::BrokerDamage | Fault::BrokerWipe => self.impair_broker(fault),
+            Fault::BrokerPowerLoss | Fault::BrokerDamage | Fault::BrokerWipe | Fault::BrokerReplaced => {
+                self.impair_broker(fault)
+            }
+            Fault::BrokersCutFromActiveController => Ok(self.cut_brokers_from_active_controller()),
             Fault::ControllerPowerLoss | Fault::ControllerDamage | Fault::ControllerWipe => {
                 self.impair_controller(fault)
             }
@@ -190,10 +194,17 @@ impl Injector {
         self.cluster.machines.keys().copied().collect()
     }
 
+    /// The main role of each process.
+    fn processes(&self) -> Vec<Node> {
+        self.nodes().into_iter().filter(|node| self.cluster.main_role(*node) == *node).collect()
+    }
+
     /// Whether the node runs, and no fault is about to restart or resume it.
     fn is_undisturbed(&self, node: Node) -> bool {
-        self.cluster.is_running(node)
-            && !self.pending.values().any(|it| *it == Action::Start(node) || *it == Action::Resume(node))
+        let roles = self.cluster.roles(node);
+        let affects =
+            |it: &Action| matches!(it, Action::Start(role) | Action::Resume(role) if roles.contains(role));
+        self.cluster.is_running(node) && !self.pending.values().any(affects)
     }
 
     /// Picks a broker, preferring leaders.
@@ -212,7 +223,7 @@ impl Injector {
 
     /// Asks the budget for a fault that may cost the node its place in an ELR.
     fn may_become_unreliable(&mut self, node: Node) -> bool {
-        let Node::Broker(id) = node else { return true };
+        let Node::Broker(id) = self.cluster.main_role(node) else { return true };
         let allowed = self.cluster.checker.impaired.is_none_or(|impaired| impaired == id);
         self.unreliable.extend(allowed.then_some(id));
         allowed
@@ -245,7 +256,7 @@ impl Injector {
             Action::Start(node) => {
                 if !cluster.start(node)? {
                     self.after(POLL_INTERVAL, action);
-                } else if cluster.checker.impaired.map(Node::Broker) == Some(node) {
+                } else if cluster.checker.impaired.map(Node::Broker) == Some(cluster.main_role(node)) {
                     self.scrub_passes_needed = self.scrub_passes_needed.min(1);
                 }
             }
@@ -262,6 +273,9 @@ impl Injector {
                 }
             }
             Action::Reconnect(links) => cluster.network.cut.retain(|link| !links.contains(link)),
+            // Any earlier, it would renew its session and keep the successor out.
+            Action::WakeReplaced if cluster.awaits_successor() => self.after(POLL_INTERVAL, action),
+            Action::WakeReplaced => cluster.wake_replaced()?,
             Action::RestoreNetwork => {
                 (cluster.network.loss_percent, cluster.network.max_extra_delay_micros) = (0, 0);
             }
@@ -279,7 +293,7 @@ impl Injector {
             let is_running = self.cluster.is_running(node);
             self.perform(if is_running { Action::Resume(node) } else { Action::Start(node) })?;
         }
-        Ok(())
+        self.perform(Action::WakeReplaced)
     }
 
     /// Creates missing topics, and renews the budget once the cluster is healthy.

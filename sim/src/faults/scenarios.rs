@@ -34,7 +34,7 @@ impl Injector {
         if !self.all_may_become_unreliable() {
             return Ok(false);
         }
-        for node in self.nodes() {
+        for node in self.processes() {
             let delay = if matches!(node, Node::Controller(_)) { controller_delay } else { Duration::ZERO };
             let downtime = delay + self.cx.millis(500..1500);
             if self.cx.chance(70) {

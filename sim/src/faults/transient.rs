@@ -6,10 +6,10 @@ use minikafka_storage::SimFault;
 
 use super::{Action, Injector};
 use crate::admin::{self, ARCHIVE, EVENTS, REPLICATION_FACTOR};
-use crate::context::{Checked, Input};
+use crate::context::Checked;
 use crate::coverage::Fault;
 use crate::message::Node;
-use crate::setup::ms;
+use crate::setup::{SESSION, ms};
 
 impl Injector {
     /// How long a fault lasts: often less than a session, often more.
@@ -46,12 +46,13 @@ impl Injector {
 
     /// Sends SIGTERM and schedules the next start, if the budget allows it.
     pub(super) fn restart(&mut self, node: Node, downtime: Duration) -> Checked<bool> {
+        let node = self.cluster.main_role(node);
         // A broker that stops while it registers cannot prove later that its shutdown was clean.
         let registering = matches!(node, Node::Broker(id) if self.cluster.broker(id).is_some_and(|it| !it.lifecycle.sees_itself()));
         if !self.is_undisturbed(node) || (registering && !self.may_become_unreliable(node)) {
             return Ok(false);
         }
-        self.cluster.step(node, Input::Terminate)?;
+        self.cluster.terminate(node)?;
         self.after(downtime, Action::Start(node));
         Ok(true)
     }
@@ -80,8 +81,22 @@ impl Injector {
 
     /// Cuts a node off from the selected peers. Clients still reach it.
     pub(super) fn isolate(&mut self, node: Node, from: impl Fn(Node) -> bool, duration: Duration) {
-        let peers = self.nodes().into_iter().filter(|peer| *peer != node && from(*peer));
-        self.cut(peers.flat_map(|peer| [(node, peer), (peer, node)]).collect(), duration);
+        let roles = self.cluster.roles(node);
+        let peers = self.nodes().into_iter().filter(|peer| !roles.contains(peer) && from(*peer));
+        let links = peers.flat_map(|peer| roles.iter().flat_map(move |role| [(*role, peer), (peer, *role)]));
+        self.cut(links.collect(), duration);
+    }
+
+    /// The other controllers still follow it, and pass on what it decides.
+    pub(super) fn cut_brokers_from_active_controller(&mut self) -> bool {
+        let Some(active) = self.cluster.active_controller() else { return false };
+        let mut links: Vec<_> =
+            self.cluster.broker_ids.iter().map(|id| (Node::Broker(*id), active)).collect();
+        if self.cx.chance(50) {
+            links.extend(self.cluster.broker_ids.iter().map(|id| (active, Node::Broker(*id))));
+        }
+        self.cut(links, SESSION + self.duration());
+        true
     }
 
     pub(super) fn cut(&mut self, links: Vec<(Node, Node)>, duration: Duration) {

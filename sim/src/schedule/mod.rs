@@ -72,6 +72,7 @@ impl fmt::Display for Failure {
 #[must_use]
 pub struct Schedule {
     shape: Shape,
+    is_combined: bool,
     topic_config: BTreeMap<&'static str, &'static str>,
     bug: Option<Bug>,
     steps: Box<dyn Fn(&mut Run) -> StepResult>,
@@ -85,13 +86,24 @@ impl Schedule {
     pub fn new(shape: Shape, steps: impl Fn(&mut Run) -> StepResult + 'static) -> Schedule {
         let topic_config =
             [("min.insync.replicas", "2"), ("retention.ms", "-1"), ("internal.segment.bytes", "1024")];
-        Schedule { shape, topic_config: topic_config.into(), bug: None, steps: Box::new(steps) }
+        Schedule {
+            shape,
+            is_combined: false,
+            topic_config: topic_config.into(),
+            bug: None,
+            steps: Box::new(steps),
+        }
     }
 
     /// Creates the topic with this setting.
     pub fn with_config(mut self, key: &'static str, value: &'static str) -> Schedule {
         self.topic_config.insert(key, value);
         self
+    }
+
+    /// Runs the first controller in the process of broker 1, and so on.
+    pub fn combined(self) -> Schedule {
+        Schedule { is_combined: true, ..self }
     }
 
     /// Plants a bug in the production code.
@@ -115,7 +127,8 @@ impl Schedule {
     /// A step fails, an invariant is violated, or the cluster does not recover.
     pub fn run(&self, seed: u64) -> Result<(), Failure> {
         let setup = Setup { elr: true, trace: true, ..Setup::of_seed(seed) };
-        let cx = Rc::new(Context::new(&setup, Workload::default(), self.bug));
+        let workload = Workload { is_combined: self.is_combined, ..Workload::default() };
+        let cx = Rc::new(Context::new(&setup, workload, self.bug));
         let mut run = Run::new(&cx, Cluster::new(&cx, self.shape.brokers, self.shape.controllers));
         let result = catch_panic(|| {
             run.start_cluster(&self.topic_config)?;

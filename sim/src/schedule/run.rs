@@ -117,7 +117,7 @@ impl Run {
     #[track_caller]
     pub fn stop(&mut self, id: i32) -> StepResult {
         self.begin(format_args!("stop {id}"));
-        self.injector.cluster.step(node(id), Input::Terminate)?;
+        self.injector.cluster.terminate(node(id))?;
         self.wait_for(|it| !it.cluster.is_running(node(id)))
     }
 
@@ -149,6 +149,20 @@ impl Run {
     pub fn resume(&mut self, id: i32) -> StepResult {
         self.begin(format_args!("resume {id}"));
         self.injector.perform(Action::Resume(node(id)))
+    }
+
+    /// Freezes a broker, and starts another process with its id and an empty disk. [`Run::heal`] wakes it.
+    #[track_caller]
+    pub fn replace(&mut self, broker: i32) -> StepResult {
+        self.begin(format_args!("replace {broker}"));
+        self.injector.mark_impaired(BrokerId(broker));
+        self.injector.cluster.replace(BrokerId(broker))?;
+        self.start(broker)
+    }
+
+    /// The node id of the active controller.
+    pub fn active_controller(&self) -> Result<i32, String> {
+        self.state().active_controller().ok_or_else(|| "no controller is active".to_owned())
     }
 
     /// Takes some steps, of whose changes to the metadata a broker's replicas see only the final result.

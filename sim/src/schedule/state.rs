@@ -27,6 +27,14 @@ impl State<'_> {
         self.metadata().leader.map(|id| id.0)
     }
 
+    /// The node id of the active controller.
+    pub fn active_controller(&self) -> Option<i32> {
+        match self.0.cluster.active_controller()? {
+            Node::Controller(id) => Some(id.0),
+            Node::Broker(_) | Node::Client(_) => None,
+        }
+    }
+
     /// The committed ISR, in ascending order.
     pub fn isr(&self) -> Vec<i32> {
         sorted(&self.metadata().isr)

@@ -243,3 +243,32 @@ pub(crate) fn leader_that_misses_an_epoch() -> Schedule {
         })
     })
 }
+
+#[test]
+fn a_replaced_broker_takes_none_of_its_successors_epochs() {
+    replaced_leader().check();
+}
+
+pub(crate) fn replaced_leader() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.replace(1)?;
+        run.write(5)?;
+        run.until("the successor leads", |it| it.is_active(1) && it.leader() == Some(1))?;
+        run.heal()?;
+        run.until("the old process exits", |it| it.has_seen(Event::ReplacedBrokerExited))
+    })
+}
+
+#[test]
+fn a_combined_node_takes_its_controller_with_it() {
+    Schedule::new(Shape { brokers: 3, controllers: 3 }, |run| {
+        let active = run.active_controller()?;
+        run.write(5)?;
+        run.crash(active - CONTROLLER + 1)?;
+        run.until("another takes over", |it| it.active_controller().is_some_and(|id| id != active))?;
+        run.write(5)
+    })
+    .combined()
+    .check();
+}

@@ -24,6 +24,7 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             schedules::damaged_leader_without_a_successor(),
             "an unclean election replaced the live leader",
         ),
+        (Bug::Replication(Replication::SuccessorIgnored), schedules::replaced_leader(), "two processes lead"),
         (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
         (
             Bug::Replication(Replication::FailedAppendIgnoresOffsets),

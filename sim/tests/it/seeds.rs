@@ -16,10 +16,10 @@ fn run(setup: &Setup) -> (Outcome, Coverage) {
     (outcome, coverage)
 }
 
-/// Whether records were lost although no topic permitted it.
-fn loses_records(setup: &Setup) -> bool {
+/// Whether records were lost, or `None` if an unclean election permitted that.
+fn loses_records(setup: &Setup) -> Option<bool> {
     let (outcome, coverage) = run(setup);
-    outcome.losses > 0 && !coverage.events.contains_key(&Event::UncleanElection)
+    (!coverage.events.contains_key(&Event::UncleanElection)).then_some(outcome.losses > 0)
 }
 
 #[test]
@@ -62,13 +62,13 @@ fn a_run_depends_only_on_its_seed() {
 fn a_power_loss_on_all_brokers_is_seen_to_lose_records() {
     let setup = |seed| Setup { power: Power::FailsEverywhere, ..Setup::of_seed(seed) };
     // The seeds with an operator often allow unclean elections, or sync every write.
-    let lost = (1..=20).filter(|seed| seed % 4 >= 2 && loses_records(&setup(*seed))).count();
-    assert!(lost >= 8, "only {lost} of 10 runs lost records");
+    let runs = (1..=100).filter(|seed| seed % 4 >= 2).filter_map(|seed| loses_records(&setup(seed)));
+    assert_eq!(runs.take(8).collect::<Vec<_>>(), [true; 8]);
 }
 
 /// The odd standard seeds survive the same faults with ELR.
 #[test]
 fn without_elr_a_power_loss_among_other_faults_is_seen_to_lose_records() {
     let setup = |seed| Setup { elr: false, power: Power::FailsInStorms, ..Setup::of_seed(seed) };
-    assert!((1..=1000).any(|seed| loses_records(&setup(seed))));
+    assert!((1..=1000).any(|seed| loses_records(&setup(seed)) == Some(true)));
 }
