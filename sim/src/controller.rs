@@ -149,6 +149,9 @@ impl Controller {
             (Node::Controller(from), Message::Raft(message)) => quorum::Input::Message { from, message },
             (Node::Controller(peer), Message::PeerOpened) => quorum::Input::PeerOpened(peer),
             (Node::Controller(peer), Message::PeerClosed) => quorum::Input::PeerClosed(peer),
+            (Node::Broker(broker), Message::Unreachable(active)) => {
+                quorum::Input::Unreachable { broker, active }
+            }
             (_, Message::Request { call, command }) => {
                 if let Command::Heartbeat(heartbeat) = &*command {
                     self.engine.broker_contact(now, heartbeat.from.broker, heartbeat.from.epoch);

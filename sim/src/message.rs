@@ -117,6 +117,8 @@ pub(crate) enum Message {
     PeerClosed,
 
     // Between a broker and a controller.
+    /// This controller did not respond to the broker.
+    Unreachable(ControllerId),
     Request {
         call: u64,
         command: Box<Command>,

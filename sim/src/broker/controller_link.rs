@@ -105,6 +105,12 @@ impl Broker {
         if matches!(result, Err(None | Some(ErrorCode::NotController))) {
             self.link.avoid(controller);
         }
+        if matches!((&call, &result), (Call::Register { .. } | Call::Heartbeat, Err(None))) {
+            // A real broker probes first. Without that, takeovers also meet more of the other faults.
+            for voter in self.link.voters.iter().filter(|id| **id != controller) {
+                self.cx.send(Node::Controller(*voter), Message::Unreachable(controller));
+            }
+        }
         match call {
             Call::Register { attempt } => {
                 if matches!(result, Err(Some(ErrorCode::OffsetOutOfRange))) {

@@ -272,3 +272,19 @@ fn a_combined_node_takes_its_controller_with_it() {
     .combined()
     .check();
 }
+
+#[test]
+fn no_broker_is_fenced_when_only_the_active_controller_is_unreachable() {
+    let schedule = || {
+        Schedule::new(Shape { brokers: 3, controllers: 3 }, |run| {
+            let active = run.active_controller()?;
+            (1..=3).for_each(|broker| run.cut(broker, active));
+            run.expect_for(ALL_TIMEOUTS, "the partition is unaffected", |it| {
+                it.leader() == Some(1) && it.isr() == [1, 2, 3]
+            })?;
+            run.write(5)
+        })
+    };
+    schedule().check();
+    schedule().combined().check();
+}
