@@ -21,7 +21,7 @@ use minikafka_node::{Clock, DiagnosticQuery, IoKind, spawn_named};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_clients, collect_trace, diagnostics_response, is_clients_query,
+    Peer, check_caller, collect_clients, collect_trace, identity_response, is_clients_query, node_response,
     partition_diagnostics, read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
@@ -160,8 +160,22 @@ impl Explainer {
             throttled_clients: self.diagnostics.clients.throttled_on(&query.topic),
             auto_creation: self.auto_creation(&image, query),
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
+            below_min_isr: if query.topic.is_empty() { self.below_min_isr(&image) } else { Vec::new() },
             hung_disk: self.hung_disk(find(&image, query)),
         }
+    }
+
+    /// The partitions that this broker leads with too small an ISR. It locks no replica.
+    fn below_min_isr(&self, image: &Image) -> Vec<String> {
+        let led = image.partitions().filter(|(_, state)| state.leader == Some(self.id));
+        let below = led.filter(|(at, state)| {
+            let configured =
+                self.partitions.get(*at).map_or(0, |it| it.settings().replica.min_insync_replicas);
+            state.isr.len() < configured.min(state.replicas.len())
+        });
+        below
+            .filter_map(|(at, _)| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
+            .collect()
     }
 
     /// Describes the topic that a write would create.
@@ -430,6 +444,9 @@ fn refusal(producers: &minikafka_storage::ProducerStates, query: &PartitionQuery
 impl Witness for Explainer {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
+        if let Some(identity) = identity_response(it, self.metadata.load().cluster(), Node::Broker(self.id)) {
+            return Ok(Response::new(identity));
+        }
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let explainer = self.clone();
         if is_clients_query(it) {
@@ -456,7 +473,7 @@ impl Witness for Explainer {
         let broker =
             self.diagnostics.disk.isolate(async move { Explainer::diagnostics(&explainer, &query) }).await;
         let diagnostics = NodeDiagnostics { broker: Some(broker), controller: None };
-        Ok(Response::new(diagnostics_response(&diagnostics)))
+        Ok(Response::new(node_response(&diagnostics, &self.security)))
     }
 
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {

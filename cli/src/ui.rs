@@ -107,7 +107,8 @@ fn client_settings(file: Option<&Path>) -> Outcome<Vec<(String, String)>> {
 
 fn node_client(url: &str, settings: &[(String, String)]) -> Outcome<Http> {
     let address = bare_address(url);
-    let http = Http::at(resolve(address)?);
+    let host = net::split_host_port(address).map_or(address, |(host, _)| host);
+    let http = Http::at(resolve(address)?).following(host);
     if !url.trim().to_ascii_lowercase().starts_with("https://") {
         return Ok(http);
     }
@@ -121,7 +122,6 @@ fn node_client(url: &str, settings: &[(String, String)]) -> Outcome<Http> {
         settings.iter().rfind(|(name, _)| name == key || name == librdkafka).map(|(_, value)| value.clone())
     };
     let config = TlsSettings::load(&lookup).and_then(|it| it.client_config());
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     Ok(http.with_tls(Arc::new(config.map_err(Failure::usage)?), host))
 }
 

@@ -6,16 +6,16 @@
 //! controller is fenced right after the election.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_explain::Node;
 use minikafka_metadata::BrokerRegistration;
 use minikafka_node::Transport;
-use minikafka_security::Stream;
-use tokio::net::{TcpStream, ToSocketAddrs};
-use tokio::time::{sleep, timeout};
+use minikafka_node::net::host_port;
+use minikafka_proto::channel::Http2;
+use minikafka_proto::{DialError, Reached, Target};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::shared::{Shared, Work, WorkQueue};
@@ -65,19 +65,23 @@ impl CrashDetector {
                 self.listener
             );
         };
-        let (host, port) = (listener.host.as_str(), listener.port);
+        let address = host_port(&listener.host, listener.port);
+        let target =
+            Target::new(Node::Broker(id), &address, &self.shared.cluster, &self.transport, CONNECT_TIMEOUT);
         let mut warned = false;
         loop {
-            match connect(&self.transport, host, (host, port)).await {
-                Ok(connection) => {
-                    let address = connection.address;
-                    tracing::info!("Watching broker {id} with broker epoch {} at {address}", broker.epoch);
-                    self.wait_for_crash(host, connection).await;
-                    // If the queue is full, the session timeout applies.
-                    self.queue.put(Work::BrokerCrashed(id, broker.epoch));
+            match connect(&target).await {
+                Ok(Reached { connection, socket, .. }) => {
+                    tracing::info!("Watching broker {id} with broker epoch {} at {socket}", broker.epoch);
+                    closed(connection).await;
+                    // The host name may point elsewhere by now.
+                    if self.has_crashed(&target.clone().only_at(socket)).await {
+                        // If the queue is full, the session timeout applies.
+                        self.queue.put(Work::BrokerCrashed(id, broker.epoch));
+                    }
                 }
                 Err(error) if !std::mem::replace(&mut warned, true) => {
-                    tracing::warn!("no fast failover for broker {id} until {host}:{port} responds: {error}");
+                    tracing::warn!("no fast failover for broker {id} until {address} responds: {error}");
                 }
                 Err(_) => {}
             }
@@ -85,52 +89,27 @@ impl CrashDetector {
         }
     }
 
-    /// Returns once the connection's address refuses a new one while this controller is active.
-    async fn wait_for_crash(&self, host: &str, connection: Connection) {
-        let address = connection.address;
-        connection.closed().await;
+    /// Waits until the address refuses a connection while this controller is active. Returns false if another
+    /// node takes the address first, whose exit would say nothing about this broker.
+    async fn has_crashed(&self, target: &Target) -> bool {
         loop {
-            match connect(&self.transport, host, address).await {
-                Ok(connection) => connection.closed().await,
-                Err(error) => {
-                    if error.kind() == io::ErrorKind::ConnectionRefused && self.shared.picture.load().active {
-                        return;
-                    }
-                }
+            match connect(target).await {
+                Ok(reached) => closed(reached.connection).await,
+                Err(DialError::Refused(_)) if self.shared.picture.load().active => return true,
+                Err(DialError::Address(_)) => return false,
+                Err(_) => {}
             }
             sleep(PROBE_BACKOFF).await;
         }
     }
 }
 
-struct Connection {
-    /// The resolved address. The host name may point elsewhere later.
-    address: SocketAddr,
-    http2: h2::client::Connection<Stream>,
-    /// Dropping this would close the connection.
-    _requests: h2::client::SendRequest<bytes::Bytes>,
+/// The broker itself must respond, because a proxy accepts connections even if it cannot reach the broker.
+async fn connect(target: &Target) -> Result<Reached<Http2>, DialError> {
+    target.http2(&h2::client::Builder::new(), |stream| stream).await
 }
 
-impl Connection {
-    /// Responds to the broker's pings until the connection ends, with or without an error.
-    async fn closed(mut self) {
-        let _ = (&mut self.http2).await;
-    }
-}
-
-/// Connects and exchanges a ping, because a proxy accepts connections even if it cannot reach the broker.
-async fn connect(transport: &Transport, host: &str, address: impl ToSocketAddrs) -> io::Result<Connection> {
-    let attempt = async {
-        let stream = TcpStream::connect(address).await?;
-        let address = stream.peer_addr()?;
-        let stream = transport.connect(host, stream).await?;
-        let (requests, mut http2) = h2::client::handshake(stream).await.map_err(io::Error::other)?;
-        let mut pings = http2.ping_pong().expect("the connection is new");
-        tokio::select! {
-            pong = pings.ping(h2::Ping::opaque()) => pong.map_err(io::Error::other)?,
-            _ = &mut http2 => return Err(io::ErrorKind::ConnectionAborted.into()),
-        };
-        Ok(Connection { address, http2, _requests: requests })
-    };
-    timeout(CONNECT_TIMEOUT, attempt).await?
+/// Waits until the connection ends, with or without an error.
+async fn closed(mut connection: Http2) {
+    connection.tasks.join_next().await;
 }

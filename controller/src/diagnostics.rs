@@ -12,7 +12,7 @@ use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_caller, collect_trace, diagnostics_response, partition_diagnostics, read_query,
+    Peer, check_caller, collect_trace, identity_response, node_response, partition_diagnostics, read_query,
     steps_response,
 };
 use minikafka_quorum::ControllerEvent;
@@ -119,11 +119,15 @@ impl DiagnosticsService {
 impl Witness for DiagnosticsService {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
+        let node = Node::Controller(self.shared.id.to_string());
+        if let Some(identity) = identity_response(it, &self.shared.cluster, node) {
+            return Ok(Response::new(identity));
+        }
         check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
         let query = read_query(it)?;
         let diagnostics =
             NodeDiagnostics { broker: None, controller: Some(DiagnosticsService::diagnostics(self, &query)) };
-        Ok(Response::new(diagnostics_response(&diagnostics)))
+        Ok(Response::new(node_response(&diagnostics, &self.security)))
     }
 
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {

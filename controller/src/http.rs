@@ -94,6 +94,7 @@ impl HttpHandler for ControllerHttpHandler {
         let Picture { quorum, active, sessions, image, .. } = &**self.shared.picture.load();
         let configured = |key: &str| given.get(key).map(String::as_str);
         let report = ControllerReport {
+            id: Some(self.shared.id.0),
             raft: Raft { role: quorum.role.word().to_owned(), term: quorum.term.0, active: *active },
             voters: voters.len(),
             session_ms: ms(control.session_timeout),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{ClusterId, ControllerId, DirectoryId};
 use minikafka_node::{Shutdown, Transport, WarningLimiter};
@@ -14,10 +15,11 @@ use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::raft_client::RaftClient;
 use minikafka_proto::raft::raft_server::Raft;
 use minikafka_proto::raft::{Envelope, Hello, Refusal};
-use minikafka_proto::{PROTOCOL_LEVEL, channel};
+use minikafka_proto::{PROTOCOL_LEVEL, Target};
 use minikafka_raft::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::raft_codec;
@@ -27,7 +29,7 @@ use crate::shared::{FromPeers, Shared};
 const QUEUE: usize = 256;
 /// How soon a broken connection is tried again.
 const RECONNECT: Duration = Duration::from_millis(50);
-/// How long one attempt to connect may take.
+/// How long the first attempt to connect may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The response to a ping can queue behind entries or a snapshot on a slow link. A longer timeout would
 /// delay reconnecting after a network partition.
@@ -129,17 +131,20 @@ impl Link {
     }
 
     async fn serve_one_connection(&mut self) -> Result<(), String> {
-        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", self.endpoint))
-            .map_err(|e| format!("'{}' is not an address: {e}", self.endpoint))?
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(2 * WINDOW);
+        let configure = |endpoint: Endpoint| {
+            endpoint
+                .http2_keep_alive_interval(KEEPALIVE)
+                .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+                .keep_alive_while_idle(true)
+                .initial_stream_window_size(WINDOW)
+                .initial_connection_window_size(2 * WINDOW)
+        };
         // TLS adds up to two round trips to that of TCP.
         let limit = if self.transport.is_secure() { 3 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
-        let channel = channel::connect(endpoint, &self.transport, limit).await.map_err(|e| e.to_string())?;
-        let mut client = RaftClient::new(channel);
+        let node = Node::Controller(self.peer.to_string());
+        let target = Target::new(node, &self.endpoint, &self.identity.cluster, &self.transport, limit);
+        let reached = target.or_any_controller().channel(configure, |stream| stream).await;
+        let mut client = RaftClient::new(reached.map_err(|error| error.to_string())?.connection);
         let (sender, receiver) = mpsc::channel(QUEUE);
         let hello = Hello {
             cluster_id: self.identity.cluster.0.clone(),

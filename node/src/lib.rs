@@ -41,7 +41,7 @@ mod warning_limiter;
 pub use certificates::{CertificateAuthority, CertificateError};
 pub use clock::Clock;
 pub use descriptor_cache::DescriptorCache;
-pub use dialer::{Dialer, ResolveError};
+pub use dialer::{AddressError, AddressFailure, DialHistory, Dialer};
 pub use dir_lock::{DirLock, DirLockError, LOCK_FILE};
 pub use disk_faults::{DiskFaults, PowerLoss, PowerLossReport};
 pub use event_ring::{EventOrder, EventRing, RecordedEvent};
@@ -71,7 +71,7 @@ pub use security::{
 pub use shutdown::Shutdown;
 pub use telemetry::{LogFormat, init_telemetry, log_time, set_log_level};
 pub use threads::{block_on_thread, block_on_threads, spawn_named};
-pub use transport::Transport;
+pub use transport::{OtherHost, Transport};
 pub use version::{ClusterVersions, NodeVersion, print_version_or_help, version};
 pub use volume::VolumeSpace;
 pub use warning_limiter::WarningLimiter;

@@ -22,6 +22,12 @@ pub fn host_port(host: &str, port: impl Display) -> String {
     }
 }
 
+/// The inverse of [`host_port`].
+pub fn split_host_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
 /// A socket that has its port but refuses connections until [`BoundSocket::listen`].
 #[derive(Debug)]
 pub struct BoundSocket {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use minikafka_security::rustls::server::Acceptor;
-use minikafka_security::rustls::{ClientConfig, ServerConfig};
+use minikafka_security::rustls::{self, CertificateError, ClientConfig, ServerConfig};
 use minikafka_security::tls::{self, ClientAuth, HandshakeError, ListenerTls};
 use minikafka_security::{PendingHandshakes, SetupError, Stream};
 use tokio::io::Interest;
@@ -63,6 +63,11 @@ enum PeerError {
     Setup(#[from] SetupError),
 }
 
+/// The inner error of [`Transport::connect`] if the peer's certificate is for another host.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct OtherHost(String);
+
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_secure() { "mutual TLS" } else { "plaintext" })
@@ -106,7 +111,12 @@ impl Transport {
         let handshake = async { mutual.require_node(tls::connect(mutual.client()?, host, socket).await?) };
         handshake.await.map_err(|error| {
             mutual.log(&format!("cannot authenticate the node at {}: {error}", host_port(host, port)));
-            io::Error::other(error.to_string())
+            match error {
+                PeerError::Handshake(HandshakeError::Rejected(rustls::Error::InvalidCertificate(
+                    CertificateError::NotValidForNameContext { .. },
+                ))) => io::Error::other(OtherHost(error.to_string())),
+                _ => io::Error::other(error.to_string()),
+            }
         })
     }
 

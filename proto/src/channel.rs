@@ -1,23 +1,81 @@
 //! Runs tonic's clients and servers over a [`Transport`].
 
-use std::error::Error;
 use std::future::ready;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::dns::Name;
+use bytes::Bytes;
 use hyper_util::rt::TokioIo;
+use minikafka_explain::Node;
+use minikafka_model::ClusterId;
 use minikafka_node::Transport;
 use minikafka_security::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::task::JoinSet;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::transport::{Channel, Endpoint, Uri};
-use tower::{BoxError, ServiceExt, service_fn};
+use tower::service_fn;
+
+use crate::dial::{DialError, Reached, Target, root_cause};
+use crate::identity::{identify_channel, identify_http2};
+
+/// A connection for a caller that speaks HTTP/2 itself. Dropping it closes the connection.
+#[derive(Debug)]
+pub struct Http2 {
+    pub requests: h2::client::SendRequest<Bytes>,
+    pub pings: h2::PingPong,
+    /// Has the task that drives the connection, and ends with it.
+    pub tasks: JoinSet<()>,
+}
+
+impl Target {
+    /// Opens a channel on a connection that has passed through `wrap`. The channel never reconnects, because
+    /// another node might respond.
+    pub async fn channel<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+        &self,
+        configure: impl FnOnce(Endpoint) -> Endpoint,
+        wrap: impl Fn(Stream) -> S,
+    ) -> Result<Reached<Channel>, DialError> {
+        let invalid = |error| DialError::Failed(format!("invalid address '{}': {error}", self.address));
+        let endpoint =
+            &configure(Endpoint::from_shared(format!("http://{}", self.address)).map_err(invalid)?);
+        let handshake = |stream| {
+            let mut stream = Some(TokioIo::new(wrap(stream)));
+            let once = service_fn(move |_: Uri| {
+                ready(stream.take().ok_or_else(|| io::Error::other("the connection has closed")))
+            });
+            async move {
+                let channel = endpoint.connect_with_connector(once).await?;
+                Ok((channel.clone(), identify_channel(channel).await?))
+            }
+        };
+        self.dial(handshake).await
+    }
+
+    /// Starts HTTP/2 on a connection that has passed through `wrap`.
+    pub async fn http2<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+        &self,
+        settings: &h2::client::Builder,
+        wrap: impl Fn(Stream) -> S,
+    ) -> Result<Reached<Http2>, DialError> {
+        let handshake = |stream| {
+            let stream = wrap(stream);
+            async move {
+                let (requests, mut connection) = settings.handshake(stream).await?;
+                let pings = connection.ping_pong().expect("it is taken once");
+                let mut tasks = JoinSet::new();
+                // The calls report the errors of their connection.
+                tasks.spawn(async move { drop(connection.await) });
+                let identity = identify_http2(requests.clone(), &self.address).await?;
+                Ok((Http2 { requests, pings, tasks }, identity))
+            }
+        };
+        self.dial(handshake).await
+    }
+}
 
 /// Why there is no connection to a node.
 #[derive(Debug, thiserror::Error)]
@@ -31,13 +89,8 @@ pub enum ConnectError {
     Failed(tonic::transport::Error),
 }
 
-fn root_cause(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
-}
-
-/// Connects to another node. The endpoint's scheme is `http` whatever the transport.
-///
-/// `limit` is for the connection and its handshake, and grows after timeouts. The look-up has its own.
+/// Connects to whatever responds at an endpoint, whose scheme is `http` whatever the transport. Nodes use
+/// [`Target`], which confirms the peer.
 pub async fn connect(
     endpoint: Endpoint,
     transport: &Transport,
@@ -56,44 +109,18 @@ pub async fn connect_with<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     let transport = transport.clone();
     let connector = service_fn(move |uri: Uri| {
         let (transport, wrap) = (transport.clone(), wrap.clone());
-        Box::pin(async move { open(uri, &transport, limit).await.map(wrap).map(TokioIo::new) })
+        let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+        Box::pin(async move { connect_stream(&address, &transport, limit).await.map(wrap).map(TokioIo::new) })
     });
     endpoint.connect_with_connector(connector).await.map_err(ConnectError::Failed)
 }
 
-/// Connects to another node for a caller that speaks HTTP/2 itself. The error is its innermost cause.
+/// Like [`connect`], for a caller that speaks HTTP/2 itself. The error is its innermost cause.
 pub async fn connect_stream(address: &str, transport: &Transport, limit: Duration) -> Result<Stream, String> {
-    let uri = format!("http://{address}").parse().map_err(|error| format!("invalid address: {error}"))?;
-    open(uri, transport, limit).await.map_err(|error| root_cause(&*error))
-}
-
-async fn open(uri: Uri, transport: &Transport, initial_limit: Duration) -> Result<Stream, BoxError> {
-    let dialer = transport.dialer();
-    let address = uri.authority().map_or("", |it| it.as_str());
-    let resolved = dialer.resolve(address).await?;
-    let limit = dialer.time_limit(address, initial_limit);
-    let mut tcp = HttpConnector::new_with_resolver(service_fn(move |_: Name| {
-        ready(io::Result::Ok(resolved.clone().into_iter()))
-    }));
-    tcp.set_nodelay(true);
-    // The connector divides this among the addresses.
-    tcp.set_connect_timeout(Some(limit));
-    let started = Instant::now();
-    let connecting = async {
-        let socket = tcp.oneshot(uri.clone()).await?.into_inner();
-        Ok::<_, BoxError>(transport.connect(uri.host().unwrap_or_default(), socket).await?)
-    };
-    match timeout(limit, connecting).await {
-        Ok(Ok(stream)) => {
-            dialer.connected(address);
-            Ok(stream)
-        }
-        Ok(Err(error)) if started.elapsed() < limit => Err(error),
-        Ok(Err(_)) | Err(_) => {
-            dialer.timed_out(address, limit);
-            Err(ConnectError::TimedOut(limit).into())
-        }
-    }
+    let anyone = Node::Controller(address.to_owned());
+    let target = Target::new(anyone, address, &ClusterId(String::new()), transport, limit);
+    let reached = target.dial(|stream| async { Ok((stream, None)) }).await;
+    reached.map(|it| it.connection).map_err(|error| error.to_string())
 }
 
 /// Adapts the connections that [`Transport::accept`] has authenticated to tonic's server.

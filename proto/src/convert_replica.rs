@@ -71,15 +71,7 @@ impl From<&PeerBroker> for Hello {
             protocol_level: peer.protocol_level,
             broker_epoch: peer.broker_epoch.0,
             fetcher_id: peer.fetcher,
-            to: None,
         }
-    }
-}
-
-impl PeerBroker {
-    /// The handshake that only broker `to` accepts. After a change of addresses, another may be at its address.
-    pub fn hello_to(&self, to: BrokerId) -> Hello {
-        Hello { to: Some(to.0), ..Hello::from(self) }
     }
 }
 

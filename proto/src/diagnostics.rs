@@ -6,21 +6,22 @@ use std::time::{Duration, Instant};
 
 use futures::future::{join, join_all, select_ok};
 use minikafka_explain::{
-    BrokerClients, CoordinatorDiagnostics, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics,
-    PartitionQuery, Problem, Query, Stability, Step, Trace, diagnose, diagnose_cluster, diagnose_group,
-    diagnose_stability, merge_clients, offsets_query, problems, representative_partitions, severity,
-    troubled_partitions,
+    AddressFault, AddressFaultKind, BrokerClients, CoordinatorDiagnostics, Node, NodeDiagnostics, NodeReport,
+    PartitionDiagnostics, PartitionQuery, Problem, Query, Stability, Step, Trace, diagnose, diagnose_cluster,
+    diagnose_group, diagnose_stability, merge_clients, offsets_query, problems, representative_partitions,
+    severity, troubled_partitions,
 };
 use minikafka_metadata::{ConfigResource, Image, MAX_LEVEL};
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
-use minikafka_node::{ClusterVersions, NodeSecurity, NodeVersion, Transport};
+use minikafka_node::{AddressError, AddressFailure, ClusterVersions, NodeSecurity, NodeVersion, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::PROTOCOL_LEVEL;
+use crate::dial::{DialError, Target};
 use crate::witness::witness_client::WitnessClient;
 use crate::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 
@@ -67,12 +68,14 @@ struct ClientsQuery {
     clients: bool,
 }
 
-/// A node's state together with its version, which releases up to 0.2.0 omit.
+/// A node's state together with its version and failing addresses, which releases up to 0.2.0 omit.
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
     release: Option<String>,
     #[serde(default)]
     max_level: u16,
+    #[serde(default)]
+    address_faults: Vec<AddressFault>,
     #[serde(flatten)]
     state: T,
 }
@@ -217,7 +220,33 @@ async fn collect_report(peer: Peer, security: &NodeSecurity, request: FactsReque
     let started = Instant::now();
     let result = request_diagnostics(&peer, security, request).await;
     let age_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-    NodeReport { node: peer.node, age_ms, said: result }
+    let (said, address_faults) = match result {
+        Ok(Versioned { state, address_faults, .. }) => (Ok(state), address_faults),
+        Err(error) => (Err(error), Vec::from_iter(fault_of(&peer, security))),
+    };
+    NodeReport { node: peer.node, age_ms, said, address_faults }
+}
+
+fn transport_to<'a>(node: &Node, security: &'a NodeSecurity) -> &'a Transport {
+    if matches!(node, Node::Broker(_)) { &security.brokers } else { &security.controllers }
+}
+
+/// What this node has just found wrong with the address of a peer.
+fn fault_of(peer: &Peer, security: &NodeSecurity) -> Option<AddressFault> {
+    let dialer = transport_to(&peer.node, security).dialer();
+    let node = peer.node.to_string();
+    let failure = peer.addresses.iter().find_map(|address| dialer.history(&node, address).failure())?;
+    Some(address_fault((node, failure)))
+}
+
+fn address_fault((peer, failure): (String, AddressFailure)) -> AddressFault {
+    let kind = match failure.error {
+        AddressError::Unresolved(_) => AddressFaultKind::Unresolved,
+        AddressError::Outdated(..) => AddressFaultKind::Outdated,
+        AddressError::WrongPeer { .. } => AddressFaultKind::WrongPeer,
+    };
+    let failing_ms = failure.first.elapsed().as_millis() as u64;
+    AddressFault { peer, kind, text: failure.error.to_string(), failing_ms }
 }
 
 fn diagnostics_request(cluster: &ClusterId, query: &impl Serialize) -> FactsRequest {
@@ -237,7 +266,7 @@ async fn request_diagnostics<T: DeserializeOwned>(
         let request = with_deadline(request.clone());
         async move { client.facts(request).await }
     };
-    let response = call_peer(peer.clone(), security, &call).await?;
+    let response = call_peer(peer.clone(), &request.cluster_id, security, &call).await?;
     serde_json::from_str(&response.facts).map_err(|error| format!("malformed response: {error}"))
 }
 
@@ -269,7 +298,8 @@ async fn steps_of(peers: Vec<Peer>, security: &NodeSecurity, request: &StepsRequ
         let request = with_deadline(request.clone());
         async move { client.steps(request).await }
     };
-    let answers = join_all(peers.into_iter().map(|peer| call_peer(peer, security, &call))).await;
+    let answers =
+        join_all(peers.into_iter().map(|peer| call_peer(peer, &request.cluster_id, security, &call))).await;
     // An unreachable node contributes no steps. Those of the other nodes show the gap.
     let steps =
         |response: StepsResponse| serde_json::from_str::<Vec<Step>>(&response.steps).unwrap_or_default();
@@ -294,7 +324,8 @@ fn partitions_of(steps: &[Step]) -> Vec<TracedPartition> {
 
 /// Queries a node at all of its addresses and returns the first response.
 async fn call_peer<T, F, C>(
-    Peer { node, addresses }: Peer,
+    mut peer: Peer,
+    cluster: &str,
     security: &NodeSecurity,
     call: C,
 ) -> Result<T, String>
@@ -302,35 +333,43 @@ where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F + Copy,
 {
-    if addresses.is_empty() {
+    if peer.addresses.is_empty() {
         return Err("no address is known".to_owned());
     }
-    let transport = if matches!(node, Node::Broker(_)) { &security.brokers } else { &security.controllers };
-    let tries =
-        select_ok(addresses.iter().map(|address| Box::pin(call_at(address.clone(), transport, call))));
+    let transport = transport_to(&peer.node, security);
+    if let Node::Controller(_) = peer.node {
+        // A redirect may have led to another address than the configured one.
+        peer.addresses.extend(transport.dialer().last_address(&peer.node.to_string()));
+        peer.addresses.dedup();
+    }
+    let cluster = ClusterId(cluster.to_owned());
+    let tries = select_ok(peer.addresses.iter().map(|address| {
+        let target = Target::new(peer.node.clone(), address, &cluster, transport, DIAGNOSTICS_TIMEOUT);
+        Box::pin(call_at(target, transport, call))
+    }));
     match tokio::time::timeout(DIAGNOSTICS_TIMEOUT, tries).await {
         Ok(answered) => answered.map(|(response, _)| response),
-        Err(_) => Err(match addresses.iter().find_map(|it| transport.dialer().problem(it)) {
-            Some(problem) => problem.to_string(),
+        Err(_) => Err(match fault_of(&peer, security) {
+            Some(fault) => fault.text,
             None => format!("no response within {DIAGNOSTICS_TIMEOUT:?}"),
         }),
     }
 }
 
-async fn call_at<T, F, C>(address: String, transport: &Transport, call: C) -> Result<T, String>
+async fn call_at<T, F, C>(target: Target, transport: &Transport, call: C) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F,
 {
-    let endpoint =
-        Endpoint::from_shared(format!("http://{address}")).map_err(|error| format!("{address}: {error}"))?;
-    let connected = crate::channel::connect(endpoint, transport, DIAGNOSTICS_TIMEOUT).await;
-    let channel = connected.map_err(|error| {
-        match transport.is_secure() || transport.dialer().problem(&address).is_some() {
-            true => format!("cannot connect to {address}: {error}"),
-            false => format!("cannot connect to {address}"),
+    let address = &target.address;
+    let channel = match target.channel(|endpoint| endpoint, |stream| stream).await {
+        Ok(reached) => reached.connection,
+        Err(DialError::TimedOut(..)) => return Err(format!("no response within {DIAGNOSTICS_TIMEOUT:?}")),
+        Err(DialError::Refused(_)) if !transport.is_secure() => {
+            return Err(format!("cannot connect to {address}"));
         }
-    })?;
+        Err(error) => return Err(format!("cannot connect to {address}: {error}")),
+    };
     // With the default limit of 4 MiB a node with a large trace would look silent.
     let response = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
     response.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
@@ -387,8 +426,15 @@ pub fn read_trace(request: &StepsRequest) -> Option<TraceId> {
 
 /// Facts as they travel.
 pub fn diagnostics_response(diagnostics: &NodeDiagnostics) -> FactsResponse {
+    node_response(diagnostics, &NodeSecurity::default())
+}
+
+/// Like [`diagnostics_response`], with the addresses at which this node fails to reach others.
+pub fn node_response(diagnostics: &NodeDiagnostics, security: &NodeSecurity) -> FactsResponse {
+    let failures = [&security.brokers, &security.controllers].map(|it| it.dialer().failures());
+    let address_faults = failures.into_iter().flatten().map(address_fault).collect();
     let release = Some(env!("CARGO_PKG_VERSION").to_owned());
-    let response = Versioned { release, max_level: MAX_LEVEL, state: diagnostics };
+    let response = Versioned { release, max_level: MAX_LEVEL, address_faults, state: diagnostics };
     FactsResponse { facts: serde_json::to_string(&response).unwrap_or_default() }
 }
 

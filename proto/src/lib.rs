@@ -10,14 +10,18 @@ mod convert_history;
 mod convert_replica;
 mod deprecated;
 mod diagnostics;
+mod dial;
+mod identity;
 
 pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};
 pub use diagnostics::{
     DIAGNOSTICS_TIMEOUT, Peer, check_caller, collect_clients, collect_reports, collect_trace,
-    collect_versions, diagnostics_response, explain, is_clients_query, partition_diagnostics, read_group,
-    read_query, read_trace, read_transaction_query, steps_response,
+    collect_versions, diagnostics_response, explain, is_clients_query, node_response, partition_diagnostics,
+    read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
+pub use dial::{DialError, Reached, Target};
+pub use identity::identity_response;
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
 #[allow(unused_qualifications, clippy::all)]

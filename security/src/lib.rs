@@ -2,7 +2,7 @@
 //!
 //! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the SASL exchanges
 //! without I/O. [`oauth`] obtains and validates the tokens of OAUTHBEARER. [`config_provider`] fetches secrets
-//! from variables and files.
+//! from variables and files. [`Resolver`] looks up the hosts to connect to.
 //! All cryptographic primitives come from `ring` and RustCrypto.
 
 pub mod config_provider;
@@ -10,6 +10,7 @@ mod error;
 mod java_pattern;
 pub mod oauth;
 mod pending;
+mod resolver;
 pub mod sasl;
 mod secret;
 mod stream;
@@ -18,6 +19,7 @@ pub mod tls;
 pub use error::SetupError;
 pub use java_pattern::{JavaPattern, PatternError};
 pub use pending::{Abandoned, PendingHandshakes};
+pub use resolver::{LookupBudget, ResolveError, Resolver};
 pub use sasl::scram;
 pub use secret::{Secret, random_token};
 pub use stream::Stream;

@@ -40,7 +40,8 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
             request.questions = state.watched();
             request.trace = state.trace.map(|id| id.to_string());
         }
-        let Reply { process, mut result } = link.watch(&request).await;
+        let Reply { process, result } = link.watch(&request).await;
+        let mut result = result.and_then(|report| confirm_sender(id, report));
         let now = hub.now();
         if let Ok(report) = &mut result {
             restarted = request.incarnation != report.incarnation;
@@ -59,6 +60,17 @@ async fn poll(hub: Arc<Hub>, id: i32, link: Link) {
         hub.polled.send_modify(|polled| _ = polled.insert(id, current_until));
         let interval = hub.lock().poll_interval();
         let _ = timeout(interval, poll_now).await;
+    }
+}
+
+/// After a change of addresses, another node may respond in the place of node `id`.
+fn confirm_sender(id: i32, report: Report) -> Result<Report, String> {
+    let broker = report.roles.broker.as_ref().and_then(|it| it.id);
+    match broker.or_else(|| report.roles.controller.as_ref()?.id) {
+        Some(found) if found != id => {
+            Err(format!("node {found} responds at the address of node {id}; check DNS and --node"))
+        }
+        _ => Ok(report),
     }
 }
 

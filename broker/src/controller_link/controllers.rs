@@ -1,18 +1,24 @@
 //! Finds the active controller and keeps a connection to it. An inactive controller redirects to the
 //! active one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode};
+use minikafka_node::net::split_host_port;
 use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{
     AdminResponse, AllocateProducerIdsResponse, AlterPartitionResponse, Caller, ConfirmMetadataRequest,
     ConfirmMetadataResponse, HeartbeatResponse, RegisterBrokerResponse, Status,
 };
-use minikafka_proto::{PROTOCOL_LEVEL, channel};
+use minikafka_proto::{PROTOCOL_LEVEL, Target};
+use minikafka_security::Resolver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::{Channel, Endpoint};
@@ -22,6 +28,8 @@ use crate::error_code::HasErrorCode;
 use crate::grpc_limits::PEER_TIMEOUT;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
+/// A controller that takes longer to connect to loses its turn, while the attempt continues.
+const TURN: Duration = Duration::from_millis(500);
 /// Delay before trying the next controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// A quiet controller is pinged after this, so that a healthy connection always carries bytes.
@@ -91,10 +99,21 @@ pub(crate) struct Controllers {
     current: Mutex<Current>,
 }
 
+/// An attempt to connect. It has its own task, because it may need longer than any caller can wait.
+#[derive(Debug, Clone)]
+struct Dial {
+    started: Instant,
+    result: Shared<BoxFuture<'static, Result<Connection, String>>>,
+}
+
 #[derive(Debug)]
 struct Current {
     voter: Voter,
-    client: Option<(Client, Arc<Count>)>,
+    connection: Option<Connection>,
+    /// The attempts since the active controller last responded whose results are unused, by address.
+    dials: BTreeMap<String, Dial>,
+    /// The addresses from redirects that have worked. They outlast the replacement of every configured host.
+    moved: BTreeMap<ControllerId, String>,
     /// Another address of `voter`, to try if there is no connection to this one.
     alternative: Option<String>,
     /// Position in `voters` of the next one to try.
@@ -133,9 +152,11 @@ impl Controllers {
             trace_parent: String::new(),
         };
         // When the active controller fails, a slow look-up of the next could outlast the session.
-        voters.iter().for_each(|voter| transport.dialer().prefetch(&voter.address));
+        for (host, _) in voters.iter().filter_map(|voter| split_host_port(&voter.address)) {
+            Resolver::system().prefetch(host);
+        }
         let voter = voters.first().cloned().unwrap_or(Voter { id: None, address: String::new() });
-        let current = Mutex::new(Current { voter, client: None, alternative: None, next: 1, generation: 0 });
+        let current = Mutex::new(Current::new(voter));
         Controllers { voters, caller, faults, transport, current }
     }
 
@@ -146,34 +167,51 @@ impl Controllers {
 
     /// Returns a client of the presumed active controller, connecting if necessary.
     pub(crate) async fn connect(&self) -> Result<Connection, String> {
-        let (voter, generation) = {
+        let (address, generation, dial) = {
             let mut current = self.current.lock();
             if current.voter.id.is_some_and(|id| self.faults.is_cut_from_controller(id.0)) {
                 current.rotate(&self.voters);
                 return Err("dropped by an injected fault".to_owned());
             }
-            if let Some((client, received)) = current.client.clone() {
-                let (voter, generation) = (current.voter.clone(), current.generation);
-                return Ok(Connection { client, voter, received, generation });
+            if let Some(connection) = &current.connection {
+                return Ok(connection.clone());
             }
-            (current.voter.clone(), current.generation)
+            let voter = current.voter.clone();
+            let dial =
+                current.dials.entry(voter.address.clone()).or_insert_with(|| self.dial(&voter)).clone();
+            (voter.address, current.generation, dial)
         };
-        let received = Arc::new(Count::default());
-        match connect(&voter.address, &self.transport, Arc::clone(&received)).await {
-            Ok(client) => {
-                let mut current = self.current.lock();
-                if current.generation == generation {
-                    current.alternative = None;
-                    current.client = Some((client.clone(), Arc::clone(&received)));
-                }
-                Ok(Connection { client, voter, received, generation })
+        let finished = timeout_at(dial.started + TURN, dial.result).await.ok();
+        let finished = finished.map(|result| result.map(|it| Connection { generation, ..it }));
+        let mut current = self.current.lock();
+        if current.generation == generation {
+            if finished.is_some() {
+                current.dials.remove(&address);
             }
-            Err(error) => {
-                let message = format!("controller at {}: {error}", voter.address);
-                self.rotate(generation);
-                Err(message)
+            match &finished {
+                Some(Ok(connection)) => current.connected(connection.clone(), &self.voters),
+                Some(Err(_)) | None => current.rotate(&self.voters),
             }
         }
+        let result = finished.unwrap_or_else(|| Err("no connection yet".to_owned()));
+        result.map_err(|error| format!("controller at {address}: {error}"))
+    }
+
+    fn target(&self, voter: &Voter) -> Target {
+        let node = Node::Controller(voter.id.map_or_else(|| voter.address.clone(), |id| id.to_string()));
+        let cluster = ClusterId(self.caller.cluster_id.clone());
+        Target::new(node, &voter.address, &cluster, &self.transport, CONNECT_TIMEOUT).or_any_controller()
+    }
+
+    fn dial(&self, voter: &Voter) -> Dial {
+        let task = tokio::spawn(connect(self.target(voter), voter.clone()));
+        let result = task.map(|joined| joined.map_err(|error| error.to_string())?);
+        Dial { started: Instant::now(), result: result.boxed().shared() }
+    }
+
+    /// What is wrong with the address of a controller, if anything.
+    pub(crate) fn address_error(&self) -> Option<String> {
+        self.transport.dialer().failures().first().map(|(_, failure)| failure.error.to_string())
     }
 
     /// Moves on to the next controller, unless `generation` has already been replaced.
@@ -199,6 +237,8 @@ impl Controllers {
         addresses.push(status.active_endpoint.clone());
         addresses.retain(|it| !it.is_empty() && *it != connection.voter.address);
         addresses.dedup();
+        let moved = named.and_then(|id| self.current.lock().moved.get(&id).cloned());
+        addresses.sort_by_key(|address| Some(address) != moved.as_ref());
         let mut addresses = addresses.into_iter();
         let Some(address) = addresses.next() else { return self.rotate(connection.generation) };
         let mut current = self.current.lock();
@@ -216,12 +256,13 @@ impl Controllers {
     pub(super) async fn probe(&self, voter: &Voter, request: ConfirmMetadataRequest) -> Option<Status> {
         let peer = voter.id.map_or(-1, |id| id.0);
         self.faults.pass(FaultKind::Heartbeats, peer, Direction::Out).await.ok()?;
-        let mut client = connect(&voter.address, &self.transport, Arc::default()).await.ok()?;
+        let mut client = connect(self.target(voter), voter.clone()).await.ok()?.client;
         let status = client.confirm_metadata(request).await.ok()?.into_inner().status?;
         self.faults.pass(FaultKind::Heartbeats, peer, Direction::In).await.ok()?;
         let mut current = self.current.lock();
         if response_error(Some(&status)).is_none() && current.voter.address != voter.address {
             current.point_at(voter.clone());
+            current.alternative = None;
         }
         Some(status)
     }
@@ -277,16 +318,44 @@ impl Controllers {
                 self.redirected(&connection, status);
                 Err(format!("controller at {} is not active", connection.voter.address))
             }
-            _ => Ok(response),
+            _ => {
+                self.current.lock().dials.clear();
+                Ok(response)
+            }
         }
     }
 }
 
 impl Current {
-    fn rotate(&mut self, voters: &[Voter]) {
+    fn new(voter: Voter) -> Current {
+        Current {
+            voter,
+            connection: None,
+            dials: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            alternative: None,
+            next: 1,
+            generation: 0,
+        }
+    }
+
+    fn connected(&mut self, connection: Connection, configured: &[Voter]) {
+        let Voter { id, address } = &connection.voter;
+        match id {
+            Some(id) if configured.iter().any(|it| it.address == *address) => self.moved.remove(id),
+            Some(id) => self.moved.insert(*id, address.clone()),
+            None => None,
+        };
+        self.alternative = None;
+        self.connection = Some(connection);
+    }
+
+    fn rotate(&mut self, configured: &[Voter]) {
         if let Some(address) = self.alternative.take() {
             return self.point_at(Voter { id: self.voter.id, address });
         }
+        let moved = self.moved.iter().map(|(id, address)| Voter { id: Some(*id), address: address.clone() });
+        let voters: Vec<Voter> = configured.iter().cloned().chain(moved).collect();
         // After a redirect, the next in turn may be the one that has just failed. If it is paused, a second
         // attempt takes as long as the first, and the new active controller fences this broker meanwhile.
         if voters[self.next % voters.len()].address == self.voter.address {
@@ -298,23 +367,28 @@ impl Current {
 
     fn point_at(&mut self, voter: Voter) {
         self.voter = voter;
-        self.client = None;
+        self.connection = None;
         self.generation += 1;
     }
 }
 
-async fn connect(address: &str, transport: &Transport, received: Arc<Count>) -> Result<Client, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("invalid address '{address}': {error}"))?
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PEER_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW);
-    let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).reads_only().counting(received);
-    let channel = channel::connect_with(endpoint, transport, CONNECT_TIMEOUT, watch).await;
-    let channel = channel.map_err(|it| it.to_string())?;
-    Ok(ClusterClient::new(channel).max_decoding_message_size(MESSAGE_LIMIT))
+async fn connect(target: Target, mut voter: Voter) -> Result<Connection, String> {
+    let configure = |endpoint: Endpoint| {
+        endpoint
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PEER_TIMEOUT)
+            .keep_alive_while_idle(true)
+            .initial_stream_window_size(WINDOW)
+            .initial_connection_window_size(WINDOW)
+    };
+    let received = Arc::new(Count::default());
+    let watch = |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).reads_only().counting(Arc::clone(&received));
+    let reached = target.channel(configure, watch).await.map_err(|it| it.to_string())?;
+    if let Some(Node::Controller(id)) = reached.node {
+        voter.id = id.parse().ok().map(ControllerId);
+    }
+    let client = ClusterClient::new(reached.connection).max_decoding_message_size(MESSAGE_LIMIT);
+    Ok(Connection { client, voter, received, generation: 0 })
 }
 
 /// Wraps a message in a request with a gRPC timeout.
@@ -351,8 +425,7 @@ mod tests {
     fn the_controller_that_failed_is_not_tried_again_at_once() {
         let voters = ["a", "b", "c"].map(|address| Voter { id: None, address: address.to_owned() });
         for (failed, next) in voters.iter().flat_map(|voter| (0..3).map(move |next| (voter, next))) {
-            let mut current =
-                Current { voter: failed.clone(), client: None, alternative: None, next, generation: 0 };
+            let mut current = Current { next, ..Current::new(failed.clone()) };
             current.rotate(&voters);
             assert_ne!(current.voter, *failed);
         }

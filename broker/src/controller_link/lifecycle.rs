@@ -189,6 +189,9 @@ impl LifecycleManager {
                 self.diagnostics.emit(NodeEvent::RegistrationRefused { attempt, reason: reason_of(code) });
             }
             LifecycleEffect::GiveUp { last } => {
+                if let Some(error) = self.controllers.address_error() {
+                    tracing::error!("broker {} cannot reach a controller: {error}", self.me);
+                }
                 self.end.send_replace(Some(LifecycleEnd::GiveUp(last)));
             }
             LifecycleEffect::HeartbeatRefused { code } => {

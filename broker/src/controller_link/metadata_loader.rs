@@ -15,6 +15,7 @@ use minikafka_proto::cluster::{
     ConfirmMetadataRequest, FollowMetadataRequest, MetadataChunk, MetadataEntry, SnapshotPiece,
 };
 use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER};
+use minikafka_security::Resolver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Request;
@@ -214,6 +215,14 @@ impl MetadataLoader {
         }
     }
 
+    /// Keeps a slow look-up from delaying the first fetch from a new leader.
+    fn prefetch_names(&self) {
+        let name = &self.publisher.settings.inter_broker_listener;
+        for listener in self.image.brokers().values().filter_map(|broker| broker.listener(name)) {
+            Resolver::system().prefetch(&listener.host);
+        }
+    }
+
     fn lost(&self, connection: &Connection, why: &str) -> Interrupted {
         self.controllers.disconnect(connection);
         Interrupted::Retry(format!("controller at {}: {why}", connection.voter.address))
@@ -236,6 +245,7 @@ impl MetadataLoader {
                 // The registration response may have arrived after the successor's record.
                 self.lifecycle.check_not_replaced(&self.image)?;
                 self.committed = Some(MetadataOffset(progress.committed));
+                self.prefetch_names();
                 if self.updater.is_behind() {
                     self.apply_to_replicas(Some(Delta::default())).await?;
                 } else if self.logs_open && self.image.offset() >= self.committed {

@@ -12,7 +12,7 @@ use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::net;
 use minikafka_proto::replica::transaction_call::Operation;
 use minikafka_proto::replica::transactions_client::TransactionsClient;
-use minikafka_proto::replica::{TransactionCall, TransactionCalls, TransactionResult};
+use minikafka_proto::replica::{Hello, TransactionCall, TransactionCalls, TransactionResult};
 use minikafka_proto::{PROTOCOL_LEVEL, PeerBroker};
 use parking_lot::Mutex;
 use prost::Message;
@@ -122,22 +122,21 @@ impl Peers {
             .and_then(|broker| broker.listener(&context.settings.inter_broker_listener))
             .map(|listener| net::host_port(&listener.host, listener.port))
             .ok_or_else(|| Status::unavailable("its address is unknown"))?;
-        let caller = PeerBroker {
+        let hello = Hello::from(&PeerBroker {
             cluster: context.cluster.clone(),
             broker: context.id,
             directory: context.directory,
             broker_epoch: context.epoch.registered().await,
             protocol_level: PROTOCOL_LEVEL,
             fetcher: 0,
-        };
-        let hello = caller.hello_to(peer);
+        });
         let first = TransactionCalls { hello: Some(hello), generation, calls: Vec::new() };
         let calls = UnboundedReceiverStream::new(queue)
             .ready_chunks(CALLS_PER_MESSAGE)
             .flat_map(|calls| stream::iter(split_if_large(calls)));
         let messages =
             stream::iter([first]).chain(calls.map(|calls| TransactionCalls { calls, ..Default::default() }));
-        let channel = connect(&address, &context.transport).await.map_err(Status::unavailable)?;
+        let channel = connect(&context.target(peer, &address)).await.map_err(Status::unavailable)?;
         let mut results = TransactionsClient::new(channel).exchange(messages).await?.into_inner();
         while let Some(message) = results.message().await? {
             let mut links = self.links.lock();

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::{Ping, SendStream};
 use hyper::header::{self, HeaderMap};
+use minikafka_proto::channel::Http2;
 use minikafka_proto::replica::{FetchRequest, FetchResponse};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
@@ -44,23 +44,25 @@ pub(super) struct FetchCall {
 }
 
 impl FetchCall {
-    /// Starts a call with its first request, and waits until the leader accepts it.
-    pub(super) async fn open(
-        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        address: &str,
-        first: &FetchRequest,
-    ) -> Result<FetchCall, CallError> {
-        let (client, mut connection) = h2::client::Builder::new()
+    /// The settings of the connection for a call.
+    pub(super) fn settings() -> h2::client::Builder {
+        let mut settings = h2::client::Builder::new();
+        settings
             .initial_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             // The receiver sets the frame size. At the default of 16 KiB, a megabyte takes 64 reads.
             .max_frame_size(FRAME)
-            .enable_push(false)
-            .handshake(stream)
-            .await?;
-        let (mut tasks, mut pings) = (JoinSet::new(), connection.ping_pong().expect("it is taken once"));
-        // The call reports the errors of its connection.
-        tasks.spawn(async move { drop(connection.await) });
+            .enable_push(false);
+        settings
+    }
+
+    /// Starts a call with its first request, and waits until the leader accepts it.
+    pub(super) async fn open(
+        connection: Http2,
+        address: &str,
+        first: &FetchRequest,
+    ) -> Result<FetchCall, CallError> {
+        let Http2 { requests: client, mut pings, mut tasks } = connection;
         tasks.spawn(async move {
             while pings.ping(Ping::opaque()).await.is_ok() {
                 tokio::time::sleep(PING_INTERVAL).await;

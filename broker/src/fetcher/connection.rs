@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
-use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
-use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, Transport, net};
-use minikafka_proto::channel::{connect_stream, connect_with};
+use minikafka_explain::Node;
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, net};
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
-use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker};
+use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker, Target};
 use minikafka_replication::{LeaderBounds, SessionRequest};
-use tokio::sync::OnceCell;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
@@ -21,7 +21,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::call::{FetchCall, PING_INTERVAL};
 use super::inbox::Inbox;
 use super::messages::message;
-use super::state::Fetcher;
+use super::state::{Fetcher, FetcherContext};
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -99,19 +99,23 @@ impl LeaderConnection {
             protocol_level: PROTOCOL_LEVEL,
             fetcher: u32::try_from(fetcher.index).unwrap_or(u32::MAX),
         };
-        let hello = caller.hello_to(fetcher.source);
+        let hello = Hello::from(&caller);
         fetcher.traffic.record_request(fetcher.context.clock.mono());
         // The first request opens the stream.
         pass_faults(fetcher, Direction::Out).await?;
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::new(Count::default());
-        let stream =
-            connect_stream(&address, &fetcher.context.transport, CONNECT_TIMEOUT).await.map_err(fail)?;
-        let stream = IdleTimeout::new(stream, IDLE_TIMEOUT).counting(Arc::clone(&received));
+        let target = fetcher.context.target(fetcher.source, &address);
+        let http2 = FetchCall::settings();
+        let watch = |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(Arc::clone(&received));
+        let connection = tokio::select! {
+            reached = target.http2(&http2, watch) => reached.map_err(|it| fail(it.to_string()))?.connection,
+            () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
+        };
         let first = first_request().ok_or(StreamEnd::NothingToFetch)?;
         let first = FetchRequest { hello: Some(hello.clone()), ..message(&first) };
         let opened = tokio::select! {
-            opened = timeout(PEER_TIMEOUT, FetchCall::open(stream, &address, &first)) => opened,
+            opened = timeout(PEER_TIMEOUT, FetchCall::open(connection, &address, &first)) => opened,
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         };
         let call = match opened {
@@ -119,8 +123,7 @@ impl LeaderConnection {
             Ok(Err(error)) => return Err(fail(error.to_string())),
             Err(_) => return Err(fail(format!("no response within {PEER_TIMEOUT:?}"))),
         };
-        let transport = fetcher.context.transport.clone();
-        let offsets = Arc::new(OffsetsClient { address, transport, hello, channel: OnceCell::new() });
+        let offsets = Arc::new(OffsetsClient { target, hello, channel: Mutex::default() });
         let progress = (Instant::now(), received.get());
         Ok(LeaderConnection {
             call,
@@ -223,36 +226,50 @@ async fn pass_faults(fetcher: &Fetcher, direction: Direction) -> Result<(), Stre
     }
 }
 
+impl FetcherContext {
+    /// Another broker at its inter-broker address.
+    pub(crate) fn target(&self, broker: BrokerId, address: &str) -> Target {
+        Target::new(Node::Broker(broker), address, &self.cluster, &self.transport, CONNECT_TIMEOUT)
+    }
+}
+
 /// Opens a channel to another broker.
-pub(crate) async fn connect(address: &str, transport: &Transport) -> Result<Channel, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("invalid address: {error}"))?
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PEER_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_frame_size(FRAME);
+pub(crate) async fn connect(target: &Target) -> Result<Channel, String> {
+    let configure = |endpoint: Endpoint| {
+        endpoint
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PEER_TIMEOUT)
+            .keep_alive_while_idle(true)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_frame_size(FRAME)
+    };
     let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT);
-    connect_with(endpoint, transport, CONNECT_TIMEOUT, watch).await.map_err(|error| error.to_string())
+    target.channel(configure, watch).await.map(|it| it.connection).map_err(|error| error.to_string())
 }
 
 /// Requests the leader's log bounds. That is rare, so it connects on first use.
 struct OffsetsClient {
-    address: String,
-    transport: Transport,
+    target: Target,
     hello: Hello,
-    channel: OnceCell<Channel>,
+    channel: Mutex<Option<Channel>>,
 }
 
 impl OffsetsClient {
+    async fn channel(&self) -> Result<Channel, String> {
+        let mut channel = self.channel.lock().await;
+        match &*channel {
+            Some(open) => Ok(open.clone()),
+            None => Ok(channel.insert(connect(&self.target).await?).clone()),
+        }
+    }
+
     async fn list_offsets(
         self: Arc<Self>,
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
     ) -> Result<LeaderBounds, ErrorCode> {
-        let channel = self.channel.get_or_try_init(|| connect(&self.address, &self.transport)).await;
-        let mut client = ReplicaClient::new(channel.map_err(|_| ErrorCode::NetworkException)?.clone());
+        let mut client = ReplicaClient::new(self.channel().await.map_err(|_| ErrorCode::NetworkException)?);
         let key = PartitionKey::from(partition);
         let mut request = Request::new(ReplicaOffsetsRequest {
             caller: Some(self.hello.clone()),
@@ -270,7 +287,10 @@ impl OffsetsClient {
                 let code = i16::try_from(response.error_code).ok().and_then(ErrorCode::from_code);
                 Err(code.unwrap_or(ErrorCode::UnknownServerError))
             }
-            Err(_) => Err(ErrorCode::NetworkException),
+            Err(_) => {
+                *self.channel.lock().await = None;
+                Err(ErrorCode::NetworkException)
+            }
         }
     }
 }

@@ -33,6 +33,7 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
     }
     let trace = request.trace.as_ref().and_then(|id| id.parse().ok());
     BrokerReport {
+        id: Some(broker.id.0),
         address: listener.map(|it| host_port(&it.host, it.port)),
         listeners: listeners.map(|it| (it.name.clone(), host_port(&it.host, it.port))).collect(),
         groups,

@@ -27,8 +27,7 @@ pub(crate) struct ReplicaService {
 }
 
 impl ReplicaService {
-    /// Checks that the caller expects this broker, and has this cluster's id, the same protocol level and a
-    /// current broker epoch.
+    /// Checks that the caller has this cluster's id, the same protocol level and a current broker epoch.
     pub(super) fn check_peer(&self, hello: &Hello) -> Result<PeerBroker, String> {
         let peer = PeerBroker::try_from(hello).map_err(|error: Malformed| error.to_string())?;
         let image = self.metadata.load();
@@ -39,12 +38,6 @@ impl ReplicaService {
                 peer.cluster,
                 self.leader.id,
                 image.cluster()
-            ));
-        }
-        if let Some(expected) = hello.to.filter(|it| *it != self.leader.id.0) {
-            return Err(format!(
-                "broker {} looks for broker {expected}, but reached broker {}; check DNS and advertised.listeners",
-                peer.broker, self.leader.id
             ));
         }
         if peer.protocol_level != PROTOCOL_LEVEL {

@@ -39,6 +39,12 @@ impl Connector {
         self.open(address, limit).await.map(|(stream, _)| stream)
     }
 
+    /// Waits at most `limit` until DNS has resolved one of the addresses, so that a slow name server does not
+    /// count against a broker's timeout. A failure is left for the connection to report.
+    pub async fn await_names(addresses: &[Address], limit: Duration) {
+        socket::resolve_any(addresses, limit).await;
+    }
+
     /// Waits for the OAuth token, if logins need one. A failure is left for the connection to report.
     pub(crate) async fn await_token(&self) {
         if let Some(login) = self.0.login.as_deref() {

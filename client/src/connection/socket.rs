@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use minikafka_security::{LookupBudget, ResolveError, Resolver};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
@@ -17,20 +18,34 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long one address is tried alone before the next is tried in parallel (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects within `limit`. The error lists the failure for each resolved address.
+/// How long a look-up may take before the name's last addresses are used.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Looks up all names at once, and waits at most `limit` until one has an address or all have failed.
+pub(super) async fn resolve_any(addresses: &[Address], limit: Duration) {
+    let resolver = Resolver::system();
+    let budget = LookupBudget { first: limit, refresh: Duration::ZERO };
+    let mut lookups = FuturesUnordered::new();
+    for address in addresses {
+        resolver.prefetch(&address.host);
+        lookups.push(resolver.resolve(&address.host, address.port, budget));
+    }
+    while let Some(Err(_)) = lookups.next().await {}
+}
+
+/// `limit` applies to the look-up, and again to connecting. The error lists the failure for each address.
 pub(super) async fn open(address: &Address, limit: Duration) -> Result<TcpStream, String> {
-    match tokio::time::timeout(limit, connect(address)).await {
+    let budget = LookupBudget { first: limit, refresh: REFRESH_TIMEOUT };
+    let resolved = Resolver::system().resolve(&address.host, address.port, budget).await;
+    let ips = resolved.map_err(|error| match error {
+        ResolveError::Failed(_, reason) => format!("cannot resolve the host name: {reason}"),
+        pending => pending.to_string(),
+    })?;
+    match tokio::time::timeout(limit, connect_to_any(&address.host, ips.into_iter())).await {
         Ok(Ok(stream)) => prepare(&stream).map(|()| stream).map_err(|error| error.to_string()),
         Ok(Err(reason)) => Err(reason),
         Err(_) => Err(format!("no connection within {} ms", limit.as_millis())),
     }
-}
-
-async fn connect(address: &Address) -> Result<TcpStream, String> {
-    let resolved = tokio::net::lookup_host((address.host.as_str(), address.port))
-        .await
-        .map_err(|error| format!("cannot resolve the host name: {error}"))?;
-    connect_to_any(&address.host, resolved).await
 }
 
 async fn connect_to_any(host: &str, mut ips: impl Iterator<Item = SocketAddr>) -> Result<TcpStream, String> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use minikafka_model::ErrorCode;
+use minikafka_security::Resolver;
 use minikafka_wire::metadata::{MetadataRequest, MetadataResponse, RequestTopic};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::view::{Broker, ClusterView, LeaderHint};
 use crate::backoff::Backoff;
 use crate::config::{Address, ClientConfig};
-use crate::connection::{Connection, Lane, Pool, Request};
+use crate::connection::{Connection, Connector, Lane, Pool, Request};
 use crate::error::{BrokerError, Error};
 
 /// How long to wait for one broker before trying another. A paused broker accepts connections but never
@@ -25,6 +26,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of brokers that refreshes are spread over once the metadata may be stale.
 const METADATA_SOURCES: usize = 3;
+
+/// How many brokers of a response are looked up before they are needed. Each look-up takes a thread.
+const PREFETCHED_NAMES: usize = 32;
 
 /// Earlier Metadata versions report wrong leader epochs during a reassignment.
 const FIRST_WITH_RELIABLE_EPOCHS: i16 = 9;
@@ -276,6 +280,9 @@ impl MetadataCache {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| partition.leader_epoch = -1);
         }
+        for broker in response.brokers.iter().take(PREFETCHED_NAMES) {
+            Resolver::system().prefetch(&broker.host);
+        }
         Ok(response)
     }
 
@@ -340,6 +347,10 @@ impl MetadataCache {
         }
         let (connected, others): (Vec<&Address>, Vec<&Address>) =
             self.config.bootstrap_servers.iter().partition(|address| self.pool.has_bootstrap(address));
+        if connected.is_empty() {
+            Connector::await_names(&self.config.bootstrap_servers, self.config.connection_setup_timeout)
+                .await;
+        }
         for address in connected.into_iter().chain(others).filter(|address| is_new(address)) {
             if !self.pool.has_bootstrap(address) {
                 self.pool.await_token().await;
@@ -378,7 +389,10 @@ fn no_connection(failures: Vec<(Address, Option<Error>)>) -> Error {
             Some(error @ Error::Authentication { .. }) => return error,
             Some(Error::Unreachable { mut attempts }) if attempts.len() == 1 => attempts.remove(0).1,
             Some(error) => error.to_string(),
-            None => format!("no answer within {} ms", ATTEMPT_TIMEOUT.as_millis()),
+            None => match Resolver::system().problem(&address.host) {
+                Some(problem) => problem.to_string(),
+                None => format!("no answer within {} ms", ATTEMPT_TIMEOUT.as_millis()),
+            },
         };
         attempts.push((address, reason));
     }

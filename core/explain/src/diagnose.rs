@@ -204,6 +204,10 @@ impl ClusterView<'_> {
         if self.brokers.contains_key(&leader) {
             return None;
         }
+        if let Some(fault) = self.address_fault(leader, leader) {
+            let text = format!("Broker {leader} leads {} but cannot be reached: {}.", self.at(), fault.text);
+            return Some(Verdict { cause: fault.cause(), outcome: Outcome::Unsent, code: None, text });
+        }
         let text = format!(
             "Broker {leader} leads {} but is not responding: it is down, paused or unreachable. ",
             self.at()

@@ -77,6 +77,10 @@ pub enum Cause {
     ClientThrottled,
     /// A disk operation of a broker does not return.
     DiskHung,
+    /// The name of a node does not resolve, or not in time.
+    DnsFailure,
+    /// Another node responds at a node's address.
+    WrongPeer,
 }
 
 /// The predicted outcome of a write.

@@ -60,7 +60,10 @@ impl ClusterView<'_> {
         let unable = self.unable_to_fetch(member.id);
         let is_quick = stream.is_some() && append < SLOW_APPEND_MS && acknowledges_ms < SLOW_MS;
         let is_fetching = unable.is_none() && fetching.is_some_and(|it| !it.stopped);
-        if unable.is_none() && is_quick && !late {
+        // A follower connects to its leader, so it can fetch although its own address fails.
+        let only_unreachable =
+            !self.brokers.contains_key(&member.id) && self.address_fault(member.id, member.id).is_some();
+        if (unable.is_none() || only_unreachable) && is_quick && !late {
             return None;
         }
         let (cause, why) = unable.unwrap_or_else(|| why(member, leader, fetching));
@@ -96,12 +99,20 @@ impl ClusterView<'_> {
     /// Finds the causes that the fetch stream does not show, because all partitions share it.
     fn unable_to_fetch(&self, broker: BrokerId) -> Option<(Cause, String)> {
         if !self.brokers.contains_key(&broker) {
-            return Some((Cause::FollowerSilent, "is not responding".to_owned()));
+            return Some(match self.address_fault(broker, broker) {
+                Some(fault) => (fault.cause(), format!("cannot be reached: {}", fault.text)),
+                None => (Cause::FollowerSilent, "is not responding".to_owned()),
+            });
         }
         if let Some(reason) = self.hung_replica(broker) {
             return Some((Cause::DiskHung, format!("has a hung disk: {reason}")));
         }
         let replica = self.replica_of(broker);
+        if replica.and_then(|it| it.fetching.as_ref()).is_some_and(|it| it.trouble.is_some())
+            && let Some(fault) = self.partition.and_then(|it| self.address_fault(broker, it.leader?))
+        {
+            return Some((fault.cause(), format!("cannot fetch: {}", fault.text)));
+        }
         if let Some(ReplicaDiagnostics { role: Role::Offline, offline_because: Some(why), .. }) = replica {
             return Some((Cause::FollowerSlow, format!("is not fetching because its log is offline: {why}")));
         }

@@ -7,6 +7,7 @@
 //!
 //! Causes are checked in the order of the produce path: rejections come before delays.
 
+mod addresses;
 mod client_activity;
 mod clients;
 mod delay;
@@ -27,6 +28,7 @@ mod trace;
 mod view;
 mod worst_partition;
 
+pub use addresses::{AddressFault, AddressFaultKind};
 pub use client_activity::{
     BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, FailedWrites,
     ListedClient, Rates, ThrottledClient, Throttling, merge_clients,

@@ -7,7 +7,7 @@ use crate::query::PartitionQuery;
 use crate::report::{Node, NodeReport};
 use crate::view::{ClusterView, names, some_names};
 
-/// Lists the problems of the quorum, the partition's replicas and the other nodes, in that order.
+/// Lists the problems of addresses, the quorum, the partition's replicas and the other nodes, in that order.
 pub fn problems(query: &PartitionQuery, reports: &[NodeReport]) -> Vec<Problem> {
     ClusterView::of(query, reports).problems()
 }
@@ -29,6 +29,14 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
         let text = format!("There is no leader for {}.", some_names(leaderless));
         problems.push(Problem { cause: Cause::NoLeader, node: None, text });
     }
+    let below_min_isr: Vec<_> = view.brokers.values().flat_map(|broker| &broker.below_min_isr).collect();
+    if !below_min_isr.is_empty() {
+        let text = format!(
+            "The ISR of {} is below min.insync.replicas, so writes with acks=all fail.",
+            some_names(&below_min_isr)
+        );
+        problems.push(Problem { cause: Cause::IsrTooSmall, node: None, text });
+    }
     problems.sort_by_key(|problem| problem.cause == Cause::ControllerSilent);
     let (cause, text) = match problems.first() {
         Some(first) => {
@@ -48,11 +56,14 @@ pub(crate) fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem
 
 impl ClusterView<'_> {
     fn problems(&self) -> Vec<Problem> {
-        let mut problems: Vec<Problem> =
-            self.quorum_problem().into_iter().chain(self.replica_problems()).collect();
+        let mut problems = self.address_problems();
+        problems.extend(self.quorum_problem().into_iter().chain(self.replica_problems()));
         for problem in self.reports.iter().flat_map(|report| self.node_problems(report)) {
             let covers = |known: &Problem| {
-                known.node == problem.node && [problem.cause, Cause::FollowerSilent].contains(&known.cause)
+                let explains_silence = matches!(known.cause, Cause::DnsFailure | Cause::WrongPeer)
+                    && matches!(problem.cause, Cause::BrokerSilent | Cause::ControllerSilent);
+                known.node == problem.node
+                    && (explains_silence || [problem.cause, Cause::FollowerSilent].contains(&known.cause))
             };
             if !problems.iter().any(covers) {
                 problems.push(problem);

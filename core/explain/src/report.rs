@@ -5,6 +5,7 @@ use std::fmt;
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 use serde::{Deserialize, Serialize};
 
+use crate::addresses::AddressFault;
 use crate::client_activity::{FailedWrites, ThrottledClient};
 use crate::time::Elapsed;
 
@@ -17,10 +18,13 @@ pub struct NodeReport {
     pub age_ms: u64,
     /// The node's state, or the reason the query failed.
     pub said: Result<NodeDiagnostics, String>,
+    /// The addresses at which the node fails to reach others or, if the query failed there, its own.
+    pub address_faults: Vec<AddressFault>,
 }
 
 /// Identifies a node. Each role of a combined node is queried separately.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Node {
     Broker(BrokerId),
     /// A controller, by its id or, where that is not known, by its address.
@@ -99,6 +103,9 @@ pub struct BrokerDiagnostics {
     /// Some partitions of the topic whose local replica is offline or waits for a follower.
     #[serde(default)]
     pub troubled_partitions: Vec<i32>,
+    /// In a query of the cluster: the partitions that it leads with too small an ISR, as `topic-partition`.
+    #[serde(default)]
+    pub below_min_isr: Vec<String>,
     /// Set while a disk operation hangs.
     #[serde(default)]
     pub hung_disk: Option<HungDisk>,

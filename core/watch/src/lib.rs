@@ -104,6 +104,8 @@ pub struct Fault {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct BrokerReport {
+    /// Absent from 0.2.0.
+    pub id: Option<i32>,
     /// The advertised address of the inter-broker listener.
     pub address: Option<String>,
     /// The name and the advertised address of each listener.
@@ -168,6 +170,8 @@ pub struct Fetcher {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ControllerReport {
+    /// Absent from 0.2.0.
+    pub id: Option<i32>,
     pub raft: Raft,
     pub voters: usize,
     pub session_ms: u64,

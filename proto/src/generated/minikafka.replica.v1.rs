@@ -14,9 +14,6 @@ pub struct Hello {
     pub broker_epoch: i64,
     #[prost(uint32, tag = "6")]
     pub fetcher_id: u32,
-    /// the broker that the caller expects; absent from 0.2.0
-    #[prost(int32, optional, tag = "7")]
-    pub to: ::core::option::Option<i32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchPartition {

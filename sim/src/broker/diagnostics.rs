@@ -29,6 +29,7 @@ impl Broker {
             throttled_clients: Vec::new(),
             auto_creation: None,
             troubled_partitions: Vec::new(),
+            below_min_isr: Vec::new(),
             hung_disk: None,
         }
     }

@@ -22,7 +22,12 @@ pub(super) fn collect(cluster: &Cluster, at: TopicPartition) -> Vec<NodeReport> 
     });
     let report = |(address, node, state)| {
         let responds = cluster.is_running(address) && cluster.machines[&address].paused.is_none();
-        NodeReport { node, age_ms: 0, said: if responds { Ok(state) } else { Err("no response".to_owned()) } }
+        NodeReport {
+            node,
+            age_ms: 0,
+            address_faults: Vec::new(),
+            said: if responds { Ok(state) } else { Err("no response".to_owned()) },
+        }
     };
     brokers.chain(controllers).map(report).collect()
 }

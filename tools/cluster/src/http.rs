@@ -9,7 +9,7 @@ use hyper::body::Bytes;
 use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
 use minikafka_security::rustls::ClientConfig;
-use minikafka_security::{Secret, Stream, tls};
+use minikafka_security::{LookupBudget, Resolver, Secret, Stream, tls};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -19,6 +19,7 @@ pub const LAB_KEY_HEADER: &str = "x-minikafka-key";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP: LookupBudget = LookupBudget { first: Duration::ZERO, refresh: Duration::ZERO };
 const MAX_BODY_BYTES: usize = 64 << 20;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -49,6 +50,7 @@ pub enum Health {
 #[derive(Debug, Clone)]
 pub struct Http {
     address: SocketAddr,
+    host: Option<String>,
     timeout: Duration,
     token: Option<Secret>,
     tls: Option<(Arc<ClientConfig>, String)>,
@@ -62,7 +64,12 @@ impl Http {
 
     /// Creates a client for another local address, such as `[::1]`.
     pub fn at(address: SocketAddr) -> Self {
-        Self { address, timeout: TIMEOUT, token: None, tls: None }
+        Self { address, host: None, timeout: TIMEOUT, token: None, tls: None }
+    }
+
+    /// Follows the server to the new addresses of `host`. No request waits for DNS.
+    pub fn following(self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self }
     }
 
     /// Sends a bearer token with each request.
@@ -137,6 +144,13 @@ impl Http {
         self.request::<IgnoredAny>(Method::DELETE, &path, "", String::new()).await.map(drop)
     }
 
+    async fn current_address(&self) -> SocketAddr {
+        let Some(host) = &self.host else { return self.address };
+        let resolved = Resolver::system().resolve(host, self.address.port(), LOOKUP).await;
+        let preference = |it: &SocketAddr| (*it != self.address, it.is_ipv6());
+        resolved.into_iter().flatten().min_by_key(preference).unwrap_or(self.address)
+    }
+
     fn url(&self, path: &str) -> String {
         format!("{}://{}{path}", if self.tls.is_some() { "https" } else { "http" }, self.address)
     }
@@ -168,6 +182,7 @@ impl Http {
         key: &str,
         body: String,
     ) -> Result<(u16, Bytes), BoxError> {
+        let address = self.current_address().await;
         let mut request = Request::builder();
         if let Some(token) = &self.token {
             request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
@@ -175,12 +190,12 @@ impl Http {
         let request = request
             .method(method)
             .uri(path)
-            .header(header::HOST, self.address.to_string())
+            .header(header::HOST, address.to_string())
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::CONNECTION, "close")
             .header(LAB_KEY_HEADER, key)
             .body(body)?;
-        let socket = TcpStream::connect(self.address).await?;
+        let socket = TcpStream::connect(address).await?;
         let stream = match &self.tls {
             Some((config, host)) => Box::pin(tls::connect(Arc::clone(config), host, socket)).await?,
             None => Stream::Plain(socket),

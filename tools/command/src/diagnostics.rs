@@ -161,8 +161,10 @@ async fn first_response(
     loop {
         if let Some(address) = untried.next() {
             let (frame, connector) = (frame.clone(), brokers.connector.clone());
-            attempts
-                .spawn(async move { (timeout(limit, exchange(&connector, &address, frame)).await, address) });
+            attempts.spawn(async move {
+                Connector::await_names(std::slice::from_ref(&address), 2 * limit).await;
+                (timeout(limit, exchange(&connector, &address, frame)).await, address)
+            });
         }
         let attempt = tokio::select! {
             attempt = attempts.join_next() => attempt,

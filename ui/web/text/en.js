@@ -225,6 +225,8 @@ export const en = {
   "cause.metadata_stale": "A broker receives no metadata.",
   "cause.no_quorum": "There is no active controller.",
   "cause.broker_silent": "A broker does not respond.",
+  "cause.dns_failure": "The name of a node does not resolve.",
+  "cause.wrong_peer": "Another node responds at a node's address.",
   "cause.controller_silent": "A controller does not respond.",
 
   // Producer and trace

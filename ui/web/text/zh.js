@@ -222,6 +222,8 @@ export const zh = {
   "cause.metadata_stale": "有 broker 收不到元数据。",
   "cause.no_quorum": "没有活跃的控制器。",
   "cause.broker_silent": "有 broker 无响应。",
+  "cause.dns_failure": "有节点的主机名无法解析。",
+  "cause.wrong_peer": "某节点的地址上响应的是另一个节点。",
   "cause.controller_silent": "有控制器无响应。",
 
   // Producer and trace

@@ -78,6 +78,7 @@ impl Cluster {
             throttled_clients: Vec::new(),
             auto_creation: None,
             troubled_partitions: Vec::new(),
+            below_min_isr: Vec::new(),
             hung_disk: None,
             id: BrokerId(id),
             fenced: false,
@@ -143,6 +144,7 @@ impl Cluster {
         let report = |node, diagnostics: Option<NodeDiagnostics>| NodeReport {
             node,
             age_ms: 2,
+            address_faults: Vec::new(),
             said: diagnostics.ok_or_else(|| "no response".to_owned()),
         };
         let brokers = (1..=3).map(BrokerId).map(|id| {

@@ -1,5 +1,6 @@
 //! Diagnoses of a synthetic cluster.
 
+mod addresses;
 mod cluster;
 mod delays;
 mod faults;

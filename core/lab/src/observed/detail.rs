@@ -144,6 +144,7 @@ fn verdict(nodes: &Nodes, query: &PartitionQuery, key: &str, now: u64) -> Option
                 node,
                 age_ms: now.saturating_sub(observed.seen_at.unwrap_or(now)),
                 said: result,
+                address_faults: Vec::new(),
             });
         }
     }

@@ -1,0 +1,103 @@
+//! Finds the connections that fail because of DNS, or because another node responds at an address.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use crate::explanation::{Cause, Problem};
+use crate::report::Node;
+use crate::view::{ClusterView, some_names};
+
+/// The reports of two nodes may be this far apart.
+const QUERY_SKEW_MS: u64 = 500;
+
+/// An address that does not lead to its node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressFault {
+    /// The node that cannot be reached, such as `broker 1`.
+    pub peer: String,
+    pub kind: AddressFaultKind,
+    /// The error of the last attempt.
+    pub text: String,
+    /// How long the attempts have been failing.
+    pub failing_ms: u64,
+}
+
+/// What is wrong with an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AddressFaultKind {
+    /// The name has never been resolved.
+    Unresolved,
+    /// DNS fails, and so does the address that the name last had.
+    Outdated,
+    /// Another node responds.
+    WrongPeer,
+}
+
+impl AddressFault {
+    pub(crate) fn cause(&self) -> Cause {
+        match self.kind {
+            AddressFaultKind::Unresolved | AddressFaultKind::Outdated => Cause::DnsFailure,
+            AddressFaultKind::WrongPeer => Cause::WrongPeer,
+        }
+    }
+
+    fn remedy(&self) -> &'static str {
+        match self.cause() {
+            Cause::DnsFailure => "Check the name and the name servers.",
+            _ => "Check DNS, advertised.listeners and controller.quorum.voters.",
+        }
+    }
+}
+
+impl ClusterView<'_> {
+    /// One problem for each node whose address fails.
+    pub(crate) fn address_problems(&self) -> Vec<Problem> {
+        let mut by_peer: BTreeMap<_, (&AddressFault, Vec<&Node>)> = BTreeMap::new();
+        for report in self.reports {
+            for fault in report.address_faults.iter().filter(|fault| self.is_root_cause(fault)) {
+                let (_, callers) = by_peer.entry((fault.cause(), &fault.peer)).or_insert((fault, Vec::new()));
+                callers.extend(report.said.is_ok().then_some(&report.node));
+                callers.dedup();
+            }
+        }
+        let problem = |(fault, callers): (&AddressFault, Vec<&Node>)| {
+            let from =
+                if callers.is_empty() { String::new() } else { format!(" from {}", some_names(&callers)) };
+            let text =
+                format!("There is no connection{from} to {}: {}. {}", fault.peer, fault.text, fault.remedy());
+            Problem { cause: fault.cause(), node: Some(fault.peer.clone()), text }
+        };
+        by_peer.into_values().map(problem).collect()
+    }
+
+    /// Why broker `from` cannot reach broker `to`. If `from` has not responded, why the query did not reach it.
+    pub(crate) fn address_fault(&self, from: BrokerId, to: BrokerId) -> Option<&AddressFault> {
+        let report = self.reports.iter().find(|it| it.node == Node::Broker(from))?;
+        let peer = Node::Broker(to).to_string();
+        report.address_faults.iter().find(|fault| fault.peer == peer && self.is_root_cause(fault))
+    }
+
+    /// Docker and Kubernetes remove the name of a node that has stopped, which is no fault of DNS.
+    fn is_root_cause(&self, fault: &AddressFault) -> bool {
+        let report = self.reports.iter().find(|it| it.node.to_string() == fault.peer);
+        let is_running = report.and_then(|report| match report.node {
+            _ if report.said.is_ok() => Some(true),
+            Node::Broker(id) if self.missed_heartbeats(id).is_some() => Some(false),
+            Node::Broker(_) | Node::Controller(_) => None,
+        });
+        match fault.kind {
+            AddressFaultKind::WrongPeer => true,
+            AddressFaultKind::Unresolved => is_running != Some(false),
+            AddressFaultKind::Outdated => is_running == Some(true) || self.has_heartbeat_since_failure(fault),
+        }
+    }
+
+    fn has_heartbeat_since_failure(&self, fault: &AddressFault) -> bool {
+        let mut brokers = self.active().into_iter().flat_map(|it| &it.brokers);
+        let peer = brokers.find(|it| Node::Broker(it.id).to_string() == fault.peer);
+        peer.and_then(|it| it.heard_ms_ago).is_some_and(|ms| ms + QUERY_SKEW_MS < fault.failing_ms)
+    }
+}

@@ -1,0 +1,256 @@
+//! Finds the IP address at which a node responds: one that DNS gives for its name, or the last that worked.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::ops::DerefMut;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use minikafka_explain::Node;
+use minikafka_model::ClusterId;
+use minikafka_node::net::split_host_port;
+use minikafka_node::{AddressError, DialHistory, OtherHost, Transport};
+use minikafka_security::{LookupBudget, ResolveError, Resolver, Stream};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tower::BoxError;
+
+use crate::identity::Identity;
+
+/// How long one IP address is tried alone before the next is tried in parallel (RFC 8305).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// How long a dial waits for the first look-up of a name. A later dial still finds its result.
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+const LOOKUP: LookupBudget = LookupBudget { first: ATTEMPT_DELAY, refresh: Duration::from_millis(100) };
+const NO_WAIT: LookupBudget = LookupBudget { first: Duration::ZERO, refresh: Duration::ZERO };
+/// The kernel repeats a lost SYN ever more rarely, so a longer wait would delay the end of a network partition.
+const MAX_TCP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why there is no connection to a node.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum DialError {
+    #[error(transparent)]
+    Address(#[from] AddressError),
+    #[error("no connection to {0} within {1:?}")]
+    TimedOut(SocketAddr, Duration),
+    /// No process listens there.
+    #[error("connection refused by {0}")]
+    Refused(SocketAddr),
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// A node to connect to.
+#[derive(Debug, Clone)]
+pub struct Target {
+    pub(crate) address: String,
+    node: Node,
+    cluster: ClusterId,
+    transport: Transport,
+    initial_limit: Duration,
+    socket: Option<SocketAddr>,
+    accepts_any_controller: bool,
+}
+
+/// A connection to a [`Target`].
+#[derive(Debug)]
+pub struct Reached<T> {
+    pub connection: T,
+    pub socket: SocketAddr,
+    /// The node that has responded, unless it is too old to say.
+    pub node: Option<Node>,
+}
+
+impl Target {
+    /// `address` is `host:port`. `limit` is for connecting and for each handshake, and grows after timeouts.
+    pub fn new(
+        node: Node,
+        address: &str,
+        cluster: &ClusterId,
+        transport: &Transport,
+        limit: Duration,
+    ) -> Target {
+        Target {
+            address: address.to_owned(),
+            node,
+            cluster: cluster.clone(),
+            transport: transport.clone(),
+            initial_limit: limit,
+            socket: None,
+            accepts_any_controller: false,
+        }
+    }
+
+    /// Connects only to this IP address, whatever DNS says.
+    #[must_use]
+    pub fn only_at(self, socket: SocketAddr) -> Target {
+        Target { socket: Some(socket), ..self }
+    }
+
+    /// Settles for another controller if the expected one is not found. That one redirects the caller, or
+    /// refuses it with a reason that both sides log.
+    #[must_use]
+    pub fn or_any_controller(self) -> Target {
+        Target { accepts_any_controller: true, ..self }
+    }
+
+    /// Runs `handshake` on connections to the node's IP addresses, and returns the first that confirms the node.
+    pub(crate) async fn dial<T, F>(&self, handshake: impl Fn(Stream) -> F) -> Result<Reached<T>, DialError>
+    where
+        F: Future<Output = Result<(T, Option<Identity>), BoxError>>,
+    {
+        let invalid = || DialError::Failed(format!("invalid address '{}': expected HOST:PORT", self.address));
+        let (host, port) = split_host_port(&self.address).ok_or_else(invalid)?;
+        let mut untried = self.await_candidates(host, port).await?;
+        let limit = self.history().time_limit(self.initial_limit);
+        let started = Instant::now();
+        let mut attempts = FuturesUnordered::new();
+        let mut running = BTreeSet::new();
+        let mut failures = BTreeMap::new();
+        let mut substitute = None;
+        loop {
+            if let Some(socket) = untried.pop_front() {
+                let attempt = self.attempt(host, socket, limit, &handshake);
+                attempts.push(async move { (socket, attempt.await) });
+                running.insert(socket);
+            }
+            let Ok(finished) = timeout(ATTEMPT_DELAY, attempts.next()).await else {
+                self.blame_address(host, &failures);
+                // While one address is silent, DNS may change, or the node may start at another.
+                if untried.is_empty() && started.elapsed() < limit {
+                    untried = self.candidates(host, port, NO_WAIT).await.unwrap_or_default();
+                    untried.retain(|socket| !running.contains(socket));
+                }
+                continue;
+            };
+            let Some((socket, result)) = finished else { break };
+            running.remove(&socket);
+            let failure = match result {
+                Ok((connection, Some(found))) if !self.is_expected(&found) => {
+                    if self.accepts_substitute(&found) {
+                        substitute = Some(Reached { connection, socket, node: Some(found.node.clone()) });
+                    }
+                    self.wrong_peer(self.describe(&found), socket)
+                }
+                Ok((connection, found)) => {
+                    self.history().connected(socket);
+                    Resolver::system().connected(host);
+                    return Ok(Reached { connection, socket, node: found.map(|it| it.node) });
+                }
+                Err(failure) => failure,
+            };
+            failures.insert(socket, failure);
+        }
+        let blamed = self.blame_address(host, &failures).map(DialError::Address);
+        substitute.ok_or_else(|| blamed.or(failures.into_values().next()).expect("an address was tried"))
+    }
+
+    fn history(&self) -> impl DerefMut<Target = DialHistory> {
+        self.transport.dialer().history(&self.node.to_string(), &self.address)
+    }
+
+    /// Waits in steps, so that `explain` sees the cause even if the caller gives up early.
+    async fn await_candidates(&self, host: &str, port: u16) -> Result<VecDeque<SocketAddr>, AddressError> {
+        let deadline = Instant::now() + FIRST_LOOKUP_TIMEOUT.max(self.initial_limit);
+        loop {
+            let error = match self.candidates(host, port, LOOKUP).await {
+                Ok(candidates) => return Ok(candidates),
+                Err(error) => error,
+            };
+            self.history().set_error(Some(AddressError::Unresolved(error.clone())));
+            if !matches!(error, ResolveError::Pending(_)) || Instant::now() >= deadline {
+                return Err(AddressError::Unresolved(error));
+            }
+        }
+    }
+
+    async fn candidates(
+        &self,
+        host: &str,
+        port: u16,
+        budget: LookupBudget,
+    ) -> Result<VecDeque<SocketAddr>, ResolveError> {
+        if let Some(socket) = self.socket {
+            return Ok([socket].into());
+        }
+        let resolved = Resolver::system().resolve(host, port, budget).await?;
+        Ok(self.history().candidates(resolved).into())
+    }
+
+    async fn attempt<T, F: Future<Output = Result<T, BoxError>>>(
+        &self,
+        host: &str,
+        socket: SocketAddr,
+        limit: Duration,
+        handshake: impl Fn(Stream) -> F,
+    ) -> Result<T, DialError> {
+        let timed_out = |limit| {
+            self.history().timed_out(limit);
+            DialError::TimedOut(socket, limit)
+        };
+        let failed = |error: io::Error| match error.get_ref().and_then(|it| it.downcast_ref::<OtherHost>()) {
+            Some(other) => self.wrong_peer(format!("another host ({other})"), socket),
+            None if error.kind() == io::ErrorKind::ConnectionRefused => DialError::Refused(socket),
+            None => DialError::Failed(error.to_string()),
+        };
+        let tcp_limit = limit.min(MAX_TCP_TIMEOUT);
+        let tcp = timeout(tcp_limit, TcpStream::connect(socket)).await;
+        let tcp = tcp.map_err(|_| timed_out(tcp_limit))?.map_err(failed)?;
+        tcp.set_nodelay(true).map_err(failed)?;
+        let secured = timeout(limit, Box::pin(self.transport.connect(host, tcp))).await;
+        let stream = secured.map_err(|_| timed_out(limit))?.map_err(failed)?;
+        let result = timeout(limit, Box::pin(handshake(stream))).await.map_err(|_| timed_out(limit))?;
+        result.map_err(|error| DialError::Failed(root_cause(&*error)))
+    }
+
+    fn is_expected(&self, found: &Identity) -> bool {
+        let is_same_node = match (&self.node, &found.node) {
+            // A bootstrap address stands for any controller.
+            (Node::Controller(name), Node::Controller(_)) if *name == self.address => true,
+            (expected, found) => expected == found,
+        };
+        is_same_node && found.cluster == self.cluster.0
+    }
+
+    /// Another cluster at an address that has never worked is a mistake in the configuration, which its
+    /// controller explains best.
+    fn accepts_substitute(&self, found: &Identity) -> bool {
+        self.accepts_any_controller
+            && matches!(found.node, Node::Controller(_))
+            && (found.cluster == self.cluster.0 || !self.history().has_worked())
+    }
+
+    fn describe(&self, found: &Identity) -> String {
+        let node = found.node.to_string().escape_debug().to_string();
+        if found.cluster == self.cluster.0 { node } else { format!("{node} of cluster {:?}", found.cluster) }
+    }
+
+    fn wrong_peer(&self, found: String, socket: SocketAddr) -> DialError {
+        AddressError::WrongPeer { expected: self.node.to_string(), found, socket }.into()
+    }
+
+    /// Records for `explain` whether a wrong peer or DNS accounts for the failures so far.
+    fn blame_address(&self, host: &str, failures: &BTreeMap<SocketAddr, DialError>) -> Option<AddressError> {
+        let wrong_peer = failures.values().find_map(|failure| match failure {
+            DialError::Address(error) => Some(error.clone()),
+            _ => None,
+        });
+        if self.socket.is_some() {
+            return wrong_peer;
+        }
+        let failure = failures.values().next().map_or("no response".to_owned(), ToString::to_string);
+        let error =
+            wrong_peer.or_else(|| Some(AddressError::Outdated(Resolver::system().problem(host)?, failure)));
+        self.history().set_error(error.clone());
+        error
+    }
+}
+
+/// The innermost error, because the outer ones only say "transport error".
+pub(crate) fn root_cause(error: &dyn Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
+}

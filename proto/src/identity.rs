@@ -1,0 +1,79 @@
+//! The first call on every connection between nodes, which returns who is at the other end.
+//!
+//! It is a diagnostics query without a cluster id. A node of 0.2.0 refuses that, and stays anonymous.
+
+use bytes::{BufMut, Bytes};
+use h2::client::SendRequest;
+use minikafka_explain::Node;
+use minikafka_model::ClusterId;
+use prost::Message;
+use serde::{Deserialize, Serialize};
+use tonic::Code;
+use tonic::codegen::http;
+use tonic::transport::Channel;
+use tower::BoxError;
+
+use crate::witness::witness_client::WitnessClient;
+use crate::witness::{FactsRequest, FactsResponse};
+
+const QUERY: &str = r#"{"identity":true}"#;
+const PATH: &str = "/minikafka.witness.v1.Witness/Facts";
+/// A gRPC message starts with a compression flag and its length.
+const PREFIX_BYTES: usize = 5;
+const MAX_RESPONSE_BYTES: usize = 8 << 10;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) cluster: String,
+    pub(crate) node: Node,
+}
+
+/// The response of `node`, if the request is for its identity.
+pub fn identity_response(request: &FactsRequest, cluster: &ClusterId, node: Node) -> Option<FactsResponse> {
+    let identity = (request.question == QUERY).then(|| Identity { cluster: cluster.0.clone(), node })?;
+    Some(FactsResponse { facts: serde_json::to_string(&identity).unwrap_or_default() })
+}
+
+fn request() -> FactsRequest {
+    FactsRequest { question: QUERY.to_owned(), ..FactsRequest::default() }
+}
+
+fn interpret(result: Result<FactsResponse, tonic::Status>) -> Result<Option<Identity>, BoxError> {
+    match result {
+        Ok(response) => Ok(Some(serde_json::from_str(&response.facts)?)),
+        Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) => Ok(None),
+        Err(status) => Err(status.into()),
+    }
+}
+
+pub(crate) async fn identify_channel(channel: Channel) -> Result<Option<Identity>, BoxError> {
+    let mut client = WitnessClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    interpret(client.facts(request()).await.map(tonic::Response::into_inner))
+}
+
+pub(crate) async fn identify_http2(
+    client: SendRequest<Bytes>,
+    address: &str,
+) -> Result<Option<Identity>, BoxError> {
+    let head = http::Request::post(format!("http://{address}{PATH}"))
+        .header(http::header::TE, "trailers")
+        .header(http::header::CONTENT_TYPE, "application/grpc")
+        .body(())?;
+    let mut message = vec![0];
+    message.put_u32(request().encoded_len() as u32);
+    request().encode(&mut message)?;
+    let (response, mut body) = client.ready().await?.send_request(head, false)?;
+    body.send_data(message.into(), true)?;
+    let mut response = response.await?;
+    if let Some(refusal) = tonic::Status::from_header_map(response.headers()) {
+        return interpret(Err(refusal));
+    }
+    let mut message = Vec::new();
+    while message.len() <= MAX_RESPONSE_BYTES
+        && let Some(data) = response.body_mut().data().await
+    {
+        message.extend(data?);
+    }
+    let message = message.get(PREFIX_BYTES..).ok_or("the peer is not a minikafka node")?;
+    interpret(Ok(FactsResponse::decode(message)?))
+}
