@@ -53,7 +53,14 @@ def failing_calls(node: Node, path: Path | None, calls: str, fault: str) -> Iter
     """Injects one of strace's faults into the node's system calls on one file or all. Yields their log."""
     node.cluster.allow_fault()
     trace = node.cluster.data / f"calls-{node.id}"
-    flags = f"-f -e trace={calls} -e inject={calls}:{fault} -p {node.pid}".split()
+    with injected_calls(node.pid, path, calls, fault, trace):
+        yield trace
+
+
+@contextlib.contextmanager
+def injected_calls(pid: int, path: Path, calls: str, fault: str, trace: Path) -> Iterator[None]:
+    """Like `failing_calls`, for any process. Delayed calls go on when the block ends."""
+    flags = f"-f -e trace={calls} -e inject={calls}:{fault} -p {pid}".split()
     with subprocess.Popen(
         ["strace", *flags, "-o", trace, *(["-P", str(path)] if path else [])],
         stderr=subprocess.PIPE,
@@ -61,7 +68,7 @@ def failing_calls(node: Node, path: Path | None, calls: str, fault: str) -> Iter
     ) as strace:
         try:
             assert strace.stderr and "attached" in strace.stderr.readline()
-            yield trace
+            yield
         finally:
             strace.terminate()
             # It cannot detach from a process that has exited during a delay.

@@ -1,4 +1,4 @@
-"""A DNS server on loopback, for nodes that run with their own /etc/resolv.conf."""
+"""A DNS server for nodes that run with their own /etc/resolv.conf."""
 
 import contextlib
 import shlex
@@ -14,7 +14,7 @@ from cluster import BINARY
 
 HEADER_BYTES = 12
 TYPE_A = 1
-RESPONSE, NO_SUCH_NAME = 0x8180, 3
+RESPONSE, SERVER_FAILURE, NO_SUCH_NAME = 0x8180, 2, 3
 
 
 class NameServer(socketserver.ThreadingUDPServer):
@@ -26,9 +26,11 @@ class NameServer(socketserver.ThreadingUDPServer):
         super().__init__((host, 53), Query)
         self.addresses: dict[str, str] = {}
         self.delay = 0.0
+        # The response code for every query, if it is not 0.
+        self.error = 0
         # Takes the place of the binary, for a node that should use this server.
         self.launcher = directory / "minikafka"
-        config = directory / "resolv.conf"
+        self.config = config = directory / "resolv.conf"
         config.write_text(f"nameserver {host}\noptions timeout:20\n")
         script = f'mount --bind {shlex.quote(str(config))} /etc/resolv.conf && exec "$@"'
         command = shlex.join(["unshare", "-rm", "sh", "-c", script, "sh", str(BINARY)])
@@ -46,12 +48,15 @@ class Query(socketserver.BaseRequestHandler):
             labels.append(query[at + 1 : at + 1 + length].decode())
             at += 1 + length
         (kind,) = struct.unpack_from("!H", query, at + 1)
-        address = self.server.addresses.get(".".join(labels))
+        error = self.server.error
+        address = None if error else self.server.addresses.get(".".join(labels))
         answer = b""
         if address and kind == TYPE_A:
             # The name is a pointer to the question.
             answer = struct.pack("!HHHIH", 0xC000 | HEADER_BYTES, TYPE_A, 1, 0, 4) + socket.inet_aton(address)
-        header = struct.pack("!5H", RESPONSE | (0 if address else NO_SUCH_NAME), 1, bool(answer), 0, 0)
+        header = struct.pack(
+            "!5H", RESPONSE | (0 if address else error or NO_SUCH_NAME), 1, bool(answer), 0, 0
+        )
         time.sleep(self.server.delay)
         with contextlib.suppress(OSError):
             connection.sendto(query[:2] + header + query[HEADER_BYTES : at + 5] + answer, self.client_address)

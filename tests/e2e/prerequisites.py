@@ -20,7 +20,7 @@ OPTIONAL = {
         "strace": "tests that delay or fail a sync",
         "namespaces": "tests with a small file system, a firewall, three hosts or the default ports",
         "ip": "tests with a firewall or three hosts",
-        "iptables": "the test with a firewall",
+        "iptables": "tests with a firewall",
         "curl": "the test with three hosts",
         "IPv6": "tests on ::1",
     },

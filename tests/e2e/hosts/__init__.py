@@ -1,0 +1,1 @@
+"""Clusters whose nodes each have a network namespace. `tests/three-hosts` creates the network and runs this."""
