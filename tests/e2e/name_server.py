@@ -28,6 +28,8 @@ class NameServer(socketserver.ThreadingUDPServer):
         self.delay = 0.0
         # The response code for every query, if it is not 0.
         self.error = 0
+        # The clients that have received an address, each with the name.
+        self.answered: set[tuple[str, str]] = set()
         # Takes the place of the binary, for a node that should use this server.
         self.launcher = directory / "minikafka"
         self.config = config = directory / "resolv.conf"
@@ -52,6 +54,7 @@ class Query(socketserver.BaseRequestHandler):
         address = None if error else self.server.addresses.get(".".join(labels))
         answer = b""
         if address and kind == TYPE_A:
+            self.server.answered.add((self.client_address[0], ".".join(labels)))
             # The name is a pointer to the question.
             answer = struct.pack("!HHHIH", 0xC000 | HEADER_BYTES, TYPE_A, 1, 0, 4) + socket.inet_aton(address)
         header = struct.pack(

@@ -15,13 +15,13 @@ use minikafka_proto::cluster::{
     ConfirmMetadataRequest, FollowMetadataRequest, MetadataChunk, MetadataEntry, SnapshotPiece,
 };
 use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER};
-use minikafka_security::Resolver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Request;
 
 use super::controllers::{Client, Connection, Controllers};
 use super::lifecycle::LifecycleManager;
+use super::name_refresher::NameRefresher;
 use super::replica_updater::ReplicaUpdater;
 use crate::diagnostics::Diagnostics;
 use crate::event::NodeEvent;
@@ -48,6 +48,7 @@ pub(crate) struct MetadataLoader {
     lifecycle: Rc<LifecycleManager>,
     updater: ReplicaUpdater,
     image: Image,
+    names: NameRefresher,
     /// The CRC-32 of the last applied entry, unless it came in a snapshot.
     last_checksum: Option<u32>,
     /// Set once this process has seen its own registration. Only then do replicas act on metadata.
@@ -117,6 +118,7 @@ impl MetadataLoader {
             controllers,
             lifecycle,
             image,
+            names: NameRefresher::default(),
             last_checksum: None,
             logs_open: false,
             committed: None,
@@ -215,14 +217,6 @@ impl MetadataLoader {
         }
     }
 
-    /// Keeps a slow look-up from delaying the first fetch from a new leader.
-    fn prefetch_names(&self) {
-        let name = &self.publisher.settings.inter_broker_listener;
-        for listener in self.image.brokers().values().filter_map(|broker| broker.listener(name)) {
-            Resolver::system().prefetch(&listener.host);
-        }
-    }
-
     fn lost(&self, connection: &Connection, why: &str) -> Interrupted {
         self.controllers.disconnect(connection);
         Interrupted::Retry(format!("controller at {}: {why}", connection.voter.address))
@@ -245,7 +239,7 @@ impl MetadataLoader {
                 // The registration response may have arrived after the successor's record.
                 self.lifecycle.check_not_replaced(&self.image)?;
                 self.committed = Some(MetadataOffset(progress.committed));
-                self.prefetch_names();
+                self.names.update(&self.image, &self.publisher.settings);
                 if self.updater.is_behind() {
                     self.apply_to_replicas(Some(Delta::default())).await?;
                 } else if self.logs_open && self.image.offset() >= self.committed {

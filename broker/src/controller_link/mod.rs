@@ -7,6 +7,7 @@ mod forwarder;
 mod lifecycle;
 mod link;
 mod metadata_loader;
+mod name_refresher;
 mod producer_ids;
 mod reachability;
 mod replica_updater;

@@ -90,9 +90,10 @@ class Faults:
             self.workload.await_writes()
 
     def failing_dns(self) -> None:
+        """Writes may wait for DNS, because the last answers may be those of an earlier fault."""
         with self.cluster.network.faulty_dns(error=self.rng.choice([SERVER_FAILURE, NO_SUCH_NAME])):
             self._restart(self._pick())
-            self._outlast()
+            self._hold()
 
     def stale_dns(self) -> None:
         """The node may lead again where its followers cannot find it, so writes may wait for DNS."""

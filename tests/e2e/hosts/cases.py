@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import BINARY
+from name_server import SERVER_FAILURE
 from waiting import eventually
 
 from hosts.campaign import isolated, swap_addresses
@@ -201,6 +202,23 @@ def wrong_dns(directory: Path) -> str:
         elect_preferred(cluster)
         workload.await_writes()
     return finish(cluster, workload)
+
+
+@case
+def failing_dns(directory: Path) -> str:
+    """A broker moves, and DNS fails before any node has connected to it there. Then it becomes a leader."""
+    cluster, workload = start(directory, "separate")
+    node = cluster.nodes[1]
+    node.stop()
+    cluster.network.move({node.host: cluster.network.free_addresses()[0]})
+    cluster.network.dns.answered.clear()
+    node.start()
+    cluster.await_healthy()
+    lookups = {(it.host.address, node.name) for it in cluster.brokers}
+    eventually("the brokers look it up", lambda: lookups <= cluster.network.dns.answered, LIMIT)
+    with cluster.network.faulty_dns(error=SERVER_FAILURE):
+        elect_preferred(cluster)
+        return finish(cluster, workload)
 
 
 @case

@@ -36,7 +36,7 @@ fn a_name_that_vanishes_with_its_node_is_no_dns_failure() {
     cluster.brokers.pop();
     let cause =
         |failing_ms| diagnose_cluster(&reports(&cluster, "broker 3", Outdated, failing_ms), &[]).cause;
-    assert_eq!(cause(0), Cause::BrokerSilent);
+    assert_eq!(cause(0), Cause::FollowerSilent);
     assert_eq!(cause(60_000), Cause::DnsFailure, "it has sent heartbeats since");
 }
 
