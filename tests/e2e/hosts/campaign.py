@@ -24,8 +24,11 @@ NODE_TIMERS: dict[str, object] = {
     "replica.lag.time.max.ms": 2000,
     "leader.imbalance.check.interval.seconds": 5,
 }
-CLIENT_TIMERS = {
-    "request.timeout.ms": 1500,
+CLIENT_SETTINGS = {
+    # If a later batch overtakes a retry, librdkafka takes a new epoch and sends a stored batch again.
+    "max.in.flight": 1,
+    # A client whose only connection is to an isolated leader keeps getting that broker's metadata.
+    "enable.sparse.connections": False,
     "socket.timeout.ms": 3000,
     "socket.connection.setup.timeout.ms": 1500,
     "reconnect.backoff.max.ms": 500,
@@ -178,7 +181,7 @@ def run(directory: Path, layout: str, seed: int, count: int, kinds: list[str]) -
     cluster = HostCluster(directory, LAYOUTS[layout], NODE_TIMERS)
     try:
         cluster.start()
-        workload = Workload(cluster.bootstrap, CLIENT_TIMERS)
+        workload = Workload(cluster.bootstrap, CLIENT_SETTINGS)
         for number, kind in enumerate(schedule, 1):
             log.info("fault %d: %s", number, kind)
             begun = time.monotonic()
