@@ -63,6 +63,10 @@ COMPANY = {
     "own-address": (["company"], "leaf", "/O=corp/CN=10.1.1.1", None),
     "in-division": (["division", "company"], "host", "/O=corp/CN=a", None),
     "in-company-root": (["company-root"], "host", "/O=corp/CN=a", None),
+    "number": (["company"], "leaf", "/O=corp/CN=12345", None),
+    "initials": (["company"], "leaf", "/O=corp/CN=J.R.", None),
+    "user-of-company-root": (["company-root"], "leaf", "/O=corp/CN=alice", None),
+    "full-width": (["company"], "host", "/O=corp/OU=\uff42oard/CN=a", "directory name outside"),
     "outside-company-root": (["company-root"], "host", "/O=other/CN=a", "directory name outside"),
     "longer-value": (["company"], "host", "/O=corporation/CN=a", "directory name outside"),
     "other-order": (["company"], "host", "/CN=a/O=corp", "directory name outside"),
@@ -86,7 +90,7 @@ COMPANY = {
 def sign(s, name, ca="ca", kind=None, subject=None, flags="", key=NEW_KEY, chain=()):
     """Writes NAME.key, NAME.crt and NAME.pem. Without a `kind` of extensions, the certificate has version 1."""
     subject = subject if subject and subject.startswith("/") else f"/CN={subject or name}"
-    s.openssl(f"req {key} -subj {subject} -keyout {name}.key -out request")
+    s.openssl(f"req {key} -utf8 -subj {subject} -keyout {name}.key -out request")
     (s.directory / "extensions").write_text(EXTENSIONS.get(kind, ""))
     signer = f"-CA {ca}.crt -CAkey {ca}.key" if ca else f"-signkey {name}.key"
     s.openssl(

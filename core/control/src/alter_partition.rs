@@ -13,13 +13,12 @@ use crate::event::ControlEvent;
 use crate::reason::Reason;
 use crate::response::{AlteredPartition, PartitionOutcome, Response};
 use crate::seeded::{Faults, SeededBug};
-use crate::session::Sessions;
 
 /// An error code and a description of the failed check.
 type Rejection = (ErrorCode, String);
 
 impl Draft<'_> {
-    pub(crate) fn alter_partition(&mut self, sessions: &Sessions, it: &AlterPartition) -> Response {
+    pub(crate) fn alter_partition(&mut self, it: &AlterPartition) -> Response {
         if let Err(refusal) = self.check_identity(it.from) {
             return Response::Refused(refusal);
         }
@@ -27,22 +26,17 @@ impl Draft<'_> {
         let results = it
             .items
             .iter()
-            .map(|item| AlteredPartition { at: item.at, outcome: self.alter_one(sessions, leader, item) })
+            .map(|item| AlteredPartition { at: item.at, outcome: self.alter_one(leader, item) })
             .collect();
         Response::AlteredPartitions(results)
     }
 
-    fn alter_one(
-        &mut self,
-        sessions: &Sessions,
-        sender: BrokerId,
-        item: &NewIsr,
-    ) -> Result<PartitionOutcome, ErrorCode> {
+    fn alter_one(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionOutcome, ErrorCode> {
         if item.isr.is_empty() {
             return self.resign(sender, item).map(outcome);
         }
         let at = item.at;
-        if let Err((code, why)) = self.check_new_isr(sessions, sender, item) {
+        if let Err((code, why)) = self.check_new_isr(sender, item) {
             let topic = self.name(at.topic);
             let (partition, code_number) = (at.partition, code.code());
             self.emit(ControlEvent::IsrRefused {
@@ -73,7 +67,7 @@ impl Draft<'_> {
         Ok(outcome(after))
     }
 
-    fn check_new_isr(&self, sessions: &Sessions, sender: BrokerId, item: &NewIsr) -> Result<(), Rejection> {
+    fn check_new_isr(&self, sender: BrokerId, item: &NewIsr) -> Result<(), Rejection> {
         let topic = self.image.topic(item.at.topic);
         let topic = topic.ok_or((ErrorCode::UnknownTopicId, "the topic does not exist".to_owned()))?;
         let state = topic.partitions.get(&item.at.partition);
@@ -81,8 +75,7 @@ impl Draft<'_> {
             state.ok_or((ErrorCode::UnknownTopicOrPartition, "the partition does not exist".to_owned()))?;
         check_epochs(state, sender, item, self.config.faults)?;
         check_shape(state, item)?;
-        self.check_members(item)?;
-        check_disks(sessions, state, item)
+        self.check_members(item)
     }
 
     /// Every proposed member must be active, with the broker epoch that the leader saw (KIP-841, KIP-903):
@@ -158,15 +151,6 @@ fn check_epochs(
         ));
     }
     Ok(())
-}
-
-/// A hung replica can still look caught up, but the next write would wait for it.
-fn check_disks(sessions: &Sessions, state: &PartitionState, item: &NewIsr) -> Result<(), Rejection> {
-    let mut joining = item.isr.iter().map(|member| member.broker).filter(|id| !state.isr.contains(id));
-    match joining.find(|id| sessions.is_hung(*id, item.at)) {
-        Some(id) => Err((ErrorCode::IneligibleReplica, format!("the disk of broker {id} does not respond"))),
-        None => Ok(()),
-    }
 }
 
 fn check_shape(state: &PartitionState, item: &NewIsr) -> Result<(), Rejection> {

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use unicode_normalization::UnicodeNormalization;
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, NameConstraints, X509Certificate, X509Name};
 
 use super::certificate::attribute_text;
@@ -51,9 +52,7 @@ impl Constraints<'_> {
                     _ => None,
                 });
         }
-        // A user such as `Jane Doe` or `svc_orders` is no host. Whatever could match a server's host is one.
-        let punctuation = if is_server { "-._*" } else { "-." };
-        !name.chars().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(it))
+        !is_host_name(&name, is_server)
             || has_dns_name(alternatives)
             || self.permit(|base| match base {
                 GeneralName::DNSName(domain) => Some(locate_host(&name, domain)),
@@ -88,6 +87,18 @@ impl Constraints<'_> {
             }
         }
     }
+}
+
+/// A user such as `Jane Doe`, `svc_orders`, `J.R.` or `12345` is no host. Whatever could match a server's host is one.
+fn is_host_name(name: &str, is_server: bool) -> bool {
+    let consists_of =
+        |punctuation: &str| name.chars().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(it));
+    if is_server {
+        return consists_of("-._*");
+    }
+    consists_of("-.")
+        && name.split('.').all(|label| label.starts_with(char::is_alphanumeric))
+        && !name.chars().all(|it| it.is_ascii_digit())
 }
 
 /// The common name, if it stands in for missing DNS names.
@@ -154,12 +165,14 @@ fn locate_directory_name(name: &X509Name<'_>, base: &X509Name<'_>) -> Position {
     position
 }
 
-/// Ignores case, repeated spaces and the type of string.
+/// Ignores case, repeated spaces, Unicode compatibility forms and the type of string.
 fn compare(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<'_>) -> Position {
     if one.attr_type() != other.attr_type() {
         return Position::Outside;
     }
-    match [attribute_text(one), attribute_text(other)].map(|text| text.map(|it| it.to_lowercase())) {
+    match [attribute_text(one), attribute_text(other)]
+        .map(|text| text.map(|it| it.nfkd().collect::<String>().to_uppercase()))
+    {
         [Some(one), Some(other)] => Position::inside_if(one.split_whitespace().eq(other.split_whitespace())),
         _ if one == other => Position::Inside,
         _ => Position::PossiblyInside,

@@ -64,7 +64,9 @@ pub(super) fn check(
             continue;
         };
         let constraints = Constraints(extension.value);
-        if !constraints.permit_common_name(leaf, is_server) {
+        // Java ignores the constraints of a root, so users under one have names such as `alice`.
+        let is_root = index + 1 == issuers.len();
+        if (is_server || !is_root) && !constraints.permit_common_name(leaf, is_server) {
             return Err(Restriction::CommonName);
         }
         // A CA that certifies its own next key is exempt (RFC 5280, section 6.1.3).
