@@ -13,7 +13,7 @@ use tokio::time::{sleep_until, timeout};
 use crate::partition::Logs;
 use crate::replica_manager::ReplicaManager;
 
-const HANG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_BLOCKED_TICKS: usize = 16;
 
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ impl LogMaintenance {
         }
     }
 
-    /// Runs one tick, and returns when the next is due. A tick that seems to hang is left in `blocked`, so that the
+    /// Runs one tick, and returns when the next is due. A tick that waits for a file is left in `blocked`, so that the
     /// other logs keep their checkpoints and retention.
     async fn tick(&self, blocked: &mut Vec<JoinHandle<Mono>>) -> Option<Mono> {
         let this = self.clone();
@@ -63,8 +63,10 @@ impl LogMaintenance {
             if let Ok(next) = timeout(HANG_CHECK_INTERVAL, &mut tick).await {
                 return next.ok();
             }
+            let is_disk_slow =
+                self.replicas.hangs.load().oldest.is_some() || self.replicas.diagnostics.disk.has_slow_file();
             blocked.retain(|it| !it.is_finished());
-            if self.replicas.hangs.load().oldest.is_some() && blocked.len() < MAX_BLOCKED_TICKS {
+            if is_disk_slow && blocked.len() < MAX_BLOCKED_TICKS {
                 blocked.push(tick);
                 return None;
             }

@@ -6,8 +6,8 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use foldhash::HashMap;
@@ -27,6 +27,8 @@ use crate::metrics::TopicMetrics;
 const SHORT_HOLD: Duration = Duration::from_micros(200);
 /// How often a thread that waits for a lock checks whether to give up.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// With this many threads waiting for one partition, further requests wait without a thread.
+const MAX_WAITING_THREADS: usize = 4;
 const MAX_REFUSED_PRODUCERS: usize = 1024;
 /// Why a hung replica is offline.
 pub(crate) const HUNG: &str = "its disk does not respond";
@@ -43,6 +45,8 @@ pub(crate) struct Partition {
     /// Other work from tasks that serve many partitions.
     pub(crate) jobs: JobQueue,
     core: Mutex<LockedReplica>,
+    waiting_threads: AtomicUsize,
+    waiting_requests: tokio::sync::Mutex<()>,
     summary: Mutex<Summary>,
     settings: ArcSwap<TopicSettings>,
     directory: PathBuf,
@@ -73,6 +77,7 @@ pub(crate) struct Summary {
     pub(crate) leader_since: Option<LeaderEpoch>,
     pub(crate) bounds: Option<Bounds>,
     pub(crate) last_stable: Option<Offset>,
+    pub(crate) is_writable: bool,
 }
 
 impl Summary {
@@ -82,6 +87,7 @@ impl Summary {
             leader_since: replica.leader_since(),
             bounds: replica.bounds(),
             last_stable: replica.last_stable_offset(),
+            is_writable: replica.writable_log().is_some(),
         }
     }
 }
@@ -100,6 +106,8 @@ impl Partition {
             traffic,
             updates: JobQueue::default(),
             jobs: JobQueue::default(),
+            waiting_threads: AtomicUsize::new(0),
+            waiting_requests: tokio::sync::Mutex::default(),
             summary: Mutex::new(Summary::of(&replica)),
             core: Mutex::new(LockedReplica { replica, armed: None, is_stand_in: false }),
             settings: ArcSwap::new(settings),
@@ -131,6 +139,12 @@ impl Partition {
         self.lock_unless_stalled(&self.core).or_else(|| self.stand_in())
     }
 
+    /// Returns `None` if the replica is hung, or still stalled after `timeout`.
+    pub(crate) fn lock_within(&self, timeout: Duration) -> Option<ReplicaGuard<'_>> {
+        let started = Instant::now();
+        self.lock_unless(&self.core, || started.elapsed() >= timeout && self.is_stalled())
+    }
+
     /// Locks the replica itself, however long that takes. For inputs that must not be lost.
     pub(crate) fn lock_original(&self) -> ReplicaGuard<'_> {
         self.core.lock()
@@ -138,7 +152,27 @@ impl Partition {
 
     /// Takes a lock that may be held across an operation on this partition's files.
     pub(crate) fn lock_unless_hung<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
-        self.lock_unless(mutex, || false)
+        self.lock_unless_stalled(mutex).or_else(|| {
+            self.waiting_threads.fetch_add(1, Ordering::Relaxed);
+            let guard = self.lock_unless(mutex, || false);
+            self.waiting_threads.fetch_sub(1, Ordering::Relaxed);
+            guard
+        })
+    }
+
+    /// Whether a request should keep away from the lock. Many clients of one slow file would occupy all threads.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.waiting_threads.load(Ordering::Relaxed) >= MAX_WAITING_THREADS
+    }
+
+    /// Requests leave in the order of their arrival.
+    pub(crate) async fn until_not_crowded(&self) {
+        if self.is_crowded() {
+            let _first = self.waiting_requests.lock().await;
+            while self.is_crowded() {
+                tokio::time::sleep(RECHECK_INTERVAL).await;
+            }
+        }
     }
 
     pub(crate) fn lock_unless_stalled<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
@@ -241,7 +275,7 @@ impl Partition {
         if let Some(locked) = self.lock_unless_stalled(&self.core) {
             return (locked.replica.status(), locked.replica.last_stable_offset());
         }
-        let Summary { leader, leader_since, bounds, last_stable } = self.summary();
+        let Summary { leader, leader_since, bounds, last_stable, .. } = self.summary();
         let offline = ReplicaStatus { bounds, ..Replica::offline(self.at, HUNG.to_owned()).status() };
         let Some(state) = image.partition(self.at).filter(|_| !self.is_hung()) else {
             return (offline, last_stable);

@@ -13,6 +13,7 @@ from config_support import now
 from disk_faults import WRITES, failing_calls, segment
 from group_support import OFFSETS, Group
 from metrics import Metrics
+from stalled_writes import Pipeline
 
 FOREVER = "delay_enter=3600s"
 NOT_LEADER, OUT_OF_ORDER, STORAGE_ERROR = 6, 45, 56
@@ -286,3 +287,41 @@ def test_a_shutdown_does_not_wait_for_a_hung_file(c):
     node.gone()
     node.start()
     assert_repaired(c)
+
+
+def test_hundreds_of_writers_to_a_stalled_file_leave_threads_for_others(patient):
+    c = patient
+    with contextlib.ExitStack() as stack:
+        writers = [stack.enter_context(Pipeline(c)) for _ in range(300)]
+        with hang(c, 1) as trace:
+            for writer in writers:
+                writer.send("hung")
+            await_call(trace)
+            assert [write(c, "other") for _ in range(10)] == [0] * 10
+        assert [it.codes(1) for it in writers] == [[0]] * 300
+
+
+def test_checkpoints_and_retention_continue_beside_a_stalled_append():
+    config = {"log.initial.task.delay.ms": 100, "log.retention.check.interval.ms": 200}
+    timers = TIMERS | {"broker.session.timeout.ms": 600_000}
+    with Cluster("--controllers=1", "--brokers=1", timers=timers, config=CONFIG | config) as c:
+        checkpoint = c.brokers[1].data / "replication-offset-checkpoint"
+        c.create("hung", [[1]])
+        with Pipeline(c) as writer, hang(c, 1) as trace:
+            writer.send("hung")
+            await_call(trace)
+            c.create("other", [[1]], retention_ms=1)
+            for end in (1, 2):
+                assert write(c, "other") == 0
+                eventually("the checkpoint", lambda it=end: f"other 0 {it}" in checkpoint.read_text(), 30)
+                eventually("retention", lambda it=end: c.state("other", 0, 1)["log_start_offset"] == it, 30)
+
+
+def test_groups_are_listed_behind_a_slow_commit(patient):
+    group = Group(patient)
+    assert group.commit("other", 1) == 0
+    (file,) = [it for it in group.node.data.glob(f"{OFFSETS}-*/*.log") if it.stat().st_size]
+    with ThreadPoolExecutor() as pool, failing_calls(group.node, file, WRITES, "delay_enter=2s") as trace:
+        pool.submit(group.commit, "other", 2)
+        await_call(trace)
+        assert [it["GroupId"] for it in ask(group.node, "ListGroups", 3, {})["Groups"]] == [group.name]

@@ -129,6 +129,11 @@ impl GroupCoordinator {
         self.runtime.inspect(at, |shard| shard.machine().map(read))?
     }
 
+    /// Visits every shard for a client's listing.
+    pub(crate) fn list(&self, visit: impl FnMut(&Groups)) -> Result<(), ErrorCode> {
+        self.runtime.list(visit)
+    }
+
     /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
     pub(crate) fn read_all(&self, visit: impl FnMut(&Groups)) -> Vec<ErrorCode> {
         self.runtime.read_all(visit)

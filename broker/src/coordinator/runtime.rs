@@ -95,7 +95,7 @@ where
         Ok(read(&shard))
     }
 
-    /// A shard that waits for the disk counts as loading, so that a client tries again.
+    /// For diagnostics. A shard that waits for the disk counts as loading.
     pub(super) fn try_inspect<T>(
         &self,
         at: TopicPartition,
@@ -173,7 +173,19 @@ where
         Ok(completion(hosted, receiver))
     }
 
-    /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
+    /// Visits the shards for a client's listing, and waits for a slow disk. Fails if the list would be incomplete.
+    pub(super) fn list(&self, mut visit: impl FnMut(&S)) -> Result<(), ErrorCode> {
+        const TRY_AGAIN: Result<(), ErrorCode> = Err(ErrorCode::CoordinatorLoadInProgress);
+        for at in self.led() {
+            let read = self.inspect(at, |shard| shard.machine().map(&mut visit)).and_then(|it| it);
+            if read == TRY_AGAIN || self.hosted(at).is_err() {
+                return TRY_AGAIN;
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits the active shards that are not stalled. Returns NONE for each of them, and an error for each other.
     pub(super) fn read_all(&self, mut visit: impl FnMut(&S)) -> Vec<ErrorCode> {
         let mut read = |at| self.try_inspect(at, |shard| shard.machine().map(&mut visit))?;
         self.led().into_iter().map(|at| read(at).err().unwrap_or(ErrorCode::None)).collect()

@@ -253,6 +253,11 @@ impl TransactionCoordinator {
         })?
     }
 
+    /// Visits every shard for a client's listing.
+    pub(crate) fn list(&self, visit: impl FnMut(&Transactions)) -> Result<(), ErrorCode> {
+        self.runtime.list(visit)
+    }
+
     /// Visits the active shards. Returns NONE for each of them, and an error for each other shard.
     pub(crate) fn read_all(&self, visit: impl FnMut(&Transactions)) -> Vec<ErrorCode> {
         self.runtime.read_all(visit)

@@ -41,7 +41,7 @@ impl TransactionCoordinator {
         let (mut guards, mut unconfirmed, mut min_coordinator_epoch) = (Vec::new(), Vec::new(), -1);
         for (index, &(at, sequence)) in batches.iter().enumerate() {
             let stamp = ProducerStamp { id: producer.id, epoch: producer.epoch, sequence };
-            let guard = self.runtime.replicas.begin_verification(at, stamp, v2);
+            let guard = self.runtime.replicas.begin_verification(at, stamp, v2).await;
             if let Ok(guard) = guard
                 && !guard.is_ongoing()
             {

@@ -103,12 +103,13 @@ impl DiskMonitor {
         self.is_stalled.store(is_stalled, Relaxed);
     }
 
+    pub(crate) fn has_slow_file(&self) -> bool {
+        self.is_stalled.load(Relaxed) || self.io.has_slow_segment()
+    }
+
     fn is_slow(&self) -> bool {
         let until = self.coordinator_slow_until.load(Relaxed);
-        self.faults.has(FaultKind::Disk)
-            || self.is_stalled.load(Relaxed)
-            || self.io.has_slow_segment()
-            || (until > 0 && self.clock.mono().0 < until)
+        self.faults.has(FaultKind::Disk) || self.has_slow_file() || (until > 0 && self.clock.mono().0 < until)
     }
 
     /// Forgets the slow appends of an injected disk fault when it ends.

@@ -94,7 +94,6 @@ impl FetchSession {
     /// `None` if the replica no longer follows this session's leader.
     fn restart_fetch(&self, partition: TopicPartition) -> Option<FetchState> {
         let hosted = self.context.replicas.get(partition)?;
-        let fetch = hosted.lock().replica.restart_fetch()?;
-        (fetch.leader == self.leader).then_some(fetch)
+        hosted.lock().replica.restart_fetch_from(self.leader)
     }
 }

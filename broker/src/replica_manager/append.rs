@@ -92,7 +92,7 @@ pub(crate) enum WriteStart {
     /// The write has finished.
     Done(WriteOutcome),
     Waiting(DelayedWrite),
-    /// Nothing has happened. Try again in the request's turn, after [`ReplicaManager::epoch_checkpointed`].
+    /// Nothing has happened. Try again in the request's turn, after [`ReplicaManager::until_writable`].
     Held(Box<Write>),
 }
 
@@ -125,13 +125,14 @@ impl fmt::Display for WriteOutcome {
 
 impl ReplicaManager {
     /// Takes the guard for a transactional batch, before its coordinator is asked.
-    pub(crate) fn begin_verification(
+    pub(crate) async fn begin_verification(
         &self,
         at: TopicPartition,
         stamp: ProducerStamp,
         v2: bool,
     ) -> Result<VerificationGuard, TransactionRefusal> {
         let hosted = self.partitions.get(at).ok_or(TransactionRefusal::NotServed(NotServed::NotLeader))?;
+        hosted.until_not_crowded().await;
         let replica = &mut hosted.lock().replica;
         hosted.remember_if_refused(stamp);
         replica.begin_verification(stamp, v2)
@@ -183,11 +184,13 @@ impl ReplicaManager {
         started
     }
 
-    /// Waits while the partition's leader writes the checkpoint of a new epoch.
-    pub(crate) async fn epoch_checkpointed(&self, at: TopicPartition) {
+    /// Waits while the partition's leader writes the checkpoint of a new epoch, or its lock is crowded.
+    pub(crate) async fn until_writable(&self, at: TopicPartition) {
+        let Some(hosted) = self.get(at) else { return };
+        hosted.until_not_crowded().await;
         loop {
             let written = self.epochs_written.notified();
-            if !self.get(at).is_some_and(|hosted| hosted.lock().replica.awaits_epoch_checkpoint()) {
+            if !hosted.try_lock().is_some_and(|it| it.replica.awaits_epoch_checkpoint()) {
                 return;
             }
             written.await;

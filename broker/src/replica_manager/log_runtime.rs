@@ -1,15 +1,19 @@
 //! Gives the log manager the broker's locks, clocks and threads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_log_manager::{LogEvent, NewReplica, ReplicaUpdate, Runtime, TopicSettings};
-use minikafka_model::{Now, TopicPartition};
+use minikafka_model::{Now, Offset, TopicPartition};
 use minikafka_replication::{Effect, IsrProposal, Replica};
 use minikafka_storage::Reach;
 
 use super::replicas::ReplicaManager;
 use crate::event::NodeEvent;
 use crate::partition::Partition;
+
+/// How long a pass over all logs waits for one that is stalled. A slow one gets its turn in some later pass.
+const MAINTENANCE_WAIT: Duration = Duration::from_secs(1);
 
 impl Runtime for ReplicaManager {
     type Handle = Arc<Partition>;
@@ -58,8 +62,13 @@ impl Runtime for ReplicaManager {
         !hosted.updates.is_idle() || hosted.try_lock().is_none() || hosted.is_stalled()
     }
 
+    fn high_watermark(&self, hosted: &Self::Handle) -> Option<Offset> {
+        let summary = hosted.summary();
+        summary.bounds.filter(|_| summary.is_writable).map(|it| it.high_watermark)
+    }
+
     fn wait_until_available(&self, hosted: &Self::Handle) -> bool {
-        !hosted.lock().is_stand_in && hosted.updates.is_idle()
+        hosted.lock_within(MAINTENANCE_WAIT).is_some() && hosted.updates.is_idle()
     }
 
     fn perform(&self, effects: Vec<(Self::Handle, Vec<Effect>)>) {

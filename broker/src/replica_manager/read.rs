@@ -59,7 +59,9 @@ impl ReplicaManager {
     /// Without `counts_bytes`, the caller adds the records to `bytes_out` if it sends them.
     pub(crate) fn read_counting(&self, request: &ReadRequest, counts_bytes: bool) -> ReadResult {
         let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
-        let locked = if request.is_alone { Some(hosted.lock()) } else { lock_if_quick(&hosted) };
+        let is_busy =
+            hosted.is_crowded() || (hosted.slow_time(IoKind::Read).is_some() && hosted.is_stalled());
+        let locked = if request.is_alone && !is_busy { Some(hosted.lock()) } else { lock_if_quick(&hosted) };
         let result = match locked {
             Some(locked) => self.execute_read(&hosted, locked, request),
             None => self.read_in_background(&hosted, request),

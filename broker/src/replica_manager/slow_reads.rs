@@ -43,6 +43,7 @@ impl SlowRead {
         let own = &self.request;
         let params = ConsumerFetch { limit: own.params.limit, ..request.params };
         (own.at, own.isolation, own.params) == (request.at, request.isolation, params)
+            && own.params.limit.max_bytes <= request.params.limit.max_bytes
     }
 }
 

@@ -200,7 +200,7 @@ impl Draft<'_> {
         match command {
             Command::RegisterBroker(it) => self.register_broker(sessions, it),
             Command::Heartbeat(it) => self.heartbeat(sessions, &it),
-            Command::AlterPartition(it) => self.alter_partition(sessions, &it),
+            Command::AlterPartition(it) => self.alter_partition(&it),
             Command::AllocateProducerIds(from) => self.allocate_producer_ids(from),
             Command::CreateTopics(it) => self.create_topics(it, None),
             Command::CreateTopicsOnce { request_id, command } => {

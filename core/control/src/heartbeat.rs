@@ -54,7 +54,6 @@ impl Draft<'_> {
         session.space = Some(space);
         session.max_level = Some(it.max_level);
         let session = *session;
-        sessions.set_hung_replicas(broker, &it.hung_replicas);
         self.avoided_leaders = sessions.unable_to_append();
         // Until then the broker would act on the roles of its previous incarnation.
         let caught_up = session.metadata_offset >= Some(known.registered_at());
@@ -70,9 +69,7 @@ impl Draft<'_> {
             sessions.end(broker);
         }
         self.take_dirs_offline(broker, &it.offline_log_dirs);
-        for at in &it.hung_replicas {
-            self.remove_hung_replicas(sessions, *at);
-        }
+        self.handle_hung_replicas(sessions, broker, &it.hung_replicas);
         if it.cannot_append && next == State::Unfenced {
             self.hand_over(sessions, broker, space);
         }

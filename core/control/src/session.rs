@@ -44,7 +44,7 @@ pub(crate) struct Session {
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     by_broker: BTreeMap<BrokerId, Session>,
-    /// From the last heartbeat of each broker.
+    /// The ISR members that the last heartbeat of each broker has reported.
     hung_replicas: BTreeMap<BrokerId, BTreeSet<TopicPartition>>,
 }
 
@@ -85,8 +85,18 @@ impl Sessions {
         self.by_broker.keys().copied().filter(unable).collect()
     }
 
-    pub(crate) fn set_hung_replicas(&mut self, broker: BrokerId, partitions: &[TopicPartition]) {
-        self.hung_replicas.insert(broker, partitions.iter().copied().collect());
+    pub(crate) fn set_hung_replicas(&mut self, broker: BrokerId, partitions: BTreeSet<TopicPartition>) {
+        self.hung_replicas.insert(broker, partitions);
+    }
+
+    pub(crate) fn partitions_with_hung_replicas(&self) -> BTreeSet<TopicPartition> {
+        self.hung_replicas.values().flatten().copied().collect()
+    }
+
+    pub(crate) fn forget_hung_replicas(&mut self, at: TopicPartition) {
+        for partitions in self.hung_replicas.values_mut() {
+            partitions.remove(&at);
+        }
     }
 
     pub(crate) fn is_hung(&self, broker: BrokerId, at: TopicPartition) -> bool {

@@ -11,8 +11,8 @@ use crate::view::{ClusterView, SLOW_APPEND_MS};
 const SLOW_MS: u64 = 200;
 /// A follower that has not fetched for this long is considered stopped.
 const STOPPED_MS: u64 = 1000;
-/// The default time until a broker reports a hung replica.
-const HEARTBEAT_MS: u64 = 2000;
+/// A hung replica leaves within two heartbeats at the default interval.
+const HUNG_REMOVAL_MS: u64 = 4000;
 /// Two nodes are taken to report the same request if its ages differ by less than this.
 const SAME_MS: u64 = 300;
 
@@ -90,7 +90,7 @@ impl ClusterView<'_> {
             leaves_ms: match cause {
                 // It reports the failed append in its next fetch.
                 Cause::DiskFull if leader.isr.len() > leader.needed => STOPPED_MS + acknowledges_ms,
-                Cause::DiskHung => HEARTBEAT_MS,
+                Cause::DiskHung => HUNG_REMOVAL_MS,
                 _ => removal_ms(leader, lag_ms).min(fenced_ms),
             },
         })

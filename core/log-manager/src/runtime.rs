@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use minikafka_model::{Now, TopicPartition};
+use minikafka_model::{Now, Offset, TopicPartition};
 use minikafka_replication::{Effect, IsrProposal, Replica};
 
 use crate::event::LogEvent;
@@ -60,7 +60,12 @@ pub trait Runtime {
         false
     }
 
-    /// Waits for the replica's lock to be free. Returns false if its disk hangs or it has updates to apply.
+    /// The high watermark of a replica whose log may be written. A runtime need not take the lock for it.
+    fn high_watermark(&self, handle: &Self::Handle) -> Option<Offset> {
+        self.update(handle, |replica, _| Some(replica.writable_log().and(replica.bounds())?.high_watermark))
+    }
+
+    /// Waits briefly for the replica's lock to be free. Returns false if it is not, or there are updates to apply.
     fn wait_until_available(&self, _: &Self::Handle) -> bool {
         true
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use minikafka_model::batch::{Batch, BatchHeader, Replicated, split_batches};
-use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, seeded_bug};
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, seeded_bug};
 use minikafka_storage::{LogError, Reach};
 
 use crate::effect::Effect;
@@ -27,6 +27,13 @@ impl Replica {
     pub fn restart_fetch(&mut self) -> Option<FetchState> {
         let Online { role, state } = self.online_mut()?;
         role.as_follower_mut()?.restart_fetch(state)
+    }
+
+    /// Like [`Replica::restart_fetch`], but changes nothing unless the replica follows `leader`. The fetcher of an
+    /// earlier leader may connect late, and must not invalidate the current one's generation.
+    pub fn restart_fetch_from(&mut self, leader: BrokerId) -> Option<FetchState> {
+        let Online { role, state } = self.online_mut()?;
+        role.as_follower_mut().filter(|follower| follower.leader == Some(leader))?.restart_fetch(state)
     }
 
     /// Applies the leader's fetch response.

@@ -565,6 +565,17 @@ mod tests {
         fetch
     }
 
+    #[test]
+    fn a_postponed_fetch_keeps_its_acknowledgement() {
+        let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
+        session.request(Mono(0), request(0, vec![(AT, fetch(5))])).expect("in order");
+        let (_, first) = session.next_turn(Mono(0)).expect("a turn");
+        session.postpone(AT, &first);
+        assert_eq!(session.next_turn(Mono(0)), None);
+        session.wake(AT);
+        assert_eq!(turn(&mut session, Mono(0), Served::Later).acknowledged, Some(Offset(5)));
+    }
+
     /// Serves partitions with endless backlogs of batches of these sizes. Returns the longest run of responses
     /// that each was missing from.
     fn longest_waits(batch_sizes: &[usize], max_bytes: usize, credit: usize) -> Vec<u64> {

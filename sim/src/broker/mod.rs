@@ -35,6 +35,8 @@ pub(crate) struct Broker {
     pub(crate) exited: bool,
     /// Whether appends are expected to fail. Only the checker uses it.
     pub(crate) disk_exhausted: bool,
+    /// The replicas that its heartbeats report as hung.
+    pub(crate) hung_replicas: Vec<TopicPartition>,
     link: controller_link::Link,
     streams: replication::Streams,
     coordinator: Option<coordinator::Coordinator>,
@@ -74,6 +76,7 @@ impl Broker {
             image: Image::empty(cluster_id()),
             exited: false,
             disk_exhausted: false,
+            hung_replicas: Vec::new(),
             link: controller_link::Link::new(cx, voters),
             streams: replication::Streams::default(),
             coordinator: cx.workload.has_groups.then(|| coordinator::Coordinator::new(cx, id)),

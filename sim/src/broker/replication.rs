@@ -170,8 +170,9 @@ impl Broker {
             }
             let Some(broker_epoch) = self.link.epoch.filter(|_| !fetcher.session.is_empty()) else { return };
             for at in std::mem::replace(&mut fetcher.session, new_session(cx)).partitions() {
-                let request = self.rt.get(at).and_then(|it| it.replica.borrow_mut().restart_fetch());
-                if let Some(request) = request.filter(|it| it.leader == leader) {
+                let request =
+                    self.rt.get(at).and_then(|it| it.replica.borrow_mut().restart_fetch_from(leader));
+                if let Some(request) = request {
                     fetcher.session.add(at, request);
                 }
             }

@@ -190,6 +190,14 @@ impl Run {
         self.injector.cluster.machine(node(id)).fill_disk(0);
     }
 
+    /// Sets whether a broker reports its replica as hung. Cut its links to stop the replica too.
+    #[track_caller]
+    pub fn report_hung(&mut self, broker: i32, is_hung: bool) -> StepResult {
+        self.begin(format_args!("report the replica on {broker} as hung: {is_hung}"));
+        self.broker(broker)?.hung_replicas = Vec::from_iter(is_hung.then(|| self.state().partition()));
+        Ok(())
+    }
+
     /// Crashes a broker, which loses everything that it has not synced.
     #[track_caller]
     pub fn lose_power(&mut self, broker: i32) -> StepResult {

@@ -288,3 +288,17 @@ fn no_broker_is_fenced_when_only_the_active_controller_is_unreachable() {
     schedule().check();
     schedule().combined().check();
 }
+
+#[test]
+fn a_hung_leader_hands_over_with_writes_in_flight() {
+    Schedule::new(Shape { brokers: 3, controllers: 1 }, |run| {
+        run.write(5)?;
+        run.cut(1, 2);
+        run.send(3)?;
+        run.report_hung(1, true)?;
+        run.until("broker 2 leads", |it| it.leader() == Some(2) && it.isr() == [2, 3] && it.is_active(1))?;
+        run.write(5)?;
+        run.report_hung(1, false)
+    })
+    .check();
+}

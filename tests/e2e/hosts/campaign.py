@@ -12,7 +12,7 @@ from pathlib import Path
 from disk_faults import injected_calls
 from name_server import NO_SUCH_NAME, SERVER_FAILURE
 
-from hosts.nodes import CONTROLLER_PORT, KAFKA_PORT, LAYOUTS, PARTITIONS, TOPIC, HostCluster, Node
+from hosts.nodes import CONTROLLER_PORT, KAFKA_PORT, LAYOUTS, LIMIT, PARTITIONS, TOPIC, HostCluster, Node
 from hosts.workload import Workload
 
 log = logging.getLogger(__name__)
@@ -25,10 +25,6 @@ NODE_TIMERS: dict[str, object] = {
     "leader.imbalance.check.interval.seconds": 5,
 }
 CLIENT_SETTINGS = {
-    # If a later batch overtakes a retry, librdkafka takes a new epoch and sends a stored batch again.
-    "max.in.flight": 1,
-    # A client whose only connection is to an isolated leader keeps getting that broker's metadata.
-    "enable.sparse.connections": False,
     "socket.timeout.ms": 3000,
     "socket.connection.setup.timeout.ms": 1500,
     "reconnect.backoff.max.ms": 500,
@@ -141,6 +137,8 @@ class Faults:
             self._outlast()
 
     def isolated_leader(self) -> None:
+        # A client whose last metadata lists only this broker stays with it, on Kafka too.
+        self.workload.producer.list_topics(TOPIC, LIMIT)
         with isolated(self.cluster, self._pick([self.cluster.leader(it) for it in PARTITIONS])):
             self._outlast()
 

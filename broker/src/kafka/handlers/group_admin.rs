@@ -33,7 +33,7 @@ pub(crate) fn list(request: &ListGroupsRequest, groups: &GroupCoordinator) -> Li
     let passes =
         |filter: &BTreeSet<String>, word: &str| filter.is_empty() || filter.contains(&word.to_lowercase());
     let mut listed = Vec::new();
-    let shards = groups.read_all(|groups| {
+    let visited = groups.list(|groups| {
         let all = groups.list().map(|(id, (kind, state, protocol_type))| ListedGroup {
             group_id: id.to_owned(),
             protocol_type: protocol_type.to_owned(),
@@ -42,11 +42,8 @@ pub(crate) fn list(request: &ListGroupsRequest, groups: &GroupCoordinator) -> Li
         });
         listed.extend(all.filter(|it| passes(&states, &it.group_state) && passes(&types, &it.group_type)));
     });
-    if shards.contains(&ErrorCode::CoordinatorLoadInProgress) {
-        return ListGroupsResponse {
-            error_code: ErrorCode::CoordinatorLoadInProgress.code(),
-            ..Default::default()
-        };
+    if let Err(code) = visited {
+        return ListGroupsResponse { error_code: code.code(), ..Default::default() };
     }
     ListGroupsResponse { groups: listed, ..Default::default() }
 }

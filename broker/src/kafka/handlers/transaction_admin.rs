@@ -71,15 +71,15 @@ pub(crate) fn list(
             && (request.duration_filter < 0 || age > request.duration_filter)
     };
     let mut listed = Vec::new();
-    let shards = coordinator.read_all(|shard| {
+    let visited = coordinator.list(|shard| {
         listed.extend(shard.list().filter(|(_, it)| selected(it)).map(|(id, it)| ListedTransaction {
             transactional_id: id.to_owned(),
             producer_id: it.producer.id.0,
             transaction_state: it.state.name().to_owned(),
         }));
     });
-    if shards.contains(&ErrorCode::CoordinatorLoadInProgress) {
-        return failed(ErrorCode::CoordinatorLoadInProgress);
+    if let Err(code) = visited {
+        return failed(code);
     }
     listed.retain(|it| pattern.as_ref().is_none_or(|regex| regex.is_match(it.transactional_id.as_bytes())));
     for known in TransactionState::ALL.map(TransactionState::name).into_iter().chain(OTHER_STATES) {

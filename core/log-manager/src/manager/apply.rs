@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use minikafka_metadata::{ConfigResource, Delta, PartitionState, local_plan};
 use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, seeded_bug};
@@ -52,7 +53,7 @@ impl<H: Clone> LogManager<H> {
             State::AwaitingMetadata(inventory) => {
                 let inventory = std::mem::take(inventory);
                 *state = State::Closed;
-                *state = State::Running(self.load(rt, image, inventory)?);
+                *state = State::Running(Box::new(self.load(rt, image, inventory)?));
                 lock(&self.awaiting_metadata).clear();
             }
             State::Running(logs) => {
@@ -394,6 +395,7 @@ impl<H: Clone> LogManager<H> {
         if changed.is_empty() {
             return;
         }
+        self.settings_version.fetch_add(1, Ordering::AcqRel);
         let all = changed.contains(&ConfigResource::ClusterDefault)
             || changed.contains(&ConfigResource::Broker(self.config.broker));
         let mut resolved = BTreeMap::new();

@@ -2,8 +2,8 @@
 //!
 //! Offsets are read while the checkpoint is locked. A replica that was deleted meanwhile has none, so its
 //! offsets cannot reappear under a name that now belongs to another topic. A read-only replica has none either,
-//! which preserves the evidence of what it has lost. A stalled replica keeps its last entries, because the creation
-//! and deletion of other logs wait for the checkpoint.
+//! which preserves the evidence of what it has lost. A stalled replica keeps its last recovery point, because the
+//! creation and deletion of other logs wait for the checkpoint.
 
 use std::sync::Mutex;
 
@@ -34,11 +34,7 @@ impl<H: Clone> LogManager<H> {
         rt: &impl Runtime<Handle = H>,
         all: &[Hosted<H>],
     ) -> Result<(), LogError> {
-        let entries = not_stalled(rt, all).filter_map(|hosted| {
-            let bounds =
-                rt.update(&hosted.handle, |replica, _| replica.writable_log().and(replica.bounds()))?;
-            Some((hosted.name(), Some(bounds.high_watermark)))
-        });
+        let entries = all.iter().filter_map(|it| Some((it.name(), Some(rt.high_watermark(&it.handle)?))));
         self.store.directory.save(Checkpoint::HighWatermark, entries)
     }
 

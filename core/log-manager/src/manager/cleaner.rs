@@ -7,6 +7,7 @@
 //! rolled and compacted at once, and their copies may use the reserve.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use minikafka_metadata::TRANSACTION_TOPIC;
@@ -15,7 +16,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{Mono, Offset, TopicPartition, seeded_bug};
 use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round, Shortage};
 
-use super::{Hosted, LogManager, Logs, State, lock};
+use super::{Hosted, LogManager, Logs, lock};
 use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::LogEvent;
 use crate::metadata::RegisteredImage;
@@ -364,23 +365,22 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         work: impl FnOnce(&mut Log, Offset) -> T,
     ) -> Result<T, CompactionError> {
-        if !rt.wait_until_available(&hosted.handle) {
-            return Err(CompactionError::Interrupted);
-        }
-        let state = lock(&self.state);
-        let compacts = matches!(&*state, State::Running(logs) if logs.still_compacts(hosted));
-        if !compacts || self.has_failed() || lock(&self.lease).current(rt.now().mono).is_none() {
-            return Err(CompactionError::Interrupted);
-        }
-        let result = rt.update(&hosted.handle, |replica, out| {
-            // The metadata of other partitions must not wait for this log's files.
-            drop(state);
-            if replica.damage().is_some() {
-                return None;
+        let version = || self.settings_version.load(Ordering::Acquire);
+        let mut work = Some(work);
+        // The manager's lock is not held meanwhile, or the metadata of all partitions would wait for this log's files.
+        while let Some((true, checked)) = self.with_logs(|logs| (logs.still_compacts(hosted), version()))
+            && rt.wait_until_available(&hosted.handle)
+        {
+            let result = rt.update(&hosted.handle, |replica, out| {
+                let work = work.take_if(|_| version() == checked)?;
+                lock(&self.lease).current(rt.now().mono).filter(|_| replica.damage().is_none())?;
+                replica.with_log(out, |log, high_watermark| Ok(work(log, high_watermark)))
+            });
+            if work.is_none() {
+                return result.ok_or(CompactionError::Interrupted);
             }
-            replica.with_log(out, |log, high_watermark| Ok(work(log, high_watermark)))
-        });
-        result.ok_or(CompactionError::Interrupted)
+        }
+        Err(CompactionError::Interrupted)
     }
 
     fn round_failed(

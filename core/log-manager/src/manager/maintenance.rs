@@ -89,7 +89,7 @@ impl Timers {
 impl<H: Clone> LogManager<H> {
     /// Runs the queued tasks and the periodic jobs that are due. Returns when to call it next.
     ///
-    /// If a call hangs in a disk operation, another may run beside it, and does all the other work.
+    /// If a call waits for a slow file, another may run beside it, and does all the other work.
     pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
         let now = rt.now().mono;
         let due = lock(&self.timers).due(now);

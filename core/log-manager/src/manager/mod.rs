@@ -63,6 +63,8 @@ pub struct LogManager<H> {
     last_warning: Mutex<Option<Mono>>,
     /// Starts with the first tick.
     clock: Mutex<Option<SteadyClock>>,
+    /// Rises before any replica gets new settings.
+    settings_version: AtomicU64,
     scrub_passes: AtomicU64,
     scrubbed_bytes: AtomicU64,
     failed: AtomicBool,
@@ -71,7 +73,7 @@ pub struct LogManager<H> {
 #[derive(Debug)]
 enum State<H> {
     AwaitingMetadata(Inventory),
-    Running(Logs<H>),
+    Running(Box<Logs<H>>),
     Closed,
 }
 
@@ -173,6 +175,7 @@ impl<H: Clone> LogManager<H> {
             repairs: Mutex::default(),
             last_warning: Mutex::default(),
             clock: Mutex::default(),
+            settings_version: AtomicU64::new(0),
             scrub_passes: AtomicU64::new(0),
             scrubbed_bytes: AtomicU64::new(0),
             failed: AtomicBool::new(false),

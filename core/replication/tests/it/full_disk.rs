@@ -135,3 +135,13 @@ fn a_full_follower_adopts_the_log_start() {
         assert_eq!(follower.bounds(), (expected, 20, 20));
     }
 }
+
+#[test]
+fn the_fetcher_of_another_leader_does_not_invalidate_a_fetch() {
+    let replica = &mut Follower::new().replica;
+    let generation = replica.restart_fetch_from(BrokerId(1)).expect("its leader").generation;
+    assert_eq!(replica.restart_fetch_from(BrokerId(3)), None);
+    let answer =
+        FetchResponse::Data { records: vec![batch(20)], high_watermark: Offset(30), log_start: Offset(0) };
+    assert!(matches!(replica.fetched(NOW, Fetched { generation, answer }, &mut Vec::new()), Next::Ask(_)));
+}

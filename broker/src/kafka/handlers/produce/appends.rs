@@ -32,7 +32,7 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
     for (_, batches) in
         shared.enumerate().take_while(|(done, _)| *done == 0 || started.elapsed() < TIME_SLICE)
     {
-        let Some(hosted) = handler.replicas.get(batches[0].0) else { continue };
+        let Some(hosted) = handler.replicas.get(batches[0].0).filter(|it| !it.is_crowded()) else { continue };
         let (rules, mut writes) = (hosted.settings().rules, Vec::with_capacity(batches.len()));
         for &(_, request, slot) in batches {
             let Some(mut write) = requests[request].take_write(slot, &rules, now) else { break };
@@ -61,7 +61,7 @@ pub(crate) fn append_together(requests: &mut [Appends]) {
 enum Pause {
     /// The time slice is over, or the batch is too expensive for a network thread.
     Busy,
-    /// The batch waits for the request's turn, or for the epoch checkpoint of its partition.
+    /// The batch waits for the request's turn, or for the disk of its partition.
     Held(TopicPartition),
 }
 
@@ -107,7 +107,7 @@ impl Appends {
                     self.turn.wait().await;
                     // Like Kafka's, this wait has no timeout. If the batch failed, the producer's next one could
                     // become its first in the log, and the retry would pass for a duplicate.
-                    self.builder.handler.replicas.epoch_checkpointed(at).await;
+                    self.builder.handler.replicas.until_writable(at).await;
                     return self.start(&offload);
                 }
                 // Other connections get their turn between two batches.
@@ -163,6 +163,9 @@ impl Appends {
         let Some(hosted) = handler.replicas.get(at) else {
             return if is_early { Err(Pause::Held(at)) } else { Ok(NOT_HOSTED) };
         };
+        if hosted.is_crowded() {
+            return Err(Pause::Held(at));
+        }
         let write = if let State::Payload(records) = &mut slot.state {
             let rules = hosted.settings().rules;
             let now = handler.clock.wall();
