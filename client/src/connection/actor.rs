@@ -412,7 +412,9 @@ async fn read_all(
             }
         }
         if !waiting.is_empty() && shared.first_request.get() == Some(&next_response) {
-            return format!("{CLOSED} at the first request; it may require SASL (security.protocol)");
+            return format!(
+                "{CLOSED} at the first request; it may require SASL (security.protocol), or its log names another cause"
+            );
         }
         CLOSED.to_owned()
     };

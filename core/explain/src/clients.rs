@@ -54,6 +54,11 @@ pub(crate) fn print(outcome: Outcome, code: Option<ErrorCode>) -> Vec<(&'static 
             ),
             (JAVA, "TimeoutException: The request timed out.".to_owned()),
         ],
+        (Outcome::Refused | Outcome::TimesOut, Some(ErrorCode::KafkaStorageError)) => vec![
+            (CONFLUENT, "KAFKA_STORAGE_ERROR with retries=0, else _MSG_TIMED_OUT".to_owned()),
+            (KAFKA_PYTHON, "[Error 56] KafkaStorageError".to_owned()),
+            (JAVA, "KAFKA_STORAGE_ERROR (56)".to_owned()),
+        ],
         (Outcome::Refused | Outcome::TimesOut, Some(code)) => {
             let same = format!("{} ({})", code.name(), code.code());
             vec![(CONFLUENT, same.clone()), (KAFKA_PYTHON, same.clone()), (JAVA, same)]

@@ -226,7 +226,9 @@ impl Source {
             && old.is_node_identity(UnixTime::now())
             && !new.is_node_identity(UnixTime::now())
         {
-            Some("other nodes would reject the certificate: it must have version 3, allow serverAuth and clientAuth, and chain to the trust store".to_owned())
+            Some("other nodes would reject the certificate: it must have version 3, allow serverAuth, \
+                 clientAuth and digitalSignature, and chain to the trust store through CAs that allow keyCertSign \
+                 and its names".to_owned())
         } else {
             None
         }

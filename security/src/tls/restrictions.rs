@@ -20,7 +20,7 @@ pub(super) enum Restriction {
     IssuerKeyUsage,
     #[error(
         "has no host in a subjectAltName, and its common name is outside the name constraints of its CA; \
-         issue it again with a permitted subjectAltName"
+         issue it again with a permitted host name in its subjectAltName"
     )]
     CommonName,
     #[error("has an RSA key of fewer than {MIN_RSA_BITS} bits; issue it again with a longer key")]
