@@ -77,7 +77,9 @@ class Node:
 
     def check_running(self) -> None:
         if self.process and self.process.poll() is not None:
-            raise RuntimeError(f"{self} has exited on its own: {self.log.read_text()[-600:]}")
+            raise RuntimeError(
+                f"{self} has exited with {self.process.returncode}: {self.log.read_text()[-600:]}"
+            )
 
     def get(self, path: str) -> Any:
         self.check_running()
