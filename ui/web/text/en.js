@@ -432,6 +432,8 @@ export const en = {
   "event.compacted_topics": "Compacted topics found",
   "event.compaction_failed": "Compaction failed",
   "event.controlled_shutdown": "Controlled shutdown",
+  "event.disk_hung": "Disk hangs",
+  "event.disk_recovered": "Disk responds again",
   "event.election": "Became the leader",
   "event.feature_level": "Feature level set",
   "event.fenced": "Fenced",

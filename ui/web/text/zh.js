@@ -429,6 +429,8 @@ export const zh = {
   "event.compacted_topics": "发现启用压实的主题",
   "event.compaction_failed": "日志压实失败",
   "event.controlled_shutdown": "受控关闭",
+  "event.disk_hung": "磁盘无响应",
+  "event.disk_recovered": "磁盘恢复响应",
   "event.election": "成为 leader",
   "event.feature_level": "已设置特性级别",
   "event.fenced": "已被隔离",
