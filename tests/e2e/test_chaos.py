@@ -168,7 +168,13 @@ class ConfluentClients:
         return min(map(len, self.acknowledged + self.consumed))
 
     def log_ends(self):
-        return [self.consumer.get_watermark_offsets(it, 30)[1] for it in self.consumer.assignment()]
+        """Returns None just after a preferred election, because this call does not follow a new leader."""
+        try:
+            return [self.consumer.get_watermark_offsets(it, 30)[1] for it in self.consumer.assignment()]
+        except confluent_kafka.KafkaException as error:
+            if error.args[0].code() != confluent_kafka.KafkaError.NOT_LEADER_FOR_PARTITION:
+                raise
+            return None
 
     def close(self):
         self.consumer.close()
@@ -183,7 +189,7 @@ def test_confluent_kafka_clients_survive_the_combined_layout(tmp_path):
                 clients.poll()
             run.wait_for("recovered")
             eventually("all records are delivered and read", lambda: clients.poll() >= clients.sent, 120)
-            log_ends = clients.log_ends()
+            log_ends = eventually("the consumer knows the leaders", clients.log_ends, 30)
         run.interrupt()
         assert set(run.verdict("passed", 0)["faults_by_kind"]) >= KINDS
     assert clients.sent > 100
