@@ -123,7 +123,7 @@ def isolated_leader(directory: Path) -> str:
     cluster, workload = start(directory, "separate")
     with isolated(cluster, cluster.leader(0)):
         workload.await_writes()
-    return f"{finish(cluster, workload)} (Kafka: 59 s)"
+    return f"{finish(cluster, workload)} (Kafka: 60.4 to 61.4 s)"
 
 
 @case
