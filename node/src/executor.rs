@@ -124,7 +124,7 @@ impl Executor {
         name: &'static str,
         main: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
-        let mut unstarted = Unstarted::new(name, 1)?;
+        let mut unstarted = Unstarted::new(&format!("{name}-pool"), 1)?;
         let executor = Arc::clone(self);
         spawn_named(&format!("{name}-watch"), move || {
             let runtime = Arc::new(unstarted.take());

@@ -71,8 +71,15 @@ class Node:
     def pause(self):
         self.signal(signal.SIGSTOP)
         # Threads stop one by one, after the signal call has returned.
-        tasks = pathlib.Path(f"/proc/{self.pid}/task")
-        eventually(f"{self} is paused", lambda: all(") T " in stat.read_text() for stat in tasks.glob("*/stat")), 30, every=0.005)
+        eventually(f"{self} is paused", lambda: all(") T " in stat for stat in self.threads("stat").values()), 30, every=0.005)
+
+    def threads(self, file="comm"):
+        """One file in /proc of each thread, by thread id. Threads come and go, also while they are read."""
+        texts = {}
+        for task in pathlib.Path(f"/proc/{self.pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                texts[task.name] = (task / file).read_text().strip()
+        return texts
 
     def is_running(self):
         """Whether it is alive and not paused."""

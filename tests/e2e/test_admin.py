@@ -83,8 +83,7 @@ def test_partitions_are_added_and_take_records(c, topic):
 
 def fetchers(node):
     """Names of the fetcher threads, as the operating system has them."""
-    tasks = pathlib.Path(f"/proc/{node.pid}/task").iterdir()
-    return sorted(name for name in ((task / "comm").read_text().strip() for task in tasks) if name.startswith("fetcher-"))
+    return sorted(name for name in node.threads().values() if name.startswith("fetcher-"))
 
 
 def test_num_replica_fetchers_changes_live(c, topic):

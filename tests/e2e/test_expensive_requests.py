@@ -2,6 +2,7 @@
 
 import contextlib
 import gzip
+import os
 import pathlib
 import re
 import struct
@@ -28,15 +29,36 @@ def cpu_ticks(directory):
     return int(fields[11]) + int(fields[12])
 
 
+def ticks_of_other_threads(node):
+    """The CPU time of each thread but the network threads, by thread id."""
+    names = node.threads()
+    return {
+        thread: int(times.split()[0]) * os.sysconf("SC_CLK_TCK") / 1e9
+        for thread, times in node.threads("schedstat").items()
+        if names.get(thread) != "network"
+    }
+
+
 @contextlib.contextmanager
 def off_the_network_thread(node):
-    """Checks that other threads do most of the work. Yields a function that tells if there was enough."""
+    """Checks that other threads do most of the work. Yields a function that tells if there was enough.
+
+    A network thread exits after a long poll, so its time is what the other threads leave unexplained.
+    """
     process = pathlib.Path(f"/proc/{node.pid}")
-    named = [task for task in (process / "task").iterdir() if (task / "comm").read_text() == "network\n"]
-    network = min(named, key=lambda task: int(task.name))
-    before = cpu_ticks(process), cpu_ticks(network)
-    yield lambda: cpu_ticks(process) - before[0] >= 30
-    assert cpu_ticks(network) - before[1] < (cpu_ticks(process) - before[0]) / 3
+    others_before = ticks_of_other_threads(node)
+    before = cpu_ticks(process)
+    others = {}
+
+    def total():
+        ticks = cpu_ticks(process) - before
+        others.update(ticks_of_other_threads(node))
+        return ticks
+
+    yield lambda: total() >= 60
+    spent = total()
+    network = spent - sum(ticks - others_before.get(thread, 0) for thread, ticks in others.items())
+    assert network < spent / 3
 
 
 def peak_memory(node):

@@ -32,8 +32,7 @@ def test_fetcher_threads_per_source(c):
     c.create("threads", [[1, 2, 3], [2, 3, 1], [3, 1, 2]])
 
     def names():
-        tasks = pathlib.Path(f"/proc/{c.brokers[1].pid}/task")
-        return sorted(n for n in ((t / "comm").read_text().strip() for t in tasks.iterdir()) if n.startswith("fetcher-"))
+        return sorted(name for name in c.brokers[1].threads().values() if name.startswith("fetcher-"))
     eventually("a thread per source", lambda: names() == ["fetcher-2-0", "fetcher-3-0"], 20)
 
 
@@ -105,6 +104,5 @@ def test_two_threads_per_source_when_configured(tmp_path):
         running.create("threads", [[2, 1], [2, 1], [3, 1], [3, 1]])
 
         def names():
-            tasks = pathlib.Path(f"/proc/{running.brokers[1].pid}/task")
-            return sorted(n for n in ((t / "comm").read_text().strip() for t in tasks.iterdir()) if n.startswith("fetcher-"))
+            return sorted(name for name in running.brokers[1].threads().values() if name.startswith("fetcher-"))
         eventually("two threads per source", lambda: names() == ["fetcher-2-0", "fetcher-2-1", "fetcher-3-0", "fetcher-3-1"], 20)
