@@ -11,11 +11,12 @@ use minikafka_client::Client;
 use minikafka_cluster::{Http, StopSignals};
 use minikafka_command::{ClientKind, Failure, Outcome, bare_address, errln, print_line, read_text};
 use minikafka_lab::view::Role;
+use minikafka_lab_engine::{Agent, Launcher};
 use minikafka_model::properties;
 use minikafka_node::net::{self, BoundSocket, Listener};
 use minikafka_security::config_provider::ConfigProviders;
 use minikafka_security::tls::TlsSettings;
-use minikafka_ui::{Agent, Launcher, Options, Server};
+use minikafka_ui::{Options, Server};
 
 use crate::args::{DEFAULT_LISTEN, Ui};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{Client, Offset, OffsetSpec, Start};
+use minikafka_cluster::PartitionHealth;
 use minikafka_command::{
     Connection, Failure, Kind, LocalCluster, Outcome, Output, connect, print_line, printable,
 };
@@ -122,10 +123,17 @@ async fn healthy(client: &Client, flags: &Connection) -> Outcome<Progress> {
         return Ok(Err(nodes.text));
     }
     for topic in client.admin().describe_all_topics().await?.topics.values() {
-        if let Some(it) =
-            topic.partitions.values().find(|it| it.leader.is_none() || it.isr.len() < it.replicas.len())
-        {
-            return Ok(Err(format!("{}-{} has a replica that is not in sync", topic.name, it.index)));
+        for it in topic.partitions.values() {
+            let health = PartitionHealth {
+                topic: &topic.name,
+                index: it.index.0,
+                has_leader: it.leader.is_some(),
+                replicas: it.replicas.len(),
+                in_sync: it.isr.len(),
+            };
+            if let Err(problem) = health.check() {
+                return Ok(Err(problem.to_string()));
+            }
         }
     }
     Ok(Ok("the cluster is healthy".to_owned()))

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use minikafka_client::Address;
 use minikafka_cluster::Http;
+use minikafka_cluster::state::NodeState;
 use minikafka_command::BOOTSTRAP;
 use serde_json::Value;
 
@@ -53,14 +54,13 @@ struct Node {
 impl Node {
     async fn at(address: SocketAddr) -> Option<Node> {
         let http = Http::at(address).with_timeout(TIMEOUT);
-        let (state, config) = tokio::join!(http.get::<Value>("/v1/state"), http.get::<Value>("/v1/config"));
+        let (state, config) = tokio::join!(http.state(), http.get::<Value>("/v1/config"));
         // A stalled disk can delay the state, but not the configuration.
-        let (state, config) = (state.unwrap_or_default(), config.ok()?);
-        let registered = ["broker", "controller"]
-            .into_iter()
-            .filter_map(|role| state[role]["broker_addresses"].as_array())
-            .flatten()
-            .filter_map(|pair| serde_json::from_value(pair.clone()).ok())
+        let config = config.ok()?;
+        let registered = state
+            .iter()
+            .flat_map(NodeState::broker_addresses)
+            .cloned()
             .map(|(host, port)| Address { host, port })
             .collect();
         let setting = |name: &str| {

@@ -23,11 +23,11 @@ use std::sync::Arc;
 use minikafka_cluster::{Http, Signal};
 use minikafka_command::{Failure, Outcome, errln, read_text};
 use minikafka_lab::view;
+use minikafka_lab_engine::{Agent, Supervisor, serve_agent};
 use minikafka_model::config::{broker_key, check_pem_value, is_secret, keys};
 use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
-use minikafka_ui::{Agent, Supervisor, serve_agent};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Container;

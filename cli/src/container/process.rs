@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitStatus, Stdio};
 
-use minikafka_ui::Supervisor;
+use minikafka_lab_engine::Supervisor;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process};
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use minikafka_cluster::{StopSignals, supervisor_pid};
 use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
 use minikafka_lab::{StepResult, Text, scenarios};
+use minikafka_lab_engine::{Lab, Progress, Status};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -21,25 +22,13 @@ struct Listing {
     scenarios: Vec<Description>,
 }
 
-/// A scenario as the server words it for its cluster's layout.
+/// A scenario as the lab words it for its cluster's layout.
 #[derive(Serialize, Deserialize)]
 struct Description {
     name: String,
     title: Text,
     steps: Vec<Text>,
     conclusion: Text,
-}
-
-#[derive(Deserialize)]
-struct Progress {
-    name: String,
-    status: String,
-    step: usize,
-    topic: Option<String>,
-    error: Option<String>,
-    notes: Vec<Text>,
-    #[serde(default)]
-    results: Vec<Option<StepResult>>,
 }
 
 #[derive(Serialize)]
@@ -61,11 +50,11 @@ pub(super) async fn run(args: &LabScenario, address: &LabAddress, output: Output
     let work = async {
         if let Some(server) = &running {
             errln!("using the running lab cluster; `minikafka lab heal` restores it afterwards");
-            return follow(server, name, args.lang, output).await;
+            return follow(Runner::Remote(server), name, args.lang, output).await;
         }
         errln!("using a temporary cluster, with a session timeout of 4 s and a lag limit of 6 s");
         let cluster = TemporaryCluster::start(args.combined).await?;
-        follow(&cluster.lab()?, name, args.lang, output).await
+        follow(Runner::Local(&cluster.lab), name, args.lang, output).await
     };
     tokio::select! {
         outcome = Box::pin(work) => return outcome,
@@ -99,21 +88,70 @@ async fn meta(server: &LabServer, row: &str) -> Outcome<Value> {
     Ok(server.get::<Value>("/v1/snapshot").await?["tables"]["meta"][row].clone())
 }
 
-async fn follow(server: &LabServer, name: &str, language: Language, output: Output) -> Outcome {
-    // A snapshot makes the server poll the nodes, on whose roles the steps depend.
-    meta(server, "cluster").await?;
-    let listing: Listing = server.get("/v1/lab/scenarios").await?;
-    let scenario = listing.scenarios.into_iter().find(|it| it.name == name).ok_or_else(|| {
+/// The lab that runs the scenario.
+#[derive(Clone, Copy)]
+enum Runner<'a> {
+    Local(&'a Lab),
+    Remote(&'a LabServer),
+}
+
+impl Runner<'_> {
+    /// Polls the nodes first, because the steps depend on their roles.
+    async fn scenarios(self) -> Outcome<Vec<Description>> {
+        match self {
+            Self::Local(lab) => {
+                lab.view().await;
+                let described = lab.list_scenarios().into_iter().map(|it| Description {
+                    name: it.name.to_owned(),
+                    title: it.title,
+                    steps: it.steps.into_iter().map(|step| step.text).collect(),
+                    conclusion: it.conclusion,
+                });
+                Ok(described.collect())
+            }
+            Self::Remote(server) => {
+                meta(server, "cluster").await?;
+                Ok(server.get::<Listing>("/v1/lab/scenarios").await?.scenarios)
+            }
+        }
+    }
+
+    async fn start(self, name: &str) -> Outcome {
+        match self {
+            Self::Local(lab) => lab.start_scenario(name).map_err(Failure::error),
+            Self::Remote(server) => {
+                let path = format!("/v1/lab/scenarios/{name}");
+                server.post::<Value>(&path, &serde_json::Map::new()).await.map(drop)
+            }
+        }
+    }
+
+    /// Also keeps the lab polling the nodes.
+    async fn progress(self) -> Outcome<Progress> {
+        match self {
+            Self::Local(lab) => {
+                lab.view().await;
+                Ok(lab.scenario_progress())
+            }
+            Self::Remote(server) => {
+                Progress::deserialize(meta(server, "scenario").await?).map_err(Failure::error)
+            }
+        }
+    }
+}
+
+async fn follow(runner: Runner<'_>, name: &str, language: Language, output: Output) -> Outcome {
+    let scenario = runner.scenarios().await?.into_iter().find(|it| it.name == name).ok_or_else(|| {
         Failure::of(Kind::NotFound, format!("the running cluster has no scenario {name:?}"))
             .hint("restart it with this version of minikafka")
     })?;
     let print = |text: &str| if output == Output::Table { print_line(text) } else { Ok(()) };
-    server.post::<Value>(&format!("/v1/lab/scenarios/{name}"), &serde_json::Map::new()).await?;
+    runner.start(name).await?;
     print(&localized(&scenario.title, language))?;
 
     let (mut announced, mut drawn, mut topic) = (0, 0, None);
     let progress = loop {
-        let progress = Progress::deserialize(meta(server, "scenario").await?).map_err(Failure::error)?;
+        let progress = runner.progress().await?;
         if progress.name != name || (topic.is_some() && topic != progress.topic) {
             return Err(Failure::error("another scenario was started on this cluster"));
         }
@@ -129,7 +167,7 @@ async fn follow(server: &LabServer, name: &str, language: Language, output: Outp
                 drawn += 1;
             }
         }
-        if progress.status != "running" {
+        if progress.status != Status::Running {
             break progress;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -137,7 +175,7 @@ async fn follow(server: &LabServer, name: &str, language: Language, output: Outp
 
     print("")?;
     progress.notes.iter().try_for_each(|note| print(&localized(note, language)))?;
-    if progress.status != "passed" {
+    if progress.status != Status::Passed {
         let reason = progress.error.as_deref().unwrap_or("the scenario was cancelled");
         return Err(Failure::error(format!("step {}: {}", progress.step + 1, printable(reason))).hint(
             "an overloaded machine or another action on the cluster can change the course of a scenario",

@@ -29,11 +29,7 @@ pub(crate) struct Rules {
 
 impl LabServer {
     pub(crate) fn find(args: &LabAddress) -> Outcome<LabServer> {
-        LabServer::at(url(args)?)
-    }
-
-    /// `url` is the printed address of the UI, with its key.
-    pub(super) fn at(url: String) -> Outcome<LabServer> {
+        let url = url(args)?;
         let (base, key) = url.split_once("#key=").unwrap_or((&url, ""));
         let address = crate::ui::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
         let http = Http::at(address).with_token(Some(key)).with_timeout(TIMEOUT);

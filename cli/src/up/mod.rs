@@ -6,10 +6,9 @@ mod supervise;
 mod topics;
 mod web;
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, PortRange, Shape, Spec, recorded_shape};
+use minikafka_cluster::{Environment, FAST_TIMERS, Launch, Ports, Security, Shape, recorded_shape};
 use minikafka_command::{Failure, Outcome, errln};
 
 use crate::args::Up;
@@ -25,11 +24,15 @@ pub(crate) fn run(args: &Up) -> Outcome {
     let timers =
         FAST_TIMERS.iter().filter(|_| args.fast).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     let shape = resolved_shape(args)?;
-    let ports = (args.base_port == 0).then(|| PortRange::reserve(shape)).transpose()?;
-    let spec = Spec {
+    let launch = Launch {
         program: std::env::current_exe().map_err(Failure::error)?,
         shape,
-        base_port: ports.as_ref().map_or(args.base_port, PortRange::base),
+        ports: if args.base_port == 0 { Ports::Free } else { Ports::Fixed(args.base_port) },
+        security: match args.oauth {
+            Some(token_lifetime) => Security::OAuth { token_lifetime },
+            None if args.secure => Security::Passwords,
+            None => Security::AsRecorded,
+        },
         data_dir: args.data_dir.clone(),
         fresh: args.fresh,
         settings: timers.chain(faults).chain(args.set.clone()).collect(),
@@ -38,15 +41,10 @@ pub(crate) fn run(args: &Up) -> Outcome {
     if args.secure || args.oauth.is_some() {
         minikafka_node::keep_files_private();
     }
-    let warn = |warning| errln!("note: {warning}");
-    let cluster = match args.oauth {
-        Some(token_lifetime) => Cluster::create_with_oauth(spec, token_lifetime, warn),
-        None if args.secure => Cluster::create_secure(spec, warn),
-        None => Cluster::create(spec, warn),
-    }?;
+    let cluster = launch.create(|warning| errln!("note: {warning}"))?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    runtime.block_on(supervise::run(&Arc::new(cluster), args, started))
+    runtime.block_on(supervise::run(&cluster, args, started))
 }
 
 /// Returns the shape of the cluster that these flags start.

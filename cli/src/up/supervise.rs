@@ -1,32 +1,22 @@
 //! The lifecycle of a cluster under `up`: start, wait until ready, report exits, and stop in order.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::{join_all, try_join_all};
-use minikafka_cluster::{
-    Cluster, Health, Http, Node, Role, Signal, StopSignals, TokenEndpoint, supervisor_log_file,
-};
+use futures::future::try_join_all;
+use minikafka_cluster::{Error, LaunchedCluster, Node, Role, Signal, StopSignals, supervisor_log_file};
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
 use super::{detach, topics, web};
 use crate::args::Up;
 
-/// Readiness is polled quickly at first, because a new cluster starts in less than a second.
-const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
-const FAST_POLL_PERIOD: Duration = Duration::from_secs(3);
-const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A node's reason for not being ready is printed once it has lasted this long.
-const REPORT_REASON_AFTER: Duration = Duration::from_millis(700);
 /// A node that takes longer to shut down is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the cluster until a stop signal arrives. If the start fails, the other nodes are stopped again.
-pub(super) async fn run(cluster: &Arc<Cluster>, args: &Up, started: Instant) -> Outcome {
+pub(super) async fn run(cluster: &LaunchedCluster, args: &Up, started: Instant) -> Outcome {
     let mut signals = StopSignals::install()?;
-    cluster.token_endpoint().map(TokenEndpoint::start).transpose()?;
     let ui = web::start(cluster, args)?;
     // The output may end up in a log.
     let url = if cluster.has_http_token() { ui.public_url() } else { ui.url() };
@@ -66,7 +56,7 @@ async fn end_of_input() {
 }
 
 struct Supervisor<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a LaunchedCluster,
     json: bool,
     background: bool,
 }
@@ -84,22 +74,13 @@ impl Supervisor<'_> {
                  other such directories"
             );
         }
-        let mut processes = Vec::new();
-        for node in cluster.nodes() {
-            cluster.start(node, auto_finalize.as_slice())?;
-            processes.push(Process::new(node, cluster.pid(node).unwrap_or_default()));
-        }
+        cluster.spawn_all(|_| Ok::<_, Error>(Vec::from_iter(auto_finalize.clone())))?;
+        let process = |node| Process::new(node, cluster.pid(node).unwrap_or_default());
+        let processes: Vec<_> = cluster.nodes().iter().map(process).collect();
         let (data, processes) = (cluster.data_dir(), &processes);
         Event::Starting { cluster_id: &cluster.id().0, shape: cluster.spec().shape, data, processes }
             .print(json);
-        tokio::select! {
-            () = self.wait_until_ready() => {}
-            exit = cluster.wait_for_exit(|_| true) => {
-                let exit = exit?;
-                let hint = format!("the full log is {}", exit.node.log().display());
-                return Err(Failure::error(format!("the cluster did not start: {exit}")).hint(hint));
-            }
-        }
+        self.wait_until_ready().await?;
         topics::create(cluster, &args.topic).await?;
         let ready_ms = started.elapsed().as_millis() as u64;
         Event::Ready {
@@ -120,47 +101,16 @@ impl Supervisor<'_> {
         self.report_exits(args.lab).await
     }
 
-    /// Returns when every node is ready and every broker lists all brokers in its Metadata responses.
-    async fn wait_until_ready(&self) {
-        let nodes = self.cluster.nodes();
-        join_all(nodes.iter().map(|node| self.report_until_ready(node))).await;
-        // A ready broker has seen its own unfencing, so the highest offset covers them all.
-        let offsets = join_all(nodes.iter().map(|node| self.metadata_offset(node))).await;
-        let Some(highest) = offsets.iter().flatten().max() else { return };
-        for (node, mut offset) in nodes.iter().zip(offsets.iter().copied()) {
-            while offset.is_some_and(|offset| offset < *highest) {
-                tokio::time::sleep(FAST_POLL_INTERVAL).await;
-                offset = self.metadata_offset(node).await;
-            }
-        }
-    }
-
-    /// Returns `None` for a controller, and for a broker that does not show its state.
-    async fn metadata_offset(&self, node: &Node) -> Option<i64> {
-        let state: serde_json::Value = self.cluster.http(node).get("/v1/state").await.ok()?;
-        state.pointer("/broker/metadata_offset")?.as_i64()
-    }
-
-    async fn report_until_ready(&self, node: &Node) {
-        let started = Instant::now();
-        let (mut current, mut since, mut reported) = (Vec::new(), started, Vec::new());
-        loop {
-            match Http::new(node.http).health().await {
-                Health::Ready => return,
-                Health::NotReady(because) if !because.is_empty() => {
-                    if because != current {
-                        (current, since) = (because, Instant::now());
-                    } else if since.elapsed() >= REPORT_REASON_AFTER && because != reported {
-                        Event::Waiting { role: node.role.name(), id: node.id, because: &because }
-                            .print(self.json);
-                        reported = because;
-                    }
-                }
-                Health::NotReady(_) | Health::Unreachable => {}
-            }
-            let fast = started.elapsed() < FAST_POLL_PERIOD;
-            tokio::time::sleep(if fast { FAST_POLL_INTERVAL } else { SLOW_POLL_INTERVAL }).await;
-        }
+    /// There is no time limit, because the recovery of large logs has none.
+    async fn wait_until_ready(&self) -> Outcome {
+        let report = |node: &Node, because: &[String]| {
+            Event::Waiting { role: node.role.name(), id: node.id, because }.print(self.json);
+        };
+        self.cluster.wait_until_all_ready(Duration::MAX, report).await.map_err(|error| match error {
+            Error::Exited(exit) => Failure::error(format!("the cluster did not start: {exit}"))
+                .hint(format!("the full log is {}", exit.node.log().display())),
+            other => other.into(),
+        })
     }
 
     async fn report_exits(&self, lab: bool) -> Outcome {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use minikafka_cluster::{Cluster, HOST, ui_address_file};
 use minikafka_command::Outcome;
-use minikafka_ui::{Launcher, Options, Server};
+use minikafka_lab_engine::Launcher;
+use minikafka_ui::{Options, Server};
 
 use super::topics::client;
 use crate::args::Up;

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use minikafka_cluster::{Cluster, Environment, Http, Node, PortRange, Shape, Signal, Spec};
+use minikafka_cluster::state::NodeState;
+use minikafka_cluster::{Launch, LaunchedCluster, Node, Shape, Signal};
 use minikafka_command::{Failure, Kind, Outcome, errln};
-use serde_json::Value;
 use tokio::signal::unix::SignalKind;
 
 /// The longest wait for a node to start or exit, or for an election.
@@ -19,9 +19,8 @@ pub(crate) type PerBroker<'a> = &'a mut dyn FnMut(i32, u16) -> Outcome<Overrides
 
 /// A cluster whose processes and data are removed when it is dropped.
 pub(crate) struct BenchCluster {
-    cluster: Box<Cluster>,
+    cluster: LaunchedCluster,
     pub(crate) bootstrap: String,
-    _ports: PortRange,
 }
 
 /// Runs a benchmark so that SIGINT and SIGTERM drop its clusters.
@@ -43,26 +42,15 @@ impl BenchCluster {
         per_broker: PerBroker<'_>,
     ) -> Outcome<BenchCluster> {
         let shape = Shape { brokers: 3, controllers, combined: false };
-        let ports = PortRange::reserve(shape)?;
         let name = format!("minikafka-bench-{}-{}", std::process::id(), rand::random::<u32>());
-        let spec = Spec {
-            program: std::env::current_exe().map_err(Failure::error)?,
-            shape,
-            base_port: ports.base(),
-            data_dir: tempfile::env::temp_dir().join(name),
-            fresh: true,
-            settings: settings.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
-            environment: Environment::Isolated,
-        };
-        let cluster = Box::new(Cluster::create(spec, |warning| errln!("note: {warning}"))?);
-        let bench = BenchCluster { bootstrap: cluster.bootstrap(), cluster, _ports: ports };
-        for node in bench.cluster.nodes() {
-            let overrides = node.kafka.map(|port| per_broker(node.id, port)).transpose()?;
-            bench.cluster.start(node, &overrides.unwrap_or_default())?;
-        }
-        for node in bench.cluster.nodes() {
-            bench.cluster.wait_until_ready(node, TIMEOUT).await?;
-        }
+        let program = std::env::current_exe().map_err(Failure::error)?;
+        let launch = Launch::new(program, shape, tempfile::env::temp_dir().join(name)).set(settings);
+        let cluster = launch.create(|warning| errln!("note: {warning}"))?;
+        let bench = BenchCluster { bootstrap: cluster.bootstrap(), cluster };
+        bench
+            .cluster
+            .spawn_all(|node| node.kafka.map_or(Ok(Vec::new()), |port| per_broker(node.id, port)))?;
+        bench.cluster.wait_until_all_ready(TIMEOUT, |_, _| {}).await?;
         Ok(bench)
     }
 
@@ -75,8 +63,8 @@ impl BenchCluster {
         self.cluster.pid(self.node(id)?).ok_or_else(|| Failure::error(format!("node {id} is not running")))
     }
 
-    pub(crate) async fn state(&self, id: i32) -> Outcome<Value> {
-        Http::new(self.node(id)?.http).get("/v1/state").await.map_err(Failure::error)
+    pub(crate) async fn state(&self, id: i32) -> Outcome<NodeState> {
+        self.cluster.http(self.node(id)?).state().await.map_err(Failure::error)
     }
 
     /// Waits until a controller is active and returns its id.
@@ -84,7 +72,7 @@ impl BenchCluster {
         let started = Instant::now();
         while started.elapsed() < TIMEOUT {
             for node in self.cluster.nodes().iter().filter(|node| node.controller.is_some()) {
-                if self.state(node.id).await.is_ok_and(|state| state["controller"]["active"] == true) {
+                if self.state(node.id).await.is_ok_and(|state| state.is_active_controller()) {
                     return Ok(node.id);
                 }
             }

@@ -1,16 +1,16 @@
 //! Decides from the nodes' `/v1/state` whether the cluster has fully recovered.
 //!
-//! Nodes can have stale views, so the cluster counts as healthy only if they all agree.
+//! Nodes can have stale views, so on top of [`ClusterHealth`] they must all agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use minikafka_client::{Admin, ClusterView, PartitionView};
-use minikafka_cluster::{Cluster, Node};
+use minikafka_cluster::state::{Broker, NodeState, Replica, Voter};
+use minikafka_cluster::{Cluster, ClusterHealth, Node, PartitionHealth, Unhealthy};
 use minikafka_model::Offset;
 use parking_lot::Mutex;
-use serde::Deserialize;
 
 use crate::error::Error;
 use crate::recorder::{Partition, Recorder};
@@ -77,82 +77,8 @@ fn check_group(name: &str, offsets: &BTreeMap<i32, Offset>, partitions: &[Partit
     })
 }
 
-#[derive(Debug, Deserialize)]
-pub(crate) struct NodeState {
-    broker: Option<Broker>,
-    controller: Option<Controller>,
-    raft: Option<Raft>,
-    #[serde(default)]
-    replicas: Vec<Replica>,
-    /// Absent in builds that have no scrub.
-    pub(crate) scrub_passes: Option<u64>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Broker {
-    id: i32,
-    broker_epoch: Option<i64>,
-    fenced: bool,
-    metadata_offset: Option<i64>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Controller {
-    active: bool,
-    brokers: Vec<Broker>,
-    directory: Option<String>,
-    metadata_offset: Option<i64>,
-    partitions: u64,
-}
-
-#[derive(Debug, Deserialize)]
-struct Raft {
-    term: i64,
-    voters: Vec<Voter>,
-    waiting_for: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Voter {
-    id: i32,
-    counts: bool,
-    directory: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Replica {
-    topic: String,
-    partition: i32,
-    pub(crate) leader: Option<i32>,
-    pub(crate) isr: Vec<i32>,
-    pub(crate) partition_epoch: Option<i32>,
-    pub(crate) log_start_offset: Option<i64>,
-    pub(crate) log_end_offset: Option<i64>,
-    high_watermark: Option<i64>,
-    last_stable_offset: Option<i64>,
-    offline_reason: Option<String>,
-    repair: Option<Repair>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Repair {
-    stage: String,
-}
-
-impl Replica {
-    pub(crate) fn repair_stage(&self) -> Option<&str> {
-        self.repair.as_ref().map(|repair| repair.stage.as_str())
-    }
-}
-
-impl NodeState {
-    pub(crate) async fn fetch(cluster: &Cluster, node: &Node) -> Result<Self, Pending> {
-        cluster.http(node).get("/v1/state").await.map_err(|error| Pending(format!("{node}: {error}")))
-    }
-
-    pub(crate) fn replica(&self, topic: &str, partition: i32) -> Option<&Replica> {
-        self.replicas.iter().find(|replica| replica.topic == topic && replica.partition == partition)
-    }
+pub(crate) async fn fetch_state(cluster: &Cluster, node: &Node) -> Result<NodeState, Pending> {
+    cluster.http(node).state().await.map_err(|error| Pending(format!("{node}: {error}")))
 }
 
 /// The state of every node, by id.
@@ -161,7 +87,7 @@ pub(crate) struct Snapshot(BTreeMap<i32, NodeState>);
 impl Snapshot {
     pub(crate) async fn fetch(cluster: &Cluster) -> Result<Self, Pending> {
         let nodes = cluster.nodes();
-        let states = try_join_all(nodes.iter().map(|node| NodeState::fetch(cluster, node))).await?;
+        let states = try_join_all(nodes.iter().map(|node| fetch_state(cluster, node))).await?;
         Ok(Self(nodes.iter().map(|node| node.id).zip(states).collect()))
     }
 
@@ -181,7 +107,7 @@ impl Snapshot {
             .filter_map(|(id, state)| Some((*id, state.controller.as_ref()?, state.raft.as_ref()?)));
         let Some((_, active, quorum)) = controllers.clone().find(|(_, controller, _)| controller.active)
         else {
-            return Err(Pending("no controller is active".to_owned()));
+            return Err(Unhealthy::NoController.into());
         };
         require(
             controllers.clone().count() == quorum.voters.len(),
@@ -198,18 +124,37 @@ impl Snapshot {
             let theirs = (quorum.term, active.metadata_offset, active.partitions);
             require(ours == theirs, format_args!("controller {id} disagrees with the active controller"))?;
         }
-        for Broker { id, broker_epoch, fenced, metadata_offset } in
+        for Broker { id, broker_epoch, metadata_offset, .. } in
             self.0.values().flat_map(|state| &state.broker)
         {
             let registered =
                 |other: &Broker| other.id == *id && other.broker_epoch == *broker_epoch && !other.fenced;
-            require(!fenced && active.brokers.iter().any(registered), format_args!("broker {id} is fenced"))?;
+            require(active.brokers.iter().any(registered), format_args!("broker {id} is fenced"))?;
             require(
                 *metadata_offset >= active.metadata_offset,
                 format_args!("broker {id} has stale metadata"),
             )?;
         }
         Ok(())
+    }
+
+    fn health<'a>(&self, view: &'a ClusterView, ignored: &BTreeSet<String>) -> ClusterHealth<'a> {
+        let fenced = self.0.values().flat_map(|state| &state.broker).find(|broker| broker.fenced);
+        let topics = view.topics.values().filter(|topic| !ignored.contains(&topic.name));
+        let partitions = topics.flat_map(|topic| {
+            topic.partitions.values().map(|it| PartitionHealth {
+                topic: &topic.name,
+                index: it.index.0,
+                has_leader: it.leader.is_some(),
+                replicas: it.replicas.len(),
+                in_sync: it.isr.len(),
+            })
+        });
+        ClusterHealth {
+            unready_node: fenced.map(|broker| (broker.id, "fenced")),
+            has_active_controller: self.0.values().any(NodeState::is_active_controller),
+            partitions: partitions.collect(),
+        }
     }
 
     fn check_topics(&self, view: &ClusterView, ignored: &BTreeSet<String>) -> Result<(), Pending> {
@@ -343,6 +288,7 @@ impl Monitor<'_> {
         snapshot.check_nodes()?;
         let view = self.admin.describe_all_topics().await?;
         snapshot.check_topics(&view, &self.recorder.lock().scratch)?;
+        snapshot.health(&view, &self.recorder.lock().scratch).check()?;
         if let Some(reason) = unfinished {
             return Err(Pending(reason));
         }

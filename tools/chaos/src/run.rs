@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use futures::future::try_join_all;
-use minikafka_cluster::{Cluster, Environment, Error as ClusterError, PortRange, Shape, Spec, StopSignals};
+use minikafka_cluster::{
+    Cluster, Error as ClusterError, Launch, LaunchedCluster, Security, Shape, StopSignals,
+};
 use minikafka_model::{BrokerId, Offset};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
@@ -78,12 +80,7 @@ const ROUNDS_PER_RECOVERY: u64 = 3;
 pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Verdict, Error> {
     let started = Instant::now();
     let signals = StopSignals::install()?;
-    let shape = Shape { brokers: 3, controllers: 3, combined: options.combined };
-    let ports = PortRange::reserve(shape)?;
-    let create = if options.secure { Cluster::create_secure } else { Cluster::create };
-    let cluster = create(spec(options, shape, &ports), |message: String| {
-        on_event(&Event::Warning { message: &message });
-    })?;
+    let cluster = launch(options).create(|message| on_event(&Event::Warning { message: &message }))?;
     let directory = cluster.data_dir();
     let log = File::create(directory.join("chaos.log")).map_err(ClusterError::at(directory))?;
     let report = |event: &Event<'_>| {
@@ -115,29 +112,24 @@ pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Ver
     Ok(verdict)
 }
 
-fn spec(options: &Options, shape: Shape, ports: &PortRange) -> Spec {
+fn launch(options: &Options) -> Launch {
     let durability = match options.unclean_elections {
         true => [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")],
         false => [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "false")],
     };
-    let defaults =
-        NODE_SETTINGS.iter().copied().chain(durability).map(|(key, value)| (key.into(), value.into()));
+    let shape = Shape { brokers: 3, controllers: 3, combined: options.combined };
     let name = format!("minikafka-chaos-{}-{:08x}", options.seed, rand::random::<u32>());
-    Spec {
-        program: options.program.clone(),
-        shape,
-        base_port: ports.base(),
-        data_dir: options.parent_dir.join(name),
-        fresh: false,
-        settings: defaults.chain(options.settings.iter().cloned()).collect(),
-        environment: Environment::Isolated,
+    let mut launch = Launch::new(options.program.clone(), shape, options.parent_dir.join(name));
+    if options.secure {
+        launch.security = Security::Passwords;
     }
+    launch.set(NODE_SETTINGS).set(&durability).set(&options.settings)
 }
 
 /// Runs the faults and the workload until the cluster has converged, a node exits or the user aborts.
 async fn supervise(
     options: &Options,
-    cluster: &Cluster,
+    cluster: &LaunchedCluster,
     recorder: &Arc<Mutex<Recorder>>,
     mut signals: StopSignals,
     report: &dyn Fn(&Event<'_>),
@@ -148,7 +140,7 @@ async fn supervise(
     let injector = Injector::new(&monitor, report).await?;
     let stop = SetOnce::new();
     let phases = async {
-        try_join_all(cluster.nodes().iter().map(|node| injector.start(node))).await?;
+        injector.start_all(cluster).await?;
         monitor.serving().await?;
         monitor.coordinators_started().await?;
         report(&Event::Ready {

@@ -20,7 +20,7 @@ pub(crate) enum Error {
     #[error("the cluster failed: {0}")]
     Cluster(#[from] minikafka_cluster::Error),
     #[error("the lab failed: {0}")]
-    Lab(#[from] minikafka_ui::Error),
+    Lab(#[from] minikafka_lab_engine::Error),
     #[error("a request of the check failed: {0}")]
     Client(#[from] minikafka_client::Error),
     #[error("cannot feed the input: {0}")]

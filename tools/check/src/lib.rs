@@ -22,8 +22,8 @@ mod records;
 mod report;
 mod run;
 mod scenario;
+mod scenario_cluster;
 mod script;
-mod test_cluster;
 mod trial;
 
 pub use options::{DIRECTORY_VARIABLE, InvalidOptions, Options, Template};

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::application::Launcher;
 use crate::error::Error;
 use crate::options::Options;
-use crate::test_cluster::TestCluster;
+use crate::scenario_cluster::ScenarioCluster;
 
 /// The most rounds of input that may be ahead of the output. A round has one record for each key.
 const WINDOW_ROUNDS: u32 = 8;
@@ -31,7 +31,7 @@ const END: &str = "minikafka-check-end";
 
 pub(crate) struct Records<'a> {
     options: &'a Options,
-    cluster: &'a TestCluster,
+    cluster: &'a ScenarioCluster,
     pub(crate) ids: RecordIds,
     /// Has the output topics. [`Records::final_history`] adds the results of `--results`.
     history: RefCell<PipelineHistory>,
@@ -51,7 +51,7 @@ pub(crate) struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    pub(crate) fn new(options: &'a Options, cluster: &'a TestCluster) -> Self {
+    pub(crate) fn new(options: &'a Options, cluster: &'a ScenarioCluster) -> Self {
         Self {
             options,
             cluster,

@@ -12,8 +12,8 @@ use crate::options::Options;
 use crate::profile::{Profile, describe_requests, intermediate_topic};
 use crate::report::{Report, ScenarioReport, Status};
 use crate::scenario::Scenario;
+use crate::scenario_cluster::ScenarioCluster;
 use crate::script::check_applicable;
-use crate::test_cluster::TestCluster;
 use crate::trial::Trial;
 
 const BASELINE: &str = "baseline";
@@ -87,7 +87,7 @@ async fn run_trial(
 ) -> Result<Profile, Error> {
     scenario.map_or(Ok(()), |it| check_applicable(it, profile))?;
     let directory = tempfile::Builder::new().prefix("minikafka-check-").tempdir()?;
-    let cluster = TestCluster::start(options, scenario, directory.path()).await?;
+    let cluster = ScenarioCluster::start(options, scenario, directory.path()).await?;
     let log = Log::default();
     let launcher = Launcher {
         options,

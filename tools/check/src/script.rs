@@ -16,7 +16,7 @@ use crate::diagnosis;
 use crate::error::Error;
 use crate::profile::{Profile, is, is_write};
 use crate::scenario::Scenario;
-use crate::test_cluster::{FOLLOWERS, MIN_ISR, OUTPUT_LEADER, QUOTA_BURST, TRANSACTION_TOPIC};
+use crate::scenario_cluster::{FOLLOWERS, MIN_ISR, OUTPUT_LEADER, QUOTA_BURST, TRANSACTION_TOPIC};
 use crate::trial::{SHORT_STOP, Trial, covers};
 
 /// Longer than any wait, so that a rule ends only when its scenario clears it.

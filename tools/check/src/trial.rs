@@ -17,7 +17,7 @@ use crate::options::Options;
 use crate::process::ProcessTree;
 use crate::profile::{Profile, intermediate_topic, is_commit};
 use crate::records::Records;
-use crate::test_cluster::TestCluster;
+use crate::scenario_cluster::ScenarioCluster;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESTART_DELAY: Duration = Duration::from_millis(200);
@@ -47,7 +47,7 @@ pub(crate) struct Trial<'a> {
     pub(crate) options: &'a Options,
     /// From the baseline. The baseline itself starts with the default.
     pub(crate) profile: &'a Profile,
-    pub(crate) cluster: &'a TestCluster,
+    pub(crate) cluster: &'a ScenarioCluster,
     pub(crate) launcher: Launcher<'a>,
     pub(crate) records: Records<'a>,
     pub(crate) supervised: Mutex<Supervised>,
@@ -74,7 +74,7 @@ pub(crate) fn covers(committed: &GroupOffsets, ends: &GroupOffsets) -> bool {
 }
 
 impl<'a> Trial<'a> {
-    pub(crate) fn new(profile: &'a Profile, cluster: &'a TestCluster, launcher: Launcher<'a>) -> Self {
+    pub(crate) fn new(profile: &'a Profile, cluster: &'a ScenarioCluster, launcher: Launcher<'a>) -> Self {
         Self {
             options: launcher.options,
             profile,
@@ -363,12 +363,12 @@ impl<'a> Trial<'a> {
     /// Repeats an operation of the lab while a node fails to respond, as happens on an overloaded machine.
     pub(crate) async fn retry<T>(
         &self,
-        operation: impl AsyncFn() -> Result<T, minikafka_ui::Error>,
+        operation: impl AsyncFn() -> Result<T, minikafka_lab_engine::Error>,
     ) -> Result<T, Error> {
         let deadline = Instant::now() + self.options.timeout;
         loop {
             match operation().await {
-                Err(minikafka_ui::Error::Node(..) | minikafka_ui::Error::NoBroker)
+                Err(minikafka_lab_engine::Error::Node(..) | minikafka_lab_engine::Error::NoBroker)
                     if Instant::now() < deadline =>
                 {
                     sleep(POLL_INTERVAL).await;

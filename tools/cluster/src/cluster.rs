@@ -25,7 +25,11 @@ use crate::ports;
 use crate::process::{Exit, Process};
 use crate::token_endpoint::{self, TokenEndpoint};
 
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Readiness is polled quickly at first, because a new cluster starts in less than a second.
+pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval grows to this fraction of the time waited, which keeps a benchmark's start times precise.
+const READY_POLL_DIVISOR: u32 = 300;
 
 /// Describes the cluster to create.
 #[derive(Debug, Clone)]
@@ -266,11 +270,23 @@ impl Cluster {
 
     /// Waits until a node is ready. Fails as soon as it exits.
     pub async fn wait_until_ready(&self, node: &Node, timeout: Duration) -> Result<(), Error> {
+        self.poll_until_ready(node, timeout, |_| {}).await
+    }
+
+    pub(crate) async fn poll_until_ready(
+        &self,
+        node: &Node,
+        timeout: Duration,
+        mut on_not_ready: impl FnMut(&[String]),
+    ) -> Result<(), Error> {
         let started = Instant::now();
         loop {
             let reason = match Http::new(node.http).health().await {
                 Health::Ready => return Ok(()),
-                Health::NotReady(reasons) => reasons.join("; "),
+                Health::NotReady(reasons) => {
+                    on_not_ready(&reasons);
+                    reasons.join("; ")
+                }
                 Health::Unreachable => "its HTTP server does not respond".to_owned(),
             };
             if let Some(exit) = self.exit(node) {
@@ -279,7 +295,8 @@ impl Cluster {
             if started.elapsed() > timeout {
                 return Err(Error::NotReady { node: node.to_string(), timeout, reason });
             }
-            tokio::time::sleep(READY_POLL_INTERVAL).await;
+            let interval = started.elapsed() / READY_POLL_DIVISOR;
+            tokio::time::sleep(interval.clamp(READY_POLL_INTERVAL, MAX_READY_POLL_INTERVAL)).await;
         }
     }
 

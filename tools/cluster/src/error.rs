@@ -39,6 +39,10 @@ pub enum Error {
     NodeRunning(DirLockError),
     #[error("cannot use port {port} ({listener} listener of {node}): {source}")]
     Port { port: u16, listener: &'static str, node: String, source: io::Error },
+    #[error("a cluster's ports cannot start at {port}; choose a port from 1 to {max}")]
+    BasePort { port: u16, max: u16 },
+    #[error("cannot read the state of {node}: {reason}")]
+    MalformedState { node: String, reason: String },
     #[error("found no free range of ports for a cluster")]
     NoFreePorts,
     #[error("the cluster has no node {0}")]

@@ -14,6 +14,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
+use crate::state::NodeState;
+
 /// The request header that authorizes changes on the UI server.
 pub const LAB_KEY_HEADER: &str = "x-minikafka-key";
 
@@ -112,6 +114,11 @@ impl Http {
     /// Sends a DELETE request with the lab key of a UI server.
     pub async fn delete_with_key<T: DeserializeOwned>(&self, path: &str, key: &str) -> Result<T, HttpError> {
         self.request(Method::DELETE, path, key, String::new()).await
+    }
+
+    /// Fetches `/v1/state`.
+    pub async fn state(&self) -> Result<NodeState, HttpError> {
+        self.get("/v1/state").await
     }
 
     /// Checks whether the node is ready.

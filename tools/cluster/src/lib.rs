@@ -1,7 +1,9 @@
-//! Starts and supervises a local cluster of real processes, for `minikafka up`, `check`, `bench` and `chaos`.
+//! Starts and supervises a local cluster of real processes, for `minikafka up`, `lab`, `check`, `bench` and
+//! `chaos`.
 //!
-//! [`Cluster::create`] validates a [`Spec`] and prepares the data directory. The caller then starts, signals
-//! and restarts nodes by id, and queries them through [`Http`].
+//! [`Launch::create`] prepares the ports and the data directory, and [`LaunchedCluster::start_all`] starts the
+//! nodes and waits until they are ready. The caller then signals and restarts nodes through [`Cluster`], and
+//! queries them through [`Http`].
 
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
@@ -11,11 +13,14 @@ mod credentials;
 mod data_dir;
 mod environment;
 mod error;
+mod health;
 mod http;
+mod launch;
 mod layout;
 mod ports;
 mod process;
 mod signals;
+pub mod state;
 mod timers;
 mod token_endpoint;
 
@@ -26,7 +31,9 @@ pub use data_dir::{
 };
 pub use environment::Environment;
 pub use error::Error;
+pub use health::{ClusterHealth, PartitionHealth, Unhealthy};
 pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};
+pub use launch::{Launch, LaunchedCluster, Ports, Security};
 pub use layout::{HOST, Node, Role, Shape};
 pub use ports::PortRange;
 pub use process::Exit;

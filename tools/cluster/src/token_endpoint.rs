@@ -3,6 +3,7 @@
 //! All clients share one secret. A client's id becomes the subject of its token, and so its user name.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
@@ -12,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use futures::future::{BoxFuture, poll_fn};
 use minikafka_node::{HttpAccess, HttpRoutes, Shutdown, net};
 use minikafka_security::Secret;
 use minikafka_security::oauth::TokenSigner;
@@ -36,6 +38,7 @@ pub struct TokenEndpoint {
     lifetime: Duration,
     status: Mutex<Status>,
     stop: Shutdown,
+    server: Arc<ServerTask>,
 }
 
 #[derive(Default)]
@@ -78,7 +81,15 @@ pub(crate) fn port_error(port: u16, source: std::io::Error) -> Error {
 
 impl TokenEndpoint {
     pub(crate) fn new(port: u16, signer: TokenSigner, secret: Secret, lifetime: Duration) -> Self {
-        Self { port, signer, secret, lifetime, status: Mutex::default(), stop: Shutdown::new() }
+        Self {
+            port,
+            signer,
+            secret,
+            lifetime,
+            status: Mutex::default(),
+            stop: Shutdown::new(),
+            server: Arc::default(),
+        }
     }
 
     /// The value of `sasl.oauthbearer.token.endpoint.url`.
@@ -104,13 +115,14 @@ impl TokenEndpoint {
             .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
             .with_state(Arc::clone(self));
         let routes = HttpRoutes { router, is_public: |_| true, refusal: "" };
-        tokio::spawn(HttpAccess::default().serve(listener, routes, self.stop.clone()));
+        self.server.spawn(HttpAccess::default().serve(listener, routes, self.stop.clone()));
         Ok(())
     }
 
-    /// Closes the port.
+    /// Closes the port before it returns, so that the next cluster can use it.
     pub fn stop(&self) {
         self.stop.request();
+        self.server.cancel();
     }
 
     /// While it is down, requests for tokens fail with status 503. The keys stay available.
@@ -121,6 +133,24 @@ impl TokenEndpoint {
     /// A time at which all tokens so far have expired, if there are any.
     pub fn last_expiry(&self) -> Option<Instant> {
         self.status.lock().last_expiry
+    }
+}
+
+/// A task whose future, with its listener, can be dropped at once. Tokio drops an aborted task only later.
+#[derive(Default)]
+struct ServerTask(Mutex<Option<BoxFuture<'static, ()>>>);
+
+impl ServerTask {
+    fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
+        *self.0.lock() = Some(Box::pin(future));
+        let this = Arc::clone(self);
+        tokio::spawn(poll_fn(move |cx| {
+            this.0.lock().as_mut().map_or(Poll::Ready(()), |it| it.as_mut().poll(cx))
+        }));
+    }
+
+    fn cancel(&self) {
+        *self.0.lock() = None;
     }
 }
 

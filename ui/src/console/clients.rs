@@ -1,12 +1,11 @@
 //! Lists the clients of all brokers with their warnings and failed writes.
 
 use minikafka_explain::{ClientList, ListedClient};
+use minikafka_lab_engine::{Error, Hub};
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde_json::{Value, json};
 
 use super::{Listing, query_cluster};
-use crate::error::Error;
-use crate::hub::Hub;
 
 /// The client ids of minikafka's commands and of this server, which lists hide by default.
 pub const OWN_CLIENTS: [&str; 3] = [LAB_CLIENT_ID, "minikafka-ui", "minikafka-cli"];

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use minikafka_client::{ErrorCode, GroupDescription, ResetTo};
 use minikafka_explain::CoordinatorDiagnostics;
+use minikafka_lab_engine::{Error, GroupLag, Hub, POLL_TIMEOUT, State, led};
 use minikafka_model::{Offset, WallMs};
 use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
@@ -11,10 +12,6 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{Listing, QUERY_TIMEOUT, connect, query_cluster, topics, within};
-use crate::agent::POLL_TIMEOUT;
-use crate::error::Error;
-use crate::hub::{Hub, State};
-use crate::lag::{GroupLag, led};
 
 /// The number of samples in a row of the list.
 const TREND_SAMPLES: usize = 30;

@@ -11,15 +11,13 @@ pub(crate) mod topics;
 use std::time::Duration;
 
 use minikafka_command::{Brokers, QueryConnection};
+use minikafka_lab_engine::{Error, Hub};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 pub use clients::OWN_CLIENTS;
-
-use crate::error::Error;
-use crate::hub::Hub;
 
 const PAGE_ROWS: usize = 50;
 /// How long a page waits for a broker that responded a moment ago.

@@ -4,12 +4,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use minikafka_client::{Persisted, Record};
+use minikafka_lab_engine::{Error, Hub};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::topics;
-use crate::error::Error;
-use crate::hub::Hub;
 
 const SETTINGS: [(&str, &str); 6] = [
     ("acks", "all"),

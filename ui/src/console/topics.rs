@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 
 use minikafka_client::{ConfigChange, ConfigResource, ConfigSource, MorePartitions, NewTopic};
 use minikafka_lab::view::{PartitionRow, Severity};
+use minikafka_lab_engine::{Error, Hub, POLL_TIMEOUT, State, all_accepted};
 use minikafka_model::group::OFFSETS_TOPIC;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Listing;
-use crate::agent::POLL_TIMEOUT;
-use crate::error::Error;
-use crate::hub::{Hub, State};
-use crate::lab::all_accepted;
 
 #[derive(Default, Serialize)]
 struct Topic<'a> {
@@ -136,7 +133,7 @@ pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result
     let rows = partitions(&state, name)?;
     rows.iter().for_each(|(key, row)| topic.add(&state, key, row));
     let mut page = listing.page(rows, |(key, row)| {
-        let (mut row, led) = (json!(row), crate::lag::led(&state.observed, &state.view, key));
+        let (mut row, led) = (json!(row), minikafka_lab_engine::led(&state.observed, &state.view, key));
         (row["log_start"], row["bytes"]) = (json!(led.map(|it| it.log_start)), json!(led.map(|it| it.bytes)));
         row
     });

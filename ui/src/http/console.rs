@@ -11,6 +11,7 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures::stream;
+use minikafka_lab_engine::{Error, Hub};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -18,8 +19,6 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::{Done, Response, parse};
 use crate::console::{Listing, clients, groups, produce, records, topics};
-use crate::error::Error;
-use crate::hub::Hub;
 
 /// The one POST that changes nothing. Filters may quote records, so they stay out of addresses and logs.
 pub(super) const RECORDS_PATH: &str = "/v1/records";

@@ -8,12 +8,11 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::IntoResponse;
 use minikafka_cluster::LAB_KEY_HEADER;
+use minikafka_lab_engine::{Access, Error};
 use minikafka_node::request_host;
 use minikafka_security::Secret;
 
 use super::console::RECORDS_PATH;
-use crate::error::Error;
-use crate::hub::Access;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \

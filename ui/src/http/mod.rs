@@ -13,11 +13,10 @@ use axum::http::Uri;
 use axum::routing::{delete, get, post, put};
 use axum::{Json, Router, middleware};
 use minikafka_lab::{ActionRecord, GroupOutcome, Heal, Prediction, RuleStatus, Scenario};
+use minikafka_lab_engine::{Error, Lab};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::Error;
-use crate::lab::Lab;
 pub(crate) use guard::Guard;
 
 const MAX_BODY_BYTES: usize = 4096;
@@ -53,13 +52,13 @@ pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) ->
     let asset = |uri: Uri| async move {
         assets::find(directory.as_deref(), uri.path()).ok_or_else(|| Error::NotFound(uri.path().to_owned()))
     };
-    let console = console::routes(Arc::clone(&lab.hub));
+    let console = console::routes(Arc::clone(lab.hub()));
     Router::new()
         .route("/v1/live", get(stream::live))
         .route("/v1/snapshot", get(stream::snapshot))
         .route("/v1/recording", get(stream::recording))
         .route("/v1/replay", get(stream::replay))
-        .with_state(Arc::clone(&lab.hub))
+        .with_state(Arc::clone(lab.hub()))
         .route("/v1/lab/predictions", post(predict))
         .route("/v1/lab/actions", post(act))
         .route("/v1/lab/heal", post(heal))
@@ -88,7 +87,7 @@ fn parse<T: DeserializeOwned>(body: &str) -> Result<T, Error> {
 }
 
 async fn predict(lab: State<Arc<Lab>>, body: String) -> Response<Predictions> {
-    Ok(Json(Predictions { predictions: lab.actions.predict(&parse(&body)?).await? }))
+    Ok(Json(Predictions { predictions: lab.predict(&parse(&body)?).await? }))
 }
 
 async fn act(lab: State<Arc<Lab>>, body: String) -> Response<Performed> {
@@ -130,26 +129,25 @@ async fn clear_rule(lab: State<Arc<Lab>>, Path(id): Path<String>) -> Response<Ru
 }
 
 async fn start_producer(lab: State<Arc<Lab>>, body: String) -> Response {
-    lab.producer.start(parse(&body)?).await?;
+    lab.start_producer(parse(&body)?).await?;
     Ok(Json(Done {}))
 }
 
 async fn stop_producer(lab: State<Arc<Lab>>) -> Json<Done> {
-    lab.scenarios.cancel();
-    lab.producer.stop();
+    lab.stop_producer();
     Json(Done {})
 }
 
 async fn list_scenarios(lab: State<Arc<Lab>>) -> Json<Scenarios> {
-    Json(Scenarios { scenarios: lab.scenarios.list() })
+    Json(Scenarios { scenarios: lab.list_scenarios() })
 }
 
 async fn start_scenario(lab: State<Arc<Lab>>, Path(name): Path<String>) -> Response {
-    lab.scenarios.start(&name)?;
+    lab.start_scenario(&name)?;
     Ok(Json(Done {}))
 }
 
 async fn cancel_scenario(lab: State<Arc<Lab>>) -> Json<Done> {
-    lab.scenarios.cancel();
+    lab.cancel_scenario();
     Json(Done {})
 }

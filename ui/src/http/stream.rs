@@ -10,13 +10,10 @@ use axum::response::IntoResponse;
 use axum::response::sse::{Event, Sse};
 use futures::{StreamExt, stream};
 use minikafka_explain::PartitionQuery;
+use minikafka_lab_engine::{Error, FIRST_VIEW_WAIT, Hub, POLL_TIMEOUT};
 use minikafka_watch::MAX_WATCHED;
 use serde::Deserialize;
 use tokio::sync::broadcast::Receiver;
-
-use crate::agent::POLL_TIMEOUT;
-use crate::error::Error;
-use crate::hub::{FIRST_VIEW_WAIT, Hub};
 
 const MAX_VIEWERS: usize = 16;
 const MAX_TOPIC_BYTES: usize = 249;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::args::{FetchSize, System, ThreadSpread};
@@ -50,13 +50,12 @@ impl Cell {
 }
 
 /// A fetcher thread of the follower.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize)]
 pub(super) struct Thread {
     pub(super) thread: String,
     pub(super) partitions: u64,
     #[serde(skip)]
     pub(super) cpu_seconds: f64,
-    #[serde(skip_deserializing)]
     pub(super) busy_percent: f64,
 }
 

@@ -277,14 +277,15 @@ impl Subject {
     /// Returns the fetcher threads that have partitions. Kafka does not report them.
     async fn threads(&self) -> Outcome<Vec<Thread>> {
         let Running::Ours(cluster) = &self.running else { return Ok(Vec::new()) };
-        let fetchers = cluster.state(FOLLOWER).await?["fetchers"].take();
-        let mut threads: Vec<Thread> = serde_json::from_value(fetchers).map_err(Failure::error)?;
-        threads.retain(|thread| thread.partitions > 0);
+        let fetchers = cluster.state(FOLLOWER).await?.fetchers;
         let cpu = fetcher_cpu(cluster.pid(FOLLOWER)?);
-        for thread in &mut threads {
-            thread.cpu_seconds = cpu.get(&thread.thread).copied().unwrap_or(0.0);
-        }
-        Ok(threads)
+        let threads = fetchers.into_iter().filter(|it| it.partitions > 0).map(|it| Thread {
+            cpu_seconds: cpu.get(&it.thread).copied().unwrap_or(0.0),
+            thread: it.thread,
+            partitions: it.partitions,
+            busy_percent: 0.0,
+        });
+        Ok(threads.collect())
     }
 
     /// Measures write latency with the follower in sync, under the delays of the last catch-up.

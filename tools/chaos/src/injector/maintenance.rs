@@ -16,7 +16,7 @@ use super::Injector;
 use crate::canary::{self, BUSY, MAX_BATCH_BYTES, MIXED, MOVED};
 use crate::error::Error;
 use crate::fault::{Fault, Maintenance, MaintenanceStep};
-use crate::health::{Monitor, NodeState, Pending, poll, require};
+use crate::health::{Monitor, Pending, fetch_state, poll, require};
 use crate::scratch::{Records, Scratch};
 use crate::workload::accepted;
 
@@ -101,7 +101,7 @@ impl Injector<'_> {
         let _ = self.cluster.http(leader).clear_faults(Some(delay)).await;
 
         seen.disruptions.extend(poll(*timeout, async || self.isr_shrinks(leader, &topic.name).await).await?);
-        let state = poll(*timeout, async || NodeState::fetch(self.cluster, leader).await).await?;
+        let state = poll(*timeout, async || fetch_state(self.cluster, leader).await).await?;
         // The fencing of any broker would have changed this partition.
         let is_untouched = state.replica(&topic.name, BUSY).is_some_and(|it| it.partition_epoch == Some(0));
         topic.finish().await?;
@@ -150,7 +150,7 @@ impl Injector<'_> {
         let leader = self.cluster.node(replicas[0])?;
         poll(*timeout, async || workload.reassign(admin, &topic.name, replicas).await).await?;
         poll(*timeout, async || {
-            let state = NodeState::fetch(self.cluster, leader).await?;
+            let state = fetch_state(self.cluster, leader).await?;
             let isr = state.replica(&topic.name, MOVED).map_or(&[][..], |it| &it.isr);
             let has_moved = isr.len() == replicas.len() && replicas.iter().all(|id| isr.contains(id));
             require(has_moved, format_args!("{}-{MOVED} has ISR {isr:?} instead of {replicas:?}", topic.name))

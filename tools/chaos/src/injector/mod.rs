@@ -14,7 +14,10 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use minikafka_cluster::{Cluster, Error as ClusterError, HOST, Health, HttpError, Node, Role, Signal};
+use minikafka_cluster::state::Replica;
+use minikafka_cluster::{
+    Cluster, Error as ClusterError, HOST, Health, HttpError, LaunchedCluster, Node, Role, Signal,
+};
 use minikafka_node::{Action, Direction, DiskFaults, FaultKind as Traffic, FaultSpec};
 use parking_lot::Mutex;
 
@@ -22,7 +25,7 @@ use crate::damage::{self, Damage};
 use crate::error::Error;
 use crate::event::Event;
 use crate::fault::{AdminOperation, Fault, Shutdown};
-use crate::health::{Monitor, NodeState, Pending, Replica, poll, require};
+use crate::health::{Monitor, Pending, fetch_state, poll, require};
 use crate::proxy::Proxy;
 use crate::scratch::Scratch;
 use crate::topics::{BROKERS, COMPACTED, OPERATED, PAIR};
@@ -68,12 +71,29 @@ impl<'a> Injector<'a> {
         })
     }
 
-    /// Starts a node and waits for its HTTP server. It cannot become ready while other faults last.
-    pub(crate) async fn start(&self, node: &Node) -> Result<(), Error> {
+    /// Routes a controller's links to the other voters through the proxies.
+    fn overrides(&self, node: &Node) -> Vec<(&'static str, String)> {
         let voters = voters(self.cluster).map(|(id, port)| {
             format!("{id}@{HOST}:{}", self.proxies.get(&(node.id, id)).map_or(port, |proxy| proxy.port))
         });
-        self.cluster.start(node, &[("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))])?;
+        vec![("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))]
+    }
+
+    /// Starts all nodes for the first time, and waits until the cluster is ready.
+    pub(crate) async fn start_all(&self, cluster: &LaunchedCluster) -> Result<(), Error> {
+        cluster.spawn_all(|node| Ok::<_, Error>(self.overrides(node)))?;
+        self.running.lock().extend(cluster.nodes().iter().map(|node| node.id));
+        cluster.wait_until_all_ready(self.monitor.timeout, |_, _| {}).await.map_err(|error| match error {
+            ClusterError::NotReady { node, timeout, reason } => {
+                Error::NotRecovered { timeout, reason: format!("{node} is not ready: {reason}") }
+            }
+            other => other.into(),
+        })
+    }
+
+    /// Starts a node and waits for its HTTP server. It cannot become ready while other faults last.
+    pub(crate) async fn start(&self, node: &Node) -> Result<(), Error> {
+        self.cluster.start(node, &self.overrides(node))?;
         self.running.lock().insert(node.id);
         poll(self.monitor.timeout, async || {
             let health = self.cluster.http(node).health().await;
@@ -305,7 +325,7 @@ impl<'a> Injector<'a> {
 
     /// Waits for a complete scrub, because damage that nobody has read yet does not show in a node's state.
     async fn wait_for_scrub(&self, node: &Node) -> Result<(), Error> {
-        let passes = async || Ok::<_, Pending>(NodeState::fetch(self.cluster, node).await?.scrub_passes);
+        let passes = async || Ok::<_, Pending>(fetch_state(self.cluster, node).await?.scrub_passes);
         // The pass in progress may already be past the damaged file.
         let target = poll(self.monitor.timeout, passes).await?.map(|count| count + 2);
         poll(self.monitor.timeout, async || {
@@ -328,7 +348,7 @@ pub(crate) fn voters(cluster: &Cluster) -> impl Iterator<Item = (i32, u16)> {
 /// Waits up to [`SETUP_TIMEOUT`] for a condition on a broker's replica of the `pair` topic.
 async fn wait_for_pair(cluster: &Cluster, node: &Node, condition: impl Fn(&Replica) -> bool) {
     let _ = poll(SETUP_TIMEOUT, async || {
-        let state = NodeState::fetch(cluster, node).await?;
+        let state = fetch_state(cluster, node).await?;
         require(state.replica(PAIR, 0).is_some_and(&condition), format_args!("{PAIR} has not changed"))
     })
     .await;

@@ -11,7 +11,7 @@ use super::{Injector, SETUP_TIMEOUT, voters};
 use crate::damage::{self, Damage, Method};
 use crate::error::Error;
 use crate::fault::{Fault, Interruption, SecondFault, Shutdown};
-use crate::health::{NodeState, Pending, Snapshot, poll, require};
+use crate::health::{Pending, Snapshot, fetch_state, poll, require};
 use crate::recorder::timestamp;
 use crate::scratch::{Records, Scratch};
 
@@ -58,7 +58,7 @@ impl Injector<'_> {
         self.count(fault, detail);
         let stage = if is_unclean { "blocked" } else { "copying" };
         let _ = poll(SETUP_TIMEOUT, async || {
-            let state = NodeState::fetch(self.cluster, victim).await?;
+            let state = fetch_state(self.cluster, victim).await?;
             let reached = state.replica(&scratch.name, 0).and_then(|it| it.repair_stage()) == Some(stage);
             require(reached, format_args!("the repair has not begun"))
         })

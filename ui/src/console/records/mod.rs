@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use minikafka_client::OffsetSpec;
 use minikafka_command::QueryConnection;
+use minikafka_lab_engine::{Error, Hub};
 use minikafka_model::WallMs;
 use minikafka_watch::{LogPage, LogRange};
 use serde::Deserialize;
@@ -23,8 +24,6 @@ use page::Selection;
 use partition::PartitionScan;
 
 use super::{QUERY_TIMEOUT, connect, topics, within};
-use crate::error::Error;
-use crate::hub::Hub;
 
 const MAX_BYTES: u64 = 2 << 30;
 pub(crate) const MAX_TIME: Duration = Duration::from_secs(20);

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a node may take to respond to a poll.
+pub const POLL_TIMEOUT: Duration = Duration::from_millis(1500);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The parent of a node's process.
@@ -78,7 +79,7 @@ struct FaultRequest {
     for_ms: u64,
 }
 
-/// The UI server's access to one node.
+/// The lab's access to one node.
 pub struct Agent {
     http: Http,
     supervisor: Option<Arc<dyn Supervisor>>,
@@ -110,6 +111,11 @@ impl Agent {
             // A node that does not respond is stopped all the same.
             let _ = self.http.with_timeout(POLL_TIMEOUT).clear_faults(None).await;
         }
+    }
+
+    /// Rejects further actions and cancels a pending restart, which could take the ports of a later cluster.
+    pub(crate) fn abort(&self) {
+        *self.state.lock() = State { closed: true, ..State::default() };
     }
 
     fn process(&self) -> Option<Process> {

@@ -9,7 +9,7 @@ use minikafka_lab::{
 };
 use minikafka_watch::partition_key;
 use parking_lot::Mutex;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -27,9 +27,10 @@ const GRACE_MS: u64 = 30_000;
 const INITIAL_RECORDS: i64 = 8;
 const READ_BACK_ATTEMPTS: usize = 40;
 
-#[derive(Default, PartialEq, Serialize)]
+/// Whether a scenario runs, or how it ended.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Status {
+pub enum Status {
     Running,
     Passed,
     Failed,
@@ -37,16 +38,18 @@ enum Status {
     Cancelled,
 }
 
-#[derive(Default, Serialize)]
-struct Progress {
-    name: &'static str,
-    status: Status,
-    step: usize,
-    topic: Option<String>,
-    error: Option<String>,
-    notes: Vec<Text>,
+/// How far the latest scenario has come.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Progress {
+    pub name: String,
+    pub status: Status,
+    pub step: usize,
+    pub topic: Option<String>,
+    pub error: Option<String>,
+    pub notes: Vec<Text>,
     /// One entry per finished step. A step that waits for nothing has no settled state to show.
-    results: Vec<Option<StepResult>>,
+    #[serde(default)]
+    pub results: Vec<Option<StepResult>>,
     /// The latest write that the current step waited for.
     #[serde(skip)]
     write: Option<Write>,
@@ -97,7 +100,7 @@ impl Runner {
             return Err(Error::TooFewBrokers);
         }
         self.update(|it| {
-            *it = Progress { name: scenario.name, status: Status::Running, ..Progress::default() }
+            *it = Progress { name: scenario.name.to_owned(), status: Status::Running, ..Progress::default() }
         });
         let this = Arc::clone(self);
         let task = self.hub.spawn(async move {
@@ -112,6 +115,20 @@ impl Runner {
     pub(crate) fn cancel(&self) {
         if self.progress.lock().status == Status::Running {
             self.update(|it| (it.status, it.task) = (Status::Cancelled, None));
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        let progress = self.progress.lock();
+        Progress {
+            name: progress.name.clone(),
+            topic: progress.topic.clone(),
+            error: progress.error.clone(),
+            notes: progress.notes.clone(),
+            results: progress.results.clone(),
+            write: None,
+            task: None,
+            ..*progress
         }
     }
 

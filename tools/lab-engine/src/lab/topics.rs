@@ -11,7 +11,7 @@ use crate::hub::Hub;
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// Returns the first error among the results of an admin request.
-pub(crate) fn all_accepted<K, T>(results: Vec<(K, Result<T, BrokerError>)>) -> Result<(), Error> {
+pub fn all_accepted<K, T>(results: Vec<(K, Result<T, BrokerError>)>) -> Result<(), Error> {
     results.into_iter().try_for_each(|(_, result)| result.map(drop).map_err(Error::Rejected))
 }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_client::ElectionType;
-use minikafka_lab::view::{Severity, State};
+use minikafka_cluster::{ClusterHealth, PartitionHealth};
+use minikafka_lab::view::State;
 use minikafka_lab::{ActionKind, View};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
@@ -95,16 +96,21 @@ async fn restore_leaders(hub: &Hub) -> Result<(), Error> {
 
 /// Returns why the cluster is not healthy.
 fn problem(view: &View) -> Option<String> {
-    if let Some(node) = view.nodes.values().find(|it| it.state != State::Running || it.reason.is_some()) {
-        let reason = node.exit.as_ref().or(node.reason.as_ref());
-        return Some(format!("node {} is not ready ({})", node.id, reason.map_or("fenced", |it| it)));
-    }
-    if view.cluster.quorum.active.is_none() {
-        return Some("there is no active controller".to_owned());
-    }
-    let (key, row) = view.partitions.iter().find(|(_, it)| it.status != Severity::Healthy)?;
-    let (topic, partition) = (&row.state.topic, row.state.partition);
-    Some(format!("{key} is not fully in sync; see `minikafka explain {topic} -p {partition}`"))
+    let unready = view.nodes.values().find(|it| it.state != State::Running || it.reason.is_some());
+    let partitions = view.partitions.values().map(|row| PartitionHealth {
+        topic: &row.state.topic,
+        index: row.state.partition,
+        has_leader: row.state.leader.is_some_and(|id| view.responds(id)),
+        replicas: row.state.replicas.len(),
+        in_sync: row.state.isr.iter().filter(|id| !row.waiting_for.contains(id)).count(),
+    });
+    let health = ClusterHealth {
+        unready_node: unready
+            .map(|it| (it.id, it.exit.as_deref().or(it.reason.as_deref()).unwrap_or("fenced"))),
+        has_active_controller: view.cluster.quorum.active.is_some(),
+        partitions: partitions.collect(),
+    };
+    health.check().err().map(|problem| problem.to_string())
 }
 
 /// Polls the nodes until `problem` finds none.

@@ -34,7 +34,7 @@ const MAX_UPDATE_INTERVAL: Duration = Duration::from_millis(1500);
 /// How long polling continues after it was last needed, so that a reload leaves no gap.
 const LINGER_MS: u64 = 3000;
 /// How long a page waits for slow nodes before it shows what the others have reported.
-pub(crate) const FIRST_VIEW_WAIT: Duration = Duration::from_millis(400);
+pub const FIRST_VIEW_WAIT: Duration = Duration::from_millis(400);
 /// The number of partitions that are watched even if no viewer names any.
 const MIN_WATCHED: usize = 4;
 /// A viewer that is more updates behind receives a new snapshot.
@@ -65,27 +65,28 @@ struct ClusterRow<'a> {
 
 /// What the server lets a browser do.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct Access {
+pub struct Access {
     /// Whether changes are accepted, with the key.
-    pub(crate) lab: bool,
+    pub lab: bool,
     /// Whether viewing needs the key.
-    pub(crate) secure: bool,
-    pub(crate) records_need_key: bool,
+    pub secure: bool,
+    pub records_need_key: bool,
 }
 
+/// What is known about the cluster, and who is watching it.
 #[derive(Default)]
-pub(crate) struct State {
+pub struct State {
     pub(crate) links: BTreeMap<i32, Link>,
-    pub(crate) observed: Observed,
-    pub(crate) view: View,
-    pub(crate) recording: Recording,
-    pub(crate) lags: Lags,
+    pub observed: Observed,
+    pub view: View,
+    pub recording: Recording,
+    pub lags: Lags,
     /// Whether a node has sent an overview since `lags` was updated.
     pub(crate) lag_is_outdated: bool,
     /// Nodes send an overview at once if their last one is older than this.
     pub(crate) overview_wanted_at: u64,
     /// The partitions that each viewer watches. An entry expires when its stream is dropped.
-    pub(crate) viewers: Vec<Weak<Vec<PartitionQuery>>>,
+    pub viewers: Vec<Weak<Vec<PartitionQuery>>>,
     pub(crate) last_event: u64,
     pub(crate) last_action: Option<ActionRecord>,
     /// The settings of the producer while it runs.
@@ -95,7 +96,7 @@ pub(crate) struct State {
     /// The trace whose steps the brokers are asked for.
     pub(crate) trace: Option<TraceId>,
     /// A saved recording that the page opens.
-    pub(crate) replay: Option<Arc<str>>,
+    pub replay: Option<Arc<str>>,
     needed_at: u64,
     published_at: u64,
 }
@@ -118,7 +119,7 @@ impl State {
     }
 
     /// The address of a broker's inter-broker listener, if the broker responds.
-    pub(crate) fn address(&self, broker: i32) -> Option<&str> {
+    pub fn address(&self, broker: i32) -> Option<&str> {
         self.observed.nodes.get(&broker).filter(|_| self.view.responds(broker))?.broker()?.address.as_deref()
     }
 
@@ -142,14 +143,15 @@ impl State {
     }
 }
 
-pub(crate) struct Hub {
+/// Holds the [`State`], decides when nodes are polled, and publishes the changes.
+pub struct Hub {
     state: Mutex<State>,
-    pub(crate) updates: broadcast::Sender<Arc<str>>,
+    pub updates: broadcast::Sender<Arc<str>>,
     /// Makes all pollers poll at once.
     pub(crate) poll_now: Notify,
     /// For each node, the time up to which another poll would tell nothing new.
     pub(crate) polled: watch::Sender<BTreeMap<i32, u64>>,
-    pub(crate) shutdown: CancellationToken,
+    pub shutdown: CancellationToken,
     polling: watch::Sender<bool>,
     access: Access,
     launcher: Launcher,
@@ -178,19 +180,19 @@ impl Hub {
         hub
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
     /// Unix time in milliseconds, which follows the wall clock after a suspend but never goes back.
-    pub(crate) fn now(&self) -> u64 {
+    pub fn now(&self) -> u64 {
         let (wall, elapsed) = (self.clock.wall().0.unsigned_abs(), self.clock.mono().0 / 1000);
         let origin = wall.saturating_sub(elapsed);
         self.origin.fetch_max(origin, Ordering::Relaxed).max(origin) + elapsed
     }
 
     /// Runs a task until it completes or the server shuts down.
-    pub(crate) fn spawn<T: Send + 'static>(
+    pub fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> tokio::task::JoinHandle<Option<T>> {
@@ -212,19 +214,19 @@ impl Hub {
     }
 
     /// Polls all nodes, waits at most `limit` for their responses, and publishes the result.
-    pub(crate) async fn refresh(&self, limit: Duration) {
+    pub async fn refresh(&self, limit: Duration) {
         self.demand();
         self.synchronize(limit).await;
     }
 
     /// Like [`Hub::refresh`], and with the current offsets of all partitions and groups.
-    pub(crate) async fn refresh_offsets(&self, limit: Duration) {
+    pub async fn refresh_offsets(&self, limit: Duration) {
         self.lock().overview_wanted_at = self.now();
         self.refresh(limit).await;
     }
 
     /// Keeps polling, and waits for the nodes only if the view is outdated because polling had stopped.
-    pub(crate) async fn ensure_view(&self) {
+    pub async fn ensure_view(&self) {
         if self.is_polling()
             && self.now() < self.lock().published_at + 2 * MAX_UPDATE_INTERVAL.as_millis() as u64
         {
@@ -297,24 +299,24 @@ impl Hub {
     }
 
     /// Configures a Kafka client for the brokers that are running now.
-    pub(crate) fn client(&self) -> Result<ClientBuilder, Error> {
+    pub fn client(&self) -> Result<ClientBuilder, Error> {
         let builder = self.client.clone().bootstrap(self.running_brokers()?).client_id("minikafka-ui");
         Ok(builder.set("allow.auto.create.topics", "false")?.set("default.api.timeout.ms", "10000")?)
     }
 
     /// The addresses of the brokers that are running now, separated by commas.
-    pub(crate) fn running_brokers(&self) -> Result<String, Error> {
+    pub fn running_brokers(&self) -> Result<String, Error> {
         let state = self.lock();
         let running = state.view.brokers().filter(|node| node.state == NodeState::Running);
         let addresses: Vec<_> = running.filter_map(|node| state.address(node.id)).collect();
         if addresses.is_empty() { Err(Error::NoBroker) } else { Ok(addresses.join(",")) }
     }
 
-    pub(crate) fn connector(&self) -> Result<Connector, Error> {
+    pub fn connector(&self) -> Result<Connector, Error> {
         Ok(self.client.connector()?)
     }
 
-    pub(crate) fn admin(&self) -> Result<Admin, Error> {
+    pub fn admin(&self) -> Result<Admin, Error> {
         Ok(self.client()?.client_id(LAB_CLIENT_ID).set("request.timeout.ms", "5000")?.build()?.admin())
     }
 }

@@ -7,14 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
 use minikafka_client::{Admin, Client, ClientBuilder, NewTopic, TransactionFilter};
-use minikafka_cluster::{Cluster, Environment, FAST_TIMERS, HOST, PortRange, Shape, Spec, TokenEndpoint};
+use minikafka_cluster::{Cluster, FAST_TIMERS, Launch, LaunchedCluster, Security, Shape, TokenEndpoint};
 use minikafka_explain::ClientList;
+use minikafka_lab_engine::Lab;
 use minikafka_model::group::OFFSETS_TOPIC;
-use minikafka_node::net;
 use minikafka_request_rules::LAB_CLIENT_ID;
-use minikafka_ui::{Lab, Launcher, Server};
 
 use crate::application::OAuth;
 use crate::error::Error;
@@ -28,7 +26,6 @@ pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// How much of its quota a client may use at once, with `quota.window.num=2`.
 pub(crate) const QUOTA_BURST: Duration = Duration::from_secs(1);
 const SHAPE: Shape = Shape { brokers: 3, controllers: 1, combined: false };
-const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Only the scenario that is about it lets a token expire.
 const SHORT_TOKEN_LIFETIME: Duration = Duration::from_secs(10);
 const LONG_TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 3600);
@@ -45,62 +42,30 @@ const SETTINGS: &[(&str, &str)] = &[
     ("transaction.state.log.replication.factor", "2"),
 ];
 
-pub(crate) struct TestCluster {
+pub(crate) struct ScenarioCluster {
     pub(crate) lab: Arc<Lab>,
     pub(crate) client: Client,
     pub(crate) admin: Admin,
-    server: Server,
-    cluster: Arc<Cluster>,
-    _ports: PortRange,
+    cluster: LaunchedCluster,
 }
 
-impl TestCluster {
+impl ScenarioCluster {
     pub(crate) async fn start(
         options: &Options,
         scenario: Option<Scenario>,
         directory: &Path,
     ) -> Result<Self, Error> {
-        let ports = PortRange::reserve(SHAPE)?;
-        let settings =
-            FAST_TIMERS.iter().chain(SETTINGS).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let spec = Spec {
-            program: options.program.clone(),
-            shape: SHAPE,
-            base_port: ports.base(),
-            data_dir: directory.join("cluster"),
-            fresh: true,
-            settings: settings.collect(),
-            environment: Environment::Isolated,
+        let mut launch = Launch::new(options.program.clone(), SHAPE, directory.join("cluster"));
+        launch.security = match scenario {
+            _ if !options.oauth => Security::AsRecorded,
+            Some(Scenario::TokenExpired) => Security::OAuth { token_lifetime: SHORT_TOKEN_LIFETIME },
+            _ => Security::OAuth { token_lifetime: LONG_TOKEN_LIFETIME },
         };
-        let cluster = Arc::new(match scenario {
-            _ if !options.oauth => Cluster::create(spec, drop)?,
-            Some(Scenario::TokenExpired) => Cluster::create_with_oauth(spec, SHORT_TOKEN_LIFETIME, drop)?,
-            _ => Cluster::create_with_oauth(spec, LONG_TOKEN_LIFETIME, drop)?,
-        });
+        let cluster = launch.set(FAST_TIMERS).set(SETTINGS).create(drop)?;
+        cluster.start_all().await?;
         let client = builder(&cluster)?.build()?;
-        let ui = minikafka_ui::Options {
-            lab: false,
-            secure: options.oauth,
-            client: as_admin(&cluster)?,
-            launcher: Launcher::Up,
-            allowed_hosts: Vec::new(),
-            assets: None,
-        };
-        let server = Server::start(net::bind(&format!("{HOST}:0"))?.listen()?, ui);
-        let this = Self {
-            lab: Arc::clone(server.lab()),
-            admin: client.admin(),
-            client,
-            server,
-            cluster,
-            _ports: ports,
-        };
-        let cluster = &this.cluster;
-        cluster.token_endpoint().map(TokenEndpoint::start).transpose()?;
-        cluster.nodes().iter().try_for_each(|node| cluster.start(node, &[]))?;
-        try_join_all(cluster.nodes().iter().map(|node| cluster.wait_until_ready(node, START_TIMEOUT)))
-            .await?;
-        this.server.add_cluster(cluster);
+        let lab = Lab::of_cluster(&cluster, as_admin(&cluster)?);
+        let this = Self { lab, admin: client.admin(), client, cluster };
         for (name, result) in this.admin.create_topics(&topics(options), false).await? {
             result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
         }
@@ -164,11 +129,9 @@ impl TestCluster {
     }
 }
 
-impl Drop for TestCluster {
+impl Drop for ScenarioCluster {
     fn drop(&mut self) {
-        self.server.abort();
-        self.token_endpoint().into_iter().for_each(TokenEndpoint::stop);
-        self.cluster.kill_all();
+        self.lab.abort();
     }
 }
 

@@ -19,16 +19,16 @@ const MAX_SAMPLED_GROUPS: usize = 5000;
 const UNKNOWN: &str = "Unknown";
 
 #[derive(Clone, PartialEq, Serialize)]
-pub(crate) struct GroupLag {
-    pub(crate) group: String,
-    pub(crate) state: String,
-    pub(crate) members: usize,
-    pub(crate) lag: Option<i64>,
+pub struct GroupLag {
+    pub group: String,
+    pub state: String,
+    pub members: usize,
+    pub lag: Option<i64>,
     /// Whether `lag` lacks partitions that no leader has reported.
     partial: bool,
-    pub(crate) topics: Vec<String>,
+    pub topics: Vec<String>,
     #[serde(skip)]
-    pub(crate) coordinator: i32,
+    pub coordinator: i32,
     /// The sum of the committed offsets.
     #[serde(skip)]
     committed: i64,
@@ -50,23 +50,23 @@ struct Recorded {
 }
 
 #[derive(Clone, Copy, Serialize)]
-pub(crate) struct Sample {
+pub struct Sample {
     time_ms: u64,
-    pub(crate) lag: i64,
+    pub lag: i64,
     committed: i64,
 }
 
 #[derive(Default)]
-pub(crate) struct Lags {
-    pub(crate) groups: BTreeMap<String, GroupLag>,
-    pub(crate) history: HashMap<String, VecDeque<Sample>>,
+pub struct Lags {
+    pub groups: BTreeMap<String, GroupLag>,
+    pub history: HashMap<String, VecDeque<Sample>>,
     /// The number of committed offsets.
     pub(crate) offsets: usize,
     recorded: BTreeMap<String, Recorded>,
 }
 
 /// What the leader last reported about a partition.
-pub(crate) fn led<'a>(observed: &'a Observed, view: &View, key: &str) -> Option<&'a Led> {
+pub fn led<'a>(observed: &'a Observed, view: &View, key: &str) -> Option<&'a Led> {
     observed.nodes.get(&view.partitions.get(key)?.state.leader?)?.led.get(key)
 }
 

@@ -1,4 +1,4 @@
-//! Why a request to the UI server failed.
+//! Why an operation of the lab failed, and how the UI server reports that.
 
 use axum::Json;
 use axum::http::StatusCode;

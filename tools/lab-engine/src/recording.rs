@@ -45,7 +45,7 @@ impl Segment {
 }
 
 #[derive(Default)]
-pub(crate) struct Recording {
+pub struct Recording {
     tables: Tables,
     changed: Tables,
     history: VecDeque<Segment>,
@@ -80,7 +80,7 @@ impl Recording {
         }
     }
 
-    pub(crate) fn snapshot(&self, time_ms: u64) -> Arc<str> {
+    pub fn snapshot(&self, time_ms: u64) -> Arc<str> {
         Record::Snapshot { version: VERSION, time_ms, tables: &self.tables }.encode()
     }
 
@@ -116,7 +116,7 @@ impl Recording {
         }
     }
 
-    pub(crate) fn history(&self) -> Vec<Arc<str>> {
+    pub fn history(&self) -> Vec<Arc<str>> {
         self.history.iter().flat_map(|segment| segment.records.iter().cloned()).collect()
     }
 }

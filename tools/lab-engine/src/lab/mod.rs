@@ -1,4 +1,4 @@
-//! The parts of the server that change the cluster.
+//! The parts of the engine that change the cluster.
 
 mod actions;
 mod fetchers;
@@ -13,37 +13,151 @@ mod topics;
 
 use std::sync::Arc;
 
-use minikafka_lab::{Action, ActionRecord, GroupAction, GroupOutcome, RollingRestart, RuleStatus, View};
+use futures::future::join_all;
+use minikafka_client::ClientBuilder;
+use minikafka_cluster::Cluster;
+use minikafka_lab::view::Role;
+use minikafka_lab::{
+    Action, ActionRecord, GroupAction, GroupOutcome, Prediction, ProducerConfig, RollingRestart, RuleStatus,
+    Scenario, View,
+};
+use minikafka_node::net::Listener;
 use minikafka_request_rules::{LoggedRequest, RecordIds, Rule};
 
-use crate::agent::POLL_TIMEOUT;
+use crate::agent::{Agent, Child, POLL_TIMEOUT};
+use crate::collector::add_node;
 use crate::error::Error;
-use crate::hub::Hub;
+use crate::hub::{Access, Hub, Launcher};
+use crate::link::Link;
 use actions::Actions;
 use producer::LabProducer;
 use recovery::Recovery;
 use rules::Rules;
 use scenarios::Runner;
-pub(crate) use topics::all_accepted;
+pub use scenarios::{Progress, Status};
+pub use topics::all_accepted;
 
-/// Breaks and heals a cluster. The HTTP routes and `minikafka check` use it.
+/// Breaks and heals a cluster. Its tasks run until [`Lab::stop`] or [`Lab::abort`].
 pub struct Lab {
-    pub(crate) hub: Arc<Hub>,
-    pub(crate) actions: Arc<Actions>,
-    pub(crate) producer: Arc<LabProducer>,
-    pub(crate) scenarios: Arc<Runner>,
+    hub: Arc<Hub>,
+    actions: Arc<Actions>,
+    producer: Arc<LabProducer>,
+    scenarios: Arc<Runner>,
     rules: Arc<Rules>,
     recovery: Recovery,
 }
 
 impl Lab {
-    pub(crate) fn new(hub: Arc<Hub>) -> Arc<Self> {
+    /// Starts a lab without nodes. `client` has the security settings of its Kafka clients. The other
+    /// arguments only describe the cluster in the recording.
+    pub fn new(access: Access, launcher: Launcher, client: ClientBuilder) -> Arc<Self> {
+        let hub = Hub::new(access, launcher, client);
         let (actions, producer) = (Actions::new(Arc::clone(&hub)), LabProducer::new(Arc::clone(&hub)));
         let rules = Rules::new(Arc::clone(&hub));
         let scenarios =
             Runner::new(Arc::clone(&hub), Arc::clone(&actions), Arc::clone(&producer), Arc::clone(&rules));
         let recovery = Recovery::new(Arc::clone(&hub), Arc::clone(&actions));
         Arc::new(Self { hub, actions, producer, scenarios, rules, recovery })
+    }
+
+    /// Starts a lab for a local cluster that has no web UI. See [`Lab::add_cluster`].
+    pub fn of_cluster(cluster: &Arc<Cluster>, client: ClientBuilder) -> Arc<Self> {
+        let secure = cluster.has_http_token();
+        let lab = Self::new(Access { lab: false, secure, records_need_key: secure }, Launcher::Up, client);
+        lab.add_cluster(cluster);
+        lab
+    }
+
+    /// What the nodes have reported.
+    pub fn hub(&self) -> &Arc<Hub> {
+        &self.hub
+    }
+
+    /// Adds all nodes of a local cluster. The lab must run in a single-threaded runtime on the main thread,
+    /// because it calls [`Cluster::start`].
+    pub fn add_cluster(&self, cluster: &Arc<Cluster>) {
+        for node in cluster.nodes() {
+            let role = match node.role {
+                minikafka_cluster::Role::Broker => Role::Broker,
+                minikafka_cluster::Role::Controller => Role::Controller,
+                minikafka_cluster::Role::Node => Role::Combined,
+            };
+            let child = Arc::new(Child { cluster: Arc::clone(cluster), node: node.clone() });
+            self.add_node(node.id, role, Agent::new(cluster.http(node), Some(child)));
+        }
+    }
+
+    /// Adds a node whose agent runs in this process.
+    pub fn add_node(&self, id: i32, role: Role, agent: Arc<Agent>) {
+        add_node(&self.hub, id, role, Link::Local(agent));
+    }
+
+    /// Adds the nodes whose agents connect to `listener`.
+    pub fn accept_agents(&self, listener: Listener) {
+        let hub = Arc::clone(&self.hub);
+        self.hub.spawn(async move {
+            loop {
+                let ((stream, _), shared) = (listener.accept().await, Arc::clone(&hub));
+                hub.spawn(Link::accept(stream, move |it| add_node(&shared, it.id, it.role, Link::remote())));
+            }
+        });
+    }
+
+    /// Stops all tasks at once, for a cluster that is about to be killed.
+    pub fn abort(&self) {
+        self.hub.shutdown.cancel();
+        self.local_agents().iter().for_each(|agent| agent.abort());
+    }
+
+    /// Stops all tasks, and ends the pauses and faults of local nodes so that they can shut down.
+    pub async fn stop(&self) {
+        self.clear_rules(None).await.ok();
+        self.hub.shutdown.cancel();
+        join_all(self.local_agents().iter().map(|agent| agent.close())).await;
+    }
+
+    fn local_agents(&self) -> Vec<Arc<Agent>> {
+        let local = |link: &Link| match link {
+            Link::Local(agent) => Some(Arc::clone(agent)),
+            Link::Remote(_) => None,
+        };
+        self.hub.lock().links.values().filter_map(local).collect()
+    }
+
+    /// Starts the lab's own producer.
+    pub async fn start_producer(&self, config: ProducerConfig) -> Result<(), Error> {
+        self.producer.start(config).await
+    }
+
+    /// Stops the producer, and cancels the scenario that depends on it.
+    pub fn stop_producer(&self) {
+        self.scenarios.cancel();
+        self.producer.stop();
+    }
+
+    /// The guided scenarios, worded for this cluster's layout.
+    pub fn list_scenarios(&self) -> Vec<Scenario> {
+        self.scenarios.list()
+    }
+
+    /// Starts a guided scenario in place of the one that runs.
+    pub fn start_scenario(&self, name: &str) -> Result<(), Error> {
+        self.scenarios.start(name)
+    }
+
+    /// How far the latest scenario has come.
+    pub fn scenario_progress(&self) -> Progress {
+        self.scenarios.progress()
+    }
+
+    /// Cancels the scenario, without healing the cluster.
+    pub fn cancel_scenario(&self) {
+        self.scenarios.cancel();
+    }
+
+    /// Predicts the effects of an action without performing it.
+    pub async fn predict(&self, action: &Action) -> Result<Vec<Prediction>, Error> {
+        self.actions.predict(action).await
     }
 
     /// Performs a user's action. Healing all nodes also ends the request rules and cancels the scenario, which
