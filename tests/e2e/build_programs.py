@@ -7,6 +7,7 @@ TESTS = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / it) for it in ("compatibility", "oracle/sequences", "oracle/probe")]
 
 import check_apps
+import check_frameworks
 import kafka_cluster
 import kafka_tools
 import previous_release
@@ -23,14 +24,18 @@ def main():
         programs.java_classpath()
         schedule_runner.java_classpath()
         check_apps.build("java")
+        check_frameworks.build_spring()
     if has("go"):
         programs.go("kafka-go", "read")
         programs.go("franz-go", "share")
         programs.go("franz-go", "login")
         check_apps.build("go")
+        check_frameworks.build_kafka_go()
     if has("npm"):
         programs.kafkajs()
         check_apps.build("node")
+        check_frameworks.build_nestjs()
+    check_frameworks.build_python()
     previous_release.build()
 
 

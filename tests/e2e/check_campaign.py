@@ -13,14 +13,18 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "compatibility"))
-from check_apps import CORRECT, MISTAKES, TOKEN_APPS, command, judge
+import check_apps
+import check_frameworks
+
+# For each application, the module that starts and judges it.
+RUNNERS = {app: module for module in (check_apps, check_frameworks) for app in module.APPS}
 
 
 def attempt(app):
     """Returns the seconds that a right verdict took. The evidence of a wrong one is kept."""
     directory = tempfile.mkdtemp(prefix="minikafka-campaign-")
     try:
-        report = judge(directory, app, app.scenario)
+        report = RUNNERS[app].judge(directory, app, app.scenario)
     except AssertionError as error:
         print(f"WRONG: {app}, evidence in {directory}\n{error}", flush=True)
         return None
@@ -37,12 +41,11 @@ def main():
     parser.add_argument("--parallel", type=int, default=1, help="checks at once")
     parser.add_argument("names", nargs="*")
     args = parser.parse_args()
-    apps = MISTAKES + CORRECT + TOKEN_APPS
-    apps = [app for app in apps if not args.names or any(it in app.source for it in args.names)]
-    counts = {app: args.mistakes if app.mistake else args.correct for app in apps}
+    apps = [app for app in RUNNERS if not args.names or any(it in str(app) for it in args.names)]
+    counts = {app: args.mistakes if app.scenario else args.correct for app in apps}
     runs = [app for turn in range(max(counts.values())) for app in apps if turn < counts[app]]
     for app in set(runs):
-        command(app)
+        RUNNERS[app].command(app)
     results = collections.defaultdict(list)
     with concurrent.futures.ThreadPoolExecutor(args.parallel) as pool:
         for number, (app, seconds) in enumerate(zip(runs, pool.map(attempt, runs), strict=True), 1):
@@ -54,7 +57,7 @@ def main():
     for app, times in results.items():
         right = [it for it in times if it is not None]
         spread = f"{statistics.median(right):.0f} s ({min(right):.0f}-{max(right):.0f})" if right else ""
-        print(f"{app.source:48} {len(right)} of {len(times)} right  {spread}")
+        print(f"{app!s:72} {len(right)} of {len(times)} right  {spread}")
     return int(any(None in times for times in results.values()))
 
 

@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 # For each step, its optional tools and what is skipped without them.
 OPTIONAL = {
@@ -30,6 +31,7 @@ OPTIONAL = {
         "javac": "tests with Java applications",
         "mvn": "tests with the Java client and Apache Kafka",
         "go": "tests with Go clients",
+        "postgres": "checks of a sink into PostgreSQL",
         "npm": "tests with Node.js clients, and accessibility checks",
         "chromium": "browser tests",
     },
@@ -49,9 +51,17 @@ PROBES = {
 def has(tool):
     if tool == "IPv6":
         return has_ipv6()
+    if tool == "postgres":
+        return postgres_directory() is not None
     if tool in PROBES:
         return subprocess.run(PROBES[tool], shell=True, capture_output=True, check=False).returncode == 0
     return shutil.which(tool) is not None
+
+
+def postgres_directory():
+    """Returns the directory of PostgreSQL's programs, which Debian keeps off the path."""
+    server = shutil.which("postgres") or max(Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None)
+    return Path(server).resolve().parent if server else None
 
 
 def has_ipv6():

@@ -7,7 +7,7 @@ const kafka = new Kafka({ brokers: (process.env.KAFKA_BOOTSTRAP_SERVERS ?? "").s
 const [consumer, producer] = [kafka.consumer({ groupId: "billing" }), kafka.producer()];
 consumer.on(consumer.events.CRASH, () => process.exit(1));
 await Promise.all([consumer.connect(), producer.connect()]);
-await consumer.subscribe({ topics: ["in"] });
+await consumer.subscribe({ topics: ["in"], fromBeginning: true });
 await consumer.run({
   eachMessage: async ({ message: { key, value } }) => {
     await producer.send({ topic: "out", messages: [{ key, value }] });
