@@ -6,7 +6,7 @@
 //! bytes per record, and a report keeps only a few examples of each anomaly.
 //! A [`GroupHistory`] does the same for the assignments and commits of a consumer group, a [`ShareHistory`]
 //! for the deliveries of a share group, a [`TransactionHistory`] for transactions, and a [`PipelineHistory`]
-//! for the output of an application.
+//! for the output of an application, which is compared with a [`Reference`] from runs without faults.
 //!
 //! ```
 //! use minikafka_history::{Anomaly, History, RecordId, Report};
@@ -26,7 +26,9 @@
 mod group;
 mod history;
 mod observations;
+mod outputs;
 mod pipeline;
+mod reference;
 mod report;
 mod share;
 #[cfg(test)]
@@ -36,7 +38,9 @@ mod transaction;
 pub use group::{GroupHistory, GroupOffsets};
 pub use history::History;
 pub use observations::RecordId;
-pub use pipeline::{Expectation, PipelineHistory, PipelineReport};
+pub use outputs::Outputs;
+pub use pipeline::{Comparison, Expectation, PipelineHistory, PipelineReport};
+pub use reference::{Disagreement, Reference};
 pub use report::{Anomaly, Findings, Report};
 pub use share::ShareHistory;
 pub use transaction::{

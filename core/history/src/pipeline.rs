@@ -4,31 +4,45 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use minikafka_model::Offset;
+use serde::{Deserialize, Serialize};
 
 use crate::group::GroupOffsets;
+use crate::outputs::Outputs;
 
 /// Further copies of a record are counted, but their positions are not kept.
 const MAX_ORDERED_COPIES: u32 = 64;
 
+/// The records of one key in one destination, by partition and in the order of the output.
+type KeyOrder = BTreeMap<i32, Vec<u32>>;
+
 /// The input records, numbered from 0, and where they appeared in the output.
-#[derive(Debug, Default, Clone)]
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub struct PipelineHistory {
     inputs: Vec<Input>,
-    /// The records of each key in the order of the output, by key, destination and partition.
-    outputs: BTreeMap<(u32, String), BTreeMap<i32, Vec<u32>>>,
+    /// By destination and key.
+    orders: BTreeMap<String, BTreeMap<u32, KeyOrder>>,
 }
 
-#[derive(Debug, Default, Clone)]
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+#[serde(default)]
 struct Input {
     key: u32,
     position: Option<(i32, Offset)>,
     aborted: bool,
-    copies: u32,
-    dead_letters: u32,
-    destinations: BTreeSet<String>,
+    outputs: Outputs,
 }
 
-/// What a [`PipelineHistory`] is checked against.
+/// The part of a [`PipelineHistory`] to compare with the expected outputs.
+#[derive(Debug, Clone)]
+pub struct Comparison<'a> {
+    pub records: Range<u32>,
+    /// The application's committed offsets.
+    pub committed: &'a GroupOffsets,
+    /// Whether a key that is spread over the partitions of one output counts as reordered.
+    pub keys_stay_together: bool,
+}
+
+/// The same outputs for every record, for [`PipelineHistory::check`].
 #[derive(Debug, Clone)]
 pub struct Expectation<'a> {
     /// The records that must be in the output. Others may be.
@@ -46,7 +60,7 @@ pub struct Expectation<'a> {
 /// The numbers of the records with each problem, in ascending order.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct PipelineReport {
-    /// Its offset is committed, and it is not [delivered](PipelineHistory::is_delivered).
+    /// Its offset is committed, and some of its output is missing.
     pub lost: Vec<u32>,
     /// Its offset is not committed, so the application may still process it.
     pub uncommitted: Vec<u32>,
@@ -56,6 +70,8 @@ pub struct PipelineReport {
     pub reordered: Vec<u32>,
     /// It belongs to an aborted transaction, and is in the output.
     pub aborted: Vec<u32>,
+    /// Its offset is committed, and nothing tells which outputs it should have.
+    pub unknown: Vec<u32>,
 }
 
 impl PipelineHistory {
@@ -85,93 +101,130 @@ impl PipelineHistory {
         self.inputs.get(number as usize)?.position
     }
 
+    /// What has become of a record.
+    pub fn outputs(&self, number: u32) -> Option<&Outputs> {
+        self.inputs.get(number as usize).map(|input| &input.outputs)
+    }
+
+    /// The acknowledged ones among these records, apart from aborted ones.
+    pub fn acknowledged_in(&self, numbers: Range<u32>) -> impl Iterator<Item = (u32, &Outputs)> {
+        let inputs = numbers.map_while(|number| Some((number, self.inputs.get(number as usize)?)));
+        inputs.filter(|(_, it)| it.position.is_some() && !it.aborted).map(|(number, it)| (number, &it.outputs))
+    }
+
+    /// Whether a record is below these offsets.
+    pub fn is_committed(&self, number: u32, committed: &GroupOffsets) -> bool {
+        self.position(number).is_some_and(|(partition, offset)| committed.get(&partition) > Some(&offset))
+    }
+
+    /// The lowest partition of a destination that has records of a key.
+    pub fn partition_of(&self, key: u32, destination: &str) -> Option<i32> {
+        self.orders.get(destination)?.get(&key)?.keys().next().copied()
+    }
+
     /// How often a record is in the output, apart from dead letters.
     pub fn copies(&self, number: u32) -> u32 {
-        self.inputs.get(number as usize).map_or(0, |input| input.copies)
+        self.inputs.get(number as usize).map_or(0, |input| input.outputs.copies())
     }
 
     /// Whether a record is in the output or in a dead-letter topic.
     pub fn is_output(&self, number: u32) -> bool {
-        self.inputs.get(number as usize).is_some_and(|input| input.copies > 0 || input.dead_letters > 0)
+        self.inputs.get(number as usize).is_some_and(|input| input.outputs.total() > 0)
     }
 
     /// The destinations that have all of these records.
     pub fn common_destinations(&self, numbers: Range<u32>) -> BTreeSet<String> {
-        let each = numbers.filter_map(|number| Some(self.inputs.get(number as usize)?.destinations.clone()));
+        let each = numbers.filter_map(|number| Some(self.inputs.get(number as usize)?.outputs.destinations.keys().cloned().collect::<BTreeSet<_>>()));
         each.reduce(|common, next| &common & &next).unwrap_or_default()
     }
 
     /// Whether a destination has a record.
     pub fn is_in(&self, number: u32, destination: &str) -> bool {
-        self.inputs.get(number as usize).is_some_and(|input| input.destinations.contains(destination))
+        self.inputs.get(number as usize).is_some_and(|input| input.outputs.destinations.contains_key(destination))
     }
 
     /// Whether a record is in all `usual` destinations, or the application has sent it elsewhere instead.
     pub fn is_delivered(&self, number: u32, usual: &BTreeSet<String>) -> bool {
-        self.inputs.get(number as usize).is_some_and(|input| {
-            let is_incomplete = input.destinations.is_subset(usual) && input.destinations.len() < usual.len();
-            input.dead_letters > 0 || (input.copies > 0 && !is_incomplete)
-        })
+        let mut expected = Outputs::default();
+        usual.iter().for_each(|destination| expected.add(destination, 0));
+        self.outputs(number).is_some_and(|it| it.total() > 0 && it.fulfil(&expected))
+    }
+
+    /// Like [`PipelineHistory::output_of`], for outputs that are all alike.
+    pub fn output(&mut self, number: u32, destination: &str, partition: i32) {
+        self.output_of(number, destination, partition, 0);
     }
 
     /// Records the next output of one partition of a destination. A number that was never sent is ignored.
-    pub fn output(&mut self, number: u32, destination: &str, partition: i32) {
+    pub fn output_of(&mut self, number: u32, destination: &str, partition: i32, checksum: u32) {
         let Some(input) = self.inputs.get_mut(number as usize) else { return };
-        input.copies = input.copies.saturating_add(1);
-        input.destinations.insert(destination.to_owned());
-        if input.copies <= MAX_ORDERED_COPIES && !input.aborted {
-            self.outputs
-                .entry((input.key, destination.to_owned()))
-                .or_default()
-                .entry(partition)
-                .or_default()
-                .push(number);
+        input.outputs.add(destination, checksum);
+        if input.outputs.copies() <= MAX_ORDERED_COPIES && !input.aborted {
+            let order = self.orders.entry(destination.to_owned()).or_default().entry(input.key).or_default();
+            order.entry(partition).or_default().push(number);
         }
+    }
+
+    /// Forgets the outputs in a destination that is about to be read again.
+    pub fn clear(&mut self, destination: &str) {
+        self.orders.remove(destination);
+        self.inputs.iter_mut().for_each(|input| drop(input.outputs.destinations.remove(destination)));
     }
 
     /// Records that the application gave up on a record, and said so.
     pub fn dead_letter(&mut self, number: u32) {
-        if let Some(input) = self.inputs.get_mut(number as usize) {
-            input.dead_letters = input.dead_letters.saturating_add(1);
+        if let Some(Input { outputs, .. }) = self.inputs.get_mut(number as usize) {
+            outputs.dead_letters = outputs.dead_letters.saturating_add(1);
         }
     }
 
-    /// Finds the problems. The output must be complete up to the committed offsets.
+    /// Like [`PipelineHistory::compare`], but one copy in each destination counts as delivery.
     pub fn check(&self, expected: &Expectation<'_>) -> PipelineReport {
-        let mut report = PipelineReport::default();
-        for (number, input) in (0..).zip(&self.inputs) {
-            if input.aborted {
-                report.aborted.extend(self.is_output(number).then_some(number));
-                continue;
-            }
-            if input.copies.saturating_add(input.dead_letters) > expected.copies {
+        let Expectation { records, committed, copies, destinations, keys_stay_together } = expected.clone();
+        let mut report = self.compare(&Comparison { records, committed, keys_stay_together }, |_| None);
+        report.lost = report.unknown.drain(..).filter(|it| !self.is_delivered(*it, destinations)).collect();
+        let duplicated = (0..).zip(&self.inputs).filter(|(_, it)| !it.aborted && it.outputs.total() > copies);
+        PipelineReport { duplicated: duplicated.map(|(number, _)| number).collect(), ..report }
+    }
+
+    /// Finds the problems. The output must be complete up to the committed offsets.
+    pub fn compare<'a>(&self, scope: &Comparison<'_>, expected: impl Fn(u32) -> Option<&'a Outputs>) -> PipelineReport {
+        let aborted = (0..).zip(&self.inputs).filter(|(_, it)| it.aborted && it.outputs.total() > 0);
+        let mut report = PipelineReport {
+            aborted: aborted.map(|(number, _)| number).collect(),
+            reordered: self.reordered(scope).into_iter().collect(),
+            ..PipelineReport::default()
+        };
+        for (number, outputs) in self.acknowledged_in(scope.records.clone()) {
+            let expected = expected(number);
+            if expected.is_some_and(|it| outputs.total() > it.total().max(1)) {
                 report.duplicated.push(number);
             }
-            let Some((partition, offset)) = input.position.filter(|_| expected.records.contains(&number))
-            else {
-                continue;
-            };
-            if expected.committed.get(&partition).is_none_or(|committed| *committed <= offset) {
-                report.uncommitted.push(number);
-            } else if !self.is_delivered(number, expected.destinations) {
-                report.lost.push(number);
+            match expected {
+                _ if !self.is_committed(number, scope.committed) => report.uncommitted.push(number),
+                None => report.unknown.push(number),
+                Some(expected) if !outputs.fulfil(expected) => report.lost.push(number),
+                Some(_) => {}
             }
         }
+        report
+    }
+
+    fn reordered(&self, scope: &Comparison<'_>) -> BTreeSet<u32> {
+        // The application may have been stopped between a later record's first attempt and its replay.
+        let is_ordered = |number: &u32| *number < scope.records.end && self.position(*number).is_some();
         let mut reordered = BTreeSet::new();
-        for partitions in self.outputs.values() {
+        for partitions in self.orders.values().flat_map(BTreeMap::values) {
             for (index, numbers) in partitions.values().enumerate() {
-                // The application may have been stopped between a later record's first attempt and its replay.
-                let numbers: Vec<u32> =
-                    numbers.iter().copied().filter(|it| *it < expected.records.end).collect();
-                if index > 0 && expected.keys_stay_together {
+                let numbers: Vec<u32> = numbers.iter().copied().filter(is_ordered).collect();
+                if index > 0 && scope.keys_stay_together {
                     reordered.extend(numbers);
                 } else {
                     reordered.extend(out_of_order(&numbers));
                 }
             }
         }
-        report.reordered = reordered.into_iter().collect();
-        report
+        reordered
     }
 }
 

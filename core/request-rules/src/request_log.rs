@@ -5,8 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::rule::RuleAction;
 
+/// The digits of a record's number, with which each form of an id ends.
+const NUMBER_DIGITS: usize = 6;
+
 /// A request that has ended.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct LoggedRequest {
     pub seq: u64,
     /// The Unix time at which it arrived.
@@ -28,10 +32,16 @@ pub struct LoggedRequest {
     pub idempotent: bool,
     /// For Produce: the numbers of the [`RecordIds`] in its records.
     pub records: Vec<u32>,
-    /// For OffsetCommit and TxnOffsetCommit.
+    /// For OffsetCommit and TxnOffsetCommit. A share consumer's acknowledgements count as commits too.
     pub commits: Vec<Commit>,
     /// For EndTxn.
     pub aborts: bool,
+    /// The session timeout of a JoinGroup, or the transaction timeout of a transactional InitProducerId.
+    pub timeout_ms: Option<u64>,
+    /// For a request that joins a group. Clients send their `max.poll.interval.ms`.
+    pub rebalance_timeout_ms: Option<u64>,
+    /// Whether a member leaves its group.
+    pub leaves: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -43,10 +53,13 @@ pub struct Commit {
 
 /// The ids of one test's records: a tag of nine digits, then the record's number in six.
 ///
-/// Digits survive a change of case, and fifteen of them fit a JSON number exactly.
+/// Digits survive a change of case, and fifteen of them fit a JSON number exactly. Each id also has the forms of
+/// a UUID and of a 32-bit integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordIds {
     tag: u32,
+    #[serde(default)]
+    finds_int32: bool,
 }
 
 impl RecordIds {
@@ -54,22 +67,40 @@ impl RecordIds {
     pub const COUNT: u32 = 1_000_000;
 
     pub fn new(random: u32) -> Self {
-        Self { tag: 100_000_000 + random % 800_000_000 }
+        Self { tag: 100_000_000 + random % 800_000_000, finds_int32: false }
+    }
+
+    /// Also finds the form of [`RecordIds::int32`], which is short enough to occur by chance.
+    pub fn with_int32(self) -> Self {
+        Self { finds_int32: true, ..self }
     }
 
     pub fn id(self, number: u32) -> String {
         format!("{}{number:06}", self.tag)
     }
 
+    /// The id as a valid UUID of version 4.
+    pub fn uuid(self, number: u32) -> String {
+        format!("{}-{}000-4000-8000-{number:012}", self.tag / 10, self.tag % 10)
+    }
+
+    /// The id in ten digits, below the Unix time of any recent second.
+    pub fn int32(self, number: u32) -> String {
+        format!("{}{number:06}", 1001 + self.tag % 499)
+    }
+
     /// Returns the numbers of the ids in `texts`, each once, in ascending order.
     pub fn find<'a>(self, texts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u32> {
-        let tag = self.tag.to_string();
-        let windows = texts.into_iter().flat_map(|text| text.windows(tag.len() + 6));
-        let digits = windows.filter_map(|window| window.strip_prefix(tag.as_bytes()));
-        let mut numbers: Vec<u32> = digits
-            .filter(|digits| digits.iter().all(u8::is_ascii_digit))
-            .map(|digits| digits.iter().fold(0, |number, digit| 10 * number + u32::from(digit - b'0')))
-            .collect();
+        let forms = [self.id(0), self.uuid(0), self.uuid(0).replace('-', "")];
+        let int32 = self.finds_int32.then(|| self.int32(0));
+        let mut numbers = Vec::new();
+        for text in texts {
+            numbers.extend(forms.iter().flat_map(|form| numbers_like(form, text)));
+            if let Some(form) = &int32 {
+                let integers = text.split(|byte| !byte.is_ascii_digit()).filter(|it| it.len() == form.len());
+                numbers.extend(integers.flat_map(|integer| numbers_like(form, integer)));
+            }
+        }
         numbers.sort_unstable();
         numbers.dedup();
         numbers
@@ -82,9 +113,30 @@ impl RecordIds {
     }
 }
 
+/// The numbers of the ids in `text` that have the same form as `example`.
+fn numbers_like(example: &str, text: &[u8]) -> impl Iterator<Item = u32> {
+    let prefix = &example.as_bytes()[..example.len() - NUMBER_DIGITS];
+    text.windows(example.len())
+        .filter_map(move |window| window.strip_prefix(prefix))
+        .filter(|digits| digits.iter().all(u8::is_ascii_digit))
+        .map(|digits| digits.iter().fold(0, |number, digit| 10 * number + u32::from(digit - b'0')))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_is_found_as_a_uuid_and_on_request_as_a_whole_integer() {
+        let ids = RecordIds::new(799_999_999);
+        let int32 = ids.int32(999_999);
+        assert!(int32.parse::<i32>().is_ok());
+        assert_eq!(ids.uuid(1), "89999999-9000-4000-8000-000000000001");
+        let compact = ids.uuid(2).replace('-', "");
+        let text = format!("{} {compact} 7{longer} {longer}7 {int32}", ids.uuid(1), longer = ids.int32(3));
+        assert_eq!(ids.find([text.as_bytes()]), [1, 2]);
+        assert_eq!(ids.with_int32().find([text.as_bytes()]), [1, 2, 999_999]);
+    }
 
     #[test]
     fn an_id_is_found_anywhere_and_counts_once() {

@@ -190,7 +190,8 @@ impl After {
         let After { api, clock, faults, mut entry, .. } = *self;
         entry.error = entry.error.or_else(|| error.map(|code| code.name().to_owned()));
         entry.took_ms = clock.wall().0.unsigned_abs().saturating_sub(entry.time_ms);
-        if LOGGED.contains(&api) || entry.error.is_some() || entry.fault.is_some() {
+        let changes_group = entry.rebalance_timeout_ms.is_some() || entry.leaves || !entry.commits.is_empty();
+        if LOGGED.contains(&api) || changes_group || entry.error.is_some() || entry.fault.is_some() {
             faults.log(entry);
         }
     }

@@ -78,6 +78,19 @@ impl Subject {
 
     fn add_commit(&mut self, topic: &str, offsets: impl Iterator<Item = (i32, i64)> + Clone) {
         self.add(topic, offsets.clone().map(|(partition, _)| partition));
+        self.log_commit(topic, offsets);
+    }
+
+    fn log_acknowledgements<'a>(
+        &mut self,
+        topic: &str,
+        partitions: impl Iterator<Item = (i32, &'a [wire::share_fetch::AcknowledgementBatch])>,
+    ) {
+        let ends = partitions.filter_map(|(index, batches)| Some((index, batches.last()?.last_offset.checked_add(1)?)));
+        self.log_commit(topic, ends);
+    }
+
+    fn log_commit(&mut self, topic: &str, offsets: impl Iterator<Item = (i32, i64)>) {
         let commits =
             offsets.map(|(partition, offset)| Commit { topic: shortened(topic), partition, offset });
         self.details.commits.extend(commits.take(MAX_LOGGED_ITEMS - self.details.commits.len()));
@@ -150,22 +163,44 @@ impl Subject {
 
     fn read_group(&mut self, request: &RequestFrame, view: &ClusterView<'_>) -> Result<(), WireError> {
         let group = match request.key {
-            ApiKey::JoinGroup => decode::<wire::join_group::JoinGroupRequest>(request)?.group_id,
+            ApiKey::JoinGroup => {
+                let request: wire::join_group::JoinGroupRequest = decode(request)?;
+                self.details.timeout_ms = request.session_timeout_ms.try_into().ok();
+                self.details.rebalance_timeout_ms = request.rebalance_timeout_ms.try_into().ok();
+                request.group_id
+            }
             ApiKey::SyncGroup => decode::<wire::sync_group::SyncGroupRequest>(request)?.group_id,
             ApiKey::Heartbeat => decode::<wire::heartbeat::HeartbeatRequest>(request)?.group_id,
-            ApiKey::LeaveGroup => decode::<wire::leave_group::LeaveGroupRequest>(request)?.group_id,
+            ApiKey::LeaveGroup => {
+                self.details.leaves = true;
+                decode::<wire::leave_group::LeaveGroupRequest>(request)?.group_id
+            }
             ApiKey::ConsumerGroupHeartbeat => {
-                decode::<wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest>(request)?.group_id
+                let request: wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest = decode(request)?;
+                self.details.rebalance_timeout_ms =
+                    request.rebalance_timeout_ms.try_into().ok().filter(|_| request.member_epoch == 0);
+                self.details.leaves = request.member_epoch < 0;
+                request.group_id
             }
             ApiKey::ShareGroupHeartbeat => {
                 decode::<wire::share_group_heartbeat::ShareGroupHeartbeatRequest>(request)?.group_id
             }
             ApiKey::ShareFetch => {
-                decode::<wire::share_fetch::ShareFetchRequest>(request)?.group_id.unwrap_or_default()
+                let request: wire::share_fetch::ShareFetchRequest = decode(request)?;
+                for topic in &request.topics {
+                    let batches = topic.partitions.iter().map(|it| (it.partition_index, &it.acknowledgement_batches[..]));
+                    self.log_acknowledgements(view.topic_name("", topic.topic_id), batches);
+                }
+                request.group_id.unwrap_or_default()
             }
-            ApiKey::ShareAcknowledge => decode::<wire::share_acknowledge::ShareAcknowledgeRequest>(request)?
-                .group_id
-                .unwrap_or_default(),
+            ApiKey::ShareAcknowledge => {
+                let request: wire::share_acknowledge::ShareAcknowledgeRequest = decode(request)?;
+                for topic in &request.topics {
+                    let batches = topic.partitions.iter().map(|it| (it.partition_index, &it.acknowledgement_batches[..]));
+                    self.log_acknowledgements(view.topic_name("", topic.topic_id), batches);
+                }
+                request.group_id.unwrap_or_default()
+            }
             ApiKey::OffsetFetch => {
                 let request: wire::offset_fetch::OffsetFetchRequest = decode(request)?;
                 self.groups.extend(request.groups.into_iter().map(|it| it.group_id));
@@ -203,6 +238,8 @@ impl Subject {
             }
             ApiKey::InitProducerId => {
                 let request: wire::init_producer_id::InitProducerIdRequest = decode(request)?;
+                self.details.timeout_ms =
+                    request.transaction_timeout_ms.try_into().ok().filter(|_| request.transactional_id.is_some());
                 self.transactional_ids.extend(request.transactional_id);
             }
             ApiKey::AddPartitionsToTxn => {

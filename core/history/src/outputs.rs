@@ -1,0 +1,87 @@
+//! What an application has made of one input record.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Further contents of one record's outputs are not told apart.
+const MAX_CONTENTS: usize = 256;
+
+/// The outputs of one input record. Results that are in no topic have a destination without a name.
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outputs {
+    pub(crate) destinations: BTreeMap<String, Copies>,
+    pub(crate) dead_letters: u32,
+}
+
+#[derive(Debug, Default, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Copies {
+    count: u32,
+    /// The checksums of the copies.
+    contents: BTreeSet<u32>,
+}
+
+impl Outputs {
+    pub(crate) fn add(&mut self, destination: &str, checksum: u32) {
+        let copies = self.destinations.entry(destination.to_owned()).or_default();
+        copies.count = copies.count.saturating_add(1);
+        if copies.contents.len() < MAX_CONTENTS {
+            copies.contents.insert(checksum);
+        }
+    }
+
+    /// The number of outputs, apart from dead letters.
+    pub fn copies(&self) -> u32 {
+        self.destinations.values().fold(0, |sum, it| sum.saturating_add(it.count))
+    }
+
+    /// The number of outputs and dead letters.
+    pub fn total(&self) -> u32 {
+        self.copies().saturating_add(self.dead_letters)
+    }
+
+    /// The destinations that have less than `expected`. Two copies of one part of a split replace no other part.
+    pub fn shortfalls<'a>(&self, expected: &'a Outputs) -> impl Iterator<Item = &'a str> {
+        let is_short = |(name, expected): &(&String, &Copies)| {
+            let found = self.destinations.get(*name);
+            found.is_none_or(|it| it.count < expected.count || it.contents.len() < expected.contents.len())
+        };
+        expected.destinations.iter().filter(is_short).map(|(name, _)| name.as_str())
+    }
+
+    /// Whether nothing of `expected` is missing, or the application has sent the record elsewhere instead.
+    pub fn fulfil(&self, expected: &Outputs) -> bool {
+        let is_diverted = self.dead_letters > expected.dead_letters
+            || self.destinations.keys().any(|it| !expected.destinations.contains_key(it));
+        is_diverted || (self.shortfalls(expected).next().is_none() && self.dead_letters == expected.dead_letters)
+    }
+
+    pub(crate) fn has_same_counts(&self, other: &Outputs) -> bool {
+        self.dead_letters == other.dead_letters && self.counts().eq(other.counts())
+    }
+
+    fn counts(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.destinations.iter().map(|(name, it)| (name.as_str(), it.count))
+    }
+
+    pub(crate) fn forget_contents(&mut self) {
+        self.destinations.values_mut().for_each(|it| it.contents.clear());
+    }
+}
+
+impl fmt::Display for Outputs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let dead_letters = (self.dead_letters > 0).then_some(("a dead-letter topic", self.dead_letters));
+        let parts = self.counts().chain(dead_letters).map(|(name, count)| {
+            let name = if name.is_empty() { "the results" } else { name };
+            format!("{count} {} in {name}", if count == 1 { "output" } else { "outputs" })
+        });
+        match self.total() {
+            0 => f.write_str("no output"),
+            _ => f.write_str(&parts.collect::<Vec<_>>().join(" and ")),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! What an application makes of each input record when nothing fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::outputs::Outputs;
+use crate::pipeline::PipelineHistory;
+
+/// The outputs of runs without faults, on the same input and from the same state.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reference {
+    records: BTreeMap<u32, Outputs>,
+    /// The records on which at least two runs agree.
+    confirmed: BTreeSet<u32>,
+    /// Whether outputs contain something like a time, so that only their number can be compared.
+    contents_vary: bool,
+    /// Stands for every record, if all have had the same numbers of outputs.
+    usual: Option<Outputs>,
+}
+
+/// Two runs without faults made different outputs of one record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Disagreement {
+    pub number: u32,
+    pub earlier: Outputs,
+    pub later: Outputs,
+}
+
+impl Reference {
+    /// Adds the acknowledged ones among these records of a run. After a disagreement, nothing is added.
+    pub fn add(&mut self, run: &PipelineHistory, numbers: Range<u32>) -> Result<(), Disagreement> {
+        for (number, later) in run.acknowledged_in(numbers.clone()) {
+            if let Some(earlier) = self.records.get(&number).filter(|it| !it.has_same_counts(later)) {
+                return Err(Disagreement { number, earlier: earlier.clone(), later: later.clone() });
+            }
+        }
+        for (number, outputs) in run.acknowledged_in(numbers) {
+            if let Some(earlier) = self.records.insert(number, outputs.clone()) {
+                self.confirmed.insert(number);
+                self.contents_vary |= earlier != *outputs;
+            }
+        }
+        if self.contents_vary {
+            self.records.values_mut().for_each(Outputs::forget_contents);
+        }
+        let is_usual = |first: &&Outputs| self.records.values().all(|it| it.has_same_counts(first) && it.fulfil(first));
+        self.usual = self.records.values().next().filter(is_usual).cloned();
+        Ok(())
+    }
+
+    /// The outputs that a record should have. They prove a mistake only if it [is confirmed](Self::is_confirmed).
+    pub fn expected(&self, number: u32) -> Option<&Outputs> {
+        self.records.get(&number).or(self.usual.as_ref())
+    }
+
+    pub fn is_confirmed(&self, number: u32) -> bool {
+        self.confirmed.contains(&number)
+    }
+
+    pub fn first_confirmed(&self) -> Option<u32> {
+        self.confirmed.first().copied()
+    }
+
+    /// Whether every record has had the same numbers of outputs in the same destinations.
+    pub fn is_uniform(&self) -> bool {
+        self.usual.is_some()
+    }
+
+    /// Whether some records have had more outputs than others.
+    pub fn totals_vary(&self) -> bool {
+        self.records.values().map(Outputs::total).collect::<BTreeSet<_>>().len() > 1
+    }
+
+    /// Forgets the other records.
+    pub fn limited_to(mut self, numbers: &Range<u32>) -> Self {
+        self.records.retain(|number, _| numbers.contains(number));
+        self.confirmed.retain(|number| numbers.contains(number));
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::Offset;
+
+    use super::*;
+    use crate::pipeline::Comparison;
+
+    /// Each word is a record, and each of its letters the content of one output.
+    fn run(text: &str) -> PipelineHistory {
+        let mut history = PipelineHistory::default();
+        for word in text.split(' ') {
+            let number = history.sent(0, false);
+            history.acknowledged(number, 0, Offset(number.into()));
+            word.bytes().filter(|it| *it != b'-').for_each(|it| history.output_of(number, "out", 0, it.into()));
+        }
+        history
+    }
+
+    #[test]
+    fn each_record_is_compared_with_its_own_outputs_without_faults() {
+        for (what, first, second, faulty, lost_duplicated_unknown) in [
+            ("a split", "a abc", "a abc", "a abc", [0, 0, 0]),
+            ("a part of a fan-out is lost", "abc abc", "abc abc", "abc ac", [1, 0, 0]),
+            ("one of equal copies is lost", "aa aa", "aa aa", "aa a", [1, 0, 0]),
+            ("a repeated part hides a lost one", "abc", "abc", "aab", [1, 0, 0]),
+            ("contents that vary", "abc", "def", "ggh", [0, 0, 0]),
+            ("a replay", "a ab", "a ab", "aa ab", [0, 1, 0]),
+            ("a filter", "a - a", "a - a", "a - -", [1, 0, 0]),
+            ("beyond uniform runs", "a a", "a a", "a a a -", [1, 0, 0]),
+            ("beyond other runs", "a ab", "a ab", "a ab a", [0, 0, 1]),
+        ] {
+            let mut reference = Reference::default();
+            reference.add(&run(first), 0..9).unwrap();
+            assert_eq!(reference.first_confirmed(), None);
+            reference.add(&run(second), 0..9).unwrap();
+            assert!(reference.is_confirmed(0) && !reference.is_confirmed(3));
+            let committed = &[(0, Offset(9))].into();
+            let comparison = Comparison { records: 0..9, committed, keys_stay_together: false };
+            let found = run(faulty).compare(&comparison, |number| reference.expected(number));
+            assert_eq!([found.lost, found.duplicated, found.unknown].map(|it| it.len()), lost_duplicated_unknown, "{what}");
+        }
+    }
+
+    #[test]
+    fn runs_that_disagree_confirm_nothing() {
+        for other in ["a -", "a aa"] {
+            let mut reference = Reference::default();
+            reference.add(&run("a a"), 0..2).unwrap();
+            assert_eq!(reference.add(&run(other), 0..2).unwrap_err().number, 1);
+            assert_eq!(reference.first_confirmed(), None);
+        }
+    }
+}
