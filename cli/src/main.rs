@@ -26,7 +26,7 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
-use minikafka_command::Outcome;
+use minikafka_command::{Outcome, Output};
 use minikafka_model::config::HIDDEN;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
@@ -40,7 +40,11 @@ fn main() -> ExitCode {
     if let Some(code) = minikafka_kafka_tools::run(words.iter().cloned()) {
         return code;
     }
-    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| {
+    let with_settings = match check::with_settings(std::env::args_os().collect()) {
+        Ok(words) => words,
+        Err(failure) => return failure.report(Output::Table),
+    };
+    let matches = Arguments::command().try_get_matches_from(with_settings).unwrap_or_else(|error| {
         suggestions::improve(hide_setting(error), words.get(1..).unwrap_or_default()).exit()
     });
     if !has_bootstrap(&matches) {

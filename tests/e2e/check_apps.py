@@ -9,6 +9,7 @@ import programs
 from cluster import BINARY, ROOT
 
 EXAMPLES = ROOT / "examples" / "check"
+APP = EXAMPLES / "python" / "app.py"
 BUILT = ROOT / "target" / "check-examples"
 TOPICS = ("--input", "in", "--output", "out")
 EXACTLY_ONCE = (*TOPICS, "--guarantee", "exactly-once")
@@ -123,7 +124,6 @@ MISTAKES = [
         HANGS,
         "broker-down-at-start",
         warning="single-bootstrap-server",
-        arguments=("{first-broker}",),
     ),
     App("python/mistakes/dead_thread.py", HANGS, "commit-failed", stuck=True, cured_by_restart=True),
     App("python/mistakes/random_group.py", TOPICS, "kill-before-write", "group-id-changes"),
@@ -172,6 +172,13 @@ def command(app):
             return [*build("go"), BUILT / "go" / (path.parent.name if app.mistake else "examples")]
         case _:
             return [*build("node"), BUILT / app.source]
+
+
+def variant(directory, old, new):
+    """The command for the correct Python application with one change."""
+    assert old in APP.read_text()
+    (directory / "app.py").write_text(APP.read_text().replace(old, new))
+    return [sys.executable, directory / "app.py"]
 
 
 def check(directory, *words):

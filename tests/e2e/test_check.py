@@ -8,24 +8,28 @@ import xml.etree.ElementTree as ET
 
 import pytest
 import web
-from check_apps import CORRECT, EXAMPLES, MISTAKES, SINK, TOPICS, check, command, judge
+from check_apps import (
+    APP,
+    CORRECT,
+    EXAMPLES,
+    MISTAKES,
+    MORE_CORRECT,
+    SINK,
+    TOPICS,
+    check,
+    command,
+    judge,
+    variant,
+)
 from cluster import BINARY, ROOT, eventually, processes_with
 from web import expect
 
-APP = EXAMPLES / "python" / "app.py"
 LOSSY = EXAMPLES / "python" / "mistakes" / "ignores_errors.py"
 AUDIT = """\
     producer.flush()
     for record in records:
         producer.produce("audit", record.value())
     producer.flush()"""
-
-
-def variant(directory, old, new):
-    """The command for the correct Python application with one change."""
-    assert old in APP.read_text()
-    (directory / "app.py").write_text(APP.read_text().replace(old, new))
-    return [sys.executable, directory / "app.py"]
 
 
 @pytest.mark.slow
@@ -38,13 +42,14 @@ def test_a_mistake_is_caught_and_named(tmp_path, app):
 @pytest.mark.cpu_bound
 def test_the_correct_python_application_passes_every_scenario(tmp_path):
     report = judge(tmp_path, CORRECT[0])
-    assert len(report["scenarios"]) == 15 and not list(tmp_path.iterdir())
+    assert len(report["scenarios"]) == 22 and not list(tmp_path.iterdir())
+    assert {"--bad-input", "--break and --repair"} < {it["flag"] for it in report["untested"]}
     killed = next(it for it in report["scenarios"] if it["name"] == "kill-before-commit")
     assert killed["duplicated"] and killed["restarts"], "duplicates do not break at-least-once"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("app", CORRECT[1:], ids=str)
+@pytest.mark.parametrize("app", CORRECT[1:] + MORE_CORRECT, ids=str)
 def test_a_correct_application_passes(tmp_path, app):
     """check_campaign.py runs them through all scenarios."""
     judge(tmp_path, app, "write-rejected,kill-before-commit")
@@ -58,6 +63,7 @@ def test_a_failure_leaves_junit_xml_and_a_recording_that_the_ui_replays(tmp_path
         *TOPICS,
         "--only",
         "write-rejected",
+        "--drain=2s",
         "--junit",
         "out.xml",
         "--",
@@ -117,7 +123,9 @@ def test_a_template_a_dead_letter_topic_and_an_id_in_a_header(tmp_path):
 @pytest.mark.slow
 def test_a_record_that_reaches_only_one_of_two_outputs_is_lost(tmp_path):
     app = variant(tmp_path, "    producer.flush()", AUDIT)
-    code, report = check(tmp_path, *TOPICS, "--output", "audit", "--only", "write-rejected", "--", *app)
+    code, report = check(
+        tmp_path, *TOPICS, "--output", "audit", "--drain=3s", "--only", "write-rejected", "--", *app
+    )
     assert code == 1 and "for audit was rejected" in report["scenarios"][1]["findings"][0]["evidence"], report
 
 
@@ -129,7 +137,15 @@ def test_a_record_in_a_retry_topic_is_not_lost(tmp_path, redelivers, code):
     later = f'"{BINARY}" consume retry --from beginning -b {{bootstrap}} | while read -r it; do sleep 3; '
     later += f'echo "$it" | "{BINARY}" produce out -b {{bootstrap}}; done &'
     command = ["sh", "-c", f'{later if redelivers else ""} exec "$0" "$1"', *app]
-    flags = ["--topic", "retry", "--only", "write-rejected", "--timeout", "90s" if redelivers else "15s"]
+    flags = [
+        "--drain=2s",
+        "--topic",
+        "retry",
+        "--only",
+        "write-rejected",
+        "--timeout",
+        "90s" if redelivers else "15s",
+    ]
     found, report = check(tmp_path, *TOPICS, *flags, "--", *command)
     assert (found, report["scenarios"][1]["lost"]) == (code, 0), report
     assert redelivers or "went to topic retry" in report["scenarios"][1]["reason"], report
@@ -163,7 +179,7 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
 @pytest.mark.parametrize(
     ("old", "new", "reason"),
     [
-        ("consumer.commit(asynchronous=False)", "pass", "were not committed"),
+        ("for record in records:", "for record in records * (1 + os.path.exists('ran')):", "disagree"),
         ("record.value(), record.key(),", 'b"constant",', "contains no input id"),
         (
             "if not record.error()",
@@ -171,10 +187,11 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
             "even without a fault",
         ),
     ],
-    ids=["no commit", "no id", "filter"],
+    ids=["state", "no id", "filter"],
 )
 def test_an_application_that_cannot_be_judged_is_not_called_broken(tmp_path, old, new, reason):
-    code, report = check(tmp_path, *TOPICS, "--timeout", "8s", "--", *variant(tmp_path, old, new))
+    flags = ["--drain=3s", "--setup", "test ! -e runs || touch ran; touch runs"]
+    code, report = check(tmp_path, *TOPICS, *flags, "--", *variant(tmp_path, old, new))
     assert (code, len(report["scenarios"])) == (3, 1) and reason in report["scenarios"][0]["reason"], report
     assert "join group billing; write to out" in report["scenarios"][0]["activity"]
 
@@ -205,6 +222,12 @@ def test_no_process_outlives_the_check(tmp_path, number):
         ([*TOPICS, "--only", "token-expired"], "needs --oauth"),
         ([*TOPICS, "--junit", "/dev/null/out.xml"], "--junit"),
         (["--input", "a"], "--results"),
+        ([*TOPICS, "--only", "destination-failed"], "needs --break"),
+        ([*TOPICS, "--break", "true"], "--repair"),
+        ([*TOPICS, "--port", "9092", "-j", "2"], "remove --jobs"),
+        ([*TOPICS, "--env", "A={config-file}"], "needs --config-template"),
+        ([*TOPICS, "--file", "missing.toml"], "missing.toml: cannot read"),
+        (["--output", "a", "--feed", "https://127.0.0.1:1"], "curl"),
     ],
 )
 def test_wrong_usage(tmp_path, flags, message):

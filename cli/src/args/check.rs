@@ -7,29 +7,40 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, ValueEnum};
 use minikafka_check::Scenario;
 use minikafka_command::{Output, duration, key_and_value};
+use regex::Regex;
 
 use super::values::topic_and_partitions;
 
 /// Run an application through aimed failures, and report the records that it loses or duplicates
 ///
-/// Each scenario starts a cluster and runs COMMAND with KAFKA_BOOTSTRAP_SERVERS set. In its arguments,
-/// {bootstrap} is replaced by that address and {dir} by an empty directory. Every input record carries a
+/// Each scenario starts a cluster and runs COMMAND with KAFKA_BOOTSTRAP_SERVERS set. Every input record carries a
 /// unique id, which the output must contain in its key, its value or a header.
+///
+/// In COMMAND, --env, --feed and --config-template, {bootstrap} is replaced by the list of brokers, {first-broker} by
+/// one address, {dir} by an empty directory, and {free-port} by a port for the application to listen on.
 #[derive(Debug, Args)]
 #[command(
     group(ArgGroup::new("sink").args(["outputs", "results"]).required(true).multiple(true)),
-    after_help = "Exit codes: 0 the guarantee held, 1 it was broken, 2 wrong usage, 3 inconclusive.
+    after_help = "Exit codes: 0 the guarantee held, 1 it was broken or the application is stuck, 2 wrong usage, 3 inconclusive.
 
 Examples:
   minikafka check --input in --output out -- python app.py
   minikafka check --input in --output out --guarantee exactly-once -- java -jar app.jar {bootstrap}
   minikafka check --input orders --template '{\"order\": {id}, \"total\": 5}' --output invoices -- ./billing
-  minikafka check --input in --results 'cat $MINIKAFKA_CHECK_DIR/rows' -- ./sink --to {dir}/rows"
+  minikafka check --input in --results 'cat $MINIKAFKA_CHECK_DIR/rows' -- ./sink --to {dir}/rows
+  minikafka check --feed 'http://127.0.0.1:{free-port}/orders' --output orders -- ./api --port {free-port}
+  minikafka check --input in --output out --env 'BROKERS={bootstrap}' -- docker run billing"
 )]
 pub(crate) struct Check {
     /// The topic that the application reads
-    #[arg(long, value_name = "TOPIC")]
-    pub(crate) input: String,
+    #[arg(long, value_name = "TOPIC", required_unless_present = "feed")]
+    pub(crate) input: Option<String>,
+    /// For a producer: an http URL that gets a POST of each record, or a shell command that gets it on standard input
+    #[arg(long, value_name = "URL|COMMAND", conflicts_with = "input")]
+    pub(crate) feed: Option<String>,
+    /// What acknowledges a record: matched in "STATUS BODY", or in a successful command's output [default: 2xx or exit code 0]
+    #[arg(long, value_name = "REGEX", conflicts_with = "input", value_parser = Regex::new)]
+    pub(crate) acknowledged: Option<Regex>,
     /// A topic that the application writes its results to; may be repeated
     #[arg(long = "output", value_name = "TOPIC")]
     pub(crate) outputs: Vec<String>,
@@ -48,13 +59,28 @@ pub(crate) struct Check {
     /// Also require that the records of each input key stay in order
     #[arg(long)]
     pub(crate) ordered: bool,
+    /// Some input has no output by design; runs without faults show which
+    #[arg(long)]
+    pub(crate) filter: bool,
+    /// A TOML file with these flags as keys, and `command` [default without COMMAND: minikafka-check.toml]
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
     /// Secure the clusters, make the application log in with OAuth, and add the scenario token-expired
     ///
     /// KAFKA_CLIENT_PROPERTIES and KAFKA_LIBRDKAFKA_PROPERTIES name files with all settings. The values are
     /// also in OAUTH_TOKEN_URL, OAUTH_CLIENT_ID, OAUTH_CLIENT_SECRET and KAFKA_CA_FILE.
     #[arg(long)]
     pub(crate) oauth: bool,
-    /// The value of an input record; {id} is its id, and {key} a small number that repeats
+    /// Set a variable for the application, such as 'BROKERS={bootstrap}'; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value, help_heading = "Address")]
+    pub(crate) env: Vec<(String, String)>,
+    /// A file whose placeholders are filled in; {config-file} and $MINIKAFKA_CHECK_CONFIG name the result
+    #[arg(long, value_name = "FILE", help_heading = "Address")]
+    pub(crate) config_template: Option<PathBuf>,
+    /// The port of the first broker, for an application with a fixed address such as localhost:9092
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000), help_heading = "Address")]
+    pub(crate) port: Option<u16>,
+    /// The value of an input record; {id}, {uuid} or {int32} is its id, and {key} a small number that repeats
     #[arg(long, value_name = "TEXT", default_value = r#"{"id": "{id}"}"#, help_heading = "Input")]
     pub(crate) template: String,
     /// The key of an input record, with the same placeholders
@@ -63,24 +89,48 @@ pub(crate) struct Check {
     /// A header of each input record, with the same placeholders in its value
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = key_and_value, help_heading = "Input")]
     pub(crate) header: Vec<(String, String)>,
+    /// A shell command that turns each input value into the application's format, from standard input to output
+    #[arg(long, value_name = "COMMAND", help_heading = "Input")]
+    pub(crate) encode: Option<String>,
+    /// A shell command that turns each output value into text with its id, in the same way
+    #[arg(long, value_name = "COMMAND", help_heading = "Input")]
+    pub(crate) decode: Option<String>,
     /// The number of partitions of the input and output topics
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=24), help_heading = "Input")]
     pub(crate) partitions: i32,
     /// Another topic that the application needs; may be repeated
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic_and_partitions, help_heading = "Input")]
     pub(crate) topic: Vec<(String, i32)>,
+    /// How long brokers, writes or the destination fail in an outage
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = duration, help_heading = "Faults")]
+    pub(crate) outage: Duration,
+    /// The number of records in a backlog [default: several seconds of the application's work, at most 3000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000), help_heading = "Faults")]
+    pub(crate) backlog: Option<u32>,
+    /// A shell command that makes the application's database or service fail; adds destination-failed and kill-while-blocked
+    #[arg(long = "break", value_name = "COMMAND", requires = "repair", help_heading = "Faults")]
+    pub(crate) break_command: Option<String>,
+    /// A shell command that undoes --break; it also runs if the check is interrupted
+    #[arg(long, value_name = "COMMAND", requires = "break_command", help_heading = "Faults")]
+    pub(crate) repair: Option<String>,
+    /// Add the scenarios tombstone and malformed-input
+    #[arg(long, help_heading = "Faults")]
+    pub(crate) bad_input: bool,
     /// Run only these scenarios after the baseline
     #[arg(long, value_name = "SCENARIO,..", value_delimiter = ',', value_parser = scenario(), help_heading = "Run")]
     pub(crate) only: Vec<Scenario>,
     /// Seed of the input's batch sizes and of the moment of each fault [default: random]
     #[arg(long, value_name = "N", help_heading = "Run")]
     pub(crate) seed: Option<u64>,
-    /// Scenarios to run at once [default: two per core, or 1 if --results reads outside $MINIKAFKA_CHECK_DIR]
+    /// Scenarios to run at once [default: two per core, or 1 with a fixed port or commands that work outside $MINIKAFKA_CHECK_DIR]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16), help_heading = "Run")]
     pub(crate) jobs: Option<u16>,
     /// How long to wait for each step of the application, such as its start or its commit
     #[arg(long, value_name = "TIME", default_value = "90s", value_parser = duration, help_heading = "Run")]
     pub(crate) timeout: Duration,
+    /// How long missing output may take to arrive before it counts as lost
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration, help_heading = "Run")]
+    pub(crate) drain: Duration,
     /// Directory for the recordings and the application's output of scenarios that did not pass
     #[arg(long, value_name = "DIR", default_value = "minikafka-check", help_heading = "Report")]
     pub(crate) report_dir: PathBuf,

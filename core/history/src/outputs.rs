@@ -56,7 +56,8 @@ impl Outputs {
     pub fn fulfil(&self, expected: &Outputs) -> bool {
         let is_diverted = self.dead_letters > expected.dead_letters
             || self.destinations.keys().any(|it| !expected.destinations.contains_key(it));
-        is_diverted || (self.shortfalls(expected).next().is_none() && self.dead_letters == expected.dead_letters)
+        is_diverted
+            || (self.shortfalls(expected).next().is_none() && self.dead_letters == expected.dead_letters)
     }
 
     pub(crate) fn has_same_counts(&self, other: &Outputs) -> bool {

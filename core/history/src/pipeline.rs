@@ -109,7 +109,9 @@ impl PipelineHistory {
     /// The acknowledged ones among these records, apart from aborted ones.
     pub fn acknowledged_in(&self, numbers: Range<u32>) -> impl Iterator<Item = (u32, &Outputs)> {
         let inputs = numbers.map_while(|number| Some((number, self.inputs.get(number as usize)?)));
-        inputs.filter(|(_, it)| it.position.is_some() && !it.aborted).map(|(number, it)| (number, &it.outputs))
+        inputs
+            .filter(|(_, it)| it.position.is_some() && !it.aborted)
+            .map(|(number, it)| (number, &it.outputs))
     }
 
     /// Whether a record is below these offsets.
@@ -134,13 +136,25 @@ impl PipelineHistory {
 
     /// The destinations that have all of these records.
     pub fn common_destinations(&self, numbers: Range<u32>) -> BTreeSet<String> {
-        let each = numbers.filter_map(|number| Some(self.inputs.get(number as usize)?.outputs.destinations.keys().cloned().collect::<BTreeSet<_>>()));
+        let each = numbers.filter_map(|number| {
+            Some(
+                self.inputs
+                    .get(number as usize)?
+                    .outputs
+                    .destinations
+                    .keys()
+                    .cloned()
+                    .collect::<BTreeSet<_>>(),
+            )
+        });
         each.reduce(|common, next| &common & &next).unwrap_or_default()
     }
 
     /// Whether a destination has a record.
     pub fn is_in(&self, number: u32, destination: &str) -> bool {
-        self.inputs.get(number as usize).is_some_and(|input| input.outputs.destinations.contains_key(destination))
+        self.inputs
+            .get(number as usize)
+            .is_some_and(|input| input.outputs.destinations.contains_key(destination))
     }
 
     /// Whether a record is in all `usual` destinations, or the application has sent it elsewhere instead.
@@ -188,7 +202,11 @@ impl PipelineHistory {
     }
 
     /// Finds the problems. The output must be complete up to the committed offsets.
-    pub fn compare<'a>(&self, scope: &Comparison<'_>, expected: impl Fn(u32) -> Option<&'a Outputs>) -> PipelineReport {
+    pub fn compare<'a>(
+        &self,
+        scope: &Comparison<'_>,
+        expected: impl Fn(u32) -> Option<&'a Outputs>,
+    ) -> PipelineReport {
         let aborted = (0..).zip(&self.inputs).filter(|(_, it)| it.aborted && it.outputs.total() > 0);
         let mut report = PipelineReport {
             aborted: aborted.map(|(number, _)| number).collect(),

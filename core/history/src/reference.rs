@@ -46,7 +46,8 @@ impl Reference {
         if self.contents_vary {
             self.records.values_mut().for_each(Outputs::forget_contents);
         }
-        let is_usual = |first: &&Outputs| self.records.values().all(|it| it.has_same_counts(first) && it.fulfil(first));
+        let is_usual =
+            |first: &&Outputs| self.records.values().all(|it| it.has_same_counts(first) && it.fulfil(first));
         self.usual = self.records.values().next().filter(is_usual).cloned();
         Ok(())
     }
@@ -95,7 +96,9 @@ mod tests {
         for word in text.split(' ') {
             let number = history.sent(0, false);
             history.acknowledged(number, 0, Offset(number.into()));
-            word.bytes().filter(|it| *it != b'-').for_each(|it| history.output_of(number, "out", 0, it.into()));
+            word.bytes()
+                .filter(|it| *it != b'-')
+                .for_each(|it| history.output_of(number, "out", 0, it.into()));
         }
         history
     }
@@ -121,7 +124,11 @@ mod tests {
             let committed = &[(0, Offset(9))].into();
             let comparison = Comparison { records: 0..9, committed, keys_stay_together: false };
             let found = run(faulty).compare(&comparison, |number| reference.expected(number));
-            assert_eq!([found.lost, found.duplicated, found.unknown].map(|it| it.len()), lost_duplicated_unknown, "{what}");
+            assert_eq!(
+                [found.lost, found.duplicated, found.unknown].map(|it| it.len()),
+                lost_duplicated_unknown,
+                "{what}"
+            );
         }
     }
 

@@ -2,8 +2,6 @@
 
 use std::io;
 
-use crate::report::Finding;
-
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The scenario's trigger cannot occur in this application.
@@ -12,9 +10,15 @@ pub(crate) enum Error {
     /// The application or the fault did not do what the scenario needs.
     #[error("{0}")]
     Inconclusive(String),
-    /// The application has stopped processing for good, through a mistake of its own.
-    #[error("{}", .0.evidence)]
-    Stuck(Finding),
+    /// The application did not get as far as its first output.
+    #[error("{0}")]
+    NoOutput(String),
+    #[error("{0}; the destination may still be broken")]
+    Unrepaired(String),
+    #[error(
+        "the results have ids that this run has not fed; empty them with --setup, and use -j 1 if scenarios share them"
+    )]
+    StaleResults,
     #[error("cannot run {0:?}: {1}{hint}", hint = if .0.contains(' ') { "; do not quote the program together with its arguments" } else { "" })]
     Spawn(String, io::Error),
     #[error("the cluster failed: {0}")]

@@ -16,7 +16,8 @@ fn test_case(guarantee: &str, scenario: &ScenarioReport) -> String {
     let details = scenario.details();
     let (message, text) = (escape(details.first().map_or("", |it| it)), escape(&details.join("\n")));
     let body = match scenario.status {
-        Status::Held => String::new(),
+        Status::Held if scenario.warnings.is_empty() => String::new(),
+        Status::Held => format!("<system-out>{text}</system-out>"),
         Status::NotApplicable => format!("<skipped message=\"{message}\"/>"),
         Status::Inconclusive => format!("<error message=\"{message}\">{text}</error>"),
         Status::Broken => format!("<failure message=\"{message}\">{text}</failure>"),
@@ -30,14 +31,21 @@ fn test_case(guarantee: &str, scenario: &ScenarioReport) -> String {
 impl Report {
     /// One test case for each scenario. An inconclusive one is an error.
     pub fn junit(&self) -> String {
-        let count = |status| self.scenarios.iter().filter(|it| it.status == status).count();
+        // Without it, the scenarios that had finished would look like a pass.
+        let interruption = ScenarioReport {
+            name: "interrupted",
+            reason: Some("the check was interrupted".to_owned()),
+            ..ScenarioReport::default()
+        };
+        let scenarios = || self.scenarios.iter().chain(self.interrupted.then_some(&interruption));
+        let count = |status| scenarios().filter(|it| it.status == status).count();
         let [failures, errors, skipped] =
             [Status::Broken, Status::Inconclusive, Status::NotApplicable].map(count);
-        let cases: String = self.scenarios.iter().map(|it| test_case(self.guarantee, it)).collect();
+        let cases: String = scenarios().map(|it| test_case(self.guarantee, it)).collect();
         format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"minikafka check\" tests=\"{}\" \
              failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{}\">\n{cases}</testsuite>\n",
-            self.scenarios.len(),
+            scenarios().count(),
             seconds(self.duration_ms)
         )
     }

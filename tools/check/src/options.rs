@@ -4,20 +4,30 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use minikafka_request_rules::RecordIds;
+use regex::Regex;
+
 use crate::scenario::Scenario;
 
 /// The environment variable with a directory that is empty at the start of each scenario.
 pub const DIRECTORY_VARIABLE: &str = "MINIKAFKA_CHECK_DIR";
+/// The placeholder for a port that no other instance of the application gets.
+pub(crate) const FREE_PORT: &str = "{free-port}";
+pub(crate) const FIRST_BROKER: &str = "{first-broker}";
+pub(crate) const CONFIG_FILE: &str = "{config-file}";
+pub(crate) const PORT_VARIABLE: &str = "MINIKAFKA_CHECK_PORT";
+const ID_PLACEHOLDERS: [&str; 3] = ["{id}", "{uuid}", "{int32}"];
 const MAX_TEMPLATE_BYTES: usize = 100_000;
+const MAX_OUTAGE: Duration = Duration::from_secs(30 * 60);
 
 /// The settings of a check.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Options {
     /// The `minikafka` executable that runs the nodes.
     pub program: PathBuf,
     /// The application and its arguments.
     pub command: Vec<String>,
-    /// The topic that the application reads.
+    /// The topic that the application reads. Empty with `feed`.
     pub input: String,
     /// The topics that it writes its results to.
     pub outputs: Vec<String>,
@@ -49,10 +59,48 @@ pub struct Options {
     pub timeout: Duration,
     /// Receives the evidence of the scenarios that do not pass.
     pub report_dir: PathBuf,
+    /// A URL or shell command that hands each record to a producer.
+    pub feed: Option<String>,
+    /// Matches the responses of `feed` that acknowledge a record.
+    pub acknowledged: Option<Regex>,
+    /// Whether some input has no output by design.
+    pub filter: bool,
+    /// How long missing output may take to arrive.
+    pub drain: Duration,
+    /// How long an outage lasts.
+    pub outage: Duration,
+    /// The number of records in a backlog. By default it follows the application's pace.
+    pub backlog: Option<u32>,
+    pub destination: Option<Destination>,
+    /// A shell command that turns the value of an input record into bytes.
+    pub encode: Option<String>,
+    /// A shell command that turns the value of an output record into text.
+    pub decode: Option<String>,
+    /// The port of the first broker. By default each cluster takes free ports.
+    pub port: Option<u16>,
+    /// Further variables for the user's commands, with placeholders.
+    pub environment: Vec<(String, String)>,
+    pub config_template: Option<ConfigTemplate>,
+    /// Where the user's commands run, if not in the current directory.
+    pub working_directory: Option<PathBuf>,
 }
 
-/// The parts of an input record, with the placeholders `{id}` and `{key}`.
+/// The shell commands that make the application's destination fail, and work again.
 #[derive(Debug, Clone)]
+pub struct Destination {
+    pub break_command: String,
+    pub repair_command: String,
+}
+
+/// A configuration file of the application, with placeholders.
+#[derive(Debug, Clone)]
+pub struct ConfigTemplate {
+    pub file_name: PathBuf,
+    pub text: String,
+}
+
+/// The parts of an input record, with the placeholders `{id}`, `{uuid}`, `{int32}` and `{key}`.
+#[derive(Debug, Clone, Default)]
 pub struct Template {
     pub key: String,
     pub value: String,
@@ -67,16 +115,32 @@ pub enum InvalidOptions {
     RepeatedTopic(String),
     #[error("{0:?} is not a valid topic name; use up to 249 letters, digits, dots, dashes and underscores")]
     TopicName(String),
-    #[error("the records would carry no id; put {{id}} into --template, --key or a --header")]
+    #[error(
+        "the records would carry no id; put {{id}}, {{uuid}} or {{int32}} into --template, --key or a --header"
+    )]
     NoId,
     #[error("--key needs {{key}} or {{id}}, because the records are spread over partitions")]
     ConstantKey,
-    #[error("--ordered needs keys that repeat; remove {{id}} from --key")]
+    #[error("--ordered needs keys that repeat; remove the id from --key")]
     UniqueKeys,
     #[error("an input record may have at most {MAX_TEMPLATE_BYTES} bytes")]
     TooLarge,
     #[error("the scenario token-expired needs --oauth")]
     NoOAuth,
+    #[error("the scenario {0} needs --break and --repair")]
+    NoDestination(&'static str),
+    #[error("--outage may be at most 30m")]
+    LongOutage,
+    #[error("only one cluster at a time can have the fixed --port; remove --jobs")]
+    SharedPort,
+    #[error("{CONFIG_FILE} needs --config-template")]
+    NoConfigTemplate,
+    #[error("--feed cannot post to an https URL; use http, or a command such as `curl -fsS --json @- URL`")]
+    Https,
+}
+
+fn has_id(text: &str) -> bool {
+    ID_PLACEHOLDERS.iter().any(|it| text.contains(it))
 }
 
 impl Options {
@@ -84,7 +148,9 @@ impl Options {
     pub fn validate(&self) -> Result<(), InvalidOptions> {
         let others = self.other_topics.iter().map(|(name, _)| name);
         let mut seen = BTreeSet::new();
-        for name in [&self.input].into_iter().chain(&self.outputs).chain(&self.dead_letters).chain(others) {
+        for name in
+            self.input_topic().into_iter().chain(&self.outputs).chain(&self.dead_letters).chain(others)
+        {
             let is_legal = |it: char| it.is_ascii_alphanumeric() || matches!(it, '.' | '_' | '-');
             if !(1..=249).contains(&name.len())
                 || !name.chars().all(is_legal)
@@ -96,21 +162,71 @@ impl Options {
                 return Err(InvalidOptions::RepeatedTopic(name.clone()));
             }
         }
-        let Template { key, value, headers } = &self.template;
-        let parts = || [key, value].into_iter().chain(headers.iter().map(|(_, value)| value));
-        if !parts().any(|part| part.contains("{id}")) {
+        let key = &self.template.key;
+        if !self.record_texts().any(has_id) {
             Err(InvalidOptions::NoId)
-        } else if parts().map(String::len).sum::<usize>() > MAX_TEMPLATE_BYTES {
+        } else if self.record_texts().map(str::len).sum::<usize>() > MAX_TEMPLATE_BYTES {
             Err(InvalidOptions::TooLarge)
-        } else if !key.contains("{id}") && !key.contains("{key}") {
+        } else if !has_id(key) && !key.contains("{key}") {
             Err(InvalidOptions::ConstantKey)
-        } else if self.ordered && key.contains("{id}") {
+        } else if self.ordered && has_id(key) {
             Err(InvalidOptions::UniqueKeys)
         } else if !self.oauth && self.scenarios.contains(&Scenario::TokenExpired) {
             Err(InvalidOptions::NoOAuth)
+        } else if let Some(scenario) = self.scenarios.iter().find(|it| it.flag() == Some("--break"))
+            && self.destination.is_none()
+        {
+            Err(InvalidOptions::NoDestination(scenario.name()))
+        } else if self.outage > MAX_OUTAGE {
+            Err(InvalidOptions::LongOutage)
+        } else if self.port.is_some() && self.jobs > 1 {
+            Err(InvalidOptions::SharedPort)
+        } else if self.uses(CONFIG_FILE) && self.config_template.is_none() {
+            Err(InvalidOptions::NoConfigTemplate)
+        } else if self.feed.as_ref().is_some_and(|it| it.starts_with("https://")) {
+            Err(InvalidOptions::Https)
         } else {
             Ok(())
         }
+    }
+
+    /// Whether scenarios that ran at once would meet at a port, in a file or in a database.
+    pub fn shares_state(&self) -> bool {
+        let is_private = |text: &str| text.contains(DIRECTORY_VARIABLE);
+        let is_addressed =
+            |feed: &str| is_private(feed) || feed.contains(PORT_VARIABLE) || feed.contains(FREE_PORT) || feed.contains("{dir}");
+        let breaking = self.destination.iter().map(|it| &it.break_command);
+        self.port.is_some()
+            || self.results.iter().chain(&self.setup).chain(breaking).any(|it| !is_private(it))
+            || self.feed.as_deref().is_some_and(|it| !is_addressed(it))
+    }
+
+    pub(crate) fn input_topic(&self) -> Option<&String> {
+        self.feed.is_none().then_some(&self.input)
+    }
+
+    /// Whether the check reads this topic.
+    pub(crate) fn is_destination(&self, topic: &String) -> bool {
+        self.outputs.contains(topic) || self.dead_letters.contains(topic)
+    }
+
+    /// Whether the application's arguments, variables or configuration contain a placeholder.
+    pub(crate) fn uses(&self, placeholder: &str) -> bool {
+        let values = self.environment.iter().map(|(_, value)| value);
+        let config = self.config_template.iter().map(|it| &it.text);
+        self.command.iter().chain(values).chain(config).any(|it| it.contains(placeholder))
+    }
+
+    fn record_texts(&self) -> impl Iterator<Item = &str> {
+        let Template { key, value, headers } = &self.template;
+        let headers = headers.iter().map(|(_, value)| value);
+        [key, value].into_iter().chain(headers).chain(&self.feed).map(String::as_str)
+    }
+
+    /// They do not come from the seed: a file or database may still hold the ids of an earlier check.
+    pub(crate) fn new_ids(&self) -> RecordIds {
+        let ids = RecordIds::new(rand::random());
+        if self.record_texts().any(|it| it.contains("{int32}")) { ids.with_int32() } else { ids }
     }
 
     /// The number of input keys. Each partition has two.

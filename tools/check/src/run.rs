@@ -1,205 +1,267 @@
-//! Runs the baseline and then the scenarios, and turns each trial into a report.
+//! Runs the baseline and then the scenarios, and collects their reports.
 
-use std::path::PathBuf;
+use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::time::Instant;
 
 use futures::{StreamExt, stream};
+use minikafka_history::Reference;
 
-use crate::application::{Launcher, Log};
 use crate::diagnosis::Evidence;
 use crate::error::Error;
+use crate::observation::{Layout, Observation, Remark};
 use crate::options::Options;
-use crate::profile::{Profile, describe_requests, intermediate_topic};
+use crate::profile::{Profile, Tracking};
 use crate::report::{Report, ScenarioReport, Status};
+use crate::runner::{Runner, Traces, evidence_files};
 use crate::scenario::Scenario;
-use crate::scenario_cluster::ScenarioCluster;
 use crate::script::check_applicable;
-use crate::trial::Trial;
+use crate::trial::{Plan, Purpose};
+use crate::untested::untested;
+use crate::verdict::{learn, overall};
 
 const BASELINE: &str = "baseline";
+const RESET_STATE: &str = "keep the application's state in {dir}, or reset it with --setup";
+
+/// News from a running check.
+#[derive(Debug, Clone, Copy)]
+pub enum Progress<'a> {
+    Finished(&'a ScenarioReport),
+    /// What a scenario is waiting for.
+    Notice {
+        scenario: &'a str,
+        text: &'a str,
+    },
+}
 
 /// Runs a check, and passes each scenario to `on_progress` when it ends.
 ///
 /// It must run in a single-threaded runtime on the main thread. Dropping the future ends all processes.
 pub async fn run(options: &Options, mut on_progress: impl FnMut(&ScenarioReport)) -> Report {
+    let on_progress = |progress: Progress<'_>| {
+        if let Progress::Finished(report) = progress {
+            on_progress(report);
+        }
+    };
+    run_until(options, on_progress, std::future::pending()).await
+}
+
+/// Like [`run()`]. After `interrupt`, it ends all processes and reports the scenarios that have finished.
+pub async fn run_until(
+    options: &Options,
+    on_progress: impl FnMut(Progress<'_>),
+    interrupt: impl Future<Output = ()>,
+) -> Report {
     let started = Instant::now();
     // The evidence of an earlier run would pass for that of this one.
     for name in options.scenarios.iter().map(|it| it.name()).chain([BASELINE]) {
         evidence_files(options, name).iter().for_each(|path| drop(std::fs::remove_file(path)));
     }
-    let (baseline, profile) = run_scenario(options, None, &Profile::default()).await;
-    on_progress(&baseline);
-    let mut scenarios = Vec::new();
-    if baseline.status == Status::Held {
-        let runs = options.scenarios.iter().map(|it| Box::pin(run_scenario(options, Some(*it), &profile)));
-        let reports = stream::iter(runs).buffer_unordered(options.jobs).map(|(report, _)| report);
-        scenarios = reports.inspect(&mut on_progress).collect().await;
-        scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
-    }
-    let verdict = verdict(&scenarios);
-    scenarios.insert(0, baseline);
+    let on_progress = RefCell::new(on_progress);
+    let check = Check {
+        options,
+        runner: Runner::new(options),
+        on_progress: &|progress| on_progress.borrow_mut()(progress),
+        reference: RefCell::default(),
+        extending: tokio::sync::Mutex::default(),
+        reports: RefCell::default(),
+        remarks: RefCell::default(),
+    };
+    let (profile, interrupted) = tokio::select! {
+        profile = Box::pin(check.run()) => (profile, false),
+        () = interrupt => (None, true),
+    };
+    let mut scenarios = check.reports.take();
+    scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
+    let verdict = overall(scenarios.get(1..).unwrap_or_default());
     Report {
-        verdict,
+        verdict: if interrupted { verdict.max(Status::Inconclusive) } else { verdict },
         guarantee: if options.exactly_once { "exactly-once" } else { "at-least-once" },
         ordered: options.ordered,
         seed: options.seed,
         duration_ms: started.elapsed().as_millis() as u64,
         scenarios,
+        drain_ms: options.drain.as_millis() as u64,
+        interrupted,
+        untested: profile.map(|it| untested(options, &it, &check.remarks.take())).unwrap_or_default(),
     }
 }
 
-/// The worst result of the scenarios after the baseline. If none was applicable, nothing has been shown.
-fn verdict(scenarios: &[ScenarioReport]) -> Status {
-    let worst = scenarios.iter().map(|it| it.status).max();
-    worst.filter(|it| *it != Status::NotApplicable).unwrap_or(Status::Inconclusive)
+struct Check<'a> {
+    options: &'a Options,
+    runner: Runner<'a>,
+    on_progress: &'a dyn Fn(Progress<'_>),
+    /// For the default [`Layout`].
+    reference: RefCell<Reference>,
+    /// Locked while a scenario adds runs to the reference, which may spare the next one its own.
+    extending: tokio::sync::Mutex<()>,
+    reports: RefCell<Vec<ScenarioReport>>,
+    remarks: RefCell<Vec<Remark>>,
 }
 
-fn evidence_files(options: &Options, name: &str) -> [PathBuf; 2] {
-    ["jsonl", "log"].map(|extension| options.report_dir.join(format!("{name}.{extension}")))
+/// A row of the report in the making.
+struct Row {
+    started: Instant,
+    report: ScenarioReport,
+    traces: Traces,
 }
 
-async fn run_scenario(
-    options: &Options,
-    scenario: Option<Scenario>,
-    profile: &Profile,
-) -> (ScenarioReport, Profile) {
-    let started = Instant::now();
-    let mut report = ScenarioReport {
-        name: scenario.map_or(BASELINE, Scenario::name),
-        summary: scenario.map_or("The application runs without faults", Scenario::summary),
-        ..ScenarioReport::default()
-    };
-    let observed =
-        Box::pin(run_trial(options, scenario, profile, &mut report)).await.unwrap_or_else(|error| {
-            report.end_with(&error);
-            Profile::default()
-        });
-    report.duration_ms = started.elapsed().as_millis() as u64;
-    (report, observed)
-}
-
-/// Fails only if the application was not started.
-async fn run_trial(
-    options: &Options,
-    scenario: Option<Scenario>,
-    profile: &Profile,
-    report: &mut ScenarioReport,
-) -> Result<Profile, Error> {
-    scenario.map_or(Ok(()), |it| check_applicable(it, profile))?;
-    let directory = tempfile::Builder::new().prefix("minikafka-check-").tempdir()?;
-    let cluster = ScenarioCluster::start(options, scenario, directory.path()).await?;
-    let log = Log::default();
-    let launcher = Launcher {
-        options,
-        bootstrap: cluster.bootstrap(),
-        oauth: cluster.oauth(),
-        directory: directory.path().to_owned(),
-        log: log.clone(),
-    };
-    let trial = Trial::new(profile, &cluster, launcher);
-    let seed = options.seed.wrapping_add(scenario.map_or(0, |it| it as u64 + 1));
-    let result = Box::pin(trial.run(seed, scenario.map(|it| Box::pin(trial.perform(it))))).await;
-    report.longest_stall_ms = trial.records.longest_stall.get().as_millis() as u64;
-    (report.restarts, report.crashes) = (trial.starts.get().saturating_sub(1), trial.crashes.get());
-    let has_started = trial.starts.get() > 0;
-    drop(trial);
-    cluster.lab.collect_requests().await;
-    match &result {
-        Ok(judgement) => cluster
-            .lab
-            .requests(|requests| report.evaluate(&Evidence { options, scenario, judgement, requests })),
-        Err(error) => report.end_with(error),
+impl Row {
+    fn new(name: &'static str, summary: &'static str) -> Self {
+        let report = ScenarioReport { name, summary, ..ScenarioReport::default() };
+        Self { started: Instant::now(), report, traces: Traces::default() }
     }
-    if report.status > Status::Held && has_started {
-        if report.status == Status::Inconclusive {
-            report.activity = Some(cluster.lab.requests(describe_requests));
-            report.output_tail = log.tail();
+}
+
+impl Check<'_> {
+    /// Returns the profile if the baseline has passed.
+    async fn run(&self) -> Option<Profile> {
+        let mut row = Row::new(BASELINE, "The application runs twice without faults");
+        let profile = self.baseline(&mut row).await.inspect_err(|error| row.report.end_with(error)).ok();
+        self.finish(row, None);
+        let profile = profile?;
+        let mut scenarios = self.options.scenarios.clone();
+        // The long ones start first, so that none runs alone at the end.
+        if self.options.jobs > 1 {
+            scenarios.sort_by_key(|it| {
+                Reverse(matches!(it, Scenario::Backlog | Scenario::Outage | Scenario::ClusterOutage))
+            });
         }
-        report.findings.iter().for_each(|it| cluster.lab.note(&it.evidence));
-        report.save(options, cluster.lab.recording(), log.text());
+        stream::iter(scenarios)
+            .for_each_concurrent(self.options.jobs, |it| Box::pin(self.scenario(it, &profile)))
+            .await;
+        Some(profile)
     }
-    Ok(result.map(|judgement| judgement.profile).unwrap_or_default())
-}
 
-impl ScenarioReport {
-    fn end_with(&mut self, error: &Error) {
-        (self.status, self.reason) = match error {
-            Error::Stuck(finding) => {
-                self.findings.push(finding.clone());
-                (Status::Broken, None)
-            }
-            Error::NotApplicable(_) => (Status::NotApplicable, Some(error.to_string())),
-            _ => (Status::Inconclusive, Some(error.to_string())),
+    async fn trial(
+        &self,
+        row: &mut Row,
+        purpose: Purpose,
+        profile: &Profile,
+        reference: &Reference,
+    ) -> Result<Observation, Error> {
+        let scenario = row.report.name;
+        let notify = |text: &str| (self.on_progress)(Progress::Notice { scenario, text });
+        self.runner
+            .run(&Plan { purpose, profile, reference }, &notify, &mut row.report, &mut row.traces)
+            .await
+    }
+
+    async fn baseline(&self, row: &mut Row) -> Result<Profile, Error> {
+        let options = self.options;
+        let mut reference = Reference::default();
+        let first = self.trial(row, Purpose::Baseline, &Profile::default(), &reference).await?;
+        learn(&mut reference, &first, options)?;
+        let again = Purpose::Reference(first.judged.clone(), Layout::default());
+        let mut second = self.trial(row, again.clone(), &first.profile, &reference).await;
+        let overlaps = |it: &Observation| it.judged.start < first.judged.end;
+        // An application that drops the ids which it has seen needs new ones in every run.
+        let has_dropped_all =
+            second.as_ref().map_or_else(|error| matches!(error, Error::NoOutput(_)), |it| !overlaps(it));
+        if has_dropped_all && !reference.totals_vary() && self.runner.shared_ids.take().is_some() {
+            second = self.trial(row, again, &first.profile, &reference).await;
+        }
+        let second = second?;
+        learn(&mut reference, &second, options)?;
+        if reference.first_confirmed().is_none() {
+            return Err(Error::Inconclusive(format!(
+                "the second run skipped all records of the first; {RESET_STATE}"
+            )));
+        }
+        self.reference.replace(reference);
+        let mut profile = first.profile;
+        profile.pace.peak = profile.pace.peak.max(second.profile.pace.peak);
+        let unused = options.outputs.iter().find(|it| !profile.written.contains(*it));
+        let remarks = [
+            unused.map(|topic| format!("nothing was written to {topic}, so no fault is aimed at it")),
+            (profile.tracking == Tracking::Output).then(|| {
+                "the application commits no offsets, so it is judged by its output alone".to_owned()
+            }),
+        ];
+        row.report.status = Status::Held;
+        row.report.reason = remarks.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
+        Ok(profile)
+    }
+
+    async fn scenario(&self, scenario: Scenario, profile: &Profile) {
+        let mut row = Row::new(scenario.name(), scenario.summary());
+        let known = self.reference.borrow().clone();
+        let observed = async {
+            check_applicable(scenario, profile)?;
+            self.trial(&mut row, Purpose::Scenario(scenario), profile, &known).await
         };
-    }
-
-    fn evaluate(&mut self, evidence: &Evidence<'_>) {
-        let (options, found) = (evidence.options, &evidence.judgement.report);
-        self.records = evidence.judgement.records;
-        [self.lost, self.duplicated, self.reordered, self.aborted, self.uncommitted] =
-            [&found.lost, &found.duplicated, &found.reordered, &found.aborted, &found.uncommitted]
-                .map(Vec::len);
-        let first = |numbers: &[u32], is_required: bool| numbers.first().copied().filter(|_| is_required);
-        let topic_of = |number: &u32| intermediate_topic(evidence.requests, options, *number);
-        let lost = found.lost.iter().filter(|number| topic_of(number).is_none());
-        let lost: Vec<_> = lost.map(|number| evidence.lost(*number)).collect();
-        self.lost = lost.len();
-        self.findings.extend(lost.iter().flatten().next().cloned());
-        self.findings
-            .extend(first(&found.duplicated, options.exactly_once).map(|it| evidence.duplicated(it)));
-        self.findings.extend(first(&found.aborted, options.exactly_once).map(|it| evidence.aborted(it)));
-        self.findings.extend(first(&found.reordered, options.ordered).map(|it| evidence.reordered(it)));
-        let (uncommitted, limit) = (self.uncommitted, options.timeout);
-        let reason = if !self.findings.is_empty() {
-            if evidence.scenario.is_some() {
-                self.status = Status::Broken;
-                return;
-            }
-            // The usual remedies do not apply to a filter, for example.
-            let evidence = self.findings.drain(..).map(|it| it.evidence).collect::<Vec<_>>().join("; ");
-            format!("the guarantee does not hold even without a fault: {evidence}")
-        } else if !lost.is_empty() {
-            "a write that succeeded with acks=all is missing from the output; this is a bug in minikafka"
-                .to_owned()
-        } else if let Some(topic) = found.lost.iter().find_map(topic_of) {
-            format!(
-                "records went to topic {topic}, and not from there to the output within {limit:?} (--timeout); \
-                 name it with --dead-letter if they may stay there"
-            )
-        } else if uncommitted > 0 {
-            format!(
-                "the offsets of {uncommitted} input records were not committed within {limit:?} (--timeout)"
-            )
-        } else {
-            self.status = Status::Held;
-            let mut unused =
-                options.outputs.iter().filter(|it| !evidence.judgement.profile.written.contains(*it));
-            self.reason = unused
-                .next()
-                .filter(|_| evidence.scenario.is_none())
-                .map(|topic| format!("nothing was written to {topic}, so no fault is aimed at it"));
-            return;
-        };
-        self.end_with(&Error::Inconclusive(reason));
-    }
-
-    fn save(&mut self, options: &Options, recording: String, log: String) {
-        let [recording_file, log_file] = evidence_files(options, self.name);
-        let saved = std::fs::create_dir_all(&options.report_dir)
-            .and_then(|()| std::fs::write(&recording_file, recording))
-            .and_then(|()| std::fs::write(&log_file, log));
-        match saved {
-            Ok(()) => (self.recording, self.log) = (Some(recording_file), Some(log_file)),
+        let observation = match observed.await {
+            Ok(observation) => observation,
             Err(error) => {
-                let problem =
-                    format!("cannot save the recording in {}: {error}", options.report_dir.display());
-                self.reason =
-                    Some(self.reason.take().map_or_else(|| problem.clone(), |it| format!("{it}; {problem}")));
+                row.report.end_with(&error);
+                return self.finish(row, None);
             }
+        };
+        self.remarks.borrow_mut().extend(observation.remark);
+        let extended = self.reference_for(scenario, &observation, profile).await;
+        // Without a reference, only a stuck application and its order can be judged.
+        let reference = extended.as_ref().cloned().unwrap_or_default();
+        row.report.evaluate(&Evidence {
+            options: self.options,
+            scenario,
+            observation: &observation,
+            reference: &reference,
+        });
+        if let Some(error) = extended.err().filter(|_| row.report.status != Status::Broken) {
+            row.report.end_with(&error);
         }
+        self.finish(row, Some((&observation, reference)));
+    }
+
+    /// Runs the scenario's input twice without its fault, if the verdict depends on that.
+    async fn reference_for(
+        &self,
+        scenario: Scenario,
+        observation: &Observation,
+        profile: &Profile,
+    ) -> Result<Reference, Error> {
+        let options = self.options;
+        let sufficient = || {
+            let reference = &*self.reference.borrow();
+            (!Evidence { options, scenario, observation, reference }.needs_longer_reference())
+                .then(|| reference.clone())
+        };
+        if let Some(reference) = sufficient() {
+            return Ok(reference);
+        }
+        let _extending = self.extending.lock().await;
+        if let Some(reference) = sufficient() {
+            return Ok(reference);
+        }
+        (self.on_progress)(Progress::Notice {
+            scenario: scenario.name(),
+            text: "running the same input without the fault",
+        });
+        let is_shared = observation.layout == Layout::default();
+        let mut reference = if is_shared { self.reference.borrow().clone() } else { Reference::default() };
+        let mut profile = profile.clone();
+        profile.pace.peak = profile.pace.peak.max(observation.profile.pace.peak);
+        for _ in 0..2 {
+            let purpose = Purpose::Reference(observation.judged.clone(), observation.layout);
+            let run = self.trial(&mut Row::new(scenario.name(), ""), purpose, &profile, &reference).await?;
+            learn(&mut reference, &run, options)?;
+        }
+        if self.runner.shared_ids.get().is_none() && reference.totals_vary() {
+            return Err(Error::Inconclusive(format!(
+                "the number of outputs varies, and each run needs other ids; {RESET_STATE}"
+            )));
+        }
+        if is_shared {
+            self.reference.replace(reference.clone());
+        }
+        Ok(reference)
+    }
+
+    fn finish(&self, row: Row, history: Option<(&Observation, Reference)>) {
+        let Row { started, mut report, traces } = row;
+        traces.attach(&mut report, self.options, history);
+        report.duration_ms = started.elapsed().as_millis() as u64;
+        (self.on_progress)(Progress::Finished(&report));
+        self.reports.borrow_mut().push(report);
     }
 }
-
-#[cfg(test)]
-#[path = "run_tests.rs"]
-mod tests;

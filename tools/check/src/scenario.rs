@@ -18,11 +18,22 @@ pub enum Scenario {
     AbortedInput,
     Throttled,
     TokenExpired,
+    Backlog,
+    Sigterm,
+    WriteHeld,
+    Outage,
+    ClusterOutage,
+    PartitionsAdded,
+    BrokerDownAtStart,
+    DestinationFailed,
+    KillWhileBlocked,
+    Tombstone,
+    MalformedInput,
 }
 
 impl Scenario {
     /// All scenarios, in the order of a report.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 26] = [
         Self::WriteRejected,
         Self::WriteRetried,
         Self::ResponseLost,
@@ -38,6 +49,17 @@ impl Scenario {
         Self::AbortedInput,
         Self::Throttled,
         Self::TokenExpired,
+        Self::Backlog,
+        Self::Sigterm,
+        Self::WriteHeld,
+        Self::Outage,
+        Self::ClusterOutage,
+        Self::PartitionsAdded,
+        Self::BrokerDownAtStart,
+        Self::DestinationFailed,
+        Self::KillWhileBlocked,
+        Self::Tombstone,
+        Self::MalformedInput,
     ];
 
     /// The name for `--only`.
@@ -58,7 +80,32 @@ impl Scenario {
             Self::AbortedInput => "aborted-input",
             Self::Throttled => "throttled",
             Self::TokenExpired => "token-expired",
+            Self::Backlog => "backlog",
+            Self::Sigterm => "sigterm",
+            Self::WriteHeld => "write-held",
+            Self::Outage => "outage",
+            Self::ClusterOutage => "cluster-outage",
+            Self::PartitionsAdded => "partitions-added",
+            Self::BrokerDownAtStart => "broker-down-at-start",
+            Self::DestinationFailed => "destination-failed",
+            Self::KillWhileBlocked => "kill-while-blocked",
+            Self::Tombstone => "tombstone",
+            Self::MalformedInput => "malformed-input",
         }
+    }
+
+    /// The flag that adds it, if it does not run by default.
+    pub const fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::TokenExpired => Some("--oauth"),
+            Self::DestinationFailed | Self::KillWhileBlocked => Some("--break"),
+            Self::Tombstone | Self::MalformedInput => Some("--bad-input"),
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn has_bad_input(self) -> bool {
+        matches!(self, Self::Tombstone | Self::MalformedInput)
     }
 
     /// What happens to the application.
@@ -79,6 +126,17 @@ impl Scenario {
             Self::AbortedInput => "The input contains an aborted transaction",
             Self::Throttled => "Another client uses up the quota, and a write is throttled for seconds",
             Self::TokenExpired => "The OAuth token expires during a short outage of the token endpoint",
+            Self::Backlog => "The application is killed at a commit during a deep backlog",
+            Self::Sigterm => "The application gets SIGTERM while it works",
+            Self::WriteHeld => "One write is held while later ones finish, and the application is killed",
+            Self::Outage => "Every write fails for the time of --outage, while the input flows",
+            Self::ClusterOutage => "All brokers are down for the time of --outage",
+            Self::PartitionsAdded => "The input gets another partition, with records, during a deployment",
+            Self::BrokerDownAtStart => "The application starts while a broker is down",
+            Self::DestinationFailed => "The destination fails for the time of --outage",
+            Self::KillWhileBlocked => "The application is killed while its destination fails",
+            Self::Tombstone => "An input record has no value",
+            Self::MalformedInput => "An input record cannot be parsed",
         }
     }
 }

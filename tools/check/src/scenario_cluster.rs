@@ -7,9 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_client::{Admin, Client, ClientBuilder, NewTopic, TransactionFilter};
-use minikafka_cluster::{Cluster, FAST_TIMERS, Launch, LaunchedCluster, Security, Shape, TokenEndpoint};
-use minikafka_explain::ClientList;
+use minikafka_client::{Admin, BrokerId, Client, ClientBuilder, MorePartitions, NewTopic, TransactionFilter};
+use minikafka_cluster::{
+    Cluster, FAST_TIMERS, Launch, LaunchedCluster, Ports, Security, Shape, TokenEndpoint,
+};
+use minikafka_explain::{ClientActivity, ClientList};
 use minikafka_lab_engine::Lab;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_request_rules::LAB_CLIENT_ID;
@@ -20,6 +22,7 @@ use crate::options::Options;
 use crate::scenario::Scenario;
 
 pub(crate) const OUTPUT_LEADER: i32 = 1;
+pub(crate) const BROKERS: [i32; 3] = [1, 2, 3];
 pub(crate) const FOLLOWERS: [i32; 2] = [2, 3];
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
@@ -36,6 +39,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "9000"),
     ("replica.lag.time.max.ms", "30000"),
     ("default.replication.factor", "3"),
+    // No request removes the member of a killed share consumer.
+    ("group.share.session.timeout.ms", "9000"),
     ("minikafka.lab.faults.enable", "true"),
     ("offsets.topic.replication.factor", "2"),
     ("quota.window.num", "2"),
@@ -56,6 +61,7 @@ impl ScenarioCluster {
         directory: &Path,
     ) -> Result<Self, Error> {
         let mut launch = Launch::new(options.program.clone(), SHAPE, directory.join("cluster"));
+        launch.ports = options.port.map_or(Ports::Free, Ports::Fixed);
         launch.security = match scenario {
             _ if !options.oauth => Security::AsRecorded,
             Some(Scenario::TokenExpired) => Security::OAuth { token_lifetime: SHORT_TOKEN_LIFETIME },
@@ -91,22 +97,42 @@ impl ScenarioCluster {
         builder(&self.cluster)
     }
 
-    /// The longest among the latest throttle times of the application's clients. Zero if none is known.
-    pub(crate) async fn throttle_time(&self) -> Duration {
-        let Ok(node) = self.cluster.node(OUTPUT_LEADER) else { return Duration::ZERO };
+    /// Two of the cluster's reserved ports that lie between and after those of its brokers.
+    pub(crate) fn free_ports(&self) -> [u16; 2] {
+        let after = |id| self.cluster.node(id).ok().and_then(|it| it.kafka).expect("it is a broker") + 1;
+        FOLLOWERS.map(after)
+    }
+
+    pub(crate) async fn add_input_partition(&self, options: &Options) -> Result<(), Error> {
+        let assignment = Some(vec![FOLLOWERS.map(BrokerId).into()]);
+        let more = MorePartitions { topic: options.input.clone(), total: options.partitions + 1, assignment };
+        for (_, result) in self.admin.create_partitions(&[more], false).await? {
+            result.map_err(Error::input)?;
+        }
+        self.lab.wait_until_healthy().await?;
+        Ok(())
+    }
+
+    /// The application's clients on all running brokers. Empty if that is not known.
+    pub(crate) async fn clients(&self) -> Vec<ClientActivity> {
+        let Ok(node) = self.cluster.node(FOLLOWERS[0]) else { return Vec::new() };
         let list = self.cluster.http(node).get::<ClientList>("/v1/clients").await;
         let clients = list.into_iter().flat_map(|it| it.clients);
-        let throttled =
-            clients.filter(|it| it.identity.client_id != LAB_CLIENT_ID).flat_map(|it| it.activity.throttled);
+        clients.filter(|it| it.identity.client_id != LAB_CLIENT_ID).map(|it| it.activity).collect()
+    }
+
+    /// The longest among their latest throttle times.
+    pub(crate) async fn throttle_time(&self) -> Duration {
+        let throttled = self.clients().await.into_iter().flat_map(|it| it.throttled);
         Duration::from_millis(throttled.map(|it| it.throttle_time_ms).max().unwrap_or(0))
     }
 
     /// Does at once what session timeouts would do. No instance of the application may be running.
     pub(crate) async fn expire_members(&self) -> Result<(), Error> {
         for group in self.admin.list_groups().await? {
-            let members = self.admin.describe_group(&group.id).await?.members;
-            if !members.is_empty() {
-                self.admin.remove_group_members(&group.id, &members, "its instance is gone").await?;
+            let group = self.admin.describe_group(&group.id).await?;
+            if !group.members.is_empty() && !group.is_share_group {
+                self.admin.remove_group_members(&group.id, &group.members, "its instance is gone").await?;
             }
         }
         Ok(())
@@ -163,7 +189,8 @@ fn topics(options: &Options) -> Vec<NewTopic> {
         .outputs
         .iter()
         .map(|name| topic(name, options.partitions, Some(OUTPUT_LEADER)).config(MIN_ISR, "2"));
-    let others = options.dead_letters.iter().chain([&options.input]).map(|name| (name, options.partitions));
+    let others =
+        options.dead_letters.iter().chain(options.input_topic()).map(|name| (name, options.partitions));
     let others = others.chain(options.other_topics.iter().map(|(name, partitions)| (name, *partitions)));
     internal
         .into_iter()

@@ -86,7 +86,8 @@ impl Subject {
         topic: &str,
         partitions: impl Iterator<Item = (i32, &'a [wire::share_fetch::AcknowledgementBatch])>,
     ) {
-        let ends = partitions.filter_map(|(index, batches)| Some((index, batches.last()?.last_offset.checked_add(1)?)));
+        let ends = partitions
+            .filter_map(|(index, batches)| Some((index, batches.last()?.last_offset.checked_add(1)?)));
         self.log_commit(topic, ends);
     }
 
@@ -188,7 +189,10 @@ impl Subject {
             ApiKey::ShareFetch => {
                 let request: wire::share_fetch::ShareFetchRequest = decode(request)?;
                 for topic in &request.topics {
-                    let batches = topic.partitions.iter().map(|it| (it.partition_index, &it.acknowledgement_batches[..]));
+                    let batches = topic
+                        .partitions
+                        .iter()
+                        .map(|it| (it.partition_index, &it.acknowledgement_batches[..]));
                     self.log_acknowledgements(view.topic_name("", topic.topic_id), batches);
                 }
                 request.group_id.unwrap_or_default()
@@ -196,7 +200,10 @@ impl Subject {
             ApiKey::ShareAcknowledge => {
                 let request: wire::share_acknowledge::ShareAcknowledgeRequest = decode(request)?;
                 for topic in &request.topics {
-                    let batches = topic.partitions.iter().map(|it| (it.partition_index, &it.acknowledgement_batches[..]));
+                    let batches = topic
+                        .partitions
+                        .iter()
+                        .map(|it| (it.partition_index, &it.acknowledgement_batches[..]));
                     self.log_acknowledgements(view.topic_name("", topic.topic_id), batches);
                 }
                 request.group_id.unwrap_or_default()
@@ -238,8 +245,11 @@ impl Subject {
             }
             ApiKey::InitProducerId => {
                 let request: wire::init_producer_id::InitProducerIdRequest = decode(request)?;
-                self.details.timeout_ms =
-                    request.transaction_timeout_ms.try_into().ok().filter(|_| request.transactional_id.is_some());
+                self.details.timeout_ms = request
+                    .transaction_timeout_ms
+                    .try_into()
+                    .ok()
+                    .filter(|_| request.transactional_id.is_some());
                 self.transactional_ids.extend(request.transactional_id);
             }
             ApiKey::AddPartitionsToTxn => {

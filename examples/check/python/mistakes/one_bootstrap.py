@@ -1,6 +1,6 @@
-"""Mistake: it knows only the broker in its argument, and cannot start while that one is down."""
+"""Mistake: it uses only the first broker, and cannot start while that one is down."""
 
-import sys
+import os
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 
@@ -10,7 +10,7 @@ def on_delivery(error: KafkaError | None, _: Message) -> None:
         raise SystemExit(f"a write failed: {error}")
 
 
-server = sys.argv[1]
+server = os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(",")[0]
 group = {"group.id": "billing", "enable.auto.commit": False, "auto.offset.reset": "earliest"}
 consumer = Consumer({"bootstrap.servers": server, "session.timeout.ms": 6000, **group})
 producer = Producer({"bootstrap.servers": server, "enable.idempotence": True})

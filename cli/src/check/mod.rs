@@ -1,18 +1,21 @@
 //! `minikafka check`: turns the flags into a run, prints its progress and report, and chooses the exit code.
 
+mod settings_file;
+
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use minikafka_check::{DIRECTORY_VARIABLE, Options, Report, Scenario, ScenarioReport, Status, Template};
+use minikafka_check::{ConfigTemplate, Destination, Options, Progress, Report, Scenario, Status, Template};
 use minikafka_cluster::StopSignals;
-use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
+use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable, read_text};
 
 use crate::args::{Check, Guarantee};
+pub(crate) use settings_file::with_settings;
 
 const BROKEN: u8 = 1;
 const INCONCLUSIVE: u8 = 3;
-const MAX_DEFAULT_JOBS: usize = Scenario::ALL.len();
+const MAX_DEFAULT_JOBS: usize = 16;
 
 /// Returns the exit code. A failure of the check itself never has the code of a broken guarantee.
 pub(crate) fn run(args: &Check) -> Outcome<u8> {
@@ -22,7 +25,6 @@ pub(crate) fn run(args: &Check) -> Outcome<u8> {
     let junit = args.junit.as_deref().map(create_with_parents).transpose().map_err(unwritable)?;
     let report = match check(&options) {
         Ok(report) => report,
-        Err(failure) if failure.kind() == Kind::Interrupted => return Err(failure),
         Err(failure) => {
             failure.report(args.output);
             return Ok(INCONCLUSIVE);
@@ -36,6 +38,9 @@ pub(crate) fn run(args: &Check) -> Outcome<u8> {
         junit.map_or(Ok(()), |mut file| file.write_all(report.junit().as_bytes()).map_err(unwritable));
     if let Err(failure) = print_line(&text).and(written) {
         errln!("warning: {}", failure.message());
+    }
+    if report.interrupted {
+        return Err(Failure::of(Kind::Interrupted, "interrupted"));
     }
     Ok(match report.verdict {
         Status::Held | Status::NotApplicable => 0,
@@ -63,33 +68,32 @@ fn check(options: &Options) -> Outcome<Report> {
             jobs => format!("{jobs} scenarios"),
         }
     );
-    let progress = |it: &ScenarioReport| {
-        done += 1;
-        errln!("[{done}/{total}] {}: {} ({:.0} s)", it.name, it.status, it.duration_ms as f64 / 1000.0);
+    let progress = |progress: Progress<'_>| match progress {
+        Progress::Finished(it) => {
+            done += 1;
+            errln!("[{done}/{total}] {}: {} ({:.0} s)", it.name, it.result(), it.duration_ms as f64 / 1000.0);
+        }
+        Progress::Notice { scenario, text } => errln!("{scenario}: {}", printable(text)),
     };
     runtime.block_on(async {
         let mut signals = StopSignals::install()?;
-        tokio::select! {
-            // Dropping the run kills its processes and removes its directories.
-            report = Box::pin(minikafka_check::run(options, progress)) => Ok(report),
-            () = signals.recv() => Err(Failure::of(Kind::Interrupted, "interrupted")),
-        }
+        Ok(Box::pin(minikafka_check::run_until(options, progress, signals.recv())).await)
     })
 }
 
 fn options(args: &Check) -> Outcome<Options> {
+    let flags =
+        [("--oauth", args.oauth), ("--break", args.repair.is_some()), ("--bad-input", args.bad_input)];
     let is_selected = |it: &Scenario| match args.only.is_empty() {
-        true => args.oauth || *it != Scenario::TokenExpired,
+        true => it.flag().is_none_or(|flag| flags.contains(&(flag, true))),
         false => args.only.contains(it),
     };
     let scenarios: Vec<_> = Scenario::ALL.into_iter().filter(is_selected).collect();
-    let shares_state = args.results.iter().chain(&args.setup).any(|it| !it.contains(DIRECTORY_VARIABLE));
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let default_jobs = if shares_state { 1 } else { MAX_DEFAULT_JOBS.min(2 * cores) };
-    Ok(Options {
+    let commands = args.break_command.clone().zip(args.repair.clone());
+    let mut options = Options {
         program: std::env::current_exe().map_err(Failure::usage)?,
         command: args.command.clone(),
-        input: args.input.clone(),
+        input: args.input.clone().unwrap_or_default(),
         outputs: args.outputs.clone(),
         dead_letters: args.dead_letter.clone(),
         other_topics: args.topic.clone(),
@@ -104,12 +108,42 @@ fn options(args: &Check) -> Outcome<Options> {
         exactly_once: args.guarantee == Guarantee::ExactlyOnce,
         ordered: args.ordered,
         oauth: args.oauth,
-        jobs: args.jobs.map_or(default_jobs, usize::from).min(scenarios.len()),
+        jobs: 1,
         scenarios,
         seed: args.seed.unwrap_or_else(|| rand::random::<u32>().into()),
         timeout: args.timeout,
         report_dir: args.report_dir.clone(),
-    })
+        feed: args.feed.clone(),
+        acknowledged: args.acknowledged.clone(),
+        filter: args.filter,
+        drain: args.drain,
+        outage: args.outage,
+        backlog: args.backlog,
+        destination: commands
+            .map(|(break_command, repair_command)| Destination { break_command, repair_command }),
+        encode: args.encode.clone(),
+        decode: args.decode.clone(),
+        port: args.port,
+        environment: args.env.clone(),
+        config_template: args.config_template.as_deref().map(read_template).transpose()?,
+        working_directory: args
+            .file
+            .as_deref()
+            .and_then(Path::parent)
+            .filter(|it| it.is_dir())
+            .map(Path::to_owned),
+    };
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let default_jobs = if options.shares_state() { 1 } else { MAX_DEFAULT_JOBS.min(2 * cores) };
+    options.jobs = args.jobs.map_or(default_jobs, usize::from).min(options.scenarios.len());
+    Ok(options)
+}
+
+fn read_template(path: &Path) -> Outcome<ConfigTemplate> {
+    let unreadable =
+        |error| Failure::usage(format!("--config-template: cannot read {}: {error}", path.display()));
+    let text = read_text(path).map_err(unreadable)?;
+    Ok(ConfigTemplate { file_name: path.file_name().unwrap_or_default().into(), text })
 }
 
 #[cfg(test)]

@@ -4,15 +4,16 @@
 
 use std::time::Duration;
 
-use minikafka_history::{Expectation, GroupOffsets, PipelineHistory};
+use minikafka_history::{GroupOffsets, PipelineHistory};
 use minikafka_model::Offset;
 use minikafka_request_rules::{Commit, LoggedRequest, RuleAction};
 use minikafka_wire::ApiKey;
 
 use super::*;
-use crate::diagnosis::token_not_refreshed;
-use crate::options::Template;
-use crate::trial::Judgement;
+use crate::profile::Profile;
+use crate::report::Report;
+use crate::scenario::Scenario;
+use crate::script::check_applicable;
 
 const BOTH: &[u32] = &[0, 1];
 /// The name of the destination that `--results` reads.
@@ -77,31 +78,21 @@ fn response_lost(request: LoggedRequest) -> LoggedRequest {
 /// The strictest guarantee: exactly once and in order.
 fn options() -> Options {
     Options {
-        program: PathBuf::new(),
-        command: Vec::new(),
         input: "in".to_owned(),
         outputs: vec!["out".to_owned(), "audit".to_owned()],
         dead_letters: vec!["dead".to_owned()],
-        other_topics: Vec::new(),
         partitions: 1,
-        results: None,
-        setup: None,
-        template: Template { key: "{key}".to_owned(), value: "{id}".to_owned(), headers: Vec::new() },
         exactly_once: true,
         ordered: true,
-        oauth: false,
-        scenarios: Vec::new(),
-        jobs: 1,
-        seed: 0,
         timeout: Duration::from_secs(30),
-        report_dir: PathBuf::new(),
+        ..Options::default()
     }
 }
 
 /// What a trial has observed.
 struct Case {
     options: Options,
-    scenario: Option<Scenario>,
+    scenario: Scenario,
     requests: Vec<LoggedRequest>,
     /// The destinations that got every record in the baseline, and their records now.
     outputs: Vec<(&'static str, &'static [u32])>,
@@ -114,7 +105,7 @@ fn case(requests: &[LoggedRequest], output: &'static [u32]) -> Case {
     let timed = (0..).zip(requests).map(|(index, it)| LoggedRequest { time_ms: 100 * index, ..it.clone() });
     Case {
         options: options(),
-        scenario: Some(Scenario::RollingRestart),
+        scenario: Scenario::RollingRestart,
         requests: timed.collect(),
         outputs: vec![("out", output)],
         dead_letter: None,
@@ -124,11 +115,12 @@ fn case(requests: &[LoggedRequest], output: &'static [u32]) -> Case {
 
 impl Case {
     fn during(self, scenario: Scenario) -> Self {
-        Self { scenario: Some(scenario), ..self }
+        Self { scenario, ..self }
     }
 
-    fn baseline(self) -> Self {
-        Self { scenario: None, ..self }
+    fn filtered(mut self) -> Self {
+        self.options.filter = true;
+        self
     }
 
     fn at_least_once(mut self) -> Self {
@@ -146,42 +138,54 @@ impl Case {
         self
     }
 
-    fn judgement(&self) -> Judgement {
-        let mut history = PipelineHistory::default();
-        for aborted in [false, false, true] {
-            let number = history.sent(0, aborted);
-            history.acknowledged(number, 0, Offset(number.into()));
-        }
-        let mut profile = Profile::of(&self.requests, &self.options);
-        profile.copies = self.outputs.len() as u32;
-        for (destination, records) in &self.outputs {
-            profile.destinations.insert((*destination).to_owned());
-            records.iter().for_each(|number| history.output(*number, destination, 0));
-        }
+    fn observation(&self) -> Observation {
+        let mut history = history(self.outputs.iter().copied());
         if let Some(number) = self.dead_letter {
             history.dead_letter(number);
         }
-        let committed = GroupOffsets::from([(0, Offset(self.committed))]);
-        let report = history.check(&Expectation {
-            records: 0..2,
-            committed: &committed,
-            copies: profile.copies,
-            destinations: &profile.destinations,
-            keys_stay_together: self.options.ordered,
-        });
-        Judgement { history, report, committed, profile, records: 2 }
+        Observation {
+            history,
+            judged: 0..2,
+            position: GroupOffsets::from([(0, Offset(self.committed))]),
+            profile: Profile { tracking: Tracking::Offsets, ..Profile::of(&self.requests, &self.options) },
+            requests: self.requests.clone(),
+            ..Observation::default()
+        }
+    }
+
+    /// Two runs in which each record below `end` reached each destination once.
+    fn reference(&self, end: u32) -> Reference {
+        let run = history(self.outputs.iter().map(|(destination, _)| (*destination, BOTH)));
+        let mut reference = Reference::default();
+        (0..2).for_each(|_| reference.add(&run, 0..end).unwrap());
+        reference
+    }
+
+    fn evidence<'a>(&'a self, observation: &'a Observation, reference: &'a Reference) -> Evidence<'a> {
+        Evidence { options: &self.options, scenario: self.scenario, observation, reference }
     }
 
     fn evaluate(&self) -> ScenarioReport {
-        let mut report = ScenarioReport::default();
-        report.evaluate(&Evidence {
-            options: &self.options,
-            scenario: self.scenario,
-            judgement: &self.judgement(),
-            requests: &self.requests,
-        });
-        report
+        report(&self.evidence(&self.observation(), &self.reference(2)))
     }
+}
+
+fn history(outputs: impl Iterator<Item = (&'static str, &'static [u32])>) -> PipelineHistory {
+    let mut history = PipelineHistory::default();
+    for aborted in [false, false, true] {
+        let number = history.sent(0, aborted);
+        history.acknowledged(number, 0, Offset(number.into()));
+    }
+    for (destination, records) in outputs {
+        records.iter().for_each(|number| history.output(*number, destination, 0));
+    }
+    history
+}
+
+fn report(evidence: &Evidence<'_>) -> ScenarioReport {
+    let mut report = ScenarioReport::default();
+    report.evaluate(evidence);
+    report
 }
 
 fn mistakes(report: &ScenarioReport) -> Vec<&str> {
@@ -238,7 +242,7 @@ fn the_mistake_behind_a_lost_record_is_named() {
             "after the write of record 0 (offset 0 of in-0) was rejected with POLICY_VIOLATION",
             case(&[rejected(write(BOTH)), commit(2)], &[]).at_least_once(),
         ),
-        ("delivery-error-ignored", "although the write", case(&[commit(2), rejected(write(BOTH))], &[])),
+        ("delivery-error-ignored", "before the write", case(&[commit(2), rejected(write(BOTH))], &[])),
         (
             "delivery-error-ignored",
             "for audit was rejected",
@@ -368,7 +372,7 @@ fn correct_behaviour_is_not_accused() {
 
 #[test]
 fn without_proof_of_a_mistake_there_is_only_a_reason() {
-    use Status::{Held, Inconclusive};
+    use Status::Inconclusive;
     for (status, reason, case) in [
         (Inconclusive, "a bug in minikafka", case(&[write(BOTH), commit(2)], &[0])),
         (Inconclusive, "went to topic retry", case(&[write_to("retry", BOTH), commit(2)], &[])),
@@ -377,8 +381,6 @@ fn without_proof_of_a_mistake_there_is_only_a_reason() {
             "2 input records were not committed",
             Case { committed: 0, ..case(&[rejected(write(BOTH))], &[]) },
         ),
-        (Inconclusive, "even without a fault", case(&[write(&[0]), commit(2)], &[0]).baseline()),
-        (Held, "nothing was written to audit", case(&[write(BOTH), commit(2)], BOTH).baseline()),
     ] {
         let report = case.evaluate();
         assert_eq!((report.status, mistakes(&report)), (status, Vec::new()), "{reason}");
@@ -387,33 +389,98 @@ fn without_proof_of_a_mistake_there_is_only_a_reason() {
 }
 
 #[test]
-fn a_scenario_that_ends_early_is_broken_only_if_the_application_is_stuck() {
-    for (error, status, named) in [
-        (Error::Stuck(token_not_refreshed(&options())), Status::Broken, vec!["token-not-refreshed"]),
-        (Error::NotApplicable("no group"), Status::NotApplicable, Vec::new()),
-        (Error::Inconclusive("the fault missed".to_owned()), Status::Inconclusive, Vec::new()),
-        (Error::input("no leader"), Status::Inconclusive, Vec::new()),
+fn runs_without_faults_must_agree_and_have_all_output_unless_it_is_filtered() {
+    let run = |output| case(&[commit(2)], output);
+    for (runs, problem) in [
+        ([run(&[0, 1, 1]), run(&[0, 1, 1])], None),
+        ([run(&[0]).filtered(), run(&[0]).filtered()], None),
+        ([run(&[0]), run(&[0])], Some("--filter")),
+        ([run(&[0]).filtered(), run(&[1]).filtered()], Some("disagree")),
+        ([run(BOTH), run(&[0, 1, 1])], Some("record 1 had 1 output in out in one, and 2 outputs")),
+        ([Case { dead_letter: Some(0), ..run(&[]).filtered() }, run(&[])], Some("no record reaches an output")),
+        ([run(&[1, 0]), run(BOTH)], Some("order even without a fault")),
+        ([run(BOTH), Case { committed: 1, ..run(BOTH) }], Some("not committed")),
     ] {
-        let mut report = ScenarioReport::default();
-        report.end_with(&error);
-        assert_eq!((report.status, mistakes(&report)), (status, named), "{error}");
+        let mut reference = Reference::default();
+        let found = runs.iter().try_for_each(|it| learn(&mut reference, &it.observation(), &it.options));
+        match (found, problem) {
+            (Err(error), Some(problem)) => assert!(error.to_string().contains(problem), "{problem}: {error}"),
+            (found, problem) => assert!(found.is_ok() && problem.is_none(), "{problem:?}: {found:?}"),
+        }
     }
 }
 
 #[test]
+fn no_record_is_held_against_the_application_before_two_runs_have_had_it() {
+    use Status::{Broken, Held, Inconclusive};
+    for (output, needs_more, status) in [(BOTH, false, Held), (&[1], false, Broken), (&[0], true, Inconclusive), (&[0, 1, 1], true, Inconclusive)] {
+        let case = case(&[commit(2)], output);
+        let observation = case.observation();
+        let reference = case.reference(1);
+        let evidence = case.evidence(&observation, &reference);
+        assert_eq!((evidence.needs_longer_reference(), report(&evidence).status), (needs_more, status), "{output:?}");
+    }
+}
+
+#[test]
+fn a_split_at_other_offsets_needs_runs_of_its_own() {
+    let split = case(&[], &[0, 1, 1]);
+    let mut reference = Reference::default();
+    (0..2).for_each(|_| learn(&mut reference, &split.observation(), &split.options).unwrap());
+    let mut observation = case(&[], BOTH).observation();
+    assert!(!split.evidence(&observation, &reference).needs_longer_reference());
+    observation.layout.aborted_round = Some(0);
+    assert!(split.evidence(&observation, &reference).needs_longer_reference());
+}
+
+#[test]
+fn a_fault_that_missed_is_no_pass() {
+    let case = case(&[write(BOTH), commit(2)], BOTH);
+    let observation = Observation { missed: Some("it missed".to_owned()), ..case.observation() };
+    assert_eq!(report(&case.evidence(&observation, &case.reference(2))).status, Status::Inconclusive);
+}
+
+#[test]
+fn a_producer_answers_only_for_what_it_has_acknowledged() {
+    let case = case(&[], &[]);
+    for (acknowledged, status, named) in [(0, Status::Inconclusive, &[][..]), (1, Status::Held, &[]), (2, Status::Broken, &["acknowledged-before-write"])] {
+        let mut observation = Observation { history: PipelineHistory::default(), ..case.observation() };
+        observation.profile.tracking = Tracking::Acknowledgements;
+        let history = &mut observation.history;
+        let numbers = [history.sent(0, false), history.sent(0, false)];
+        numbers[..acknowledged].iter().for_each(|it| history.acknowledged(*it, 0, Offset((*it).into())));
+        history.output(0, "out", 0);
+        let report = report(&case.evidence(&observation, &case.reference(2)));
+        assert_eq!((report.status, &mistakes(&report)[..]), (status, named));
+    }
+}
+
+#[test]
+fn an_application_may_pause_for_its_own_timeouts_and_batches() {
+    let minutes = |it: u64| Duration::from_secs(60 * it);
+    let pause = |requests: &[LoggedRequest]| Profile::of(requests, &options()).longest_pause(1);
+    assert!(pause(&[commit(1)]) < Duration::from_secs(5));
+    assert!(pause(&[LoggedRequest { timeout_ms: Some(600_000), ..request(ApiKey::InitProducerId) }]) > minutes(10));
+    assert!(pause(&[request(ApiKey::ConsumerGroupHeartbeat)]) > Duration::from_secs(45));
+    assert!(pause(&[commit(1), LoggedRequest { time_ms: 120_000, ..commit(2) }]) > minutes(2));
+}
+
+#[test]
 fn a_scenario_is_skipped_only_if_its_trigger_cannot_occur() {
-    use Scenario::{LeaderKilled, Rebalance, Throttled, TooFewReplicas, WriteRejected, WriteRetried, Zombie};
-    for (request, is_member, expected) in [
-        (write(BOTH), true, &[][..]),
-        (write(BOTH), false, &[Rebalance, Zombie]),
-        (txn_write(BOTH), false, &[Rebalance]),
-        (plain_write(1, BOTH), true, &[TooFewReplicas]),
-        (plain_write(0, BOTH), true, &[WriteRetried, TooFewReplicas]),
-        (commit(2), true, &[WriteRejected, WriteRetried, TooFewReplicas, LeaderKilled, Throttled]),
+    let share_fetch = LoggedRequest { api: ApiKey::ShareFetch.name().to_owned(), ..commit(2) };
+    for (requests, is_member, expected) in [
+        (&[write(BOTH), commit(2)][..], true, ""),
+        (&[write(BOTH), commit(2)], false, "rebalance zombie"),
+        (&[txn_write(BOTH), txn_commit(2)], false, "rebalance"),
+        (&[plain_write(1, BOTH), commit(2)], true, "too-few-replicas"),
+        (&[plain_write(0, BOTH), commit(2)], true, "write-retried too-few-replicas"),
+        (&[commit(2)], true, "write-rejected write-retried too-few-replicas leader-killed throttled write-held outage"),
+        (&[write(BOTH)], false, "coordinator-moved commit-failed rebalance kill-before-commit zombie"),
+        (&[write(BOTH), share_fetch], true, "rebalance zombie aborted-input"),
     ] {
-        let profile = Profile { is_member, ..Profile::of(&[request], &options()) };
+        let profile = Profile { is_member, ..Profile::of(requests, &options()) };
         let skipped = Scenario::ALL.into_iter().filter(|it| check_applicable(*it, &profile).is_err());
-        assert_eq!(skipped.collect::<Vec<_>>(), expected, "{profile:?}");
+        assert_eq!(skipped.map(Scenario::name).collect::<Vec<_>>().join(" "), expected, "{profile:?}");
     }
 }
 
@@ -430,16 +497,9 @@ fn the_verdict_is_the_worst_applicable_result() {
     ] {
         let scenarios: Vec<_> =
             results.iter().map(|&status| ScenarioReport { status, ..Default::default() }).collect();
-        let verdict = verdict(&scenarios[1..]);
+        let verdict = overall(&scenarios[1..]);
         assert_eq!(verdict, expected, "{results:?}");
-        let report = Report {
-            verdict,
-            guarantee: "at-least-once",
-            ordered: false,
-            seed: 0,
-            duration_ms: 0,
-            scenarios,
-        };
+        let report = Report { verdict, guarantee: "at-least-once", scenarios, ..Report::default() };
         assert!(report.to_string().contains(summary), "{summary}: {report}");
     }
 }

@@ -7,34 +7,46 @@
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
 use minikafka_node::platform::processes_with_variable;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
 
-/// It reads the command's process id, because a command such as `timeout` makes a group of its own.
-const WATCHDOG: &str = "trap '' HUP INT TERM; read id && { read _; kill -s KILL -- -$id; }; kill -s KILL 0";
+use super::container::Container;
+
+/// It reads the command's process id, because a command such as `timeout` makes a group of its own. Its
+/// arguments are a command that cleans up.
+const WATCHDOG: &str =
+    r#"trap '' HUP INT TERM; read id && { read _; kill -s KILL -- -$id; }; "$@"; kill -s KILL 0"#;
+const REMOVE_CONTAINER: &str = "rm --force --volumes";
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MARKER: &str = "MINIKAFKA_CHECK_PROCESS";
 
 /// Dropping it kills all of its processes.
 pub(crate) struct ProcessTree {
-    pub(crate) child: Child,
+    pub(super) child: Child,
     /// It is reaped last, so the id of the group cannot be reused before.
     watchdog: std::process::Child,
     marker: String,
+    container: Option<Container>,
 }
 
 impl ProcessTree {
     /// Starts `command` with its output piped.
-    pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
+    pub(super) fn spawn(mut command: Command, container: Option<Container>) -> io::Result<Self> {
         let mut watchdog = std::process::Command::new("/bin/sh");
-        watchdog.args(["-c", WATCHDOG]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        watchdog
+            .args(["-c", WATCHDOG, "watchdog"])
+            .args(container.iter().flat_map(|it| it.command(REMOVE_CONTAINER)));
+        watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut watchdog = watchdog.process_group(0).spawn()?;
         let marker = format!("{:032x}", rand::random::<u128>());
         command.env(MARKER, &marker).process_group(watchdog.id().cast_signed());
-        match command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
+        match command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
             Ok(child) => {
-                let mut tree = Self { child, watchdog, marker: format!("{MARKER}={marker}") };
+                let mut tree = Self { child, watchdog, marker: format!("{MARKER}={marker}"), container };
                 if let (Some(input), Some(id)) = (&mut tree.watchdog.stdin, tree.child.id()) {
                     writeln!(input, "{id}")?;
                 }
@@ -48,7 +60,43 @@ impl ProcessTree {
         }
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub(crate) fn pause(&self) {
+        self.control(Signal::STOP, "pause");
+    }
+
+    pub(crate) fn resume(&self) {
+        self.control(Signal::CONT, "unpause");
+    }
+
+    pub(crate) fn terminate(&self) {
+        self.control(Signal::TERM, "kill --signal TERM");
+    }
+
+    fn control(&self, signal: Signal, container_action: &'static str) {
+        match &self.container {
+            Some(container) => container.apply(container_action),
+            None => self.signal(signal),
+        }
+    }
+
+    /// Sends SIGTERM, and SIGKILL after `grace`. Returns whether the first was enough.
+    pub(crate) async fn stop(mut self, grace: Duration) -> bool {
+        self.terminate();
+        self.ends_within(grace).await
+    }
+
+    pub(crate) async fn ends_within(&mut self, limit: Duration) -> bool {
+        let deadline = Instant::now() + limit;
+        while !self.has_ended() {
+            if Instant::now() > deadline {
+                return false;
+            }
+            sleep(EXIT_POLL_INTERVAL).await;
+        }
+        true
+    }
+
+    fn signal(&self, signal: Signal) {
         // A process may exit at any moment, so errors mean nothing.
         let group = Pid::from_child(&self.watchdog);
         let _ = kill_process_group(group, signal);
@@ -72,7 +120,7 @@ impl ProcessTree {
     }
 
     /// Whether everything has exited. A shell dies of SIGTERM at once, while its child is still closing.
-    pub(crate) fn has_ended(&mut self) -> bool {
+    fn has_ended(&mut self) -> bool {
         self.status().is_some() && self.marked().next().is_none()
     }
 }
@@ -80,6 +128,11 @@ impl ProcessTree {
 impl Drop for ProcessTree {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
+        if let Some(container) = &self.container {
+            // Podman's `rm` would send SIGTERM first.
+            container.apply("kill");
+            container.apply(REMOVE_CONTAINER);
+        }
         let _ = self.watchdog.wait();
     }
 }

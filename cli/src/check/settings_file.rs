@@ -1,0 +1,147 @@
+//! Reads the flags of `minikafka check` from a TOML file. Those on the command line replace the file's.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, Args, Command};
+use minikafka_command::{Failure, Outcome, read_text};
+use toml::{Table, Value};
+
+use crate::args::Check;
+
+const DEFAULT_FILE: &str = "minikafka-check.toml";
+const COMMAND: &str = "command";
+/// Their values are relative to the file.
+const PATHS: [&str; 3] = ["config-template", "junit", "report-dir"];
+
+/// Returns the program's arguments, with those of the settings file if they are a check that has one.
+pub(crate) fn with_settings(mut words: Vec<OsString>) -> Outcome<Vec<OsString>> {
+    if words.get(1).is_none_or(|it| it != "check") {
+        return Ok(words);
+    }
+    let check = Check::augment_args(Command::new("check"));
+    let Ok(given) = check.clone().ignore_errors(true).try_get_matches_from(&words[1..]) else {
+        return Ok(words);
+    };
+    let is_given = |id: &str| given.value_source(id) == Some(ValueSource::CommandLine);
+    let default = Some(PathBuf::from(DEFAULT_FILE)).filter(|it| !is_given(COMMAND) && it.exists());
+    let Some(path) = given.get_one::<PathBuf>("file").cloned().or(default) else { return Ok(words) };
+    let invalid = |problem: String| Failure::usage(format!("{}: {problem}", path.display()));
+    for (key, value) in read(&path).map_err(invalid)? {
+        let argument = find(&check, &key).map_err(invalid)?;
+        let directory = path.parent().unwrap_or(&path);
+        let more =
+            to_words(argument, &value, directory).map_err(|problem| invalid(format!("{key}: {problem}")))?;
+        if !is_given(argument.get_id().as_str()) {
+            let at = if key == COMMAND { words.len() } else { 2 };
+            words.splice(at..at, more.into_iter().map(OsString::from));
+        }
+    }
+    Ok(words)
+}
+
+fn read(path: &Path) -> Result<Table, String> {
+    let text = read_text(path).map_err(|error| format!("cannot read it: {error}"))?;
+    text.parse().map_err(|error: toml::de::Error| {
+        let before = text.bytes().take(error.span().map_or(0, |it| it.start));
+        format!("line {}: {}", before.filter(|it| *it == b'\n').count() + 1, error.message())
+    })
+}
+
+fn key_of(argument: &Arg) -> &str {
+    argument.get_long().unwrap_or(COMMAND)
+}
+
+fn find<'a>(check: &'a Command, key: &str) -> Result<&'a Arg, String> {
+    let arguments = || check.get_arguments().filter(|it| key_of(it) != "file");
+    arguments().find(|it| key_of(it) == key).ok_or_else(|| {
+        format!("unknown key {key:?}; use {}", arguments().map(key_of).collect::<Vec<_>>().join(", "))
+    })
+}
+
+fn text_of(value: &Value) -> Result<String, String> {
+    match value {
+        Value::String(text) => Ok(text.clone()),
+        Value::Integer(number) => Ok(number.to_string()),
+        other => Err(format!(
+            "expected a string in quotes or an integer, but found this type: {}",
+            other.type_str()
+        )),
+    }
+}
+
+fn to_words(argument: &Arg, value: &Value, directory: &Path) -> Result<Vec<String>, String> {
+    let key = key_of(argument);
+    let values: Vec<String> = match (argument.get_action(), value) {
+        (_, Value::Array(items)) if key == COMMAND => {
+            return [Ok("--".to_owned())].into_iter().chain(items.iter().map(text_of)).collect();
+        }
+        _ if key == COMMAND => return Err(r#"expected a list such as ["python", "app.py"]"#.to_owned()),
+        (ArgAction::SetTrue, Value::Boolean(is_set)) => {
+            return Ok(Vec::from_iter(is_set.then(|| format!("--{key}"))));
+        }
+        (ArgAction::SetTrue, _) => return Err("expected true or false".to_owned()),
+        (ArgAction::Append, Value::Array(items)) => items.iter().map(text_of).collect::<Result<_, _>>()?,
+        (ArgAction::Append, Value::Table(table)) => table
+            .iter()
+            .map(|(name, it)| text_of(it).map(|text| format!("{name}={text}")))
+            .collect::<Result<_, _>>()?,
+        _ if PATHS.contains(&key) => vec![directory.join(text_of(value)?).display().to_string()],
+        _ => vec![text_of(value)?],
+    };
+    values.iter().map(|value| validate(argument, value).map(|()| format!("--{key}={value}"))).collect()
+}
+
+/// Parses a value alone, so that its error can name the file.
+fn validate(argument: &Arg, value: &str) -> Result<(), String> {
+    let alone = Arg::new("value")
+        .value_parser(argument.get_value_parser().clone())
+        .value_delimiter(argument.get_value_delimiter());
+    Command::new("check").arg(alone).try_get_matches_from(["check", "--", value]).map(drop).map_err(|error| {
+        let names =
+            || argument.get_possible_values().iter().map(|it| it.get_name().to_owned()).collect::<Vec<_>>();
+        std::error::Error::source(&error)
+            .map_or_else(|| format!("{value:?} is none of {}", names().join(", ")), ToString::to_string)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn expand(settings: &str, given: &str) -> String {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("c.toml");
+        std::fs::write(&path, settings).expect("it is writable");
+        let words = format!("minikafka check -f {} {given}", path.display());
+        let text = match with_settings(words.split_whitespace().map(OsString::from).collect()) {
+            Ok(words) => words[2..].join(" ".as_ref()).display().to_string(),
+            Err(failure) => failure.message().to_owned(),
+        };
+        text.replace(&directory.path().display().to_string(), "D")
+    }
+
+    #[test]
+    fn keys_become_flags_unless_the_command_line_has_them() {
+        for (settings, given, expected) in [
+            ("\u{feff}input = 'a'\r\ncommand = ['app', '-v']", "", "--input=a -f D/c.toml -- app -v"),
+            (
+                "output = ['a', 'b']\ncommand = ['app']",
+                "--output c -- other",
+                "-f D/c.toml --output c -- other",
+            ),
+            ("ordered = true\nfilter = false\njobs = 2", "", "--ordered --jobs=2 -f D/c.toml"),
+            ("junit = 'j.xml'\n[env]\nA = '{dir}'", "", "--junit=D/j.xml --env=A={dir} -f D/c.toml"),
+            ("inptu = 'a'", "", "D/c.toml: unknown key \"inptu\"; use input,"),
+            ("\ninput = a", "", "D/c.toml: line 2:"),
+            ("drain = '3 days'", "", "D/c.toml: drain: the unit must be"),
+            ("only = ['quake']", "", "D/c.toml: only: \"quake\" is none of write-rejected,"),
+            ("input = ['a', 'b']", "", "D/c.toml: input: expected a string"),
+            ("command = 'app -v'", "", "D/c.toml: command: expected a list"),
+        ] {
+            let found = expand(settings, given);
+            assert!(found.starts_with(expected), "{settings}: {found}");
+        }
+    }
+}

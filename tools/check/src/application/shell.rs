@@ -1,0 +1,151 @@
+//! Runs the shell commands that flags give.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::process::{ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, Command};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
+
+use super::{Launcher, Log, ProcessTree};
+use crate::error::Error;
+use crate::options::Destination;
+
+/// The limit on one line, and on all output that is kept.
+const MAX_BYTES: usize = 16 << 20;
+/// Runs `$0` when its input closes, which also happens if this process is killed.
+const ON_CLOSE: &str = r#"read _; exec /bin/sh -c "$0""#;
+/// How long an interrupted check waits for the repair, which then goes on alone.
+const LAST_REPAIR: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ShellError {
+    #[error("failed with {0}{1}")]
+    Failed(ExitStatus, String),
+    #[error("did not end within {0:?}{1}")]
+    TimedOut(Duration, String),
+    #[error("printed more than {MAX_BYTES} bytes")]
+    TooLong,
+    #[error("could not run: {0}")]
+    Io(#[from] io::Error),
+}
+
+impl ShellError {
+    pub(super) fn of(self, flag: &str) -> Error {
+        Error::Inconclusive(format!("the command of {flag} {self}"))
+    }
+}
+
+/// The waiting command of `--repair`. It runs however the check ends.
+pub(crate) struct Repair(Child);
+
+impl Drop for Repair {
+    fn drop(&mut self) {
+        self.0.stdin = None;
+        let deadline = Instant::now() + LAST_REPAIR;
+        while matches!(self.0.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Launcher<'_> {
+    fn shell(&self, script: &str) -> Command {
+        let mut command = self.command("/bin/sh");
+        command.args(["-c", script]);
+        command
+    }
+
+    /// Runs the shell command of `flag`, and passes each line that it prints to `on_line`.
+    pub(crate) async fn run_shell(
+        &self,
+        flag: &str,
+        script: &str,
+        on_line: impl FnMut(&[u8]),
+    ) -> Result<(), Error> {
+        self.run(script, &[], on_line).await.map_err(|error| error.of(flag))
+    }
+
+    /// Returns what a command prints for this input.
+    pub(super) async fn pipe(&self, script: &str, input: &[u8]) -> Result<Vec<u8>, ShellError> {
+        let mut output = Vec::new();
+        self.run(script, input, |line| output.extend(line.iter().take(MAX_BYTES + 1 - output.len()))).await?;
+        if output.len() > MAX_BYTES { Err(ShellError::TooLong) } else { Ok(output) }
+    }
+
+    async fn run(
+        &self,
+        script: &str,
+        input: &[u8],
+        mut on_line: impl FnMut(&[u8]),
+    ) -> Result<(), ShellError> {
+        let mut command = self.shell(script);
+        command.stdin(Stdio::piped());
+        let mut process = ProcessTree::spawn(command, None)?;
+        let mut stdin = process.child.stdin.take().expect("it is piped");
+        // A command need not read its input.
+        let write_input = async move { drop(stdin.write_all(input).await) };
+        let mut stdout = BufReader::new(process.child.stdout.take().expect("it is piped"));
+        let read_lines = async {
+            let mut line = Vec::new();
+            while (&mut stdout).take(MAX_BYTES as u64).read_until(b'\n', &mut line).await? > 0 {
+                on_line(&line);
+                line.clear();
+            }
+            io::Result::Ok(())
+        };
+        let errors = Log::default();
+        let read_errors = errors.clone().copy_from(process.child.stderr.take().expect("it is piped"));
+        let finished = async {
+            let (read, (), ()) = tokio::join!(read_lines, read_errors, write_input);
+            read.and(process.child.wait().await)
+        };
+        self.outcome(timeout(self.options.timeout, finished).await, &errors)
+    }
+
+    fn outcome(
+        &self,
+        ended: Result<io::Result<ExitStatus>, Elapsed>,
+        errors: &Log,
+    ) -> Result<(), ShellError> {
+        let said = || errors.tail().pop().map(|line| format!(": {line}")).unwrap_or_default();
+        let status = ended.map_err(|_| ShellError::TimedOut(self.options.timeout, said()))??;
+        if status.success() { Ok(()) } else { Err(ShellError::Failed(status, said())) }
+    }
+
+    pub(crate) async fn break_destination(&self, destination: &Destination) -> Result<Repair, Error> {
+        let mut repair = self.shell(ON_CLOSE);
+        let repair =
+            Repair(self.detach("--repair", repair.arg(&destination.repair_command).stdin(Stdio::piped()))?);
+        let mut breaking =
+            self.detach("--break", self.shell(&destination.break_command).kill_on_drop(true))?;
+        self.wait_for_detached("--break", &mut breaking).await?;
+        Ok(repair)
+    }
+
+    pub(crate) async fn repair_destination(&self, mut repair: Repair) -> Result<(), Error> {
+        self.wait_for_detached("--repair", &mut repair.0).await
+    }
+
+    /// Starts a command whose background processes stay, such as a database server. They would keep a pipe open.
+    fn detach(&self, flag: &str, command: &mut Command) -> io::Result<Child> {
+        command
+            .process_group(0)
+            .stdout(Stdio::null())
+            .stderr(File::create(self.directory.join(flag))?)
+            .spawn()
+    }
+
+    async fn wait_for_detached(&self, flag: &str, child: &mut Child) -> Result<(), Error> {
+        // Waiting closes its input.
+        let ended = timeout(self.options.timeout, child.wait()).await;
+        let mut printed = Vec::new();
+        File::open(self.directory.join(flag))?.take(MAX_BYTES as u64).read_to_end(&mut printed)?;
+        let errors = Log::default();
+        errors.append(&printed);
+        self.outcome(ended, &errors).map_err(|error| error.of(flag))
+    }
+}

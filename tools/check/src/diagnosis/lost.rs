@@ -1,0 +1,410 @@
+//! Why a record is lost. The rules run from the most specific evidence to the least.
+
+use minikafka_model::Offset;
+use minikafka_request_rules::LoggedRequest;
+
+use super::{Evidence, finding, unproven};
+use crate::observation::Ending;
+use crate::profile::{Tracking, is_commit};
+use crate::report::Finding;
+use crate::scenario::Scenario;
+
+/// A commit this shortly before an exit belongs to the exit.
+const EXIT_MS: u64 = 3000;
+
+const COMMIT_AFTER_WRITE: &str = "commit an offset only after the writes of all records before it have succeeded, \
+    and turn off automatic commits or store offsets by hand";
+const CHECK_RESULTS: &str = "check delivery results before committing, timeouts included";
+const SEEK_BACK: &str =
+    "after a failed write, seek back or exit: the next commit covers the failed record too";
+const COMMIT_BY_HAND: &str = "turn off automatic commits, or store each offset after its write";
+const SET_ACKS_ALL: &str = "set acks=all, and check delivery results before committing";
+
+/// The first successful commit beyond a record.
+struct Commit<'a> {
+    request: &'a LoggedRequest,
+    offset: i64,
+}
+
+/// The evidence about one lost record.
+struct Loss<'a> {
+    evidence: &'a Evidence<'a>,
+    number: u32,
+    partition: i32,
+    offset: Offset,
+    /// The record, and how the application moved past it, in words.
+    record: String,
+    passed: String,
+    commit: Option<Commit<'a>>,
+    /// The writes of the missing output, oldest first.
+    writes: Vec<&'a LoggedRequest>,
+}
+
+fn has_succeeded(request: &LoggedRequest) -> bool {
+    request.executed && request.error.is_none()
+}
+
+fn ended_ms(request: &LoggedRequest) -> u64 {
+    request.time_ms + request.took_ms
+}
+
+impl Evidence<'_> {
+    /// Returns `None` if the cluster acknowledged the record with `acks=all`, so that the fault is not the
+    /// application's.
+    pub(crate) fn lost(&self, number: u32) -> Option<Finding> {
+        let loss = self.loss(number);
+        if let Some(finding) = loss.started_elsewhere().or_else(|| loss.unreplicated()) {
+            return Some(finding);
+        }
+        if loss.writes.last().is_some_and(|it| has_succeeded(it) && it.transactional_id.is_none()) {
+            return None;
+        }
+        let specific = loss
+            .unreadable_writes()
+            .or_else(|| loss.without_offsets())
+            .or_else(|| loss.skipped_after_restart())
+            .or_else(|| loss.aborted())
+            .or_else(|| loss.committed_on_exit())
+            .or_else(|| loss.failed_write());
+        Some(specific.unwrap_or_else(|| loss.never_written()))
+    }
+
+    fn loss(&self, number: u32) -> Loss<'_> {
+        let history = &self.observation.history;
+        let (partition, offset) = history.position(number).expect("a lost record was acknowledged");
+        let (found, expected) =
+            history.outputs(number).zip(self.reference.expected(number)).expect("it was compared");
+        let lacking: Vec<&str> = found.shortfalls(expected).collect();
+        let is_partial = lacking.iter().any(|it| history.is_in(number, it));
+        let record = match (self.record(number), lacking.first()) {
+            (record, _) if is_partial => format!("a part of {record}"),
+            (record, Some(&"")) if found.total() > 0 => format!("{record} for the results"),
+            (record, Some(topic)) if found.total() > 0 => format!("{record} for {topic}"),
+            (record, _) => record,
+        };
+        let lacks_it =
+            |topic: &String| lacking.contains(&topic.as_str()) || self.options.dead_letters.contains(topic);
+        let mut writes = self.writes(number);
+        writes.retain(|it| it.topics.iter().any(lacks_it));
+        if is_partial {
+            // The writes that succeeded carried the other parts, unless a leader has died with one.
+            let may_be_gone =
+                |it: &LoggedRequest| it.acks != Some(-1) && self.scenario == Scenario::LeaderKilled;
+            writes.retain(|it| !has_succeeded(it) || may_be_gone(it));
+        }
+        let commit = self.commit_beyond(partition, offset);
+        let passed = match (self.profile().tracking, &commit) {
+            (Tracking::Acknowledgements, _) => "the application acknowledged it".to_owned(),
+            (Tracking::Output, _) => "the application went on with later records".to_owned(),
+            (Tracking::ShareGroup, _) => "the share group has settled it".to_owned(),
+            (Tracking::Offsets, Some(Commit { request, offset })) => {
+                format!("group {} committed offset {offset}", request.group.as_deref().unwrap_or_default())
+            }
+            (Tracking::Offsets, None) => {
+                format!("the application committed offset {}", self.observation.position[&partition])
+            }
+        };
+        Loss { evidence: self, number, partition, offset, record, passed, commit, writes }
+    }
+
+    fn commit_beyond(&self, partition: i32, offset: Offset) -> Option<Commit<'_>> {
+        let beyond = self.observation.requests.iter().filter(|it| has_succeeded(it)).filter_map(|request| {
+            let mut commits = request.commits.iter().filter(|it| it.topic == self.options.input);
+            let offset = commits.find(|it| it.partition == partition && it.offset > offset.0)?.offset;
+            Some(Commit { request, offset })
+        });
+        beyond.min_by_key(|it| it.request.time_ms)
+    }
+}
+
+impl Loss<'_> {
+    /// The instance that last tried to write the record, or that ran when it was fed.
+    fn owner(&self) -> usize {
+        let observation = self.evidence.observation;
+        let fed_ms = observation.fed_ms.range(..=self.number).next_back().map_or(0, |(_, time)| *time);
+        observation.instance_at(self.writes.last().map_or(fed_ms, |it| it.time_ms))
+    }
+
+    fn committer(&self) -> Option<usize> {
+        Some(self.evidence.observation.instance_at(self.commit.as_ref()?.request.time_ms))
+    }
+
+    fn end_of_committer(&self) -> Option<(Ending, u64)> {
+        self.evidence.observation.instances.get(self.committer()?)?.end
+    }
+
+    fn fate(&self) -> String {
+        let record = &self.record;
+        match self.writes.last() {
+            None => format!("{record} was never written"),
+            Some(LoggedRequest { error: Some(error), .. }) => {
+                format!("the write of {record} was rejected with {error}")
+            }
+            Some(write) if write.executed => format!("the transaction of {record} was aborted"),
+            Some(_) => format!("the write of {record} was in flight when its instance ended"),
+        }
+    }
+
+    fn summary(&self) -> String {
+        format!("{}, and {}", self.fate(), self.passed)
+    }
+
+    /// The group had no offset for the partition.
+    fn started_elsewhere(&self) -> Option<Finding> {
+        let Evidence { options, observation, .. } = self.evidence;
+        let commit = self.commit.as_ref().filter(|_| observation.profile.tracking == Tracking::Offsets)?;
+        let committer = self.committer().filter(|it| *it > 0)?;
+        let earlier =
+            observation.requests.iter().filter(|it| observation.instance_at(it.time_ms) < committer);
+        let mut groups = earlier
+            .filter(|it| is_commit(it, options) || it.rebalance_timeout_ms.is_some())
+            .filter_map(|it| it.group.as_ref());
+        if let Some(old) = groups.clone().min()
+            && groups.all(|it| Some(it) != commit.request.group.as_ref())
+            && self.writes.last().is_none_or(|it| !has_succeeded(it) && self.owner() < committer)
+        {
+            let evidence = format!("{}; before its restart, the application had group {old}", self.summary());
+            return Some(finding("group-id-changes", evidence, "use the same group.id at every start"));
+        }
+        let history = &observation.history;
+        let is_earlier = |number: &u32| {
+            history
+                .position(*number)
+                .is_some_and(|(index, offset)| index == self.partition && offset <= self.offset)
+        };
+        let was_skipped =
+            self.writes.is_empty() && !(0..=self.number).filter(is_earlier).any(|it| history.is_output(it));
+        (self.partition == options.partitions && was_skipped).then(|| {
+            let evidence = format!("the application began to read the added partition after {}", self.record);
+            finding("reset-to-latest", evidence, "set auto.offset.reset=earliest (in KafkaJS, fromBeginning)")
+        })
+    }
+
+    fn unreplicated(&self) -> Option<Finding> {
+        let Self { record, passed, .. } = self;
+        let last = self.writes.last()?;
+        match last.acks? {
+            0 => Some(finding(
+                "acks-0",
+                format!("{record} was sent with acks=0 and not stored, and {passed}"),
+                SET_ACKS_ALL,
+            )),
+            1 if has_succeeded(last) => {
+                let broker = last.broker;
+                let evidence = format!(
+                    "broker {broker} alone acknowledged {record} (acks=1) and then failed, and {passed}"
+                );
+                Some(finding("acks-1", evidence, "set acks=all"))
+            }
+            _ => None,
+        }
+    }
+
+    /// The brokers find no id in a value that needs `--decode`.
+    fn unreadable_writes(&self) -> Option<Finding> {
+        let Evidence { options, observation, .. } = self.evidence;
+        let is_unreadable =
+            options.decode.is_some() && observation.requests.iter().all(|it| it.records.is_empty());
+        let candidates: &[&str] = match observation.profile.acks.iter().all(|acks| *acks == -1) {
+            true => &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
+            false => &["set acks=all", CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
+        };
+        let evidence = format!(
+            "{} is missing, and {}; to trace its writes, the id must also be in the output's key or a header",
+            self.record, self.passed
+        );
+        (is_unreadable && !observation.profile.written.is_empty())
+            .then(|| unproven("output-missing", evidence, candidates))
+    }
+
+    fn without_offsets(&self) -> Option<Finding> {
+        let observation = self.evidence.observation;
+        Some(match observation.profile.tracking {
+            Tracking::Offsets => return None,
+            Tracking::Acknowledgements => finding(
+                "acknowledged-before-write",
+                self.summary(),
+                "acknowledge a record only when its write has succeeded with acks=all, or it is stored for a retry",
+            ),
+            Tracking::ShareGroup => unproven(
+                "settled-without-output",
+                self.summary(),
+                &[
+                    "check the delivery result before acknowledging; without explicit mode, the next poll acknowledges",
+                    "release a record whose write has failed, instead of accepting or rejecting it",
+                    "retry in place: a record that is released too often reaches share.delivery.count.limit",
+                ],
+            ),
+            Tracking::Output if observation.instances.len() > 1 => unproven(
+                "position-not-stored",
+                format!("{} after a restart", self.summary()),
+                &[
+                    "use a group.id and commit after each write, instead of starting at the end of the input",
+                    "if it stores its own offsets, do so after the write, and start an unknown partition at its beginning",
+                ],
+            ),
+            Tracking::Output => finding(
+                "delivery-error-ignored",
+                self.summary(),
+                "check each write's result, and retry or go back after a failure",
+            ),
+        })
+    }
+
+    /// The next instance got the record again, and committed it without a write.
+    fn skipped_after_restart(&self) -> Option<Finding> {
+        let may_have_died_with_it = self.writes.is_empty() && self.end_of_committer().is_some();
+        // There, two instances run at once.
+        let is_ambiguous = self.evidence.scenario == Scenario::Zombie;
+        (self.committer()? > self.owner() && !may_have_died_with_it && !is_ambiguous).then(|| {
+            unproven(
+                "skipped-after-restart",
+                format!("{}; the next instance did not write it, and {}", self.fate(), self.passed),
+                &[
+                    "if it drops records that it has seen, mark each as seen only after its write has succeeded",
+                    "if it seeks at its start, go to the committed offset, or store that position after the write",
+                    CHECK_RESULTS,
+                ],
+            )
+        })
+    }
+
+    fn aborted(&self) -> Option<Finding> {
+        let Self { record, passed, .. } = self;
+        self.writes.last()?.transactional_id.as_ref()?;
+        Some(if self.evidence.profile().plain_commits {
+            finding(
+                "offsets-outside-transaction",
+                format!("{passed} outside the transaction of {record}, which was aborted"),
+                "commit offsets only with sendOffsetsToTransaction, and turn off automatic commits",
+            )
+        } else {
+            finding(
+                "no-rewind-after-abort",
+                format!(
+                    "the transaction of {record} was aborted, the record was not written again, and {passed}"
+                ),
+                "after an abort, seek back to the committed offsets or restart",
+            )
+        })
+    }
+
+    fn committed_on_exit(&self) -> Option<Finding> {
+        let committed_ms = self.commit.as_ref()?.request.time_ms;
+        let had_failed =
+            self.writes.last().is_some_and(|it| it.error.is_some() && ended_ms(it) <= committed_ms);
+        match self.end_of_committer()? {
+            (Ending::Terminated, signal_ms) if signal_ms <= committed_ms => Some(finding(
+                "commit-on-exit",
+                format!("{} after SIGTERM", self.summary()),
+                "on SIGTERM, finish and flush all work and check the results, before committing or closing the consumer",
+            )),
+            (Ending::Exited, exit_ms) if had_failed && exit_ms < committed_ms + EXIT_MS => Some(finding(
+                "commit-on-exit",
+                format!("{} as the application exited", self.summary()),
+                "commit manually, and not after a failed write: with automatic commits, closing the consumer commits too",
+            )),
+            _ => None,
+        }
+    }
+
+    fn failed_write(&self) -> Option<Finding> {
+        let Self { record, passed, .. } = self;
+        let (first, last) = self.writes.first().zip(self.writes.last())?;
+        let is_early = self.commit.as_ref().is_some_and(|it| it.request.time_ms < ended_ms(first));
+        Some(match &last.error {
+            Some(_) if is_early => unproven(
+                "delivery-error-ignored",
+                format!("{passed} before {}", self.fate()),
+                &[
+                    "wait for each delivery result before committing or returning from the handler",
+                    COMMIT_BY_HAND,
+                ],
+            ),
+            Some(_) => unproven(
+                "delivery-error-ignored",
+                format!("{passed} after {}", self.fate()),
+                &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
+            ),
+            None if self.commit_follows_later_write() => finding(
+                "commit-skips-unfinished",
+                format!(
+                    "{passed} when a later record had been written, while the write of {record} was still in flight"
+                ),
+                "commit by hand, and only up to the lowest offset whose write has not succeeded yet",
+            ),
+            None => {
+                let evidence =
+                    format!("{passed} while the write of {record} was in flight, and the application died");
+                finding("commit-before-write", evidence, COMMIT_AFTER_WRITE)
+            }
+        })
+    }
+
+    /// Whether the last record below the committed offset had been written by then.
+    fn commit_follows_later_write(&self) -> bool {
+        let Some(Commit { request, offset }) = &self.commit else { return false };
+        let history = &self.evidence.observation.history;
+        let position = Some((self.partition, Offset(offset - 1)));
+        let last = (self.number + 1..history.next_number()).find(|it| history.position(*it) == position);
+        last.into_iter()
+            .flat_map(|it| self.evidence.writes(it))
+            .any(|it| has_succeeded(it) && ended_ms(it) <= request.time_ms)
+    }
+
+    fn never_written(&self) -> Finding {
+        let Self { record, passed, .. } = self;
+        let profile = self.evidence.profile();
+        let evidence = format!("{passed}, but {record} was never written");
+        match self.evidence.scenario {
+            Scenario::Tombstone | Scenario::MalformedInput => unproven(
+                "bad-record-drops-others",
+                format!("{evidence}, although only another record was bad"),
+                &["catch the error for each record, and not around a batch or a worker", COMMIT_BY_HAND],
+            ),
+            Scenario::DestinationFailed => unproven(
+                "destination-error-ignored",
+                format!("{evidence}: it came while the destination failed"),
+                &[
+                    "retry a failed write until it succeeds, or exit, instead of logging it",
+                    SEEK_BACK,
+                    COMMIT_BY_HAND,
+                ],
+            ),
+            // A broker does not read the writes that follow a failed one on its connection.
+            _ if profile.acks.contains(&0) => unproven(
+                "acks-0",
+                format!(
+                    "{passed}, but {record} never reached a broker, which a producer with acks=0 cannot notice"
+                ),
+                &[SET_ACKS_ALL, COMMIT_AFTER_WRITE],
+            ),
+            _ if self.end_of_committer().is_some() => {
+                finding("commit-before-write", evidence, COMMIT_AFTER_WRITE)
+            }
+            Scenario::Throttled => unproven(
+                "backpressure-ignored",
+                format!("{passed}, but {record} was dropped while the producer was throttled"),
+                &["wait when the producer's buffer is full", CHECK_RESULTS, SEEK_BACK],
+            ),
+            Scenario::Outage | Scenario::ClusterOutage | Scenario::TooFewReplicas
+                if !profile.written.is_empty() =>
+            {
+                unproven(
+                    "delivery-error-ignored",
+                    format!("{evidence}: it came while writes failed"),
+                    &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
+                )
+            }
+            _ => unproven(
+                "commit-before-write",
+                evidence,
+                &[
+                    COMMIT_AFTER_WRITE,
+                    SEEK_BACK,
+                    "wait when a queue is full, and exit when a worker has died",
+                ],
+            ),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Names the mistake behind what a trial has found, from the brokers' request logs.
+//!
+//! A finding has a remedy alone only if that fixes every application which leaves this evidence. Otherwise it has
+//! candidates.
+
+mod lost;
+mod repeats;
+mod startup;
+mod stuck;
+
+use minikafka_history::Reference;
+use minikafka_request_rules::LoggedRequest;
+
+use crate::observation::Observation;
+use crate::options::Options;
+use crate::profile::Profile;
+use crate::report::Finding;
+use crate::scenario::Scenario;
+pub(crate) use startup::Startup;
+
+pub(crate) struct Evidence<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) scenario: Scenario,
+    pub(crate) observation: &'a Observation,
+    pub(crate) reference: &'a Reference,
+}
+
+fn finding(mistake: &'static str, evidence: String, remedy: &'static str) -> Finding {
+    Finding { mistake, evidence, remedy, candidates: &[] }
+}
+
+fn unproven(mistake: &'static str, evidence: String, candidates: &'static [&'static str]) -> Finding {
+    Finding { mistake, evidence, remedy: "the evidence fits several causes; see the candidates", candidates }
+}
+
+impl Evidence<'_> {
+    fn profile(&self) -> &Profile {
+        &self.observation.profile
+    }
+
+    /// The writes that contained a record, oldest first.
+    fn writes(&self, number: u32) -> Vec<&LoggedRequest> {
+        let mut writes: Vec<_> =
+            self.observation.requests.iter().filter(|it| it.records.contains(&number)).collect();
+        writes.sort_by_key(|it| it.time_ms);
+        writes
+    }
+
+    fn record(&self, number: u32) -> String {
+        match self.observation.history.position(number).filter(|_| self.options.feed.is_none()) {
+            Some((partition, offset)) => {
+                format!("record {number} (offset {offset} of {}-{partition})", self.options.input)
+            }
+            None => format!("record {number}"),
+        }
+    }
+}

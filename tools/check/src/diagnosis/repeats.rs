@@ -1,0 +1,121 @@
+//! Why a record is duplicated, out of order, or in the output although it was aborted.
+
+use minikafka_request_rules::RuleAction;
+
+use super::{Evidence, finding, unproven};
+use crate::profile::Tracking;
+use crate::report::Finding;
+use crate::scenario::Scenario;
+
+const USE_TRANSACTIONS: &str =
+    "write and commit in one transaction (transactional.id and sendOffsetsToTransaction)";
+
+impl Evidence<'_> {
+    pub(crate) fn duplicated(&self, number: u32) -> Finding {
+        let (profile, writes) = (self.profile(), self.writes(number));
+        let twice = format!(
+            "{} is in the output {} times",
+            self.record(number),
+            self.observation.history.copies(number)
+        );
+        let lost_response = writes.iter().any(|it| it.fault == Some(RuleAction::LoseResponse));
+        let twice = match self.reference.expected(number).map(|it| it.copies()) {
+            Some(usual @ 2..) => format!("{twice} instead of {usual}"),
+            _ => twice,
+        };
+        if profile.written.is_empty() {
+            let remedy = "make the write idempotent, for example with an upsert by id";
+            finding(
+                "results-not-idempotent",
+                format!("{twice}: it was read again before its offset was committed"),
+                remedy,
+            )
+        } else if lost_response && !profile.idempotent {
+            let evidence =
+                format!("{twice}: the response to its write was lost, and the retry was stored too");
+            finding(
+                "not-idempotent",
+                evidence,
+                "set enable.idempotence=true, and use transactions for exactly-once",
+            )
+        } else if matches!(profile.tracking, Tracking::Acknowledgements | Tracking::ShareGroup) {
+            let candidates = &[
+                "set enable.idempotence=true, and leave retries to the client",
+                "promise at-least-once, and let the readers drop repeated ids",
+            ];
+            unproven("written-twice", twice, candidates)
+        } else if !profile.transactional {
+            finding(
+                "no-transaction",
+                format!("{twice}: it was written again, and neither write was in a transaction"),
+                USE_TRANSACTIONS,
+            )
+        } else if profile.plain_commits {
+            finding(
+                "offsets-outside-transaction",
+                format!("{twice}: its transaction committed, but its offset is committed separately"),
+                "commit offsets only with sendOffsetsToTransaction, and turn off automatic commits",
+            )
+        } else if self.scenario == Scenario::Zombie {
+            finding(
+                "zombie-not-fenced",
+                format!(
+                    "{twice}: the paused instance committed its transaction after another had taken over"
+                ),
+                "pass the consumer's own group metadata to sendOffsetsToTransaction",
+            )
+        } else {
+            unproven(
+                "processed-twice",
+                format!("{twice}, in transactions that all committed"),
+                &[
+                    "commit the offset after the last record of each transaction",
+                    "do not repeat a transaction whose commit may have succeeded",
+                ],
+            )
+        }
+    }
+
+    /// The record of the same key that awaited its retry when `number` was first written, which may be `number`
+    /// itself. Of two records that have changed places, the history can report either.
+    fn retried_around(&self, number: u32) -> Option<u32> {
+        let history = &self.observation.history;
+        let written_ms = self.writes(number).first()?.time_ms;
+        let mut same_key = (0..=number).rev().filter(|it| history.key(*it) == history.key(number));
+        same_key.find(|it| match self.writes(*it)[..] {
+            [first, .., last] => {
+                first.error.is_some() && (first.time_ms..=last.time_ms).contains(&written_ms)
+            }
+            _ => false,
+        })
+    }
+
+    pub(crate) fn reordered(&self, number: u32) -> Finding {
+        if !self.profile().idempotent
+            && let Some(retried) = self.retried_around(number)
+        {
+            let record = self.record(retried);
+            let evidence =
+                format!("the write of {record} was retried, and later records of its key overtook it");
+            return finding("retry-reorders", evidence, "set enable.idempotence=true");
+        }
+        let record = self.record(number);
+        unproven(
+            "out-of-order",
+            format!("{record} is out of order among the records of its key, or on another partition"),
+            &[
+                "keep the input's key",
+                "process the records of each key one after another",
+                "after a failed write, go back instead of resending it",
+            ],
+        )
+    }
+
+    pub(crate) fn aborted(&self, number: u32) -> Finding {
+        let evidence = format!(
+            "record {number} is in the output, although its transaction in {} was aborted",
+            self.options.input
+        );
+        finding("read-uncommitted", evidence, "set isolation.level=read_committed")
+    }
+}

@@ -1,0 +1,176 @@
+//! Reads the application's output, from its topics and with the command of `--results`.
+
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures::StreamExt;
+use minikafka_client::{ConsumerRecord, Record, Start};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+use crate::error::Error;
+
+const MIN_RESULTS_INTERVAL: Duration = Duration::from_millis(150);
+const MAX_RESULTS_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_RESULTS: usize = 4_000_000;
+/// How many ids that were not fed the results may have, besides one in a hundred.
+const STRAY_IDS: usize = 2;
+/// The key of the record that marks the end of an output partition.
+const END: &str = "minikafka-check-end";
+/// The value of a malformed input record: neither UTF-8 nor JSON, Avro or Protobuf.
+pub(crate) const MALFORMED: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff{\"malformed";
+
+pub(crate) struct Reader<'a> {
+    context: &'a Context<'a>,
+    ended_partitions: Cell<usize>,
+    /// The output records and result lines without an id.
+    anonymous_records: Cell<u32>,
+    anonymous_lines: Cell<u32>,
+    /// The lines before the application's start, which say nothing about it.
+    earlier_lines: Cell<Option<u32>>,
+    pub(crate) results_error: RefCell<Option<String>>,
+    /// Keeps older results from replacing newer ones.
+    reading_results: Mutex<()>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(context: &'a Context<'a>) -> Self {
+        Self {
+            context,
+            ended_partitions: Cell::default(),
+            anonymous_records: Cell::default(),
+            anonymous_lines: Cell::default(),
+            earlier_lines: Cell::default(),
+            results_error: RefCell::default(),
+            reading_results: Mutex::default(),
+        }
+    }
+
+    /// How much output has had no id.
+    pub(crate) fn anonymous(&self) -> u32 {
+        let lines = self.anonymous_lines.get().saturating_sub(self.earlier_lines.get().unwrap_or(0));
+        self.anonymous_records.get().saturating_add(lines)
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = (&String, i32)> {
+        let options = self.context.options;
+        let topics = options.outputs.iter().chain(&options.dead_letters);
+        topics.flat_map(|topic| (0..options.partitions).map(move |index| (topic, index)))
+    }
+
+    /// Reads the output topics as `read_committed`, for as long as the trial lasts.
+    pub(crate) async fn read_topics(&self) -> Result<Infallible, Error> {
+        let consumer = self.context.cluster.client.consumer();
+        let mut consumer = self
+            .partitions()
+            .fold(consumer, |it, (topic, index)| it.assign(topic, index, Start::Earliest))
+            .start();
+        loop {
+            match consumer.next().await.ok_or(minikafka_client::Error::Closed)? {
+                Ok(record) if record.key.as_deref() == Some(END.as_bytes()) => {
+                    self.ended_partitions.update(|count| count + 1)
+                }
+                Ok(record) => self.add_output(&record).await?,
+                Err(error) if error.is_retriable() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    async fn add_output(&self, record: &ConsumerRecord) -> Result<(), Error> {
+        let Context { options, launcher, codec, ids, .. } = self.context;
+        let is_dead_letter = options.dead_letters.iter().any(|it| **it == *record.topic);
+        let find = |value: &[u8]| ids.find_in_record(record.key.as_deref(), Some(value), &record.headers);
+        let raw = record.value.clone().unwrap_or_default();
+        let value = match codec.decode(launcher, &raw).await {
+            // These keep the format of the input.
+            Err(_) if raw == MALFORMED || (is_dead_letter && !find(&raw).is_empty()) => raw,
+            decoded => decoded?,
+        };
+        let numbers = find(&value);
+        self.anonymous_records.update(|count| count.saturating_add(numbers.is_empty().into()));
+        let checksum = crc32fast::hash(&[record.key.as_deref().unwrap_or_default(), &value].concat());
+        let records = &mut *self.context.records_mut();
+        for number in numbers {
+            if is_dead_letter {
+                records.history.dead_letter(number);
+            } else {
+                records.history.output_of(number, &record.topic, record.partition.0, checksum);
+            }
+            records.see(number);
+        }
+        Ok(())
+    }
+
+    /// Replaces the results in the history with what the command prints now.
+    pub(crate) async fn read_results(&self) -> Result<(), Error> {
+        let Context { options, launcher, ids, .. } = self.context;
+        let Some(script) = &options.results else { return Ok(()) };
+        let _reading = self.reading_results.lock().await;
+        let mut results = Vec::new();
+        let mut anonymous = 0_u32;
+        let on_line = |line: &[u8]| {
+            let numbers = ids.find([line]);
+            let checksum = crc32fast::hash(line.trim_ascii_end());
+            anonymous = anonymous.saturating_add(numbers.is_empty().into());
+            results.extend(numbers.into_iter().map(|it| (it, checksum)).take(MAX_RESULTS - results.len()));
+        };
+        launcher.run_shell("--results", script, on_line).await?;
+        if results.len() == MAX_RESULTS {
+            return Err(Error::Inconclusive(format!(
+                "the command of --results printed {MAX_RESULTS} ids or more"
+            )));
+        }
+        self.anonymous_lines.set(anonymous);
+        self.earlier_lines.update(|it| it.or(Some(anonymous)));
+        // The ids of another run would hide a loss. A few can occur by chance, or by arithmetic on an id.
+        let next = self.context.next_number();
+        let unfed = results.iter().filter(|(number, _)| *number >= next).count();
+        if unfed > STRAY_IDS + results.len() / 100 {
+            return Err(Error::StaleResults);
+        }
+        let records = &mut *self.context.records_mut();
+        records.history.clear("");
+        for (number, checksum) in results {
+            records.history.output_of(number, "", 0, checksum);
+            records.see(number);
+        }
+        Ok(())
+    }
+
+    /// The command may fail for now, because the destination is broken or does not exist yet.
+    pub(crate) async fn try_read_results(&self) -> Result<(), Error> {
+        match self.read_results().await {
+            Err(Error::StaleResults) => return Err(Error::StaleResults),
+            result => self.results_error.replace(result.err().map(|it| it.to_string())),
+        };
+        Ok(())
+    }
+
+    pub(crate) async fn poll_results(&self) -> Result<Infallible, Error> {
+        loop {
+            let started = Instant::now();
+            self.try_read_results().await?;
+            sleep((4 * started.elapsed()).clamp(MIN_RESULTS_INTERVAL, MAX_RESULTS_INTERVAL)).await;
+        }
+    }
+
+    /// Appends a marker to each output partition. The reader gets it after everything that the application
+    /// wrote, and only when its transactions have ended.
+    pub(crate) async fn mark_ends(&self) -> Result<(), Error> {
+        let producer = self.context.cluster.client.producer();
+        let mut deliveries = Vec::new();
+        for (topic, index) in self.partitions() {
+            deliveries.push(
+                producer.send(Record::to(&**topic).partition(index).key(END)).await.map_err(Error::input)?,
+            );
+        }
+        futures::future::try_join_all(deliveries).await.map(drop).map_err(Error::input)
+    }
+
+    pub(crate) fn has_reached_ends(&self) -> bool {
+        self.ended_partitions.get() >= self.partitions().count()
+    }
+}

@@ -1,0 +1,154 @@
+//! Gives each trial a cluster and a directory, and keeps its evidence.
+
+use std::cell::Cell;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use minikafka_history::Reference;
+use minikafka_lab_engine::Lab;
+use minikafka_request_rules::RecordIds;
+
+use crate::application::{Codec, Launcher, Log};
+use crate::context::Context;
+use crate::error::Error;
+use crate::observation::Observation;
+use crate::options::Options;
+use crate::profile::describe_requests;
+use crate::report::{ScenarioReport, Status};
+use crate::scenario_cluster::ScenarioCluster;
+use crate::trial::{Plan, Trial};
+
+/// How often a trial tries other ids. The 32-bit ones of an earlier run can come up again.
+const ID_ATTEMPTS: usize = 8;
+
+pub(crate) struct Runner<'a> {
+    options: &'a Options,
+    codec: Codec,
+    /// The ids of every run. `None` once the application has turned out to keep state from one run to the next.
+    pub(crate) shared_ids: Cell<Option<RecordIds>>,
+}
+
+/// What a trial leaves for the user if it does not pass.
+#[derive(Default)]
+pub(crate) struct Traces {
+    log: Log,
+    activity: String,
+    /// The lab keeps the recording. `None` if the application was never started.
+    lab: Option<Arc<Lab>>,
+}
+
+pub(crate) fn evidence_files(options: &Options, name: &str) -> [PathBuf; 3] {
+    ["jsonl", "log", "history.json"].map(|extension| options.report_dir.join(format!("{name}.{extension}")))
+}
+
+impl<'a> Runner<'a> {
+    pub(crate) fn new(options: &'a Options) -> Self {
+        Self { options, codec: Codec::default(), shared_ids: Cell::new(Some(options.new_ids())) }
+    }
+
+    /// Fills in the report's counts.
+    pub(crate) async fn run(
+        &self,
+        plan: &Plan<'_>,
+        notify: &dyn Fn(&str),
+        report: &mut ScenarioReport,
+        traces: &mut Traces,
+    ) -> Result<Observation, Error> {
+        for _ in 0..ID_ATTEMPTS {
+            match Box::pin(self.run_once(plan, notify, report, traces)).await {
+                // With other ids, an application that splits or filters by id would be accused.
+                Err(Error::StaleResults) if !plan.reference.totals_vary() => self.shared_ids.set(None),
+                result => return result,
+            }
+        }
+        Err(Error::StaleResults)
+    }
+
+    async fn run_once(
+        &self,
+        plan: &Plan<'_>,
+        notify: &dyn Fn(&str),
+        report: &mut ScenarioReport,
+        traces: &mut Traces,
+    ) -> Result<Observation, Error> {
+        let options = self.options;
+        let scenario = plan.purpose.scenario();
+        *traces = Traces::default();
+        let directory = tempfile::Builder::new().prefix("minikafka-check-").tempdir()?;
+        let cluster = ScenarioCluster::start(options, scenario, directory.path()).await?;
+        if plan.purpose.layout().partition_added_at.is_some() {
+            cluster.add_input_partition(options).await?;
+        }
+        let launcher = Launcher {
+            options,
+            bootstrap: cluster.bootstrap(),
+            oauth: cluster.oauth(),
+            directory: directory.path().to_owned(),
+            log: traces.log.clone(),
+            host: Cell::new(0),
+            free_ports: cluster.free_ports(),
+        };
+        let ids = self.shared_ids.get().unwrap_or_else(|| options.new_ids());
+        let context = Context::new(&cluster, launcher, &self.codec, ids);
+        let trial = Trial::new(&context, plan, notify);
+        let seed = options.seed.wrapping_add(scenario.map_or(0, |it| it as u64 + 1));
+        let result = Box::pin(trial.run(seed, scenario.map(|it| trial.perform(it)))).await;
+        let starts = trial.supervisor.instances.borrow().len() as u32;
+        report.restarts = starts.saturating_sub(1);
+        report.crashes = trial.supervisor.crashes.get();
+        report.unknown = trial.feeder.unknown.get();
+        if let Ok(Observation { history, judged, profile, .. }) = &result {
+            report.records = history.acknowledged_in(judged.clone()).count() as u32;
+            report.longest_stall_ms = profile.pace.batch_time.as_millis() as u64;
+        }
+        drop(trial);
+        cluster.lab.collect_requests().await;
+        traces.activity = cluster.lab.requests(describe_requests);
+        traces.lab = (starts > 0).then(|| Arc::clone(&cluster.lab));
+        result
+    }
+}
+
+impl Traces {
+    /// Adds the evidence to a report that needs it, and saves the files.
+    pub(crate) fn attach(
+        self,
+        report: &mut ScenarioReport,
+        options: &Options,
+        history: Option<(&Observation, Reference)>,
+    ) {
+        let Some(lab) = self.lab.filter(|_| report.status > Status::Held || !report.warnings.is_empty())
+        else {
+            return;
+        };
+        if report.status == Status::Inconclusive {
+            report.activity = Some(self.activity);
+            report.output_tail = self.log.tail();
+        } else if report.stuck.is_some() || !report.warnings.is_empty() {
+            report.output_at_fault = self.log.at_fault();
+        }
+        report.findings.iter().for_each(|it| lab.note(&it.evidence));
+        let [recording_file, log_file, history_file] = evidence_files(options, report.name);
+        let save = || {
+            std::fs::create_dir_all(&options.report_dir)?;
+            if let Some((observation, reference)) = history {
+                std::fs::write(
+                    history_file,
+                    serde_json::to_vec(&(observation, reference.limited_to(&observation.judged)))?,
+                )?;
+            }
+            std::fs::write(&recording_file, lab.recording())?;
+            std::fs::write(&log_file, self.log.text())
+        };
+        match save() {
+            Ok(()) => (report.recording, report.log) = (Some(recording_file), Some(log_file)),
+            Err(error) => {
+                let problem =
+                    format!("cannot save the recording in {}: {error}", options.report_dir.display());
+                report.reason = Some(
+                    report.reason.take().map_or_else(|| problem.clone(), |it| format!("{it}; {problem}")),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Kills the application at a commit while its queues are full.
+//!
+//! A write to a file or database cannot be held. Instead, the application is paused after several commits. If a
+//! committed record lacks output at such a pause, it is killed there, which is the same as a kill at that moment.
+
+use std::time::Duration;
+
+use minikafka_history::GroupOffsets;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::REACTION;
+use crate::application::ProcessTree;
+use crate::context::{POLL_INTERVAL, wait_within};
+use crate::error::Error;
+use crate::observation::Remark;
+use crate::trial::Trial;
+
+/// A backlog is so much work, within these bounds.
+const WORK: Duration = Duration::from_secs(8);
+const MIN_ROUNDS: u32 = 4;
+const MAX_RECORDS: u32 = 3000;
+/// A backlog also outlasts a `max.poll.interval.ms` up to this one.
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// Commits that are further apart are taken to follow a timer.
+const TIMED_COMMITS: Duration = Duration::from_millis(500);
+/// For each attempt, how long before such a commit the application gets its backlog.
+const LEADS_MS: [u64; 3] = [400, 200, 80];
+/// By how much the backlog grows after the application has finished one before a commit.
+const GROWTH: u32 = 4;
+const PROBING_TIME: Duration = Duration::from_secs(4);
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+impl Trial<'_> {
+    pub(super) async fn backlog(&self) -> Result<(), Error> {
+        let poll_interval = self.profile.max_poll_interval.filter(|it| *it <= LONGEST_POLL_INTERVAL);
+        let work = WORK.max(poll_interval.unwrap_or_default().mul_f64(2.5));
+        let mut by_pace = self.profile.pace.records_in(work).max(MIN_ROUNDS * self.options.keys());
+        for lead in LEADS_MS.map(Duration::from_millis) {
+            let records = self.options.backlog.unwrap_or(by_pace.min(MAX_RECORDS));
+            let (first, before) = self.build_backlog(records, lead).await?;
+            let started = Instant::now();
+            let was_finished = !self.pause_in_backlog(first, before).await?;
+            self.remark.set(Some(Remark::Backlog { records, was_finished }));
+            if !was_finished || started.elapsed() > work {
+                break;
+            }
+            by_pace *= GROWTH;
+        }
+        self.kill().await
+    }
+
+    async fn control(&self, action: fn(&ProcessTree)) {
+        self.supervisor.lock().await.process.iter().for_each(action);
+    }
+
+    /// Returns the number and the offsets at which the backlog begins.
+    async fn build_backlog(&self, records: u32, lead: Duration) -> Result<(u32, GroupOffsets), Error> {
+        let interval = self.profile.commit_interval;
+        let marker = self.feeder.prepare(1).await?;
+        let first = self.context.next_number();
+        let backlog = self.feeder.prepare(records).await?;
+        let ends = self.context.records().ends();
+        self.feeder.feed(marker).await?;
+        let mut release_at = Instant::now();
+        if interval > TIMED_COMMITS && self.wait_for_commit(&ends, self.profile.commit_wait()).await {
+            release_at = Instant::now() + interval - lead;
+            sleep_until(release_at - REACTION).await;
+        }
+        let before = self.context.records().ends();
+        self.context.note(&format!("feeding a backlog of {records} records"));
+        self.control(ProcessTree::pause).await;
+        self.feeder.feed(backlog).await?;
+        sleep_until(release_at).await;
+        self.control(ProcessTree::resume).await;
+        Ok((first, before))
+    }
+
+    /// Returns false if the application has finished the backlog first. Otherwise it is time to kill it.
+    async fn pause_in_backlog(&self, first: u32, mut position: GroupOffsets) -> Result<bool, Error> {
+        let backlog = first..self.context.next_number();
+        let records = backlog.end - first;
+        let limit = self.profile.commit_wait() + self.profile.pace.time_for(records);
+        let deadline = Instant::now() + PROBING_TIME;
+        while self.wait_for_commit(&position, limit).await {
+            self.control(ProcessTree::pause).await;
+            // Its last requests are still on their way.
+            sleep(POLL_INTERVAL).await;
+            let _ = self.read_offsets().await;
+            // It may have been paused with a lock that the command needs.
+            let has_results = tokio::time::timeout(2 * REACTION, self.reader.read_results())
+                .await
+                .is_ok_and(|it| it.is_ok());
+            let lacks_output =
+                has_results && !wait_within(REACTION / 2, async || self.missing(&backlog).is_empty()).await;
+            let waiting = self.context.records().waiting();
+            let is_last_chance = waiting < records / 3 || Instant::now() > deadline;
+            if lacks_output || (waiting > 0 && is_last_chance) {
+                return Ok(true);
+            }
+            self.control(ProcessTree::resume).await;
+            if waiting == 0 {
+                return Ok(false);
+            }
+            position = self.position();
+        }
+        Ok(true)
+    }
+
+    async fn wait_for_commit(&self, beyond: &GroupOffsets, limit: Duration) -> bool {
+        let commit = async {
+            while !self.has_passed(beyond) {
+                sleep(COMMIT_POLL_INTERVAL).await;
+                let _ = self.read_offsets().await;
+            }
+        };
+        tokio::time::timeout(limit, Box::pin(commit)).await.is_ok()
+    }
+}

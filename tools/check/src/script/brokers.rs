@@ -1,0 +1,134 @@
+//! Faults of the brokers and of the token endpoint.
+
+use std::time::Duration;
+
+use minikafka_client::{ConfigChange, ConfigResource};
+use minikafka_lab::{Action, ActionKind, RollingRestart};
+use minikafka_request_rules::LoggedRequest;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{REACTION, RULE_DURATION_MS};
+use crate::context::wait_within;
+use crate::error::Error;
+use crate::observation::Remark;
+use crate::options::FIRST_BROKER;
+use crate::scenario_cluster::{BROKERS, FOLLOWERS, MIN_ISR, OUTPUT_LEADER};
+use crate::supervisor::LONG_STOP;
+use crate::trial::Trial;
+
+const TOO_FEW_REPLICAS: Duration = Duration::from_secs(7);
+
+impl Trial<'_> {
+    pub(super) async fn too_few_replicas(&self) -> Result<(), Error> {
+        let set_minimum = async |minimum: &str| {
+            let change = [(MIN_ISR.to_owned(), ConfigChange::Set(minimum.to_owned()))];
+            for topic in &self.profile.written {
+                self.cluster
+                    .admin
+                    .alter_configs(&ConfigResource::Topic(topic.clone()), &change, false)
+                    .await?;
+            }
+            Ok::<_, Error>(())
+        };
+        // Stopping two brokers would also stop the commits, and hide the mistakes.
+        set_minimum("3").await?;
+        self.cluster.lab.act(ActionKind::Stop.on(FOLLOWERS[1])).await?;
+        self.feeder.resume();
+        let is_rejected =
+            |it: &LoggedRequest| it.error.as_ref().is_some_and(|it| it.starts_with("NOT_ENOUGH_REPLICAS"));
+        self.wait_for("a write fails with NOT_ENOUGH_REPLICAS", async || self.has_request(0, is_rejected))
+            .await?;
+        sleep(TOO_FEW_REPLICAS).await;
+        set_minimum("2").await
+    }
+
+    pub(super) async fn leader_killed(&self) -> Result<(), Error> {
+        let lab = &self.cluster.lab;
+        for follower in FOLLOWERS {
+            let cut = Action {
+                peer: Some(follower),
+                for_ms: Some(RULE_DURATION_MS),
+                ..ActionKind::Cut.on(OUTPUT_LEADER)
+            };
+            self.retry(async || lab.act(cut).await).await?;
+        }
+        self.feeder.resume();
+        let outputs = async || {
+            let rows = lab.view().await.partitions.into_values();
+            rows.filter(|row| self.profile.written.contains(&row.state.topic)).collect::<Vec<_>>()
+        };
+        self.wait_for("the output's leader is ahead of its followers", async || {
+            outputs()
+                .await
+                .iter()
+                .any(|it| it.state.leader == Some(OUTPUT_LEADER) && it.log_end > it.high_watermark)
+        })
+        .await?;
+        // Writes with acks=1 get their responses, and the log of them dies with the broker.
+        sleep(REACTION / 2).await;
+        lab.collect_requests().await;
+        lab.act(ActionKind::Kill.on(OUTPUT_LEADER)).await?;
+        self.wait_for("the output gets a new leader", async || {
+            outputs().await.iter().all(|it| it.state.leader.is_some_and(|id| id != OUTPUT_LEADER))
+        })
+        .await
+    }
+
+    pub(super) async fn rolling_restart(&self) -> Result<(), Error> {
+        self.feeder.resume();
+        Ok(self.cluster.lab.rolling_restart(RollingRestart { nodes: BROKERS.into() }).await?)
+    }
+
+    pub(super) async fn cluster_outage(&self) -> Result<(), Error> {
+        // A restart of the application needs the coordinators.
+        let _supervised = self.supervisor.lock().await;
+        if self.options.feed.is_some() {
+            self.feeder.resume();
+        } else {
+            self.feeder.burst(1).await?;
+        }
+        self.cluster.lab.collect_requests().await;
+        self.cluster.lab.act_together(BROKERS.map(|id| ActionKind::Kill.on(id)).into()).await?;
+        sleep(self.options.outage).await;
+        self.heal().await
+    }
+
+    pub(super) async fn broker_down_at_start(&self) -> Result<(), Error> {
+        // An application that the check gives one address cannot do without it.
+        let has_one_address = self.options.uses(FIRST_BROKER) || self.options.port.is_some();
+        let broker = if has_one_address { FOLLOWERS[1] } else { OUTPUT_LEADER };
+        let mut supervised = self.supervisor.lock().await;
+        self.supervisor.stop(&mut supervised, LONG_STOP).await;
+        self.cluster.lab.collect_requests().await;
+        self.cluster.lab.act(ActionKind::Kill.on(broker)).await?;
+        let is_fenced = async || {
+            self.cluster.lab.view().await.partitions.values().all(|it| !it.state.isr.contains(&broker))
+        };
+        let fenced = self.wait_for("the killed broker is fenced", is_fenced).await;
+        self.supervisor.restart(&mut supervised).await.and(fenced)?;
+        drop(supervised);
+        let started = Instant::now();
+        let outputs = || self.context.records().outputs_of(0..u32::MAX);
+        let before = outputs();
+        let works = async || outputs() > before;
+        self.feeder.resume();
+        if !wait_within(self.options.outage + 3 * self.start_time.get(), works).await {
+            let waited = started.elapsed();
+            let has_connected =
+                self.cluster.clients().await.iter().any(|it| u128::from(it.idle_ms) < waited.as_millis() / 2);
+            self.remark.set(Some(Remark::NeedsBroker { broker, waited, has_connected }));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn token_expired(&self) -> Result<(), Error> {
+        let endpoint = self.cluster.token_endpoint().ok_or(Error::NotApplicable("it needs --oauth"))?;
+        endpoint.set_down(true);
+        let expiry = endpoint.last_expiry().ok_or(Error::NotApplicable("the application got no token"))?;
+        self.feeder.resume();
+        sleep_until((expiry + 2 * REACTION).into()).await;
+        self.context.note("all tokens have expired, and the token endpoint is back");
+        endpoint.set_down(false);
+        Ok(())
+    }
+}

@@ -1,0 +1,111 @@
+//! Starts the application, and starts it again when it exits.
+
+use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::sleep;
+
+use crate::application::ProcessTree;
+use crate::context::{Context, POLL_INTERVAL};
+use crate::error::Error;
+use crate::observation::{Ending, Instance};
+
+const RESTART_DELAY: Duration = Duration::from_millis(200);
+const MAX_CRASH_BACKOFF: Duration = Duration::from_secs(2);
+/// An instance that exits this often in a row cannot go on.
+pub(crate) const MAX_FAILED_STARTS: u32 = 3;
+/// How long a graceful stop may take if records depend on it, as on Kubernetes, and otherwise.
+pub(crate) const LONG_STOP: Duration = Duration::from_secs(30);
+pub(crate) const SHORT_STOP: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Supervised {
+    pub(crate) process: Option<ProcessTree>,
+    /// A paused instance.
+    pub(crate) zombie: Option<ProcessTree>,
+}
+
+pub(crate) struct Supervisor<'a> {
+    context: &'a Context<'a>,
+    supervised: Mutex<Supervised>,
+    pub(crate) instances: RefCell<Vec<Instance>>,
+    /// The exits that the check did not cause.
+    pub(crate) crashes: Cell<u32>,
+}
+
+impl<'a> Supervisor<'a> {
+    pub(crate) fn new(context: &'a Context<'a>) -> Self {
+        Self {
+            context,
+            supervised: Mutex::default(),
+            instances: RefCell::default(),
+            crashes: Cell::default(),
+        }
+    }
+
+    /// Takes control of the application, which is not restarted meanwhile.
+    pub(crate) async fn lock(&self) -> MutexGuard<'_, Supervised> {
+        self.supervised.lock().await
+    }
+
+    pub(crate) fn start(&self, supervised: &mut Supervised) -> Result<(), Error> {
+        self.context.note("starting the application");
+        let started_ms = self.context.now_ms();
+        supervised.process = Some(self.context.launcher.start()?);
+        self.instances.borrow_mut().push(Instance { started_ms, end: None });
+        Ok(())
+    }
+
+    /// Starts a new instance when no other is running, without waiting for the timeouts of the old ones.
+    pub(crate) async fn restart(&self, supervised: &mut Supervised) -> Result<(), Error> {
+        // Requests of the old instance may still be on their way.
+        sleep(RESTART_DELAY).await;
+        self.context.cluster.expire_members().await?;
+        self.context.cluster.abort_transactions(supervised.zombie.is_some()).await?;
+        self.start(supervised)
+    }
+
+    /// Hands over the running instance, which the caller ends in this way.
+    pub(crate) fn end(&self, supervised: &mut Supervised, ending: Ending) -> Option<ProcessTree> {
+        let mut process = supervised.process.take()?;
+        self.context.note(&match (ending, process.status()) {
+            (_, Some(status)) => format!("the application ended with {status}"),
+            (Ending::Terminated, _) => "stopping the application with SIGTERM".to_owned(),
+            (Ending::Paused, _) => "pausing the application with SIGSTOP".to_owned(),
+            (Ending::Killed | Ending::Exited, _) => "killing the application with SIGKILL".to_owned(),
+        });
+        self.instances.borrow_mut().last_mut()?.end = Some((ending, self.context.now_ms()));
+        Some(process)
+    }
+
+    /// Returns whether SIGTERM was enough.
+    pub(crate) async fn stop(&self, supervised: &mut Supervised, grace: Duration) -> bool {
+        let Some(process) = self.end(supervised, Ending::Terminated) else { return true };
+        let has_stopped = process.stop(grace).await;
+        if !has_stopped {
+            self.context.note(&format!("killed the application after {grace:?}"));
+        }
+        has_stopped
+    }
+
+    pub(crate) fn fails_to_start(&self) -> bool {
+        self.crashes.get() >= MAX_FAILED_STARTS && !self.context.records().has_output_from(0)
+    }
+
+    pub(crate) async fn run(&self) -> Result<Infallible, Error> {
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let supervised = &mut *self.lock().await;
+            if supervised.process.as_mut().and_then(ProcessTree::status).is_some() {
+                self.end(supervised, Ending::Exited);
+                let earlier = self.crashes.replace(self.crashes.get() + 1);
+                if !self.fails_to_start() {
+                    sleep((RESTART_DELAY * earlier).min(MAX_CRASH_BACKOFF)).await;
+                    self.restart(supervised).await?;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Waits for the application to finish its input on the healed cluster, and tells a slow one from a stuck one.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use minikafka_explain::ClientActivity;
+use minikafka_history::{GroupOffsets, Outputs};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Purpose, Trial};
+use crate::context::{POLL_INTERVAL, wait_while_advancing, wait_within};
+use crate::error::Error;
+use crate::observation::{Ending, Observation, Stall};
+use crate::pace::Pace;
+use crate::profile::{Profile, Tracking, evictions, intermediate_topic};
+use crate::scenario::Scenario;
+use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS, SHORT_STOP};
+
+/// The rounds of input after a fault that the application must finish too.
+const ROUNDS_AFTER_FAULT: u32 = 2;
+/// How long the output of a run without faults must stay the same, beyond the batch time.
+const QUIET: Duration = Duration::from_secs(1);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How many missing records are looked for in other topics.
+const TRACED_RECORDS: usize = 50;
+
+impl Trial<'_> {
+    /// Returns the records to judge, from `first` on.
+    pub(super) async fn drain(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
+        match self.profile.tracking {
+            Tracking::Acknowledgements => Box::pin(self.drain_producer(first)).await,
+            _ => Box::pin(self.drain_consumer(first)).await,
+        }
+    }
+
+    async fn drain_consumer(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
+        self.feeder.burst(ROUNDS_AFTER_FAULT * self.options.keys()).await?;
+        let judged = first..self.context.next_number();
+        let ends = self.context.records().ends();
+        self.feeder.resume();
+        let limit = self.options.timeout.max(self.profile.longest_pause(self.lag(&ends)));
+        let crashes = self.supervisor.crashes.get();
+        let has_bad_input = self.plan.purpose.scenario().is_some_and(Scenario::has_bad_input);
+        let crash_loop = async {
+            while self.supervisor.crashes.get() < crashes + MAX_FAILED_STARTS {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let is_stuck = tokio::select! {
+            is_stuck = self.is_stuck(&ends, judged.end, limit) => is_stuck,
+            () = crash_loop, if has_bad_input => true,
+        };
+        let mut stall = is_stuck.then(|| Stall {
+            waiting: self.lag(&ends),
+            partitions: self.behind(&ends).into_keys().collect(),
+            ..self.stall(limit, crashes)
+        });
+        if let Some(stall) = stall.as_mut().filter(|it| it.crashes < MAX_FAILED_STARTS) {
+            self.restart_stuck(limit).await?;
+            stall.cured_by_restart =
+                self.wait_until_processed(&ends, judged.end, limit + self.start_time.get()).await;
+        }
+        self.wait_for_missing(&judged).await;
+        Ok((judged, stall))
+    }
+
+    async fn drain_producer(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
+        let limit = self.options.timeout.max(self.profile.longest_pause(0));
+        let crashes = self.supervisor.crashes.get();
+        let healed = self.context.next_number();
+        let mut stall = None;
+        if !self.acknowledges_within(limit).await {
+            let stuck = Stall { waiting: self.context.next_number() - healed, ..self.stall(limit, crashes) };
+            self.restart_stuck(limit).await?;
+            stall = Some(Stall { cured_by_restart: self.acknowledges_within(limit).await, ..stuck });
+        }
+        self.feeder.pause().await;
+        let judged = first..self.context.next_number();
+        self.feeder.resume();
+        self.wait_for_missing(&judged).await;
+        // It may have an outbox that it sends at its start.
+        if !self.missing(&judged).is_empty() {
+            let mut supervised = self.supervisor.lock().await;
+            self.supervisor.stop(&mut supervised, LONG_STOP).await;
+            self.supervisor.restart(&mut supervised).await?;
+            drop(supervised);
+            self.acknowledges_within(limit).await;
+            self.wait_for_missing(&judged).await;
+        }
+        Ok((judged, stall))
+    }
+
+    /// Whether a producer acknowledges a new record. A feed that hangs since the fault gets its time first.
+    async fn acknowledges_within(&self, limit: Duration) -> bool {
+        self.feeder.pause().await;
+        let first = self.context.next_number();
+        let offer = async {
+            while self.context.records().history.acknowledged_in(first..u32::MAX).next().is_none() {
+                sleep(2 * POLL_INTERVAL).await;
+                self.feeder.burst(1).await?;
+            }
+            Ok::<_, Error>(())
+        };
+        let acknowledges = matches!(timeout(limit, Box::pin(offer)).await, Ok(Ok(())));
+        self.feeder.resume();
+        acknowledges
+    }
+
+    fn lag(&self, ends: &GroupOffsets) -> u32 {
+        self.behind(ends).iter().map(|(index, offset)| (ends[index].0 - offset.0) as u32).sum()
+    }
+
+    /// Returns false once neither the position nor the output below `end` has advanced for `limit`.
+    pub(super) async fn wait_until_processed(&self, ends: &GroupOffsets, end: u32, limit: Duration) -> bool {
+        let unfinished = || {
+            let behind = self.behind(ends);
+            // An application that starts again from the beginning advances too.
+            let replayed = (self.tracking.get() == Tracking::Output).then(|| self.replayed(end));
+            (!behind.is_empty()).then(|| (behind, self.context.records().seen_before(end), replayed))
+        };
+        wait_while_advancing(limit, unfinished).await
+    }
+
+    /// The outputs below `end`, up to a few replays, so that a loop does not count as progress for ever.
+    fn replayed(&self, end: u32) -> u32 {
+        let most =
+            |number| 2 * MAX_FAILED_STARTS * self.plan.reference.expected(number).map_or(1, |it| it.total());
+        self.context
+            .records()
+            .history
+            .acknowledged_in(0..end)
+            .map(|(number, it)| it.total().min(most(number)))
+            .sum()
+    }
+
+    /// An application that goes on writing and only fails to commit is not stuck, unless it is in a loop.
+    async fn is_stuck(&self, ends: &GroupOffsets, end: u32, limit: Duration) -> bool {
+        if self.wait_until_processed(ends, end, limit).await {
+            return false;
+        }
+        let stopped_at = self.behind(ends);
+        let is_silent = |index: &i32| self.context.records().is_silent(*index, Instant::now() - limit);
+        let is_proven = || stopped_at.keys().any(is_silent) || self.cluster.lab.requests(evictions) >= 2;
+        wait_within(limit, async || is_proven() || self.behind(ends) != stopped_at).await;
+        if self.behind(ends) == stopped_at {
+            is_proven()
+        } else {
+            Box::pin(self.is_stuck(ends, end, limit)).await
+        }
+    }
+
+    fn stall(&self, duration: Duration, earlier_crashes: u32) -> Stall {
+        let expiry = self.cluster.token_endpoint().and_then(|it| it.last_expiry());
+        Stall {
+            duration,
+            until_ms: self.context.now_ms(),
+            crashes: self.supervisor.crashes.get() - earlier_crashes,
+            has_expired_token: expiry.is_some_and(|it| it.elapsed() >= duration),
+            ..Stall::default()
+        }
+    }
+
+    async fn restart_stuck(&self, waited: Duration) -> Result<(), Error> {
+        (self.notify)(&format!("nothing has advanced for {} s; trying a restart", waited.as_secs()));
+        let supervised = &mut *self.supervisor.lock().await;
+        self.supervisor.end(supervised, Ending::Killed);
+        self.supervisor.restart(supervised).await
+    }
+
+    /// The records that the application is done with, and that lack output.
+    pub(crate) fn missing(&self, numbers: &Range<u32>) -> Vec<u32> {
+        let position = self.position();
+        let history = &self.context.records().history;
+        let done = history
+            .acknowledged_in(numbers.clone())
+            .filter(|(number, _)| history.is_committed(*number, &position));
+        let missing = done.filter(|(number, outputs)| match self.plan.reference.expected(*number) {
+            Some(expected) => !outputs.fulfil(expected),
+            None => outputs.total() == 0 && !self.options.filter,
+        });
+        missing.map(|(number, _)| number).collect()
+    }
+
+    /// Whether these records have output, and all that they would have without a fault.
+    pub(crate) fn has_usual_output(&self, numbers: Range<u32>) -> bool {
+        let records = self.context.records();
+        let is_usual = |(number, outputs): (u32, &Outputs)| {
+            self.plan.reference.expected(number).is_none_or(|it| outputs.shortfalls(it).next().is_none())
+        };
+        records.outputs_of(numbers.clone()) > 0 && records.history.acknowledged_in(numbers).all(is_usual)
+    }
+
+    /// Waits until no output is missing, or none of it has arrived for the time of `--drain`.
+    pub(super) async fn wait_for_missing(&self, judged: &Range<u32>) {
+        // Where the expected output is learnt only afterwards, anything may be missing.
+        let is_unknown =
+            self.plan.purpose.scenario().is_some() && self.plan.reference.expected(judged.end - 1).is_none();
+        let unfinished = || {
+            let missing = self.missing(judged).len();
+            (missing > 0 || is_unknown).then(|| (missing, self.context.records().seen_before(judged.end)))
+        };
+        wait_while_advancing(self.options.drain, unfinished).await;
+        let is_on_its_way =
+            |number| self.cluster.lab.requests(|it| intermediate_topic(it, self.options, number).is_some());
+        let have_arrived = async || !self.missing(judged).into_iter().take(TRACED_RECORDS).any(is_on_its_way);
+        wait_within(self.options.timeout, have_arrived).await;
+    }
+
+    /// Nothing tells how many outputs a record has, except that no more come.
+    pub(super) async fn wait_until_quiet(&self, judged: &Range<u32>) {
+        let outputs = || Some(self.context.records().outputs_of(judged.clone()));
+        let _ = timeout(self.options.timeout, wait_while_advancing(QUIET + self.pace().batch_time, outputs))
+            .await;
+    }
+
+    /// Stops the application gracefully, and adds all that it wrote and committed.
+    pub(super) async fn finish(&self, observation: Observation) -> Result<Observation, Error> {
+        self.feeder.pause().await;
+        let mut supervised = self.supervisor.lock().await;
+        let profile = self.final_profile().await?;
+        let instances = self.supervisor.instances.borrow().clone();
+        // What it commits while it stops gets no time to arrive, and is the subject of a scenario of its own.
+        let position = self.position();
+        let grace = if self.missing(&observation.judged).is_empty() { SHORT_STOP } else { LONG_STOP };
+        self.supervisor.stop(&mut supervised, grace).await;
+        if matches!(self.plan.purpose, Purpose::Baseline) {
+            self.confirm_stop().await?;
+        }
+        self.cluster.abort_transactions(false).await?;
+        self.cluster.lab.collect_requests().await;
+        self.reader.mark_ends().await?;
+        self.wait_for("the check reads the output to its end", async || {
+            // The last requests of the application may have opened another transaction.
+            self.reader.has_reached_ends()
+                || self.cluster.abort_transactions(false).await.is_ok_and(|()| self.reader.has_reached_ends())
+        })
+        .await?;
+        self.reader.read_results().await?;
+        let records = self.context.records();
+        Ok(Observation {
+            history: records.history.clone(),
+            layout: self.feeder.layout.get(),
+            fed_ms: records.fed_ms.clone(),
+            position,
+            profile,
+            requests: self.cluster.lab.requests(<[_]>::to_vec),
+            instances,
+            ..observation
+        })
+    }
+
+    async fn final_profile(&self) -> Result<Profile, Error> {
+        let pace = {
+            let meter = &self.context.records().meter;
+            Pace { batch_time: meter.longest_stall(Instant::now()), ..meter.pace }
+        };
+        let mut profile = Profile { tracking: self.tracking.get(), pace, ..self.observed_profile() };
+        for group in &profile.groups {
+            profile.is_member |= !self.cluster.admin.describe_group(group).await?.members.is_empty();
+        }
+        Ok(profile)
+    }
+
+    /// If the application outlives its command, no kill would hit it.
+    async fn confirm_stop(&self) -> Result<(), Error> {
+        let options = self.options;
+        let is_application = |it: &ClientActivity| {
+            it.consumes_from.contains(&options.input)
+                || it.produces_to.iter().any(|it| options.is_destination(it))
+        };
+        let is_gone =
+            async || !self.cluster.clients().await.iter().any(|it| it.connections > 0 && is_application(it));
+        let reason = "the application is still connected after its command was killed, so no kill can be tested; run it \
+            in the foreground, and a container directly with `docker run` or `podman run`";
+        wait_within(DISCONNECT_TIMEOUT, is_gone)
+            .await
+            .then_some(())
+            .ok_or_else(|| Error::Inconclusive(reason.to_owned()))
+    }
+}

@@ -1,0 +1,85 @@
+//! Waits for the first output, and says early what keeps it away.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{Purpose, Trial};
+use crate::context::{POLL_INTERVAL, wait_while_advancing};
+use crate::diagnosis::Startup;
+use crate::error::Error;
+
+/// How long an obstacle must last before the user is told.
+const NOTICE_DELAY: Duration = Duration::from_secs(4);
+const PARTITION_DELAY: Duration = Duration::from_secs(10);
+
+impl Trial<'_> {
+    /// Returns the first record that the application cannot have skipped by starting at the end of its input.
+    pub(super) async fn warm_up(&self) -> Result<u32, Error> {
+        let started = Instant::now();
+        self.wait_for_first_output().await?;
+        // A partition that stays silent is filtered, or shows up as a lack of output.
+        let silent = || {
+            let silent = self.options.partitions - self.context.records().first_outputs().len() as i32;
+            (silent > 0).then_some(silent)
+        };
+        let limit =
+            if self.options.filter { PARTITION_DELAY } else { self.options.drain.max(PARTITION_DELAY) };
+        wait_while_advancing(limit, silent).await;
+        self.start_time.set(started.elapsed());
+        Ok(self.context.records().first_outputs().into_values().max().unwrap_or(0))
+    }
+
+    async fn wait_for_first_output(&self) -> Result<(), Error> {
+        let started = Instant::now();
+        let is_baseline = matches!(self.plan.purpose, Purpose::Baseline);
+        let mut current = (String::new(), started);
+        let mut reported = String::new();
+        loop {
+            sleep(2 * POLL_INTERVAL).await;
+            let startup = self.startup().await;
+            if !self.context.records().first_outputs().is_empty() {
+                return Ok(());
+            }
+            if startup.is_reading() {
+                self.feeder.reading_since.update(|it| it.or(Some(Instant::now())));
+            }
+            if self.supervisor.fails_to_start() {
+                return Err(Error::NoOutput(startup.explain_exits(&self.context.launcher.log.text())));
+            }
+            let obstacle = startup.obstacle();
+            if obstacle.advice != current.0 {
+                current = (obstacle.advice, Instant::now());
+            }
+            let (advice, since) = &current;
+            let is_certain = is_baseline && obstacle.certain_after.is_some_and(|it| since.elapsed() > it);
+            if is_certain || started.elapsed() > self.options.timeout {
+                return Err(Error::NoOutput(format!(
+                    "no output within {} s of the start: {advice}",
+                    started.elapsed().as_secs()
+                )));
+            }
+            if is_baseline && since.elapsed() > NOTICE_DELAY && reported != *advice {
+                (self.notify)(&format!("no output yet: {advice}"));
+                reported.clone_from(advice);
+            }
+        }
+    }
+
+    async fn startup(&self) -> Startup<'_> {
+        Startup {
+            clients: self.cluster.clients().await,
+            options: self.options,
+            requests: self.cluster.lab.requests(<[_]>::to_vec),
+            anonymous: self.reader.anonymous(),
+            results_error: self.reader.results_error.borrow().clone(),
+            refusal: self
+                .feeder
+                .last_refusal
+                .borrow()
+                .clone()
+                .filter(|_| self.context.records().ends().is_empty()),
+            lacks_token: self.cluster.token_endpoint().is_some_and(|it| it.last_expiry().is_none()),
+        }
+    }
+}

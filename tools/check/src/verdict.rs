@@ -1,0 +1,184 @@
+//! Turns an observation into a verdict.
+
+use minikafka_history::{Disagreement, PipelineReport, Reference};
+
+use crate::diagnosis::Evidence;
+use crate::error::Error;
+use crate::observation::{Layout, Observation};
+use crate::options::Options;
+use crate::profile::{Tracking, intermediate_topic};
+use crate::report::{Finding, ScenarioReport, Status};
+
+/// How many lost records are diagnosed, in search of one whose evidence proves its cause.
+const DIAGNOSED_RECORDS: usize = 30;
+
+/// The worst result of the scenarios after the baseline. If none was applicable, nothing has been shown.
+pub(crate) fn overall(scenarios: &[ScenarioReport]) -> Status {
+    let worst = scenarios.iter().map(|it| it.status).max();
+    worst.filter(|it| *it != Status::NotApplicable).unwrap_or(Status::Inconclusive)
+}
+
+/// Adds a run without faults to the reference, unless the application cannot be judged by it.
+pub(crate) fn learn(reference: &mut Reference, run: &Observation, options: &Options) -> Result<(), Error> {
+    let found = run.compare(reference, options);
+    let records = || run.history.acknowledged_in(run.judged.clone());
+    let lacking: Vec<u32> = records().filter(|(_, it)| it.total() == 0).map(|(number, _)| number).collect();
+    let problem = if !found.uncommitted.is_empty() && run.profile.tracking != Tracking::Output {
+        unfinished(&found, options)
+    } else if records().next().is_none() && options.feed.is_some() {
+        "nothing was acknowledged; check --feed and --acknowledged".to_owned()
+    } else if let Some(topic) = lacking
+        .iter()
+        .take(DIAGNOSED_RECORDS)
+        .find_map(|it| intermediate_topic(&run.requests, options, *it))
+        .filter(|_| !options.filter)
+    {
+        stranded(topic, options)
+    } else if !lacking.is_empty() && !options.filter {
+        format!(
+            "{} of {} records, such as record {}, have no output even without a fault, after {:?} (--drain); if the \
+             application drops them on purpose, say so with --filter",
+            lacking.len(),
+            records().count(),
+            lacking[0],
+            options.drain
+        )
+    } else if records().all(|(_, it)| it.copies() == 0) {
+        format!("no record reaches an output; the input is {} (--template)", options.template.value)
+    } else if let Some(number) = found.reordered.first().filter(|_| options.ordered) {
+        format!("record {number} is out of its key's order even without a fault")
+    } else if let Err(Disagreement { number, earlier, later }) =
+        reference.add(&run.history, run.judged.clone())
+    {
+        format!(
+            "two runs without faults disagree: record {number} had {earlier} in one, and {later} in the other; the \
+             number of outputs must depend only on the input, and state outside {{dir}} must be reset with --setup"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::Inconclusive(problem))
+}
+
+fn unfinished(found: &PipelineReport, options: &Options) -> String {
+    format!(
+        "the offsets of {} input records were not committed within {:?} (--timeout)",
+        found.uncommitted.len(),
+        options.timeout
+    )
+}
+
+fn stranded(topic: &str, options: &Options) -> String {
+    format!(
+        "records went to topic {topic}, and not from there to the output within {:?} (--timeout); name it with \
+         --dead-letter if they may stay there",
+        options.timeout
+    )
+}
+
+/// The records that would break the guarantee, if their expected outputs are right.
+fn suspects<'a>(found: &'a PipelineReport, options: &Options) -> impl Iterator<Item = &'a u32> {
+    found.lost.iter().chain(found.duplicated.iter().filter(|_| options.exactly_once))
+}
+
+impl Evidence<'_> {
+    /// Whether the verdict depends on input that the runs without faults have not had, or had at other offsets.
+    pub(crate) fn needs_longer_reference(&self) -> bool {
+        let found = self.observation.compare(self.reference, self.options);
+        let has_same_input = self.observation.layout == Layout::default() || self.reference.is_uniform();
+        let is_proven =
+            has_same_input && suspects(&found, self.options).any(|it| self.reference.is_confirmed(*it));
+        let has_unknown = !found.unknown.is_empty() && self.observation.stall.is_none();
+        !is_proven && (has_unknown || suspects(&found, self.options).next().is_some())
+    }
+
+    fn findings(&self, found: &PipelineReport) -> Vec<Finding> {
+        let options = self.options;
+        let is_confirmed = |number: &&u32| self.reference.is_confirmed(**number);
+        let lost =
+            found.lost.iter().filter(is_confirmed).take(DIAGNOSED_RECORDS).filter_map(|it| self.lost(*it));
+        let stall = self.observation.stall.as_ref().filter(|_| !self.scenario.has_bad_input());
+        let findings = [
+            lost.min_by_key(|it| !it.candidates.is_empty()),
+            found
+                .duplicated
+                .iter()
+                .find(is_confirmed)
+                .filter(|_| options.exactly_once)
+                .map(|it| self.duplicated(*it)),
+            found.aborted.first().filter(|_| options.exactly_once).map(|it| self.aborted(*it)),
+            found.reordered.first().filter(|_| options.ordered).map(|it| self.reordered(*it)),
+            stall.map(|it| self.stuck(it)),
+        ];
+        findings.into_iter().flatten().collect()
+    }
+
+    /// Why a run without findings is no pass.
+    fn doubt(&self, found: &PipelineReport) -> Option<String> {
+        let Observation { history, judged, stall, missed, .. } = self.observation;
+        Some(if found.lost.iter().any(|it| self.reference.is_confirmed(*it)) {
+            "a write that succeeded with acks=all is missing from the output; this is a bug in minikafka"
+                .to_owned()
+        } else if let Some(number) =
+            suspects(found, self.options).chain(found.unknown.iter().filter(|_| stall.is_none())).next()
+        {
+            format!("no two runs without faults show which output record {number} should have")
+        } else if !found.uncommitted.is_empty() && stall.is_none() {
+            unfinished(found, self.options)
+        } else if history.acknowledged_in(judged.clone()).next().is_none() {
+            "nothing was acknowledged".to_owned()
+        } else {
+            return missed.clone();
+        })
+    }
+}
+
+impl ScenarioReport {
+    pub(crate) fn end_with(&mut self, error: &Error) {
+        self.reason = Some(error.to_string());
+        self.status = match error {
+            Error::NotApplicable(_) => Status::NotApplicable,
+            _ => Status::Inconclusive,
+        };
+    }
+
+    pub(crate) fn evaluate(&mut self, evidence: &Evidence<'_>) {
+        let Evidence { options, scenario, observation, reference } = evidence;
+        let mut found = observation.compare(reference, options);
+        let has_other_topics = observation
+            .requests
+            .iter()
+            .any(|it| it.acks.is_some() && !it.topics.iter().any(|it| options.is_destination(it)));
+        let topic_of = |number: &u32| {
+            has_other_topics.then(|| intermediate_topic(&observation.requests, options, *number))?
+        };
+        let elsewhere = found.lost.iter().find_map(topic_of);
+        found.lost.retain(|number| topic_of(number).is_none());
+        [self.lost, self.duplicated, self.reordered, self.aborted, self.uncommitted] =
+            [&found.lost, &found.duplicated, &found.reordered, &found.aborted, &found.uncommitted]
+                .map(Vec::len);
+        self.findings = evidence.findings(&found);
+        self.warnings.extend(evidence.needs_broker());
+        match &observation.stall {
+            Some(stall) if scenario.has_bad_input() => self.warnings.push(evidence.halted(stall)),
+            stall => self.stuck = stall.as_ref().map(|it| evidence.stuck_details(it)),
+        }
+        if !self.findings.is_empty() {
+            self.status = Status::Broken;
+        } else if let Some(reason) =
+            elsewhere.map(|topic| stranded(topic, options)).or_else(|| evidence.doubt(&found))
+        {
+            self.end_with(&Error::Inconclusive(reason));
+        } else {
+            self.status = Status::Held;
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "verdict_tests.rs"]
+mod tests;
+
+#[cfg(test)]
+#[path = "recorded_tests.rs"]
+mod recorded_tests;
