@@ -59,7 +59,7 @@ MORE_CORRECT = [
     App("python/correct/sink.py", BREAKABLE_SINK, arguments=ROWS),
     App("python/correct/split.py", EXACTLY_ONCE),
     App("python/correct/slow.py"),
-    App("python/correct/retry_table.py", arguments=STATE),
+    App("python/correct/retry_table.py", (*TOPICS, "--drain=30s"), arguments=STATE),
     App("python/correct/filters.py", (*TOPICS, "--filter")),
     App("python/correct/async_commit.py"),
     App("python/correct/long_transaction.py", EXACTLY_ONCE),
@@ -183,6 +183,9 @@ def variant(directory, old, new):
 
 def check(directory, *words):
     """Runs a check in `directory`, and returns its exit code and its report."""
+    if not any(str(word).startswith("--drain") for word in words):
+        # The baseline waits for all of it.
+        words = ("--drain=5s", *words)
     result = subprocess.run(
         [BINARY, "check", "-o", "json", *words], cwd=directory, capture_output=True, text=True, check=False
     )
@@ -193,8 +196,7 @@ def check(directory, *words):
 def judge(directory, app, only=None, program=None):
     """Fails unless the check passes a correct application, or says what is wrong with another."""
     only = ["--only", only] if only else []
-    drain = ["--drain", "5s"] if app.scenario else []
-    code, report = check(directory, *app.flags, *only, *drain, "--", *(program or command(app)))
+    code, report = check(directory, *app.flags, *only, "--", *(program or command(app)))
     if app.scenario:
         assert_diagnosed(app, code, report)
     else:

@@ -85,6 +85,15 @@ def test_a_filter_that_the_baseline_does_not_meet_is_not_accused(tmp_path, flags
 
 
 @pytest.mark.slow
+def test_a_second_output_that_comes_late_from_memory_is_missed_after_a_kill(tmp_path):
+    later = "lambda batch: [producer.produce('out', it.value(), 'late') for it in batch]"
+    commit = "consumer.commit(asynchronous=False)"
+    app = variant(tmp_path, commit, f"{commit}; __import__('threading').Timer(6, {later}, [records]).start()")
+    code, report = check(tmp_path, *TOPICS, *SHORT, "--drain=10s", "--", *app)
+    assert code == 1 and "a part of record" in report["scenarios"][1]["findings"][0]["evidence"], report
+
+
+@pytest.mark.slow
 def test_a_command_feeds_a_producer_and_its_output_acknowledges(tmp_path):
     feed = "curl -s --noproxy '*' -w '%{http_code}' -d @- 127.0.0.1:{free-port}"
     flags = ["--feed", feed, "--output=out", "--only=write-rejected", "--drain=3s"]
@@ -117,7 +126,7 @@ def test_an_interrupted_check_repairs_the_destination_and_reports_what_it_has(tm
         "--only=commit-failed,destination-failed",
         "--outage=5m",
     ]
-    words = [BINARY, "check", "-o", "json", *SINK, *flags, "--", *GOOD_SINK, "{dir}/rows"]
+    words = [BINARY, "check", "-o", "json", "--drain=2s", *SINK, *flags, "--", *GOOD_SINK, "{dir}/rows"]
     environment = {"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path)}
     with subprocess.Popen(words, cwd=tmp_path, env=environment, stdout=subprocess.PIPE) as run:
         eventually("the destination is broken", (tmp_path / "broken").exists, 120)

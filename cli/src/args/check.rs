@@ -62,7 +62,7 @@ pub(crate) struct Check {
     /// Some input has no output by design; runs without faults show which
     #[arg(long)]
     pub(crate) filter: bool,
-    /// A TOML file with these flags as keys, and `command` [default without COMMAND: minikafka-check.toml]
+    /// A TOML file with these flags as keys, and `command` [default without COMMAND or input: minikafka-check.toml]
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
     /// Secure the clusters, make the application log in with OAuth, and add the scenario token-expired

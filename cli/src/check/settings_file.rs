@@ -25,7 +25,8 @@ pub(crate) fn with_settings(mut words: Vec<OsString>) -> Outcome<Vec<OsString>> 
         return Ok(words);
     };
     let is_given = |id: &str| given.value_source(id) == Some(ValueSource::CommandLine);
-    let default = Some(PathBuf::from(DEFAULT_FILE)).filter(|it| !is_given(COMMAND) && it.exists());
+    let is_complete = is_given(COMMAND) && (is_given("input") || is_given("feed"));
+    let default = Some(PathBuf::from(DEFAULT_FILE)).filter(|it| !is_complete && it.exists());
     let Some(path) = given.get_one::<PathBuf>("file").cloned().or(default) else { return Ok(words) };
     let invalid = |problem: String| Failure::usage(format!("{}: {problem}", path.display()));
     for (key, value) in read(&path).map_err(invalid)? {

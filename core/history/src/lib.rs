@@ -38,7 +38,7 @@ mod transaction;
 pub use group::{GroupHistory, GroupOffsets};
 pub use history::History;
 pub use observations::RecordId;
-pub use outputs::Outputs;
+pub use outputs::{Checksums, Outputs};
 pub use pipeline::{Comparison, Expectation, PipelineHistory, PipelineReport};
 pub use reference::{Disagreement, Reference};
 pub use report::{Anomaly, Findings, Report};

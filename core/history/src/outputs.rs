@@ -20,16 +20,25 @@ pub struct Outputs {
 #[serde(default)]
 pub(crate) struct Copies {
     count: u32,
-    /// The checksums of the copies.
+    /// The checksums of the copies, and of their keys alone.
     contents: BTreeSet<u32>,
+    keys: BTreeSet<u32>,
+}
+
+/// Tells the outputs of one record apart. The key still does if the value contains a time.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct Checksums {
+    pub key: u32,
+    pub key_and_value: u32,
 }
 
 impl Outputs {
-    pub(crate) fn add(&mut self, destination: &str, checksum: u32) {
+    pub(crate) fn add(&mut self, destination: &str, checksums: Checksums) {
         let copies = self.destinations.entry(destination.to_owned()).or_default();
         copies.count = copies.count.saturating_add(1);
         if copies.contents.len() < MAX_CONTENTS {
-            copies.contents.insert(checksum);
+            copies.contents.insert(checksums.key_and_value);
+            copies.keys.insert(checksums.key);
         }
     }
 
@@ -47,7 +56,11 @@ impl Outputs {
     pub fn shortfalls<'a>(&self, expected: &'a Outputs) -> impl Iterator<Item = &'a str> {
         let is_short = |(name, expected): &(&String, &Copies)| {
             let found = self.destinations.get(*name);
-            found.is_none_or(|it| it.count < expected.count || it.contents.len() < expected.contents.len())
+            found.is_none_or(|it| {
+                it.count < expected.count
+                    || it.contents.len() < expected.contents.len()
+                    || it.keys.len() < expected.keys.len()
+            })
         };
         expected.destinations.iter().filter(is_short).map(|(name, _)| name.as_str())
     }
@@ -66,6 +79,19 @@ impl Outputs {
 
     fn counts(&self) -> impl Iterator<Item = (&str, u32)> {
         self.destinations.iter().map(|(name, it)| (name.as_str(), it.count))
+    }
+
+    pub(crate) fn has_same_keys(&self, other: &Outputs) -> bool {
+        self.destinations.values().map(|it| &it.keys).eq(other.destinations.values().map(|it| &it.keys))
+    }
+
+    /// Whether a destination has copies that nothing tells apart.
+    pub(crate) fn has_alike_copies(&self) -> bool {
+        self.destinations.values().any(|it| it.count as usize > it.contents.len().max(it.keys.len()).max(1))
+    }
+
+    pub(crate) fn forget_keys(&mut self) {
+        self.destinations.values_mut().for_each(|it| it.keys.clear());
     }
 
     pub(crate) fn forget_contents(&mut self) {

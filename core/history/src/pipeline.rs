@@ -7,7 +7,7 @@ use minikafka_model::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::group::GroupOffsets;
-use crate::outputs::Outputs;
+use crate::outputs::{Checksums, Outputs};
 
 /// Further copies of a record are counted, but their positions are not kept.
 const MAX_ORDERED_COPIES: u32 = 64;
@@ -160,19 +160,19 @@ impl PipelineHistory {
     /// Whether a record is in all `usual` destinations, or the application has sent it elsewhere instead.
     pub fn is_delivered(&self, number: u32, usual: &BTreeSet<String>) -> bool {
         let mut expected = Outputs::default();
-        usual.iter().for_each(|destination| expected.add(destination, 0));
+        usual.iter().for_each(|destination| expected.add(destination, Checksums::default()));
         self.outputs(number).is_some_and(|it| it.total() > 0 && it.fulfil(&expected))
     }
 
     /// Like [`PipelineHistory::output_of`], for outputs that are all alike.
     pub fn output(&mut self, number: u32, destination: &str, partition: i32) {
-        self.output_of(number, destination, partition, 0);
+        self.output_of(number, destination, partition, Checksums::default());
     }
 
     /// Records the next output of one partition of a destination. A number that was never sent is ignored.
-    pub fn output_of(&mut self, number: u32, destination: &str, partition: i32, checksum: u32) {
+    pub fn output_of(&mut self, number: u32, destination: &str, partition: i32, checksums: Checksums) {
         let Some(input) = self.inputs.get_mut(number as usize) else { return };
-        input.outputs.add(destination, checksum);
+        input.outputs.add(destination, checksums);
         if input.outputs.copies() <= MAX_ORDERED_COPIES && !input.aborted {
             let order = self.orders.entry(destination.to_owned()).or_default().entry(input.key).or_default();
             order.entry(partition).or_default().push(number);

@@ -15,8 +15,9 @@ pub struct Reference {
     records: BTreeMap<u32, Outputs>,
     /// The records on which at least two runs agree.
     confirmed: BTreeSet<u32>,
-    /// Whether outputs contain something like a time, so that only their number can be compared.
+    /// Whether outputs contain something like a time, which differs from run to run.
     contents_vary: bool,
+    keys_vary: bool,
     /// Stands for every record, if all have had the same numbers of outputs.
     usual: Option<Outputs>,
 }
@@ -41,10 +42,14 @@ impl Reference {
             if let Some(earlier) = self.records.insert(number, outputs.clone()) {
                 self.confirmed.insert(number);
                 self.contents_vary |= earlier != *outputs;
+                self.keys_vary |= !earlier.has_same_keys(outputs);
             }
         }
         if self.contents_vary {
             self.records.values_mut().for_each(Outputs::forget_contents);
+        }
+        if self.keys_vary {
+            self.records.values_mut().for_each(Outputs::forget_keys);
         }
         let is_usual =
             |first: &&Outputs| self.records.values().all(|it| it.has_same_counts(first) && it.fulfil(first));
@@ -75,6 +80,11 @@ impl Reference {
         self.records.values().map(Outputs::total).collect::<BTreeSet<_>>().len() > 1
     }
 
+    /// Whether a repeated part of a split could hide a lost one.
+    pub fn compares_only_counts(&self) -> bool {
+        self.contents_vary && self.records.values().any(Outputs::has_alike_copies)
+    }
+
     /// Forgets the other records.
     pub fn limited_to(mut self, numbers: &Range<u32>) -> Self {
         self.records.retain(|number, _| numbers.contains(number));
@@ -88,17 +98,23 @@ mod tests {
     use minikafka_model::Offset;
 
     use super::*;
+    use crate::outputs::Checksums;
     use crate::pipeline::Comparison;
 
-    /// Each word is a record, and each of its letters the content of one output.
+    /// Each word is a record, and each of its letters the key of one output. The case is the value.
     fn run(text: &str) -> PipelineHistory {
         let mut history = PipelineHistory::default();
         for word in text.split(' ') {
             let number = history.sent(0, false);
             history.acknowledged(number, 0, Offset(number.into()));
-            word.bytes()
-                .filter(|it| *it != b'-')
-                .for_each(|it| history.output_of(number, "out", 0, it.into()));
+            word.bytes().filter(|it| *it != b'-').for_each(|it| {
+                history.output_of(
+                    number,
+                    "out",
+                    0,
+                    Checksums { key: it.to_ascii_lowercase().into(), key_and_value: it.into() },
+                )
+            });
         }
         history
     }
@@ -111,6 +127,7 @@ mod tests {
             ("one of equal copies is lost", "aa aa", "aa aa", "aa a", [1, 0, 0]),
             ("a repeated part hides a lost one", "abc", "abc", "aab", [1, 0, 0]),
             ("contents that vary", "abc", "def", "ggh", [0, 0, 0]),
+            ("only the values vary", "abc", "ABC", "aAb", [1, 0, 0]),
             ("a replay", "a ab", "a ab", "aa ab", [0, 1, 0]),
             ("a filter", "a - a", "a - a", "a - -", [1, 0, 0]),
             ("beyond uniform runs", "a a", "a a", "a a a -", [1, 0, 0]),

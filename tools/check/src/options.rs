@@ -193,8 +193,12 @@ impl Options {
     /// Whether scenarios that ran at once would meet at a port, in a file or in a database.
     pub fn shares_state(&self) -> bool {
         let is_private = |text: &str| text.contains(DIRECTORY_VARIABLE);
-        let is_addressed =
-            |feed: &str| is_private(feed) || feed.contains(PORT_VARIABLE) || feed.contains(FREE_PORT) || feed.contains("{dir}");
+        let is_addressed = |feed: &str| {
+            is_private(feed)
+                || feed.contains(PORT_VARIABLE)
+                || feed.contains(FREE_PORT)
+                || feed.contains("{dir}")
+        };
         let breaking = self.destination.iter().map(|it| &it.break_command);
         self.port.is_some()
             || self.results.iter().chain(&self.setup).chain(breaking).any(|it| !is_private(it))

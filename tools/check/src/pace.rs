@@ -99,7 +99,7 @@ mod tests {
             let start = Instant::now();
             meter.fed(start);
             (100..400).for_each(|step| {
-                meter.finished(start + Duration::from_millis(step * interval_ms), batch, true)
+                meter.finished(start + Duration::from_millis(step * interval_ms), batch, true);
             });
             assert_eq!((meter.pace.window(6), meter.pace.records_in(60 * SECOND)), (window, per_minute));
         }

@@ -85,7 +85,21 @@ pub(crate) fn intermediate_topic<'a>(
 ) -> Option<&'a String> {
     let last = requests.iter().filter(|it| it.records.contains(&number)).max_by_key(|it| it.time_ms)?;
     let is_read = |topic| options.is_destination(topic);
-    last.topics.first().filter(|_| last.executed && last.error.is_none() && !last.topics.iter().any(is_read))
+    let topic = last
+        .topics
+        .first()
+        .filter(|_| last.executed && last.error.is_none() && !last.topics.iter().any(is_read))?;
+    (!is_side_output(requests, options, topic)).then_some(topic)
+}
+
+/// Whether a topic got a record after the output had it, before any write had failed, as an audit topic does.
+fn is_side_output(requests: &[LoggedRequest], options: &Options, topic: &String) -> bool {
+    let writes = || requests.iter().filter(|it| !it.records.is_empty());
+    writes().filter(|it| it.topics.contains(topic)).min_by_key(|it| it.time_ms).is_some_and(|first| {
+        let earlier = || writes().filter(|it| it.time_ms <= first.time_ms && is_write(it, options));
+        earlier().all(|it| it.executed && it.error.is_none())
+            && earlier().any(|it| it.records.contains(&first.records[0]))
+    })
 }
 
 fn timeout_of(request: &LoggedRequest) -> Option<Duration> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{ConsumerRecord, Record, Start};
+use minikafka_history::Checksums;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -70,7 +71,7 @@ impl<'a> Reader<'a> {
         loop {
             match consumer.next().await.ok_or(minikafka_client::Error::Closed)? {
                 Ok(record) if record.key.as_deref() == Some(END.as_bytes()) => {
-                    self.ended_partitions.update(|count| count + 1)
+                    self.ended_partitions.update(|count| count + 1);
                 }
                 Ok(record) => self.add_output(&record).await?,
                 Err(error) if error.is_retriable() => {}
@@ -91,13 +92,15 @@ impl<'a> Reader<'a> {
         };
         let numbers = find(&value);
         self.anonymous_records.update(|count| count.saturating_add(numbers.is_empty().into()));
-        let checksum = crc32fast::hash(&[record.key.as_deref().unwrap_or_default(), &value].concat());
+        let key = record.key.as_deref().unwrap_or_default();
+        let checksums =
+            Checksums { key: crc32fast::hash(key), key_and_value: crc32fast::hash(&[key, &value].concat()) };
         let records = &mut *self.context.records_mut();
         for number in numbers {
             if is_dead_letter {
                 records.history.dead_letter(number);
             } else {
-                records.history.output_of(number, &record.topic, record.partition.0, checksum);
+                records.history.output_of(number, &record.topic, record.partition.0, checksums);
             }
             records.see(number);
         }
@@ -134,7 +137,7 @@ impl<'a> Reader<'a> {
         let records = &mut *self.context.records_mut();
         records.history.clear("");
         for (number, checksum) in results {
-            records.history.output_of(number, "", 0, checksum);
+            records.history.output_of(number, "", 0, Checksums { key: 0, key_and_value: checksum });
             records.see(number);
         }
         Ok(())

@@ -107,7 +107,7 @@ pub struct ScenarioReport {
     pub log: Option<PathBuf>,
     /// Set if the scenario is broken because the application is stuck.
     pub stuck: Option<Stuck>,
-    /// What stopped the application without breaking the guarantee.
+    /// What went wrong without breaking the guarantee.
     pub warnings: Vec<Finding>,
     /// With either of these: the application's output from the time of the fault.
     pub output_at_fault: Vec<String>,

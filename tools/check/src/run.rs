@@ -74,6 +74,8 @@ pub async fn run_until(
     let mut scenarios = check.reports.take();
     scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
     let verdict = overall(scenarios.get(1..).unwrap_or_default());
+    let untested =
+        profile.map(|it| untested(options, &it, &check.remarks.take(), &check.reference.take(), &scenarios));
     Report {
         verdict: if interrupted { verdict.max(Status::Inconclusive) } else { verdict },
         guarantee: if options.exactly_once { "exactly-once" } else { "at-least-once" },
@@ -83,7 +85,7 @@ pub async fn run_until(
         scenarios,
         drain_ms: options.drain.as_millis() as u64,
         interrupted,
-        untested: profile.map(|it| untested(options, &it, &check.remarks.take())).unwrap_or_default(),
+        untested: untested.unwrap_or_default(),
     }
 }
 

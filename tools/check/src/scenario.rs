@@ -120,7 +120,7 @@ impl Scenario {
             Self::CoordinatorMoved => "The coordinators move while a commit is in flight",
             Self::CommitFailed => "An offset commit fails",
             Self::Rebalance => "The group rebalances in the middle of a batch",
-            Self::KillBeforeWrite => "The application is killed after any commit, before its write",
+            Self::KillBeforeWrite => "The application is killed before its write has finished",
             Self::KillBeforeCommit => "The application is killed after its write, before its commit",
             Self::Zombie => "A paused instance returns after another one has taken over",
             Self::AbortedInput => "The input contains an aborted transaction",

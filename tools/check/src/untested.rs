@@ -1,13 +1,21 @@
 //! The risks that a check has not tested, and the flags that test them.
 
+use minikafka_history::Reference;
+
 use crate::observation::Remark;
 use crate::options::{FIRST_BROKER, Options};
 use crate::profile::Profile;
-use crate::report::Untested;
+use crate::report::{ScenarioReport, Status, Untested};
 use crate::scenario::Scenario;
 use crate::script::check_applicable;
 
-pub(crate) fn untested(options: &Options, profile: &Profile, remarks: &[Remark]) -> Vec<Untested> {
+pub(crate) fn untested(
+    options: &Options,
+    profile: &Profile,
+    remarks: &[Remark],
+    reference: &Reference,
+    reports: &[ScenarioReport],
+) -> Vec<Untested> {
     let is_left_out =
         |it: Scenario| !options.scenarios.contains(&it) && check_applicable(it, profile).is_ok();
     let left_out = Scenario::ALL.into_iter().filter(|it| it.flag().is_none() && is_left_out(*it)).count();
@@ -20,6 +28,10 @@ pub(crate) fn untested(options: &Options, profile: &Profile, remarks: &[Remark])
         Remark::Backlog { records, .. } => Some(format!("a backlog of more than {records} records")),
         Remark::NeedsBroker { .. } => None,
     });
+    let ignores_partition = options.feed.is_none()
+        && reports
+            .iter()
+            .any(|it| it.name == Scenario::PartitionsAdded.name() && it.status == Status::NotApplicable);
     let when = |applies: bool, risk: &str| applies.then(|| risk.to_owned());
     let risks = [
         (when(left_out > 0, &format!("{left_out} of the default scenarios")), "leave out --only"),
@@ -35,6 +47,14 @@ pub(crate) fn untested(options: &Options, profile: &Profile, remarks: &[Remark])
             "--bad-input",
         ),
         (when(has_outage, &format!("an outage of more than {:?}", options.outage)), "--outage"),
+        (
+            when(ignores_partition, "an added partition, which it never reads"),
+            "subscribe, or assign every partition",
+        ),
+        (
+            when(reference.compares_only_counts(), "a lost part of a split behind a repeated one"),
+            "--decode or --results without times",
+        ),
         (backlog, "--backlog"),
         (
             when(

@@ -158,7 +158,7 @@ impl ScenarioReport {
             [&found.lost, &found.duplicated, &found.reordered, &found.aborted, &found.uncommitted]
                 .map(Vec::len);
         self.findings = evidence.findings(&found);
-        self.warnings.extend(evidence.needs_broker());
+        self.warnings.extend(evidence.needs_broker().into_iter().chain(evidence.diverted()));
         match &observation.stall {
             Some(stall) if scenario.has_bad_input() => self.warnings.push(evidence.halted(stall)),
             stall => self.stuck = stall.as_ref().map(|it| evidence.stuck_details(it)),

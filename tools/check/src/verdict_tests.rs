@@ -397,7 +397,10 @@ fn runs_without_faults_must_agree_and_have_all_output_unless_it_is_filtered() {
         ([run(&[0]), run(&[0])], Some("--filter")),
         ([run(&[0]).filtered(), run(&[1]).filtered()], Some("disagree")),
         ([run(BOTH), run(&[0, 1, 1])], Some("record 1 had 1 output in out in one, and 2 outputs")),
-        ([Case { dead_letter: Some(0), ..run(&[]).filtered() }, run(&[])], Some("no record reaches an output")),
+        (
+            [Case { dead_letter: Some(0), ..run(&[]).filtered() }, run(&[])],
+            Some("no record reaches an output"),
+        ),
         ([run(&[1, 0]), run(BOTH)], Some("order even without a fault")),
         ([run(BOTH), Case { committed: 1, ..run(BOTH) }], Some("not committed")),
     ] {
@@ -413,12 +416,21 @@ fn runs_without_faults_must_agree_and_have_all_output_unless_it_is_filtered() {
 #[test]
 fn no_record_is_held_against_the_application_before_two_runs_have_had_it() {
     use Status::{Broken, Held, Inconclusive};
-    for (output, needs_more, status) in [(BOTH, false, Held), (&[1], false, Broken), (&[0], true, Inconclusive), (&[0, 1, 1], true, Inconclusive)] {
+    for (output, needs_more, status) in [
+        (BOTH, false, Held),
+        (&[1], false, Broken),
+        (&[0], true, Inconclusive),
+        (&[0, 1, 1], true, Inconclusive),
+    ] {
         let case = case(&[commit(2)], output);
         let observation = case.observation();
         let reference = case.reference(1);
         let evidence = case.evidence(&observation, &reference);
-        assert_eq!((evidence.needs_longer_reference(), report(&evidence).status), (needs_more, status), "{output:?}");
+        assert_eq!(
+            (evidence.needs_longer_reference(), report(&evidence).status),
+            (needs_more, status),
+            "{output:?}"
+        );
     }
 }
 
@@ -434,6 +446,38 @@ fn a_split_at_other_offsets_needs_runs_of_its_own() {
 }
 
 #[test]
+fn a_topic_that_gets_every_record_excuses_no_loss() {
+    for topic in ["log", "dead"] {
+        let case = case(
+            &[write(&[0]), write_to(topic, &[0]), rejected(write(&[1])), write_to(topic, &[1]), commit(2)],
+            &[0],
+        );
+        let mut observation = case.observation();
+        let mut usual = history([("out", BOTH)].into_iter());
+        for number in (0..2).filter(|_| topic == "dead") {
+            observation.history.dead_letter(number);
+            usual.dead_letter(number);
+        }
+        let mut reference = Reference::default();
+        (0..2).for_each(|_| reference.add(&usual, 0..2).unwrap());
+        assert_eq!(
+            mistakes(&report(&case.evidence(&observation, &reference))),
+            ["delivery-error-ignored"],
+            "{topic}"
+        );
+    }
+}
+
+#[test]
+fn a_record_in_another_output_than_usual_gets_a_warning() {
+    let case = case(&[commit(2)], &[0]);
+    let mut observation = case.observation();
+    observation.history.output(1, "audit", 0);
+    let report = report(&case.evidence(&observation, &case.reference(2)));
+    assert_eq!((report.status, report.warnings[0].mistake), (Status::Held, "sent-elsewhere"));
+}
+
+#[test]
 fn a_fault_that_missed_is_no_pass() {
     let case = case(&[write(BOTH), commit(2)], BOTH);
     let observation = Observation { missed: Some("it missed".to_owned()), ..case.observation() };
@@ -443,7 +487,11 @@ fn a_fault_that_missed_is_no_pass() {
 #[test]
 fn a_producer_answers_only_for_what_it_has_acknowledged() {
     let case = case(&[], &[]);
-    for (acknowledged, status, named) in [(0, Status::Inconclusive, &[][..]), (1, Status::Held, &[]), (2, Status::Broken, &["acknowledged-before-write"])] {
+    for (acknowledged, status, named) in [
+        (0, Status::Inconclusive, &[][..]),
+        (1, Status::Held, &[]),
+        (2, Status::Broken, &["acknowledged-before-write"]),
+    ] {
         let mut observation = Observation { history: PipelineHistory::default(), ..case.observation() };
         observation.profile.tracking = Tracking::Acknowledgements;
         let history = &mut observation.history;
@@ -460,7 +508,10 @@ fn an_application_may_pause_for_its_own_timeouts_and_batches() {
     let minutes = |it: u64| Duration::from_secs(60 * it);
     let pause = |requests: &[LoggedRequest]| Profile::of(requests, &options()).longest_pause(1);
     assert!(pause(&[commit(1)]) < Duration::from_secs(5));
-    assert!(pause(&[LoggedRequest { timeout_ms: Some(600_000), ..request(ApiKey::InitProducerId) }]) > minutes(10));
+    assert!(
+        pause(&[LoggedRequest { timeout_ms: Some(600_000), ..request(ApiKey::InitProducerId) }])
+            > minutes(10)
+    );
     assert!(pause(&[request(ApiKey::ConsumerGroupHeartbeat)]) > Duration::from_secs(45));
     assert!(pause(&[commit(1), LoggedRequest { time_ms: 120_000, ..commit(2) }]) > minutes(2));
 }
@@ -474,7 +525,11 @@ fn a_scenario_is_skipped_only_if_its_trigger_cannot_occur() {
         (&[txn_write(BOTH), txn_commit(2)], false, "rebalance"),
         (&[plain_write(1, BOTH), commit(2)], true, "too-few-replicas"),
         (&[plain_write(0, BOTH), commit(2)], true, "write-retried too-few-replicas"),
-        (&[commit(2)], true, "write-rejected write-retried too-few-replicas leader-killed throttled write-held outage"),
+        (
+            &[commit(2)],
+            true,
+            "write-rejected write-retried too-few-replicas leader-killed throttled write-held outage",
+        ),
         (&[write(BOTH)], false, "coordinator-moved commit-failed rebalance kill-before-commit zombie"),
         (&[write(BOTH), share_fetch], true, "rebalance zombie aborted-input"),
     ] {

@@ -1,6 +1,7 @@
 """Exactly once: each transaction stays open for three seconds."""
 
 import os
+import signal
 import time
 
 from confluent_kafka import Consumer, Producer
@@ -20,6 +21,8 @@ while True:
         producer.produce("out", record.value(), record.key())
     time.sleep(3)  # Stands for a call to another service.
     offsets = consumer.position(consumer.assignment())
-    # Without timeouts, the client can hang after a coordinator's restart. Any error exits the process.
-    producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
-    producer.commit_transaction(30)
+    # After a coordinator's restart, librdkafka can hang here despite a timeout. The alarm ends the process.
+    signal.alarm(20)
+    producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+    producer.commit_transaction()
+    signal.alarm(0)

@@ -1,6 +1,7 @@
 """Exactly once: it splits each record into one to three items, depending on its value."""
 
 import os
+import signal
 import zlib
 
 from confluent_kafka import Consumer, Producer
@@ -20,6 +21,8 @@ while True:
         for item in range(1 + zlib.crc32(record.value() or b"") % 3):
             producer.produce("out", record.value(), f"item-{item}")
     offsets = consumer.position(consumer.assignment())
-    # Without timeouts, the client can hang after a coordinator's restart. Any error exits the process.
-    producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
-    producer.commit_transaction(30)
+    # After a coordinator's restart, librdkafka can hang here despite a timeout. The alarm ends the process.
+    signal.alarm(20)
+    producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+    producer.commit_transaction()
+    signal.alarm(0)

@@ -66,7 +66,14 @@ impl Launcher<'_> {
         script: &str,
         on_line: impl FnMut(&[u8]),
     ) -> Result<(), Error> {
-        self.run(script, &[], on_line).await.map_err(|error| error.of(flag))
+        self.run(script, &[], on_line).await.map_err(|error| {
+            let hint = match error {
+                _ if script.contains("{dir}") => "; there, write $MINIKAFKA_CHECK_DIR for {dir}",
+                ShellError::TimedOut(..) => "; it must leave no process in the background",
+                _ => "",
+            };
+            Error::Inconclusive(format!("{}{hint}", error.of(flag)))
+        })
     }
 
     /// Returns what a command prints for this input.

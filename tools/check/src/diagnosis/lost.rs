@@ -69,6 +69,25 @@ impl Evidence<'_> {
         Some(specific.unwrap_or_else(|| loss.never_written()))
     }
 
+    /// Another output may be where the application puts its failures, so this is only a warning.
+    pub(crate) fn diverted(&self) -> Option<Finding> {
+        let records = self.observation.history.acknowledged_in(self.observation.judged.clone());
+        let mut diverted =
+            records.filter(|(_, found)| found.total() == found.copies()).filter_map(|(number, found)| {
+                let expected = self.reference.expected(number).filter(|it| found.fulfil(it))?;
+                found
+                    .shortfalls(expected)
+                    .next()
+                    .map(|_| format!("{} has {found} instead of {expected}", self.record(number)))
+            });
+        let evidence = format!("{}, and so have {} more", diverted.next()?, diverted.count());
+        Some(unproven(
+            "sent-elsewhere",
+            evidence,
+            &["if that output is meant for failures, name it with --dead-letter", CHECK_RESULTS],
+        ))
+    }
+
     fn loss(&self, number: u32) -> Loss<'_> {
         let history = &self.observation.history;
         let (partition, offset) = history.position(number).expect("a lost record was acknowledged");
@@ -82,8 +101,9 @@ impl Evidence<'_> {
             (record, Some(topic)) if found.total() > 0 => format!("{record} for {topic}"),
             (record, _) => record,
         };
-        let lacks_it =
-            |topic: &String| lacking.contains(&topic.as_str()) || self.options.dead_letters.contains(topic);
+        // A topic that gets the record anyway is no way out after a failure.
+        let is_way_out = |topic| self.options.dead_letters.contains(topic) && found.total() == found.copies();
+        let lacks_it = |topic| is_way_out(topic) || lacking.contains(&String::as_str(topic));
         let mut writes = self.writes(number);
         writes.retain(|it| it.topics.iter().any(lacks_it));
         if is_partial {

@@ -94,18 +94,18 @@ impl Startup<'_> {
         } else if self.lacks_token {
             ("the application got no token; it must use KAFKA_CLIENT_PROPERTIES or KAFKA_LIBRDKAFKA_PROPERTIES".to_owned(), None)
         } else if self.clients.is_empty() {
-            (format!("no client has connected; {ADDRESS_ADVICE}"), None)
+            (format!("no client has connected; unless it is still starting: {ADDRESS_ADVICE}"), None)
         } else if let Some(topics) = self.other_inputs().filter(|_| !has_input) {
             (
                 format!(
-                    "the application asks for {topics}, and does not read {input}; correct --input, or add --topic"
+                    "the application asks for {topics:?}, and does not read {input:?}; correct --input, or add --topic"
                 ),
                 soon,
             )
         } else if !has_input {
             (
                 format!(
-                    "the application has connected, but does not read {input}; correct --input, or raise --timeout"
+                    "the application has connected, but does not read {input:?} yet; if --input is right, it is slow or hangs"
                 ),
                 None,
             )
@@ -114,7 +114,7 @@ impl Startup<'_> {
         } else {
             let verb = if has_committed { "commits" } else { "takes" };
             let advice = format!(
-                "the application {verb} its input, {}, without output; change that with --template or --encode, or raise \
+                "the application {verb} its input, {}, without output; change that with --template or --encode, flush the output, or raise \
                  {} if it is slow",
                 template.value,
                 if has_committed { "--drain" } else { "--timeout" }
@@ -132,7 +132,7 @@ impl Startup<'_> {
         } else if self.is_reading() || (self.options.feed.is_some() && !self.clients.is_empty()) {
             format!("its input is {} (--template)", self.options.template.value)
         } else if self.clients.is_empty() {
-            format!("it never connected to a broker; {ADDRESS_ADVICE}")
+            format!("see its output below. If that is about the address: {ADDRESS_ADVICE}")
         } else {
             self.obstacle().advice
         };
@@ -169,7 +169,7 @@ mod tests {
         };
         for (startup, advice, ends_early) in [
             (reading(&[]), "--env", false),
-            (reading(&["orders"]), "asks for orders", true),
+            (reading(&["orders"]), "asks for \"orders\"", true),
             (reading(&["in"]), "--template", false),
             (Startup { anonymous: 2, ..reading(&["in"]) }, "--decode", true),
             (Startup { requests: write(), ..reading(&["in"]) }, "to bills; name that with --output", true),

@@ -73,7 +73,7 @@ impl Evidence<'_> {
                 evidence,
                 &[
                     EXIT_ON_ERROR,
-                    "give each transactional call a timeout, and exit after it; librdkafka's can wait for minutes",
+                    "let a watchdog end the process when a transaction hangs, as librdkafka's can despite timeouts",
                 ],
             )
         } else {

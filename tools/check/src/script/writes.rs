@@ -39,9 +39,21 @@ impl Trial<'_> {
         self.wait_for("the fault hits a write to each output", have_hit).await
     }
 
+    /// The log never sees a write that a rule fails. If that was an idempotent producer's first to its partition, the
+    /// next is accepted, and librdkafka reports both as delivered. So the rule hits a partition that has output.
     pub(super) async fn write_retried(&self) -> Result<(), Error> {
-        let rule = Rule::error(ApiKey::Produce, ErrorCode::NotEnoughReplicas);
-        self.hit("a write", self.on_writes(&once(Rule { delay_ms: Some(OVERTAKING_MS), ..rule }))).await?;
+        let rule = Rule {
+            delay_ms: Some(OVERTAKING_MS),
+            ..Rule::error(ApiKey::Produce, ErrorCode::NotEnoughReplicas)
+        };
+        let mut rules = self.on_writes(&once(rule));
+        for rule in &mut rules {
+            let history = &self.context.records().history;
+            let used =
+                (0..self.options.keys()).find_map(|key| history.partition_of(key, rule.topic.as_ref()?));
+            rule.partition = used.filter(|_| self.profile.idempotent);
+        }
+        self.hit("a write", rules).await?;
         sleep(Duration::from_millis(OVERTAKING_MS)).await;
         Ok(())
     }
@@ -99,8 +111,9 @@ impl Trial<'_> {
         for (name, result) in admin.create_topics(&[topic], false).await? {
             result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
         }
-        self.feeder.resume();
         admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, Some(QUOTA.into()))], false).await?;
+        // The quota recovers within seconds, so an application that writes seldom must be ready.
+        self.hit("a write", self.on_writes(&hold(ApiKey::Produce))).await?;
         let mut throttle_time = Duration::ZERO;
         let is_throttled = async || {
             throttle_time = self.cluster.throttle_time().await;
@@ -124,6 +137,7 @@ impl Trial<'_> {
         loop {
             let record = Record::to(NEIGHBOUR_TOPIC).value(vec![0; bytes]);
             producer.send(record).await.map_err(Error::input)?.await.map_err(Error::input)?;
+            self.cluster.lab.clear_rules(None).await?;
             // The broker may not know the quota yet.
             sleep(REACTION / 4).await;
         }

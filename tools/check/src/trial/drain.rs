@@ -206,11 +206,19 @@ impl Trial<'_> {
         wait_within(self.options.timeout, have_arrived).await;
     }
 
-    /// Nothing tells how many outputs a record has, except that no more come.
+    /// Nothing tells how many outputs a record has, except that no more come. The baseline gives late ones all of
+    /// `--drain`, and later runs then know what to wait for.
     pub(super) async fn wait_until_quiet(&self, judged: &Range<u32>) {
+        let mut quiet = QUIET + self.pace().batch_time;
+        if matches!(self.plan.purpose, Purpose::Baseline) && self.missing(judged).is_empty() {
+            quiet = quiet.max(self.options.drain);
+            (self.notify)(&format!(
+                "the output is there; waiting {} s (--drain) for any that comes late",
+                quiet.as_secs()
+            ));
+        }
         let outputs = || Some(self.context.records().outputs_of(judged.clone()));
-        let _ = timeout(self.options.timeout, wait_while_advancing(QUIET + self.pace().batch_time, outputs))
-            .await;
+        let _ = timeout(quiet + self.options.timeout, wait_while_advancing(quiet, outputs)).await;
     }
 
     /// Stops the application gracefully, and adds all that it wrote and committed.
