@@ -79,9 +79,10 @@ impl RecordIds {
         format!("{}{number:06}", self.tag)
     }
 
-    /// The id as a valid UUID of version 4.
+    /// The id as a valid UUID of version 4. Its ninth digit differs from the tag's, or without dashes it would
+    /// contain another id.
     pub fn uuid(self, number: u32) -> String {
-        format!("{}-{}000-4000-8000-{number:012}", self.tag / 10, self.tag % 10)
+        format!("{}-{}000-4000-8000-{number:012}", self.tag / 10, 9 - self.tag % 10)
     }
 
     /// The id in ten digits, below the Unix time of any recent second.
@@ -131,7 +132,7 @@ mod tests {
         let ids = RecordIds::new(799_999_999);
         let int32 = ids.int32(999_999);
         assert!(int32.parse::<i32>().is_ok());
-        assert_eq!(ids.uuid(1), "89999999-9000-4000-8000-000000000001");
+        assert_eq!(ids.uuid(1), "89999999-0000-4000-8000-000000000001");
         let compact = ids.uuid(2).replace('-', "");
         let text = format!("{} {compact} 7{longer} {longer}7 {int32}", ids.uuid(1), longer = ids.int32(3));
         assert_eq!(ids.find([text.as_bytes()]), [1, 2]);
