@@ -113,6 +113,13 @@ impl Evidence<'_> {
         findings.into_iter().flatten().collect()
     }
 
+    /// A record before the judged ones whose write a rule has hit, and that has no output.
+    fn hit_in_warm_up(&self) -> Option<u32> {
+        let Observation { history, judged, requests, .. } = self.observation;
+        let mut hit = requests.iter().filter(|it| it.fault.is_some()).flat_map(|it| &it.records).copied();
+        hit.find(|it| *it < judged.start && history.position(*it).is_some() && !history.is_output(*it))
+    }
+
     /// Why a run without findings is no pass.
     fn doubt(&self, found: &PipelineReport) -> Option<String> {
         let Observation { history, judged, stall, missed, .. } = self.observation;
@@ -127,6 +134,8 @@ impl Evidence<'_> {
             unfinished(found, self.options)
         } else if history.acknowledged_in(judged.clone()).next().is_none() {
             "nothing was acknowledged".to_owned()
+        } else if let Some(number) = self.hit_in_warm_up() {
+            format!("the fault hit record {number} of the warm-up, which is missing; run the scenario again")
         } else {
             return missed.clone();
         })

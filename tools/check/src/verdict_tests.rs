@@ -478,6 +478,13 @@ fn a_record_in_another_output_than_usual_gets_a_warning() {
 }
 
 #[test]
+fn a_fault_that_hit_only_the_warm_up_is_no_pass() {
+    let case = case(&[discarded(write(&[0])), write(&[1]), commit(2)], &[1]);
+    let observation = Observation { judged: 1..2, ..case.observation() };
+    assert_eq!(report(&case.evidence(&observation, &case.reference(2))).status, Status::Inconclusive);
+}
+
+#[test]
 fn a_fault_that_missed_is_no_pass() {
     let case = case(&[write(BOTH), commit(2)], BOTH);
     let observation = Observation { missed: Some("it missed".to_owned()), ..case.observation() };

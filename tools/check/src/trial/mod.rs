@@ -201,6 +201,7 @@ impl<'a> Trial<'a> {
         let first = self.context.next_number().max(self.plan.reference.first_confirmed().unwrap_or(0));
         self.wait_for_output(first + (seed % 2) as u32 * self.options.keys()).await?;
         self.idle().await;
+        self.wait_for_stragglers(first).await;
         self.context.records_mut().meter.pace.batch_time = Duration::ZERO;
         self.context.launcher.log.mark_fault();
         // The rest of a fault also misses an application that its first part has stopped for good.
@@ -211,6 +212,16 @@ impl<'a> Trial<'a> {
         self.heal().await?;
         let (judged, stall) = self.drain(first).await?;
         Ok(Observation { judged, stall, missed, remark: self.remark.get(), ..Observation::default() })
+    }
+
+    /// A slow worker may still have a record of the warm-up. It is not judged, so the fault must not hit it.
+    async fn wait_for_stragglers(&self, first: u32) {
+        let unfinished = || {
+            let history = &self.context.records().history;
+            Some(history.acknowledged_in(0..first).filter(|(_, it)| it.total() == 0).count())
+                .filter(|it| *it > 0)
+        };
+        wait_while_advancing(IDLE_TIMEOUT + self.pace().batch_time, unfinished).await;
     }
 
     pub(crate) async fn heal(&self) -> Result<(), Error> {
