@@ -93,7 +93,11 @@ def test_coordinators_and_transactions_outlast_moved_followers():
     with cluster_without_expiry(config) as c:
         c.create("t", [[1, 2]])
         consumer = confluent_kafka.Consumer({"bootstrap.servers": c.bootstrap, "group.id": "g"})
-        producer = Producer(c, {"transactional.id": "id", "retry.backoff.ms": 10})
+        # librdkafka can wait in send_offsets_to_transaction for minutes, despite its timeout, if it first has to
+        # find the group's coordinator or connect to it. So that exists, and the producer connects to all brokers.
+        consumer.committed([confluent_kafka.TopicPartition("t", 0)], 30)
+        settings = {"transactional.id": "id", "retry.backoff.ms": 10, "enable.sparse.connections": False}
+        producer = Producer(c, settings)
         producer.client.init_transactions(30)
 
         def transact(value):

@@ -113,7 +113,7 @@ mod tests {
                     "out",
                     0,
                     Checksums { key: it.to_ascii_lowercase().into(), key_and_value: it.into() },
-                )
+                );
             });
         }
         history
