@@ -99,6 +99,9 @@ impl<'a> Supervisor<'a> {
             sleep(POLL_INTERVAL).await;
             let supervised = &mut *self.lock().await;
             if supervised.process.as_mut().and_then(ProcessTree::status).is_some() {
+                // Its last lines are still in the pipes, and belong before the note of its exit.
+                sleep(POLL_INTERVAL).await;
+                tokio::task::yield_now().await;
                 self.end(supervised, Ending::Exited);
                 let earlier = self.crashes.replace(self.crashes.get() + 1);
                 if !self.fails_to_start() {
