@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from lab_client import Lab, request
 from stored_batches import producer_epochs
 
-NOT_ENOUGH_REPLICAS, NOT_LEADER, INVALID_RECORD = 19, 6, 87
+NOT_ENOUGH_REPLICAS, NOT_LEADER, OUT_OF_ORDER, INVALID_RECORD = 19, 6, 45, 87
 
 
 @pytest.fixture
@@ -40,9 +40,9 @@ def mk(c):
     return run
 
 
-def write(node, topic, partitions=(0,)):
+def write(node, topic, partitions=(0,), **batch):
     """Returns the error code of each partition, or None if the connection was closed."""
-    data = [{"Index": index, "Records": codec.batch()} for index in partitions]
+    data = [{"Index": index, "Records": codec.batch(**batch)} for index in partitions]
     body = {
         "TransactionalId": None,
         "Acks": -1,
@@ -108,6 +108,14 @@ def test_librdkafka_repeats_a_write_when_another_partition_makes_it_bump_its_epo
     mk("lab", "clear")
     assert producer.flush(30) == 0
     assert producer_epochs(producer, topic, 0) == [0, 0, 1]
+
+
+@pytest.mark.parametrize("selector", [(), ("-p", 0)])
+def test_no_batch_overtakes_a_first_one_that_a_rule_has_failed(c, mk, topic, selector):
+    c.create(topic, [[1], [1]])
+    mk("lab", "fail", "produce", "--topic", topic, *selector, "--error", NOT_ENOUGH_REPLICAS, "--count", 1)
+    codes = [write(c.brokers[1], topic, [0, 1], pid=7, pepoch=0, seq=it)[0] for it in (0, 1, 0, 1)]
+    assert codes == [NOT_ENOUGH_REPLICAS, OUT_OF_ORDER, 0, 0]
 
 
 def test_only_the_selected_partition_fails(c, mk, topic):

@@ -138,6 +138,15 @@ impl ReplicaManager {
         replica.begin_verification(stamp, v2)
     }
 
+    /// Reports a batch that was refused before it reached its replica. See [`Replica::batch_refused`].
+    pub(crate) async fn batch_refused(&self, at: TopicPartition, stamp: ProducerStamp) {
+        let Some(hosted) = self.partitions.get(at) else { return };
+        hosted.until_not_crowded().await;
+        let replica = &mut hosted.lock().replica;
+        hosted.remember_if_refused(stamp);
+        replica.batch_refused(stamp);
+    }
+
     /// Appends one batch. `guard` is that of a transactional batch.
     pub(crate) fn write_verified(
         &self,

@@ -165,6 +165,7 @@ impl Components {
                 faults: Arc::clone(&self.settings.request_faults),
                 metadata: Arc::clone(&self.metadata),
                 sessions: Arc::clone(&self.sessions),
+                replicas: Arc::clone(&self.replicas),
                 diagnostics: Arc::clone(&self.diagnostics),
             },
         }

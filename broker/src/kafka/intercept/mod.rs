@@ -19,6 +19,7 @@ use super::fetch_sessions::FetchSessions;
 use super::reply::{CloseReason, Reply};
 use crate::diagnostics::Diagnostics;
 use crate::metadata_cache::MetadataCache;
+use crate::replica_manager::ReplicaManager;
 use crate::request_faults::{Hit, RequestFaults};
 use partial::Amendment;
 use subject::Subject;
@@ -42,6 +43,7 @@ pub(crate) struct Interceptor {
     pub(crate) faults: Arc<RequestFaults>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) sessions: Arc<FetchSessions>,
+    pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) diagnostics: Arc<Diagnostics>,
 }
 
@@ -113,6 +115,10 @@ impl Interceptor {
             {
                 let why = || "a rule of the lab injects this error".to_owned();
                 client.activity.write_failed(topic, partition.unwrap_or(0), error, why);
+            }
+            // As after a real error, a producer's later batches must not overtake the failed one.
+            for (at, stamp) in subject.idempotent_batches(&rule, &view) {
+                self.replicas.batch_refused(at, stamp).await;
             }
         }
         let reply = match split {

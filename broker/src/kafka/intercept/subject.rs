@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use minikafka_model::Uuid;
-use minikafka_model::batch::{BatchHeader, Records};
+use minikafka_model::batch::{BatchHeader, ProducerStamp, Records};
+use minikafka_model::{TopicPartition, Uuid};
 use minikafka_request_rules::{Commit, LoggedRequest, RecordIds, Rule};
 use minikafka_wire::{self as wire, ApiKey, Request, RequestFrame, WireError};
 
@@ -24,6 +24,7 @@ pub(super) struct Subject {
     transactional_ids: Vec<String>,
     /// Each topic with its partitions, which are none if the API has only topics.
     topics: Vec<(Arc<str>, Vec<i32>)>,
+    idempotent_batches: Vec<(TopicPartition, ProducerStamp)>,
     /// The fields of the log entry that are specific to the API.
     details: LoggedRequest,
 }
@@ -106,20 +107,27 @@ impl Subject {
         self.transactional_ids.extend(request.transactional_id);
         self.details.acks = Some(request.acks);
         for topic in &request.topic_data {
-            self.add(
-                view.topic_name(&topic.name, topic.topic_id),
-                topic.partition_data.iter().map(|it| it.index),
-            );
-            topic
-                .partition_data
-                .iter()
-                .flat_map(|it| &it.records)
-                .for_each(|batch| self.read_batch(batch, ids));
+            let name = view.topic_name(&topic.name, topic.topic_id);
+            self.add(name, topic.partition_data.iter().map(|it| it.index));
+            let key = TopicKey::Name(name.into());
+            for partition in &topic.partition_data {
+                if let Some(batch) = &partition.records {
+                    self.read_batch(view.partition(&key, partition.index).ok(), batch, ids);
+                }
+            }
         }
     }
 
-    fn read_batch(&mut self, batch: &Bytes, ids: Option<RecordIds>) {
-        self.details.idempotent |= BatchHeader::parse(batch).is_ok_and(|header| header.producer_id.is_some());
+    fn read_batch(&mut self, at: Option<TopicPartition>, batch: &Bytes, ids: Option<RecordIds>) {
+        let stamp = BatchHeader::parse(batch).ok().and_then(|header| {
+            Some(ProducerStamp {
+                id: header.producer_id?,
+                epoch: header.producer_epoch,
+                sequence: header.base_sequence,
+            })
+        });
+        self.details.idempotent |= stamp.is_some();
+        self.idempotent_batches.extend(at.zip(stamp));
         let Some(ids) = ids else { return };
         let records = Records::of(batch).into_iter().flatten().flatten();
         let found =
@@ -278,6 +286,16 @@ impl Subject {
             let indexes = partitions.iter().copied().map(Some).chain(partitions.is_empty().then_some(None));
             indexes.map(|index| (&**topic, index))
         })
+    }
+
+    /// The batches with a producer id, in the partitions that `rule` selects.
+    pub(super) fn idempotent_batches(
+        &self,
+        rule: &Rule,
+        view: &ClusterView<'_>,
+    ) -> impl Iterator<Item = (TopicPartition, ProducerStamp)> {
+        let batches = self.idempotent_batches.iter().copied();
+        batches.filter(|(at, _)| rule.selects(view.topic_name("", at.topic.0), Some(at.partition.0)))
     }
 
     pub(super) fn matches(&self, rule: &Rule) -> bool {

@@ -39,21 +39,12 @@ impl Trial<'_> {
         self.wait_for("the fault hits a write to each output", have_hit).await
     }
 
-    /// The log never sees a write that a rule fails. If that was an idempotent producer's first to its partition, the
-    /// next is accepted, and librdkafka reports both as delivered. So the rule hits a partition that has output.
     pub(super) async fn write_retried(&self) -> Result<(), Error> {
         let rule = Rule {
             delay_ms: Some(OVERTAKING_MS),
             ..Rule::error(ApiKey::Produce, ErrorCode::NotEnoughReplicas)
         };
-        let mut rules = self.on_writes(&once(rule));
-        for rule in &mut rules {
-            let history = &self.context.records().history;
-            let used =
-                (0..self.options.keys()).find_map(|key| history.partition_of(key, rule.topic.as_ref()?));
-            rule.partition = used.filter(|_| self.profile.idempotent);
-        }
-        self.hit("a write", rules).await?;
+        self.hit("a write", self.on_writes(&once(rule))).await?;
         sleep(Duration::from_millis(OVERTAKING_MS)).await;
         Ok(())
     }
