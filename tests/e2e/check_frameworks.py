@@ -30,17 +30,21 @@ DATABASE_STATEMENTS = {
 FIXES = {
     App("spring/Relay.java", arguments=("--spring.profiles.active=fixed",)): [
         App("spring/Relay.java", TOPICS, "write-rejected", "delivery-error-ignored"),
+        App("spring/Relay.java", TOPICS, "partitions-added", "reset-to-latest"),
     ],
     App("python/faststream_fixed.py"): [
         App("python/faststream_defaults.py", TOPICS, "kill-before-write", "commit-before-write"),
         App("python/faststream_defaults.py", TOPICS, "leader-killed", "acks-1"),
+        App("python/faststream_defaults.py", TOPICS, "partitions-added", "reset-to-latest"),
     ],
     App("nestjs/fixed.ts"): [
         App("nestjs/defaults.ts", TOPICS, "write-rejected", "delivery-error-ignored"),
         App("nestjs/defaults.ts", HANGS, "commit-failed", stuck=True, cured_by_restart=True),
+        App("nestjs/defaults.ts", TOPICS, "partitions-added", "reset-to-latest"),
     ],
     App("kafka-go/fixed/main.go"): [
         App("kafka-go/defaults/main.go", TOPICS, "write-rejected", "acks-0"),
+        App("kafka-go/defaults/main.go", TOPICS, "backlog", "commit-before-write"),
     ],
     App("python/postgres_fixed.py", DATABASE_SINK): [
         App(

@@ -138,6 +138,16 @@ def test_an_interrupted_check_repairs_the_destination_and_reports_what_it_has(tm
         assert (run.returncode, report["verdict"], len(report["scenarios"])) == (130, "inconclusive", 2)
 
 
+def test_an_interrupted_baseline_keeps_the_output_of_the_application(tmp_path):
+    words = [BINARY, "check", *TOPICS, "--", "sh", "-c", "echo waiting for my database; sleep 300"]
+    with subprocess.Popen(words, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as run:
+        assert any("no output yet" in line for line in run.stderr)
+        run.send_signal(signal.SIGINT)
+        run.communicate()
+    assert run.returncode == 130
+    assert "waiting for my database" in (tmp_path / "minikafka-check/baseline.log").read_text()
+
+
 @pytest.mark.slow
 def test_an_application_that_no_kill_reaches_is_no_pass(tmp_path):
     script = 'env -u MINIKAFKA_CHECK_PROCESS setsid "$0" "$1" >/dev/null 2>&1 & echo $! >>pids; wait'

@@ -126,6 +126,7 @@ mod tests {
             ("a part of a fan-out is lost", "abc abc", "abc abc", "abc ac", [1, 0, 0]),
             ("one of equal copies is lost", "aa aa", "aa aa", "aa a", [1, 0, 0]),
             ("a repeated part hides a lost one", "abc", "abc", "aab", [1, 0, 0]),
+            ("the same, under one key", "aA", "aA", "aa", [1, 0, 0]),
             ("contents that vary", "abc", "def", "ggh", [0, 0, 0]),
             ("only the values vary", "abc", "ABC", "aAb", [1, 0, 0]),
             ("a replay", "a ab", "a ab", "aa ab", [0, 1, 0]),

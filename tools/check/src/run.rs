@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
+use std::pin::pin;
 use std::time::Instant;
 
 use futures::{StreamExt, stream};
@@ -67,9 +68,9 @@ pub async fn run_until(
         reports: RefCell::default(),
         remarks: RefCell::default(),
     };
-    let (profile, interrupted) = tokio::select! {
-        profile = Box::pin(check.run()) => (profile, false),
-        () = interrupt => (None, true),
+    let (profile, interrupted) = match Box::pin(check.run(interrupt)).await {
+        Ok(profile) => (profile, false),
+        Err(Interrupted) => (None, true),
     };
     let mut scenarios = check.reports.take();
     scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
@@ -88,6 +89,8 @@ pub async fn run_until(
         untested: untested.unwrap_or_default(),
     }
 }
+
+struct Interrupted;
 
 struct Check<'a> {
     options: &'a Options,
@@ -117,11 +120,26 @@ impl Row {
 
 impl Check<'_> {
     /// Returns the profile if the baseline has passed.
-    async fn run(&self) -> Option<Profile> {
+    async fn run(&self, interrupt: impl Future<Output = ()>) -> Result<Option<Profile>, Interrupted> {
+        let mut interrupt = pin!(interrupt);
         let mut row = Row::new(BASELINE, "The application runs twice without faults");
-        let profile = self.baseline(&mut row).await.inspect_err(|error| row.report.end_with(error)).ok();
+        let profile = tokio::select! {
+            result = Box::pin(self.baseline(&mut row)) => Ok(result.inspect_err(|error| row.report.end_with(error)).ok()),
+            () = &mut interrupt => {
+                // Whoever gives up on a baseline needs the application's output.
+                row.report.end_with(&Error::Inconclusive("interrupted".to_owned()));
+                Err(Interrupted)
+            }
+        };
         self.finish(row, None);
-        let profile = profile?;
+        let Some(profile) = profile? else { return Ok(None) };
+        tokio::select! {
+            () = self.scenarios(&profile) => Ok(Some(profile)),
+            () = interrupt => Err(Interrupted),
+        }
+    }
+
+    async fn scenarios(&self, profile: &Profile) {
         let mut scenarios = self.options.scenarios.clone();
         // The long ones start first, so that none runs alone at the end.
         if self.options.jobs > 1 {
@@ -130,9 +148,8 @@ impl Check<'_> {
             });
         }
         stream::iter(scenarios)
-            .for_each_concurrent(self.options.jobs, |it| Box::pin(self.scenario(it, &profile)))
+            .for_each_concurrent(self.options.jobs, |it| Box::pin(self.scenario(it, profile)))
             .await;
-        Some(profile)
     }
 
     async fn trial(
@@ -200,7 +217,8 @@ impl Check<'_> {
             }
         };
         self.remarks.borrow_mut().extend(observation.remark);
-        let extended = self.reference_for(scenario, &observation, profile).await;
+        let mut without_fault = Row::new(scenario.name(), "");
+        let extended = self.reference_for(&mut without_fault, scenario, &observation, profile).await;
         // Without a reference, only a stuck application and its order can be judged.
         let reference = extended.as_ref().cloned().unwrap_or_default();
         row.report.evaluate(&Evidence {
@@ -211,6 +229,7 @@ impl Check<'_> {
         });
         if let Some(error) = extended.err().filter(|_| row.report.status != Status::Broken) {
             row.report.end_with(&error);
+            row.traces = without_fault.traces;
         }
         self.finish(row, Some((&observation, reference)));
     }
@@ -218,6 +237,7 @@ impl Check<'_> {
     /// Runs the scenario's input twice without its fault, if the verdict depends on that.
     async fn reference_for(
         &self,
+        row: &mut Row,
         scenario: Scenario,
         observation: &Observation,
         profile: &Profile,
@@ -245,7 +265,7 @@ impl Check<'_> {
         profile.pace.peak = profile.pace.peak.max(observation.profile.pace.peak);
         for _ in 0..2 {
             let purpose = Purpose::Reference(observation.judged.clone(), observation.layout);
-            let run = self.trial(&mut Row::new(scenario.name(), ""), purpose, &profile, &reference).await?;
+            let run = self.trial(row, purpose, &profile, &reference).await?;
             learn(&mut reference, &run, options)?;
         }
         if self.runner.shared_ids.get().is_none() && reference.totals_vary() {

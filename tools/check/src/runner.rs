@@ -32,7 +32,6 @@ pub(crate) struct Runner<'a> {
 #[derive(Default)]
 pub(crate) struct Traces {
     log: Log,
-    activity: String,
     /// The lab keeps the recording. `None` if the application was never started.
     lab: Option<Arc<Lab>>,
 }
@@ -92,6 +91,7 @@ impl<'a> Runner<'a> {
         let context = Context::new(&cluster, launcher, &self.codec, ids);
         let trial = Trial::new(&context, plan, notify);
         let seed = options.seed.wrapping_add(scenario.map_or(0, |it| it as u64 + 1));
+        traces.lab = Some(Arc::clone(&cluster.lab));
         let result = Box::pin(trial.run(seed, scenario.map(|it| trial.perform(it)))).await;
         let starts = trial.supervisor.instances.borrow().len() as u32;
         report.restarts = starts.saturating_sub(1);
@@ -103,8 +103,7 @@ impl<'a> Runner<'a> {
         }
         drop(trial);
         cluster.lab.collect_requests().await;
-        traces.activity = cluster.lab.requests(describe_requests);
-        traces.lab = (starts > 0).then(|| Arc::clone(&cluster.lab));
+        traces.lab.take_if(|_| starts == 0);
         result
     }
 }
@@ -122,7 +121,7 @@ impl Traces {
             return;
         };
         if report.status == Status::Inconclusive {
-            report.activity = Some(self.activity);
+            report.activity = Some(lab.requests(describe_requests));
             report.output_tail = self.log.tail();
         } else if report.stuck.is_some() || !report.warnings.is_empty() {
             report.output_at_fault = self.log.at_fault();
