@@ -44,7 +44,13 @@ FIXES = {
     ],
     App("kafka-go/fixed/main.go"): [
         App("kafka-go/defaults/main.go", TOPICS, "write-rejected", "acks-0"),
-        App("kafka-go/defaults/main.go", TOPICS, "backlog", "commit-before-write"),
+        App(
+            "kafka-go/defaults/main.go",
+            (*TOPICS, "--backlog=12"),
+            "backlog",
+            "acks-0",
+            advice="commit an offset only",
+        ),
     ],
     App("python/postgres_fixed.py", DATABASE_SINK): [
         App(
