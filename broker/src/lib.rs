@@ -16,6 +16,7 @@ mod disk_watchdog;
 mod error_code;
 mod event;
 mod explain;
+mod faulty_link;
 mod fetch_codec;
 mod fetcher;
 mod grpc_limits;

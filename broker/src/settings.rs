@@ -101,7 +101,7 @@ pub struct BrokerSettings {
     pub replica_fetch_response_max_bytes: usize,
     /// `replica.fetch.max.bytes`.
     pub replica_fetch_max_bytes: usize,
-    /// `minikafka.replica.fetch.max.outstanding`.
+    /// `minikafka.replica.fetch.max.in.flight`.
     pub replica_fetch_outstanding: usize,
     /// `replica.fetch.backoff.ms`.
     pub replica_fetch_backoff: Duration,
@@ -193,7 +193,7 @@ impl BrokerSettings {
             // A limit of 0 still returns one batch (KIP-74), but a leader reads nothing for a request of 0.
             replica_fetch_response_max_bytes: config.get(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES).max(1),
             replica_fetch_max_bytes: config.get(keys::REPLICA_FETCH_MAX_BYTES).max(1),
-            replica_fetch_outstanding: config.get(keys::MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING),
+            replica_fetch_outstanding: fetches_in_flight(&config),
             replica_fetch_backoff: config.get(keys::REPLICA_FETCH_BACKOFF_MS),
             recent: BatchCacheBudget::default(),
             replica_lag_time_max: config.get(keys::REPLICA_LAG_TIME_MAX_MS),
@@ -215,6 +215,11 @@ impl BrokerSettings {
             config,
         })
     }
+}
+
+fn fetches_in_flight(config: &Resolved) -> usize {
+    let key = keys::MINIKAFKA_REPLICA_FETCH_MAX_IN_FLIGHT;
+    config.get(if config.is_given(key.name()) { key } else { keys::MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING })
 }
 
 /// The default leaves half of the cores to the fetchers and the kernel.

@@ -356,6 +356,11 @@ impl Faults {
         self.any.load(Ordering::Acquire) && self.list().iter().any(|fault| fault.spec.kind == kind)
     }
 
+    /// Whether [`Faults::pass`] may have anything to do.
+    pub fn is_active(&self) -> bool {
+        self.any.load(Ordering::Acquire)
+    }
+
     /// How much longer an append takes.
     pub fn disk_delay(&self) -> Option<Duration> {
         if !self.any.load(Ordering::Acquire) {

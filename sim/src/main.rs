@@ -9,6 +9,7 @@ use minikafka_sim::{Coverage, Power, Runs, Setup, simulate_all};
 const USAGE: &str = "minikafka-sim --seed N            one seed, with the last steps if it fails
 minikafka-sim --seeds FIRST COUNT  a campaign
   --break-budget   power fails on all brokers: the checker must see the loss
+  --in-flight N    every follower keeps N fetches in flight, from 1 to 64
   --progress       only the checks of progress, for every seed
   --trace          print the last steps of a seed that passes
   --coverage       print how often each fault and event occurred";
@@ -32,7 +33,9 @@ fn report_seed_on_panic() {
 
 fn print_failure(seed: u64, violation: &str) {
     let mode = if std::env::args().any(|it| it == "--progress") { " --progress" } else { "" };
-    let repeat = format!("cargo run -p minikafka-sim -- --seed {seed}{mode}");
+    let in_flight = std::env::args().skip_while(|it| it != "--in-flight").nth(1);
+    let in_flight = in_flight.map(|count| format!(" --in-flight {count}")).unwrap_or_default();
+    let repeat = format!("cargo run -p minikafka-sim -- --seed {seed}{mode}{in_flight}");
     // `println!` could panic, which the panic hook must not.
     let _ = writeln!(io::stdout(), "seed {seed}: {violation}\nrepeat it: {repeat}");
 }
@@ -55,6 +58,11 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    let in_flight = number("--in-flight", 1).filter(|it| (1..=64).contains(it));
+    if has("--in-flight") && in_flight.is_none() {
+        eprintln!("{USAGE}");
+        return ExitCode::from(2);
+    }
     let (mut failed, mut void, mut steps) = (0_u64, 0_u64, 0_u64);
     let mut total = Coverage::default();
     let setup = |index| {
@@ -66,6 +74,7 @@ fn main() -> ExitCode {
         if has("--progress") {
             setup.runs = Runs::Progress;
         }
+        setup.fetches_in_flight = in_flight.map(|it| it as usize);
         setup.trace = count == 1;
         setup
     };

@@ -63,6 +63,8 @@ pub struct Setup {
     pub power: Power,
     /// Whether to keep a description of the last steps.
     pub trace: bool,
+    /// A fixed `minikafka.replica.fetch.max.in.flight`, instead of one that each stream draws.
+    pub fetches_in_flight: Option<usize>,
     /// The replica settings.
     pub config: ReplicaConfig,
 }
@@ -84,6 +86,7 @@ impl Setup {
             elr: seed % 2 == 1,
             power: if seed % 2 == 1 { Power::FailsInStorms } else { Power::FailsInCalm },
             trace: false,
+            fetches_in_flight: None,
             config: ReplicaConfig {
                 min_insync_replicas: MIN_INSYNC_REPLICAS,
                 lag_time_max: ms(1500),

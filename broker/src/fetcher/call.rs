@@ -18,6 +18,10 @@ use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, STREAM_WINDOW};
 /// The leader is pinged this often, so that a healthy connection always carries bytes.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The HTTP/2 window grows with the requests in flight, up to 64 MiB. It bounds what a fetcher thread has received
+/// and not appended.
+const MAX_WINDOW_SCALE: usize = 8;
+
 /// Why a call has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
@@ -44,12 +48,13 @@ pub(super) struct FetchCall {
 }
 
 impl FetchCall {
-    /// The settings of the connection for a call.
-    pub(super) fn settings() -> h2::client::Builder {
+    /// The settings of the connection for a call with so many requests in flight.
+    pub(super) fn settings(in_flight: usize) -> h2::client::Builder {
+        let scale = in_flight.min(MAX_WINDOW_SCALE) as u32;
         let mut settings = h2::client::Builder::new();
         settings
-            .initial_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
+            .initial_window_size(STREAM_WINDOW * scale)
+            .initial_connection_window_size(CONNECTION_WINDOW * scale)
             // The receiver sets the frame size. At the default of 16 KiB, a megabyte takes 64 reads.
             .max_frame_size(FRAME)
             .enable_push(false);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use minikafka_explain::Node;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
-use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, net};
+use minikafka_node::{Blocked, Count, Direction, FaultKind, Faults, IdleTimeout, LazyTimer, net};
 use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker, Target};
@@ -22,6 +22,7 @@ use super::call::{FetchCall, PING_INTERVAL};
 use super::inbox::Inbox;
 use super::messages::message;
 use super::state::{Fetcher, FetcherContext};
+use crate::faulty_link::FaultyLink;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,6 +50,12 @@ pub(super) enum StreamEnd {
     Malformed(#[from] Malformed),
 }
 
+impl From<Blocked> for StreamEnd {
+    fn from(blocked: Blocked) -> StreamEnd {
+        StreamEnd::Lost(blocked.to_string())
+    }
+}
+
 /// What the fetch loop waits for.
 pub(super) enum Event {
     Response(FetchResponse),
@@ -65,6 +72,8 @@ pub(super) enum Event {
 
 pub(super) struct LeaderConnection {
     call: FetchCall,
+    outbound: FaultyLink<FetchRequest>,
+    inbound: FaultyLink<FetchResponse>,
     offsets: Arc<OffsetsClient>,
     /// In-flight requests for the leader's log start and end offsets.
     bounds: FuturesUnordered<Pin<Box<dyn Future<Output = Event> + Send>>>,
@@ -102,11 +111,16 @@ impl LeaderConnection {
         let hello = Hello::from(&caller);
         fetcher.traffic.record_request(fetcher.context.clock.mono());
         // The first request opens the stream.
-        pass_faults(fetcher, Direction::Out).await?;
+        let faults = &fetcher.context.faults;
+        tokio::select! {
+            biased;
+            passed = faults.pass(FaultKind::Replication, fetcher.source.0, Direction::Out) => passed?,
+            () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
+        }
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::new(Count::default());
         let target = fetcher.context.target(fetcher.source, &address);
-        let http2 = FetchCall::settings();
+        let http2 = FetchCall::settings(settings.replica_fetch_outstanding);
         let watch = |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(Arc::clone(&received));
         let connection = tokio::select! {
             reached = target.http2(&http2, watch) => reached.map_err(|it| fail(it.to_string()))?.connection,
@@ -127,6 +141,8 @@ impl LeaderConnection {
         let progress = (Instant::now(), received.get());
         Ok(LeaderConnection {
             call,
+            outbound: FaultyLink::new(faults, fetcher.source, Direction::Out),
+            inbound: FaultyLink::new(faults, fetcher.source, Direction::In),
             offsets,
             bounds: FuturesUnordered::new(),
             changes: changes(fetcher),
@@ -151,16 +167,16 @@ impl LeaderConnection {
         self.progress.0 + fetcher.context.settings.replica_fetch_wait + STALL_TIMEOUT
     }
 
-    pub(super) async fn send(
-        &mut self,
-        fetcher: &Fetcher,
-        request: &SessionRequest,
-    ) -> Result<(), StreamEnd> {
+    pub(super) fn send(&mut self, fetcher: &Fetcher, request: &SessionRequest) {
         fetcher.traffic.record_request(fetcher.context.clock.mono());
-        pass_faults(fetcher, Direction::Out).await?;
-        self.call.send(&message(request));
+        if let Some(request) = self.outbound.pass(message(request)) {
+            self.transmit(fetcher, &request);
+        }
+    }
+
+    fn transmit(&mut self, fetcher: &Fetcher, request: &FetchRequest) {
+        self.call.send(request);
         fetcher.traffic.requests.one();
-        Ok(())
     }
 
     pub(super) fn request_bounds(
@@ -181,15 +197,28 @@ impl LeaderConnection {
         wake: Option<Mono>,
     ) -> Result<Event, StreamEnd> {
         let wake = wake.map_or(self.stall_deadline(fetcher), |at| fetcher.context.clock.instant(at));
-        let received = tokio::select! {
-            biased;
-            Some(change) = self.changes.next() => return Ok(change),
-            Some(bounds) = self.bounds.next() => return Ok(bounds),
-            received = self.call.message() => received,
-            () = poll_fn(|context| self.timer.poll_until(context, wake)) => return Ok(Event::Timer),
+        if fetcher.context.settings.replica_fetch_outstanding > 1 {
+            // The task that writes the requests shares this thread. An acknowledgement must not wait until all
+            // responses that have arrived are appended.
+            tokio::task::yield_now().await;
+        }
+        let response = loop {
+            let may_receive = !self.inbound.is_full();
+            tokio::select! {
+                biased;
+                Some(change) = self.changes.next() => return Ok(change),
+                Some(bounds) = self.bounds.next() => return Ok(bounds),
+                request = poll_fn(|context| self.outbound.poll_next(context)) => self.transmit(fetcher, &request?),
+                response = poll_fn(|context| self.inbound.poll_next(context)) => break response?,
+                received = self.call.message(), if may_receive => {
+                    let response = received.map_err(|error| StreamEnd::Lost(error.to_string()))?;
+                    if let Some(response) = self.inbound.pass(response) {
+                        break response;
+                    }
+                }
+                () = poll_fn(|context| self.timer.poll_until(context, wake)) => return Ok(Event::Timer),
+            }
         };
-        let response = received.map_err(|error| StreamEnd::Lost(error.to_string()))?;
-        pass_faults(fetcher, Direction::In).await?;
         fetcher.traffic.record_response();
         self.progress = (Instant::now(), self.received.get());
         if response.error_code != 0 {
@@ -213,17 +242,6 @@ fn changes(fetcher: &Fetcher) -> BoxStream<'static, Event> {
         Some((event, (inbox, faults)))
     };
     stream::unfold(sources, next).boxed()
-}
-
-/// Applies the lab's faults on the link to the leader.
-async fn pass_faults(fetcher: &Fetcher, direction: Direction) -> Result<(), StreamEnd> {
-    tokio::select! {
-        biased;
-        passed = fetcher.context.faults.pass(FaultKind::Replication, fetcher.source.0, direction) => {
-            passed.map_err(|blocked| StreamEnd::Lost(blocked.to_string()))
-        }
-        () = fetcher.inbox.stopped() => Err(StreamEnd::Stop),
-    }
 }
 
 impl FetcherContext {

@@ -1,7 +1,8 @@
 //! The fetch loop of a follower: send the log ends, wait for records, append them, repeat.
 //!
 //! One request covers all partitions that this thread copies from one leader. The thread appends them in turn
-//! and only then sends the next request, which is also their acknowledgement.
+//! and only then sends the next request, which is also their acknowledgement. With
+//! `minikafka.replica.fetch.max.in.flight`, several such cycles overlap.
 
 use minikafka_model::{Offset, TopicPartition};
 use minikafka_proto::replica::FetchResponse;
@@ -46,7 +47,7 @@ impl LeaderStream {
         let now = fetcher.context.clock.mono();
         self.session.poll(now);
         while let Some(request) = self.session.next_request(now) {
-            self.connection.send(fetcher, &request).await?;
+            self.connection.send(fetcher, &request);
         }
         match self.connection.next_event(fetcher, self.session.next_wake(now)).await? {
             Event::Response(response) => self.handle_response(fetcher, response)?,

@@ -30,9 +30,6 @@ pub(crate) struct LeaderContext {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) faults: Arc<Faults>,
-    /// How far the leader may send ahead of a stream's acknowledgements
-    /// (`minikafka.replica.fetch.max.outstanding`).
-    pub(crate) max_outstanding: usize,
 }
 
 pub(super) type Outcome = (Served, Option<PartitionData>);

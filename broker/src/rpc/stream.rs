@@ -2,14 +2,14 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use h2::SendStream;
 use hyper::HeaderMap;
 use minikafka_explain::StreamTimes;
 use minikafka_model::{Mono, TopicPartition};
-use minikafka_node::{Direction, FaultKind, LazyTimer};
+use minikafka_node::{Blocked, Direction, LazyTimer};
 use minikafka_proto::replica::FetchRequest;
 use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
 use minikafka_replication::{FetchState, LeaderSession, Served, SessionError, SessionRequest, StreamId};
@@ -19,6 +19,7 @@ use tonic::Status;
 use super::chunks::messages;
 use super::partition_reader::{LeaderContext, Outcome, PartitionReader, Turn};
 use super::response_body::send;
+use crate::faulty_link::FaultyLink;
 use crate::fetch_codec::{CodecError, MessageReader, encode};
 use crate::replica_manager::{StreamWakes, THROTTLE_INTERVAL};
 
@@ -33,6 +34,17 @@ pub(super) struct FollowerStream {
     /// When to retry the partitions that the leader throttle has delayed, and those partitions in order.
     delayed: Option<(Mono, Vec<TopicPartition>)>,
     responses: SendStream<Frame>,
+    inbound: FaultyLink<FetchRequest>,
+    outbound: FaultyLink<Frame>,
+}
+
+/// What a stream waits for.
+enum Event {
+    Request(FetchRequest),
+    /// A message that an injected fault has delayed.
+    Response(Frame),
+    /// A partition has changed, or a timer is due.
+    Wake,
 }
 
 /// Why a stream ends.
@@ -47,7 +59,7 @@ enum StreamEnd {
     #[error("{0}")]
     Malformed(#[from] Malformed),
     #[error("dropped by an injected fault")]
-    Blocked,
+    Blocked(#[from] Blocked),
 }
 
 impl FollowerStream {
@@ -57,10 +69,23 @@ impl FollowerStream {
         responses: SendStream<Frame>,
     ) -> FollowerStream {
         let (stream, wakes) = context.replicas.purgatory.open_stream();
-        let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, context.max_outstanding);
+        let session = LeaderSession::new(stream, peer.broker, peer.broker_epoch, LeaderSession::MAX_REQUESTS);
         let times = context.diagnostics.followers.open(peer.broker, peer.fetcher);
         let reader = PartitionReader::new(Arc::clone(&context));
-        FollowerStream { context, session, reader, stream, wakes, times, delayed: None, responses }
+        let inbound = FaultyLink::new(&context.faults, peer.broker, Direction::In);
+        let outbound = FaultyLink::new(&context.faults, peer.broker, Direction::Out);
+        FollowerStream {
+            context,
+            session,
+            reader,
+            stream,
+            wakes,
+            times,
+            delayed: None,
+            responses,
+            inbound,
+            outbound,
+        }
     }
 
     /// Serves until either end closes.
@@ -78,7 +103,7 @@ impl FollowerStream {
             StreamEnd::Session(_) | StreamEnd::Malformed(_) | StreamEnd::Codec(_) => {
                 Status::invalid_argument(end.to_string())
             }
-            StreamEnd::Blocked => Status::unavailable(end.to_string()),
+            StreamEnd::Blocked(_) => Status::unavailable(end.to_string()),
             StreamEnd::Closed => Status::ok(""),
         };
         let mut trailers = HeaderMap::new();
@@ -91,7 +116,10 @@ impl FollowerStream {
         first: FetchRequest,
         requests: &mut MessageReader,
     ) -> Result<std::convert::Infallible, StreamEnd> {
-        self.take(first).await?;
+        self.times.set_window((first.max_outstanding as usize).min(LeaderSession::MAX_REQUESTS));
+        if let Some(first) = self.inbound.pass(first) {
+            self.take(&first)?;
+        }
         let mut timer = LazyTimer::default();
         loop {
             self.respond().await?;
@@ -99,17 +127,19 @@ impl FollowerStream {
             let due = self.session.deadline().into_iter().chain(retry).min();
             let due = due.map(|at| self.context.clock.instant(at));
             // One turn takes everything that has happened, so that one response covers it.
-            let request = poll_fn(|context| {
+            let event = poll_fn(|context| {
                 let woken = self.wakes.poll_take(context, |partition| self.session.wake(partition));
-                if let Poll::Ready(request) = requests.poll_message(context) {
-                    return Poll::Ready(request?.ok_or(StreamEnd::Closed).map(Some));
+                if let Poll::Ready(event) = self.poll_message(requests, context) {
+                    return Poll::Ready(event);
                 }
                 let is_due =
                     woken.is_ready() || due.is_some_and(|at| timer.poll_until(context, at).is_ready());
-                if is_due { Poll::Ready(Ok(None)) } else { Poll::Pending }
+                if is_due { Poll::Ready(Ok(Event::Wake)) } else { Poll::Pending }
             });
-            if let Some(request) = request.await? {
-                self.take(request).await?;
+            match event.await? {
+                Event::Request(request) => self.take(&request)?,
+                Event::Response(frame) => self.send(frame).await?,
+                Event::Wake => {}
             }
             if let Some((_, delayed)) = self.delayed.take_if(|(at, _)| *at <= self.context.clock.mono()) {
                 delayed.into_iter().for_each(|partition| self.session.wake(partition));
@@ -117,14 +147,25 @@ impl FollowerStream {
         }
     }
 
-    async fn pass(&self, direction: Direction) -> Result<(), StreamEnd> {
-        let peer = self.session.follower().0;
-        let passed = self.context.faults.pass(FaultKind::Replication, peer, direction).await;
-        passed.map_err(|_| StreamEnd::Blocked)
+    fn poll_message(
+        &mut self,
+        requests: &mut MessageReader,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Event, StreamEnd>> {
+        if let Poll::Ready(frame) = self.outbound.poll_next(context)? {
+            return Poll::Ready(Ok(Event::Response(frame)));
+        }
+        while !self.inbound.is_full()
+            && let Poll::Ready(request) = requests.poll_message(context)?
+        {
+            if let Some(request) = self.inbound.pass(request.ok_or(StreamEnd::Closed)?) {
+                return Poll::Ready(Ok(Event::Request(request)));
+            }
+        }
+        self.inbound.poll_next(context)?.map(|request| Ok(Event::Request(request)))
     }
 
-    async fn take(&mut self, request: FetchRequest) -> Result<(), StreamEnd> {
-        self.pass(Direction::In).await?;
+    fn take(&mut self, request: &FetchRequest) -> Result<(), StreamEnd> {
         let now = self.context.clock.mono();
         self.times.record_request(now, request.max_partition_bytes.min(request.max_bytes).into());
         let leader = self.context.id;
@@ -185,11 +226,19 @@ impl FollowerStream {
             }
             let served = responses.iter().filter(|it| !it.batches.is_empty()).count();
             self.times.record_response(self.context.clock.mono(), served, self.session.queued_partitions());
-            self.pass(Direction::Out).await?;
             for message in messages(sequence, responses) {
-                send(&mut self.responses, encode(message)).await.map_err(|_| StreamEnd::Closed)?;
+                if let Some(frame) = self.outbound.pass(encode(message)) {
+                    self.send(frame).await?;
+                } else if self.outbound.is_full() {
+                    let oldest = poll_fn(|context| self.outbound.poll_next(context)).await?;
+                    self.send(oldest).await?;
+                }
             }
         }
+    }
+
+    async fn send(&mut self, frame: Frame) -> Result<(), StreamEnd> {
+        send(&mut self.responses, frame).await.map_err(|_| StreamEnd::Closed)
     }
 
     /// Reads a partition, or delays it if its follower is out of sync and the leader throttle is used up.

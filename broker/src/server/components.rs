@@ -178,7 +178,6 @@ impl Components {
             replicas: Arc::clone(&self.replicas),
             diagnostics: Arc::clone(&self.diagnostics),
             faults: Arc::clone(&self.faults),
-            max_outstanding: self.settings.replica_fetch_outstanding,
         });
         ReplicaService {
             metadata: Arc::clone(&self.metadata),

@@ -1,6 +1,7 @@
 //! Measures a follower's fetch stream on the leader.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use minikafka_model::Mono;
 
@@ -11,62 +12,100 @@ const MAX_READ_US: u64 = 10_000;
 /// The newest of the values in a moving average counts for one part in this many.
 const SMOOTHING: u64 = 8;
 
-/// The times of one stream, in microseconds of the monotonic clock. One thread records, and any may read.
+/// The times of one stream. One thread records, and any may read.
 #[derive(Debug, Default)]
-pub struct StreamTimes {
-    closed: AtomicBool,
-    last_request: AtomicU64,
-    last_response: AtomicU64,
-    awaits_request: AtomicBool,
-    turnaround: AtomicU64,
-    mean_fetch: AtomicU64,
-    queued_responses: AtomicU64,
-    max_bytes: AtomicU64,
+pub struct StreamTimes(Mutex<State>);
+
+/// Times are microseconds of the monotonic clock.
+#[derive(Debug, Default)]
+struct State {
+    closed: bool,
+    last_request: u64,
+    /// The follower's limit on requests in flight, and those of them that the leader holds.
+    window: usize,
+    held_requests: usize,
+    /// When each response was sent that no request has followed yet, oldest first.
+    responses: VecDeque<u64>,
+    turnaround: u64,
+    mean_fetch: u64,
+    queued_responses: u64,
+    max_bytes: u64,
 }
 
 impl StreamTimes {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets how many requests the follower keeps in flight. The default is one.
+    pub fn set_window(&self, window: usize) {
+        self.state().window = window;
+    }
+
     /// Records a request that takes at most `max_bytes` of a partition.
     pub fn record_request(&self, now: Mono, max_bytes: u64) {
-        let previous = self.last_request.swap(now.0, Relaxed);
-        self.max_bytes.store(max_bytes, Relaxed);
-        if self.awaits_request.swap(false, Relaxed) {
-            let responded = self.last_response.load(Relaxed);
-            let turnaround = now.0.saturating_sub(responded);
-            self.turnaround.store(turnaround, Relaxed);
-            let fetch = turnaround + responded.saturating_sub(previous).min(MAX_READ_US);
-            let mean = (self.mean_fetch.load(Relaxed) * (SMOOTHING - 1) + fetch) / SMOOTHING;
-            self.mean_fetch.store(mean, Relaxed);
+        let state = &mut *self.state();
+        let previous = std::mem::replace(&mut state.last_request, now.0);
+        state.max_bytes = max_bytes;
+        state.held_requests += 1;
+        let overlapping = state.responses.len() as u64;
+        if let Some(responded) = state.responses.pop_front() {
+            state.turnaround = now.0.saturating_sub(responded);
+            let fetch =
+                (state.turnaround + responded.saturating_sub(previous).min(MAX_READ_US)) / overlapping;
+            state.mean_fetch = (state.mean_fetch * (SMOOTHING - 1) + fetch) / SMOOTHING;
         }
     }
 
     /// Records a response with `served` partitions, which had no space for the records of `queued` others.
     pub fn record_response(&self, now: Mono, served: usize, queued: usize) {
-        self.last_response.store(now.0, Relaxed);
-        self.awaits_request.store(true, Relaxed);
-        self.queued_responses.store(queued.div_ceil(served.max(1)) as u64, Relaxed);
+        let state = &mut *self.state();
+        state.held_requests = state.held_requests.saturating_sub(1);
+        state.responses.push_back(now.0);
+        // No request follows the response to an extra one.
+        while state.responses.len() > state.window.saturating_sub(state.held_requests).max(1) {
+            state.responses.pop_front();
+        }
+        state.queued_responses = queued.div_ceil(served.max(1)) as u64;
     }
 
     /// Marks the stream as closed.
     pub fn closed(&self) {
-        self.closed.store(true, Relaxed);
+        self.state().closed = true;
     }
 
     /// The state and the speed of the stream.
     pub fn snapshot(&self, now: Mono) -> (StreamDiagnostics, StreamPace) {
-        let since = |then: &AtomicU64| now.0.saturating_sub(then.load(Relaxed));
-        let awaits_request = self.awaits_request.load(Relaxed);
-        let under_way = if awaits_request { since(&self.last_response) } else { 0 };
+        let state = self.state();
+        let under_way = state.responses.front().map_or(0, |sent| now.0.saturating_sub(*sent));
         let stream = StreamDiagnostics {
-            open: !self.closed.load(Relaxed),
-            asked_ms_ago: since(&self.last_request) / 1000,
-            turn_ms: self.turnaround.load(Relaxed).max(under_way) / 1000,
+            open: !state.closed,
+            asked_ms_ago: now.0.saturating_sub(state.last_request) / 1000,
+            turn_ms: state.turnaround.max(under_way) / 1000,
         };
         let pace = StreamPace {
-            awaits_request,
-            mean_fetch_us: self.mean_fetch.load(Relaxed),
-            queued_responses: self.queued_responses.load(Relaxed),
-            max_bytes: self.max_bytes.load(Relaxed),
+            awaits_request: !state.responses.is_empty(),
+            mean_fetch_us: state.mean_fetch,
+            queued_responses: state.queued_responses,
+            max_bytes: state.max_bytes,
         };
         (stream, pace)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn with_several_fetches_in_flight_a_request_follows_the_oldest_response() {
+        let times = StreamTimes::default();
+        times.set_window(3);
+        (0..3).for_each(|_| times.record_request(Mono(0), 1));
+        for ms in [100, 200, 300] {
+            times.record_response(Mono(ms * 1000), 1, 0);
+        }
+        times.record_request(Mono(350_000), 1);
+        assert_eq!([350_000, 900_000].map(|us| times.snapshot(Mono(us)).0.turn_ms), [250, 700]);
     }
 }

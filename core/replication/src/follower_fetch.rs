@@ -25,7 +25,7 @@ pub struct FollowerFetch {
     pub stream: StreamId,
     /// The leader epoch it follows.
     pub leader_epoch: LeaderEpoch,
-    /// The offset to read from.
+    /// The offset to read from. It is beyond the follower's log end while records are in flight.
     pub position: Offset,
     /// Epoch of the batch before `position`; none while the log is empty.
     pub last_epoch: Option<LeaderEpoch>,
@@ -179,7 +179,7 @@ impl Leader {
         // must not lower the offset.
         progress.acknowledged = before.acknowledged.max(Some(acknowledged));
         progress.log_start = Some(fetch.log_start);
-        progress.record_fetch(now, fetch.position, log_end);
+        progress.record_fetch(now, acknowledged..fetch.position, log_end);
         progress.cannot_append = fetch.cannot_append && acknowledged < log_end;
         let is_member = self.isr.maximal_contains(fetch.broker);
         seeded_bug!(replica.config, NewReplicaCreditedWithPast => let is_member = true);

@@ -19,7 +19,7 @@ pub struct FetchLimits {
     pub max_bytes: usize,
     /// `replica.fetch.max.bytes`.
     pub max_partition_bytes: usize,
-    /// `minikafka.replica.fetch.max.outstanding`: the maximum number of in-flight requests.
+    /// `minikafka.replica.fetch.max.in.flight`: the maximum number of in-flight requests.
     pub max_outstanding: usize,
 }
 

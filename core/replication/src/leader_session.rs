@@ -1,5 +1,16 @@
 //! The leader side of a fetch session. It keeps each partition's fetch state and a ready list, so the cost of
 //! a response depends only on the partitions that changed.
+//!
+//! A follower may keep several requests in flight. Each partition then has a *window* of reads that were sent and
+//! are not acknowledged yet:
+//!
+//! ```text
+//!            acknowledged                 position          log end
+//!                 v                          v                 v
+//!   (appended)    | read 1 | read 2 | read 3 |    not sent     |
+//! ```
+//!
+//! The position only says where to read next. A new generation or stream starts again at the follower's log end.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -65,7 +76,7 @@ enum EntryState {
     Serving { woken: bool },
     /// Parked in the replica, which wakes it.
     Parked,
-    /// The limit on in-flight reads is reached.
+    /// Its window is full, or it has records in the current response.
     Sent,
     /// Waiting for the follower to send a new fetch state.
     Suspended,
@@ -77,9 +88,10 @@ struct Entry {
     /// The offset of the next read: the requested offset plus the records in flight.
     position: Offset,
     last_epoch: Option<LeaderEpoch>,
-    /// End offsets of unacknowledged reads, oldest first. Bounded by the credit.
+    /// End offsets of unacknowledged reads, oldest first. Bounded by the window.
     in_flight: VecDeque<Offset>,
-    /// Whether a read in this generation returned records, which allows pipelining up to the credit.
+    /// Whether the follower has acknowledged a read of this generation. Before that, it may discard what follows
+    /// the first: for its throttle, or while it checkpoints a new epoch.
     verified: bool,
     sent_offsets: Option<(Offset, Offset)>,
     offset_update: OffsetUpdate,
@@ -99,9 +111,9 @@ enum OffsetUpdate {
 }
 
 impl Entry {
-    /// Whether the in-flight limit is reached: one read until the follower has appended it, then `credit`.
-    fn is_at_limit(&self, credit: usize) -> bool {
-        self.in_flight.len() >= if self.verified { credit } else { 1 }
+    /// Whether the in-flight limit is reached: one read until the follower has appended it, then `window`.
+    fn is_at_limit(&self, window: usize) -> bool {
+        self.in_flight.len() >= if self.verified { window } else { 1 }
     }
 }
 
@@ -167,7 +179,7 @@ pub struct LeaderSession {
     stream: StreamId,
     follower: BrokerId,
     broker_epoch: BrokerEpoch,
-    credit: usize,
+    max_window: usize,
     entries: BTreeMap<TopicPartition, Entry>,
     ready: VecDeque<TopicPartition>,
     /// Partitions with a new fetch state. They are served even if the response is full.
@@ -179,12 +191,16 @@ pub struct LeaderSession {
     next_sequence: u64,
     max_outstanding: usize,
     response: PartialResponse,
+    /// The partitions with records that did not fit in the last response.
+    queued: usize,
     seeded: Option<SeededBug>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct PendingRequest {
     sequence: u64,
+    max_wait: Duration,
+    /// The wait starts again when it becomes the oldest, so an idle stream keeps its other requests.
     deadline: Mono,
     max_bytes: usize,
     max_partition_bytes: usize,
@@ -198,27 +214,29 @@ struct PartialResponse {
     partitions: usize,
     /// Partitions whose next batch did not fit. They go first in the next response, where no limit applies.
     skipped: Vec<TopicPartition>,
+    /// Partitions that have records in it and space in their window. They go last in the next response.
+    served: Vec<TopicPartition>,
 }
 
 impl LeaderSession {
     /// How many partitions one session may hold.
     pub const MAX_PARTITIONS: usize = 100_000;
 
-    /// How many requests may wait in one session.
+    /// How many requests may wait in one session, apart from the extra one.
     pub const MAX_REQUESTS: usize = 64;
 
-    /// A new stream of a follower. `credit` is `minikafka.replica.fetch.max.outstanding`.
+    /// A new stream of a follower. Its window is the follower's limit on requests, up to `max_window`.
     pub fn new(
         stream: StreamId,
         follower: BrokerId,
         broker_epoch: BrokerEpoch,
-        credit: usize,
+        max_window: usize,
     ) -> LeaderSession {
         LeaderSession {
             stream,
             follower,
             broker_epoch,
-            credit: credit.max(1),
+            max_window: max_window.max(1),
             entries: BTreeMap::new(),
             ready: VecDeque::new(),
             updated: VecDeque::new(),
@@ -228,6 +246,7 @@ impl LeaderSession {
             next_sequence: 0,
             max_outstanding: 1,
             response: PartialResponse::default(),
+            queued: 0,
             seeded: None,
         }
     }
@@ -253,7 +272,7 @@ impl LeaderSession {
         if request.sequence != self.next_sequence {
             return Err(SessionError::OutOfOrder { got: request.sequence, wanted: self.next_sequence });
         }
-        if self.requests.len() >= LeaderSession::MAX_REQUESTS {
+        if self.requests.len() > LeaderSession::MAX_REQUESTS {
             return Err(SessionError::TooMany(LeaderSession::MAX_REQUESTS));
         }
         self.next_sequence += 1;
@@ -268,12 +287,17 @@ impl LeaderSession {
         }
         self.requests.push_back(PendingRequest {
             sequence: request.sequence,
+            max_wait: request.max_wait,
             deadline: now.after(request.max_wait),
             max_bytes: request.max_bytes,
             max_partition_bytes: request.max_partition_bytes,
         });
         self.max_outstanding = request.max_outstanding.max(1);
         Ok(())
+    }
+
+    fn window(&self) -> usize {
+        self.max_outstanding.min(self.max_window)
     }
 
     fn set_fetch_state(&mut self, partition: TopicPartition, fetch: FetchState) {
@@ -285,6 +309,7 @@ impl LeaderSession {
                 entry.fetch = fetch;
                 while entry.in_flight.front().is_some_and(|end| *end <= fetch.position) {
                     entry.in_flight.pop_front();
+                    entry.verified = true;
                 }
                 entry.updated = true;
                 if matches!(entry.state, EntryState::Sent | EntryState::Suspended) {
@@ -337,10 +362,12 @@ impl LeaderSession {
         let limit = ReadLimit { max_bytes, at_least_one: at_least_one && max_bytes > 0 };
         let partition = self.next_partition(left > 0)?;
         let (stream, broker, broker_epoch) = (self.stream, self.follower, self.broker_epoch);
+        let window = self.window();
         let entry = self.entries.get_mut(&partition)?;
         let acknowledged = entry.updated.then_some(entry.fetch.position);
+        seeded_bug!(self.seeded, SentCountsAsAcknowledged => let acknowledged = acknowledged.and(Some(entry.position)));
         entry.updated = false;
-        let full = entry.is_at_limit(self.credit);
+        let full = entry.is_at_limit(window);
         entry.state = EntryState::Serving { woken: false };
         let fetch = FollowerFetch {
             broker,
@@ -420,7 +447,7 @@ impl LeaderSession {
     /// Records the outcome of serving a partition. Returns whether it belongs in the response, tagged with
     /// [`LeaderSession::generation`].
     pub fn record_served(&mut self, partition: TopicPartition, served: Served) -> bool {
-        let credit = self.credit;
+        let window = self.window();
         let Some(entry) = self.entries.get_mut(&partition) else { return false };
         let EntryState::Serving { woken } = entry.state else { return false };
         let mut responds = true;
@@ -432,13 +459,14 @@ impl LeaderSession {
                 entry.in_flight.push_back(end);
                 (entry.sent_offsets, entry.offset_update) =
                     (Some((bounds.high_watermark, bounds.log_start)), OffsetUpdate::Sent);
-                let full = entry.is_at_limit(credit);
-                entry.verified = true;
-                entry.state = if full { EntryState::Sent } else { EntryState::Ready };
+                entry.state = EntryState::Sent;
+                if !entry.is_at_limit(window) {
+                    self.response.served.push(partition);
+                }
             }
             Served::Later => {
                 responds = false;
-                entry.state = if entry.is_at_limit(credit) { EntryState::Sent } else { EntryState::Ready };
+                entry.state = if entry.is_at_limit(window) { EntryState::Sent } else { EntryState::Ready };
             }
             Served::Nothing if self.response.bytes > 0 => {
                 entry.state = EntryState::Ready;
@@ -497,15 +525,26 @@ impl LeaderSession {
         }
         let sequence = request.sequence;
         self.requests.pop_front();
-        for partition in std::mem::take(&mut self.response).skipped.into_iter().rev() {
+        if let Some(next) = self.requests.front_mut() {
+            next.deadline = now.after(next.max_wait);
+        }
+        let PartialResponse { skipped, served, .. } = std::mem::take(&mut self.response);
+        for partition in skipped.into_iter().rev() {
             self.ready.push_front(partition);
+        }
+        self.queued = self.ready.len();
+        for partition in served {
+            if let Some(entry) = self.entries.get_mut(&partition) {
+                entry.state = EntryState::Ready;
+                self.ready.push_back(partition);
+            }
         }
         Some(sequence)
     }
 
     /// After a response: how many partitions have records that did not fit in it.
     pub fn queued_partitions(&self) -> usize {
-        self.ready.len()
+        self.queued
     }
 
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.
@@ -522,158 +561,5 @@ impl LeaderSession {
 }
 
 #[cfg(test)]
-mod tests {
-    use minikafka_model::{PartitionIndex, TopicId, Uuid};
-
-    use super::*;
-
-    const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
-
-    fn bounds(high_watermark: i64, log_end: i64) -> Bounds {
-        Bounds { high_watermark: Offset(high_watermark), log_start: Offset(0), log_end: Offset(log_end) }
-    }
-
-    fn request(sequence: u64, partitions: Vec<(TopicPartition, FetchState)>) -> SessionRequest {
-        SessionRequest {
-            sequence,
-            partitions,
-            forgotten: Vec::new(),
-            max_wait: Duration::from_millis(500),
-            max_bytes: 1 << 20,
-            max_partition_bytes: 1 << 20,
-            max_outstanding: 1,
-        }
-    }
-
-    fn fetch(position: i64) -> FetchState {
-        FetchState {
-            cannot_append: false,
-            leader: BrokerId(1),
-            leader_epoch: LeaderEpoch(0),
-            position: Offset(position),
-            last_epoch: None,
-            set_aside: None,
-            log_start: Offset(0),
-            generation: 1,
-        }
-    }
-
-    /// Serves the partition once with the given outcome.
-    fn turn(session: &mut LeaderSession, now: Mono, served: Served) -> FollowerFetch {
-        let (at, fetch) = session.next_turn(now).expect("a turn");
-        session.record_served(at, served);
-        fetch
-    }
-
-    #[test]
-    fn a_postponed_fetch_keeps_its_acknowledgement() {
-        let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
-        session.request(Mono(0), request(0, vec![(AT, fetch(5))])).expect("in order");
-        let (_, first) = session.next_turn(Mono(0)).expect("a turn");
-        session.postpone(AT, &first);
-        assert_eq!(session.next_turn(Mono(0)), None);
-        session.wake(AT);
-        assert_eq!(turn(&mut session, Mono(0), Served::Later).acknowledged, Some(Offset(5)));
-    }
-
-    /// Serves partitions with endless backlogs of batches of these sizes. Returns the longest run of responses
-    /// that each was missing from.
-    fn longest_waits(batch_sizes: &[usize], max_bytes: usize, credit: usize) -> Vec<u64> {
-        let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), credit);
-        let start = |index| (TopicPartition { partition: PartitionIndex(index), ..AT }, fetch(0));
-        let mut copied: Vec<_> = (0..).map(start).take(batch_sizes.len()).collect();
-        let mut served_until = vec![0; batch_sizes.len()];
-        let mut longest = served_until.clone();
-        for sequence in 0..50 {
-            let request = request(sequence, std::mem::take(&mut copied));
-            let request = SessionRequest { max_bytes, max_partition_bytes: 100, ..request };
-            session.request(Mono(0), request).expect("in order");
-            while let Some((at, FollowerFetch { limit, position, .. })) = session.next_turn(Mono(0)) {
-                let index = usize::try_from(at.partition.0).expect("an index");
-                let bytes = batch_sizes[index];
-                let served = if limit.max_bytes == 0 {
-                    Served::Later
-                } else if bytes > limit.max_bytes && !limit.at_least_one {
-                    Served::Nothing
-                } else {
-                    let end = position.plus(1);
-                    copied.push((at, fetch(end.0)));
-                    served_until[index] = sequence + 1;
-                    Served::Records { bytes, end, last_epoch: LeaderEpoch(0), bounds: bounds(0, 9999) }
-                };
-                session.record_served(at, served);
-            }
-            assert_eq!(session.finish(Mono(0)), Some(sequence));
-            for (longest, served_until) in longest.iter_mut().zip(&served_until) {
-                *longest = (sequence + 1 - served_until).max(*longest);
-            }
-        }
-        longest
-    }
-
-    #[test]
-    fn no_partition_starves_whatever_the_sizes_of_the_batches() {
-        const SIZES: [usize; 4] = [1, 100, 150, 5000];
-        for combination in 0..256 {
-            let sizes = [0, 2, 4, 6].map(|shift| SIZES[(combination >> shift) % 4]);
-            for (max_bytes, credit) in [(1, 1), (200, 1), (1000, 1), (200, 3), (1000, 3)] {
-                let waits = longest_waits(&sizes, max_bytes, credit);
-                let bound = (sizes.len() * credit) as u64;
-                assert!(waits.iter().all(|it| *it <= bound), "{sizes:?}, {max_bytes}, {credit}: {waits:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn small_batches_do_not_wait_behind_large_ones() {
-        assert_eq!(longest_waits(&[150, 150, 150, 1], 1000, 1), [2, 2, 2, 0]);
-    }
-
-    #[test]
-    fn a_high_watermark_waits_for_records_but_not_for_long() {
-        let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
-        let start = Mono(0);
-        session.request(start, request(0, vec![(AT, fetch(0))])).expect("in order");
-        let records =
-            Served::Records { bytes: 9, end: Offset(5), last_epoch: LeaderEpoch(0), bounds: bounds(0, 5) };
-        assert!(
-            !turn(&mut session, start, records).marks_may_wait,
-            "a new fetch gets the offsets immediately"
-        );
-        assert_eq!(session.finish(start), Some(0));
-        // The follower has written them; the high watermark moves, and there is nothing to read.
-        session.request(start, request(1, vec![(AT, fetch(5))])).expect("in order");
-        assert!(turn(&mut session, start, Served::Parked { untold: true }).marks_may_wait);
-        assert_eq!(session.finish(start), None);
-        let due = start.after(OFFSET_UPDATE_DELAY);
-        assert_eq!(session.deadline(), Some(due));
-        assert!(session.next_turn(start).is_none());
-        let fetch = turn(&mut session, due, Served::News { bounds: bounds(5, 5) });
-        assert!(!fetch.marks_may_wait);
-        assert!(
-            session.next_turn(due).is_some_and(|(_, fetch)| fetch.marks_may_wait),
-            "the next move may wait again"
-        );
-        session.record_served(AT, Served::Parked { untold: false });
-        assert_eq!(session.finish(due), Some(1));
-    }
-
-    #[test]
-    fn offsets_sent_with_records_are_not_repeated() {
-        let mut session = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
-        let start = Mono(0);
-        session.request(start, request(0, vec![(AT, fetch(5))])).expect("in order");
-        turn(&mut session, start, Served::News { bounds: bounds(4, 5) });
-        turn(&mut session, start, Served::Parked { untold: true });
-        assert_eq!(session.finish(start), Some(0));
-        session.request(start, request(1, Vec::new())).expect("in order");
-        session.wake(AT);
-        let records =
-            Served::Records { bytes: 9, end: Offset(6), last_epoch: LeaderEpoch(0), bounds: bounds(5, 6) };
-        turn(&mut session, start, records);
-        assert_eq!(session.finish(start), Some(1));
-        session.request(start, request(2, vec![(AT, fetch(6))])).expect("in order");
-        turn(&mut session, start, Served::Parked { untold: false });
-        assert!(session.next_turn(start.after(OFFSET_UPDATE_DELAY)).is_none());
-    }
-}
+#[path = "leader_session_tests.rs"]
+mod tests;

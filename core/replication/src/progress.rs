@@ -4,6 +4,7 @@
 //! from samples of the leader's log end offset, because pipelined writes can keep it several fetches behind.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use minikafka_model::{BrokerEpoch, Mono, Offset};
@@ -60,8 +61,10 @@ pub struct Progress {
     pub caught_up: Option<Mono>,
     /// Last fetch time.
     pub asked: Option<Mono>,
-    /// The leader's log end offset at that time.
+    /// The leader's log end offset at that fetch, or at an earlier one while the records up to it are in flight.
     pub leader_end_at_last_fetch: Option<Offset>,
+    /// When the leader's log ended there.
+    pub leader_end_time: Option<Mono>,
     /// The follower is behind, and lacks the disk space or file descriptors to catch up.
     pub cannot_append: bool,
 }
@@ -82,16 +85,26 @@ impl Progress {
         }
     }
 
-    /// A fetch that continues at the log end shows that the follower is caught up. One that continues where
+    /// A fetch that acknowledges the log end shows that the follower is caught up. One that acknowledges where
     /// the log ended at its previous fetch shows that it was caught up then.
-    pub(crate) fn record_fetch(&mut self, now: Mono, position: Offset, leader_end: Offset) {
-        if position >= leader_end {
+    ///
+    /// `in_flight` starts at the acknowledged offset. An end within it stays the goal until it is acknowledged.
+    /// Otherwise, with several fetches in flight, each would set a new goal before the follower could reach the
+    /// last one, and a distant follower of a busy partition would never return to the ISR.
+    pub(crate) fn record_fetch(&mut self, now: Mono, in_flight: Range<Offset>, leader_end: Offset) {
+        let Range { start: acknowledged, end: sent } = in_flight;
+        let goal = self.leader_end_at_last_fetch;
+        if acknowledged >= leader_end {
             self.caught_up = self.caught_up.max(Some(now));
-        } else if self.leader_end_at_last_fetch.is_some_and(|end| position >= end) {
-            self.caught_up = self.caught_up.max(self.asked);
+        } else if goal.is_some_and(|end| acknowledged >= end) {
+            self.caught_up = self.caught_up.max(self.leader_end_time);
         }
         self.asked = Some(now);
-        self.leader_end_at_last_fetch = Some(leader_end);
+        let is_goal_in_flight = goal.is_some_and(|end| acknowledged < end && end <= sent);
+        if !is_goal_in_flight {
+            self.leader_end_at_last_fetch = Some(leader_end);
+            self.leader_end_time = Some(now);
+        }
     }
 
     /// A member of the ISR that has what the leader had at some time was caught up as of that time. Under
@@ -152,6 +165,31 @@ mod tests {
         assert_eq!(samples.covered_by(Offset(9)), Some(at(300)));
         samples.record(at(900), Offset(9), LAG);
         assert_eq!(samples.covered_by(Offset(9)), Some(at(900)));
+    }
+
+    /// Applies one fetch every 10 ms, each with its records in flight and the leader's log end.
+    fn caught_up_after(fetches: &[(Range<i64>, i64)]) -> Option<Mono> {
+        let mut progress = Progress::default();
+        for (index, (in_flight, end)) in (0..).zip(fetches) {
+            progress.record_fetch(
+                at(10 * index),
+                Offset(in_flight.start)..Offset(in_flight.end),
+                Offset(*end),
+            );
+        }
+        progress.caught_up
+    }
+
+    #[test]
+    fn only_acknowledged_records_show_that_a_follower_was_caught_up() {
+        assert_eq!(caught_up_after(&[(0..9, 9), (1..9, 9)]), None, "everything is sent");
+        assert_eq!(
+            caught_up_after(&[(0..3, 3), (1..4, 4), (2..5, 5), (3..6, 6)]),
+            Some(at(0)),
+            "it keeps pace"
+        );
+        assert_eq!(caught_up_after(&[(0..1, 3), (1..2, 4), (2..3, 5), (3..4, 6)]), None, "it has a backlog");
+        assert_eq!(caught_up_after(&[(0..0, 3), (1..1, 4), (4..4, 5)]), Some(at(10)), "one fetch at a time");
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub enum SeededBug {
     NewReplicaCreditedWithPast,
     /// A broker carries on although another process has registered in its place.
     SuccessorIgnored,
+    /// With several fetches in flight, the leader counts the records that it has sent as acknowledged.
+    SentCountsAsAcknowledged,
 }
 
 impl SeededBug {
@@ -67,6 +69,7 @@ impl SeededBug {
         SeededBug::EpochNotAssigned,
         SeededBug::ReadAboveHighWatermark,
         SeededBug::SequenceNotChecked,
+        SeededBug::SentCountsAsAcknowledged,
     ];
 }
 

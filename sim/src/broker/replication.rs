@@ -72,7 +72,7 @@ fn new_session(cx: &Context) -> FollowerSession {
         max_wait: ms(500),
         max_bytes: 2 * max_partition_bytes,
         max_partition_bytes,
-        max_outstanding: cx.pick(&[1, 2]),
+        max_outstanding: cx.setup.fetches_in_flight.unwrap_or_else(|| cx.pick(&[1, 1, 2, 8])),
     })
 }
 
@@ -82,7 +82,7 @@ impl Broker {
         let fetcher = self.streams.fetchers.get_mut(&peer).filter(|it| it.stream == message.stream());
         match (message, fetcher) {
             (Message::OpenStream { stream, broker_epoch }, _) => {
-                let mut session = LeaderSession::new(stream, peer, broker_epoch, 2);
+                let mut session = LeaderSession::new(stream, peer, broker_epoch, LeaderSession::MAX_REQUESTS);
                 if let Some(crate::setup::Bug::Replication(bug)) = self.cx.bug {
                     session.seed_bug(bug);
                 }
@@ -91,6 +91,7 @@ impl Broker {
             }
             (Message::Fetch { stream, request }, _) => {
                 if let Some((_, times)) = self.streams.times.get(&peer).filter(|(id, _)| *id == stream) {
+                    times.set_window(request.max_outstanding);
                     times.record_request(cx.now(), request.max_partition_bytes as u64);
                 }
                 if self

@@ -123,6 +123,11 @@ fn launch(options: &Options) -> Launch {
     if options.secure {
         launch.security = Security::Passwords;
     }
+    let chooses_window =
+        options.settings.iter().any(|(key, _)| key == "minikafka.replica.fetch.max.outstanding");
+    if options.seed.is_multiple_of(2) && !chooses_window {
+        launch = launch.set(&[("minikafka.replica.fetch.max.in.flight", "8")]);
+    }
     launch.set(NODE_SETTINGS).set(&durability).set(&options.settings)
 }
 

@@ -423,6 +423,7 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.log.scrub.interval.ms", Long, Some("3600000"), AtLeast(1), ReadOnly),
     key("minikafka.node.subjects", String, None, Any, ReadOnly),
     key("minikafka.ready.file", String, None, NonEmpty, ReadOnly),
+    key("minikafka.replica.fetch.max.in.flight", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.replica.fetch.max.outstanding", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.replica.fetcher.spread", String, Some("even"), OneOf(&["even", "kafka"]), ReadOnly),
 ];

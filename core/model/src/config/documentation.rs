@@ -250,8 +250,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The certificate subjects, separated by semicolons, that count as nodes of this cluster in addition \
       to the node's own."),
     ("minikafka.ready.file", "A file to which the node writes its bound addresses once it is ready."),
+    ("minikafka.replica.fetch.max.in.flight",
+     "How many fetches each fetcher thread keeps in flight. 1 matches Kafka; raise it on a follower that is \
+      far from its leaders."),
     ("minikafka.replica.fetch.max.outstanding",
-     "How many fetches of one partition a follower may have in flight; 1 matches Kafka."),
+     "Deprecated name of minikafka.replica.fetch.max.in.flight, which takes precedence."),
     ("minikafka.replica.fetcher.spread",
      "How partitions are assigned to fetcher threads: evenly, or by Kafka's hash, which can leave threads \
       idle."),

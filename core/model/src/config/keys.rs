@@ -79,6 +79,7 @@ keys! {
     MINIKAFKA_LOG_SCRUB_INTERVAL_MS: Duration = "minikafka.log.scrub.interval.ms";
     MINIKAFKA_NODE_SUBJECTS: Text = "minikafka.node.subjects";
     MINIKAFKA_READY_FILE: Text = "minikafka.ready.file";
+    MINIKAFKA_REPLICA_FETCH_MAX_IN_FLIGHT: usize = "minikafka.replica.fetch.max.in.flight";
     MINIKAFKA_REPLICA_FETCH_MAX_OUTSTANDING: usize = "minikafka.replica.fetch.max.outstanding";
     MINIKAFKA_REPLICA_FETCHER_SPREAD: Text = "minikafka.replica.fetcher.spread";
     NODE_ID: Option<i64> = "node.id";
