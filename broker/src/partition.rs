@@ -40,6 +40,8 @@ pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
     /// The counters of the partition's topic.
     pub(crate) traffic: Arc<TopicMetrics>,
+    /// How many connections and requests watch it for new records.
+    pub(crate) watchers: AtomicUsize,
     /// Metadata changes that arrived during a stall.
     pub(crate) updates: JobQueue,
     /// Other work from tasks that serve many partitions.
@@ -104,6 +106,7 @@ impl Partition {
             at,
             topic,
             traffic,
+            watchers: AtomicUsize::new(0),
             updates: JobQueue::default(),
             jobs: JobQueue::default(),
             waiting_threads: AtomicUsize::new(0),

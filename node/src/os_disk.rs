@@ -101,6 +101,10 @@ impl File for OsFile {
         self.0.read_at(buffer, at)
     }
 
+    fn read_ahead(&self, range: Range<u64>) {
+        crate::platform::read_ahead(&self.0, range);
+    }
+
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         let mut buffer: Vec<u8> = Vec::with_capacity(len);
         // The capacity may exceed `len`, but only `len` bytes must be returned.

@@ -9,6 +9,7 @@ use minikafka_wire::{ApiKey, RequestFrame};
 use super::offload::Offload;
 use super::pipeline::Turn;
 use super::quota::Throttler;
+use super::watched_partitions::WatchedByConnection;
 use crate::coordinator::ShareConnection;
 use crate::diagnostics::{Activity, Clients};
 
@@ -33,6 +34,7 @@ pub(crate) struct Client {
     pub(crate) throttler: Option<Arc<Throttler>>,
     /// Set by the first request of a share session.
     pub(crate) share_connection: Option<Arc<ShareConnection>>,
+    pub(crate) watched: WatchedByConnection,
 }
 
 impl Client {
@@ -49,6 +51,7 @@ impl Client {
             handshakes_done: false,
             throttler: None,
             share_connection: None,
+            watched: Arc::default(),
         }
     }
 

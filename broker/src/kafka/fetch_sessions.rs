@@ -1,11 +1,13 @@
 //! Incremental fetch sessions for consumers (KIP-227), in which requests and responses list only changes. The
 //! cache is bounded, and a client without a session sends full requests.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::{HashMap, HashMapExt};
 use minikafka_model::{ErrorCode, Mono, Uuid};
 use minikafka_wire::fetch::{FetchPartition, FetchRequest, PartitionResponse, TopicResponse};
 use parking_lot::Mutex;
@@ -25,6 +27,8 @@ const MAX_PARTITIONS: usize = 20_000;
 pub(crate) struct RequestedPartition {
     pub(crate) topic: TopicKey,
     pub(crate) params: FetchPartition,
+    /// The high watermark and log start offset that its session has sent last.
+    pub(crate) sent_offsets: Option<(i64, i64)>,
 }
 
 /// The partitions of a Fetch request, merged with its session.
@@ -81,18 +85,11 @@ struct Slot {
 pub(crate) struct Session {
     epoch: i32,
     by_id: bool,
-    partitions: BTreeMap<(TopicKey, i32), CachedPartition>,
+    /// The place of each partition in `order`.
+    partitions: BTreeMap<(TopicKey, i32), u64>,
     /// The read order. A partition that returned records moves to the end, for fairness.
-    order: BTreeMap<u64, (TopicKey, i32)>,
+    order: BTreeMap<u64, RequestedPartition>,
     next_place: u64,
-}
-
-#[derive(Debug, Clone)]
-struct CachedPartition {
-    params: FetchPartition,
-    place: u64,
-    high_watermark: i64,
-    log_start: i64,
 }
 
 impl FetchSessions {
@@ -151,12 +148,12 @@ impl FetchSessions {
     }
 
     /// Opens a session after a full response. Returns its id, or 0 if it is too large or the cache is full.
-    pub(crate) fn open(
+    pub(crate) fn open<'a>(
         &self,
         now: Mono,
         by_id: bool,
         wanted: &[RequestedPartition],
-        responses: &[PartitionResponse],
+        responses: impl IntoIterator<Item = &'a PartitionResponse>,
     ) -> i32 {
         if is_too_large(wanted) {
             return 0;
@@ -164,7 +161,7 @@ impl FetchSessions {
         let mut session =
             Session { epoch: 1, by_id, partitions: BTreeMap::new(), order: BTreeMap::new(), next_place: 0 };
         for (wanted, response) in wanted.iter().zip(responses) {
-            session.insert(wanted.topic.clone(), wanted.params.clone());
+            session.insert(wanted.clone());
             session.record_response(&wanted.topic, response);
         }
         let mut sessions = self.sessions.lock();
@@ -234,17 +231,25 @@ fn evict(sessions: &mut BTreeMap<i32, Slot>, now: Mono, size: usize) -> bool {
 
 /// Returns the request's partitions in order. For a repeated partition, the last parameters win.
 fn listed(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
-    let mut wanted: Vec<RequestedPartition> = Vec::new();
-    let mut places: BTreeMap<(TopicKey, i32), usize> = BTreeMap::new();
+    let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let mut wanted: Vec<RequestedPartition> = Vec::with_capacity(count);
+    let mut topics = HashMap::new();
+    let mut places: HashMap<(usize, i32), usize> = HashMap::with_capacity(count);
     for topic in &request.topics {
         let key =
             if by_id { TopicKey::Id(topic.topic_id) } else { TopicKey::Name(topic.topic.as_str().into()) };
+        let next = topics.len();
+        let topic_number = *topics.entry(key.clone()).or_insert(next);
         for params in &topic.partitions {
-            match places.entry((key.clone(), params.partition)) {
+            match places.entry((topic_number, params.partition)) {
                 Entry::Occupied(place) => wanted[*place.get()].params = params.clone(),
                 Entry::Vacant(place) => {
                     place.insert(wanted.len());
-                    wanted.push(RequestedPartition { topic: key.clone(), params: params.clone() });
+                    wanted.push(RequestedPartition {
+                        topic: key.clone(),
+                        params: params.clone(),
+                        sent_offsets: None,
+                    });
                 }
             }
         }
@@ -254,10 +259,10 @@ fn listed(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
 
 impl Session {
     fn update(&mut self, request: &FetchRequest) {
-        for RequestedPartition { topic, params } in listed(request, self.by_id) {
-            match self.partitions.get_mut(&(topic.clone(), params.partition)) {
-                Some(known) => known.params = params,
-                None => self.insert(topic, params),
+        for wanted in listed(request, self.by_id) {
+            match self.get_mut(&wanted.topic, wanted.params.partition) {
+                Some(known) => known.params = wanted.params,
+                None => self.insert(wanted),
             }
         }
         for topic in &request.forgotten_topics_data {
@@ -268,59 +273,49 @@ impl Session {
             };
             for partition in &topic.partitions {
                 if let Some(gone) = self.partitions.remove(&(key.clone(), *partition)) {
-                    self.order.remove(&gone.place);
+                    self.order.remove(&gone);
                 }
             }
         }
     }
 
-    fn insert(&mut self, topic: TopicKey, params: FetchPartition) {
+    fn get_mut(&mut self, topic: &TopicKey, partition: i32) -> Option<&mut RequestedPartition> {
+        self.order.get_mut(self.partitions.get(&(topic.clone(), partition))?)
+    }
+
+    /// Adds a partition at the end of the order, or moves it there.
+    fn insert(&mut self, wanted: RequestedPartition) {
         let place = self.next_place;
         self.next_place += 1;
-        let key = (topic, params.partition);
-        // -1 ensures that the first response includes the partition.
-        let new = CachedPartition { params, place, high_watermark: -1, log_start: -1 };
-        if let Some(known) = self.partitions.insert(key.clone(), new) {
-            self.order.remove(&known.place);
+        if let Some(previous) = self.partitions.insert((wanted.topic.clone(), wanted.params.partition), place)
+        {
+            self.order.remove(&previous);
         }
-        self.order.insert(place, key);
+        self.order.insert(place, wanted);
     }
 
     fn wanted(&self) -> Vec<RequestedPartition> {
-        self.order
-            .values()
-            .filter_map(|key| self.partitions.get(key).map(|known| (key, known)))
-            .map(|((topic, _), known)| RequestedPartition {
-                topic: topic.clone(),
-                params: known.params.clone(),
-            })
-            .collect()
+        self.order.values().cloned().collect()
     }
 
     /// Records a partition's response. Returns whether it must be sent, because it has records, an error, a
     /// new high watermark or log start offset, a diverging epoch or a preferred replica.
     pub(crate) fn record_response(&mut self, topic: &TopicKey, response: &PartitionResponse) -> bool {
-        let key = (topic.clone(), response.partition_index);
-        let Some(known) = self.partitions.get_mut(&key) else { return true };
-        let data = !response.records.is_empty();
-        let mut include = data
-            || known.high_watermark != response.high_watermark
-            || known.log_start != response.log_start_offset
+        let Some(known) = self.get_mut(topic, response.partition_index) else { return true };
+        let has_records = !response.records.is_empty();
+        let has_failed = response.error_code != ErrorCode::None.code();
+        let offsets = (response.high_watermark, response.log_start_offset);
+        let include = has_records
+            || has_failed
+            || known.sent_offsets != Some(offsets)
             || response.preferred_read_replica != -1
             || response.diverging_epoch.end_offset != -1
             || response.diverging_epoch.epoch != -1;
-        known.high_watermark = response.high_watermark;
-        known.log_start = response.log_start_offset;
-        if response.error_code != ErrorCode::None.code() {
-            // Ensures that the partition is sent again once the error clears.
-            known.high_watermark = -1;
-            include = true;
-        }
-        if data {
-            self.order.remove(&known.place);
-            known.place = self.next_place;
-            self.next_place += 1;
-            self.order.insert(known.place, key);
+        // The partition is sent again once its error clears.
+        known.sent_offsets = (!has_failed).then_some(offsets);
+        if has_records {
+            let known = known.clone();
+            self.insert(known);
         }
         include
     }
@@ -328,11 +323,11 @@ impl Session {
 
 /// Groups consecutive partition responses by topic, preserving their order.
 pub(crate) fn by_topic(
-    responses: impl IntoIterator<Item = (TopicKey, PartitionResponse)>,
+    responses: impl IntoIterator<Item = (impl Borrow<TopicKey>, PartitionResponse)>,
 ) -> Vec<TopicResponse> {
     let mut topics: Vec<TopicResponse> = Vec::new();
     for (key, response) in responses {
-        let (name, id) = match &key {
+        let (name, id) = match key.borrow() {
             TopicKey::Name(name) => (&**name, Uuid::ZERO),
             TopicKey::Id(id) => ("", *id),
         };

@@ -22,6 +22,7 @@ mod pipeline;
 mod quota;
 mod reply;
 mod response_writer;
+mod watched_partitions;
 
 pub(crate) use authentication::{ListenerSecurity, SecuredListeners};
 pub(crate) use authorization::Authorizer;

@@ -5,10 +5,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use minikafka_metadata::Image;
-use minikafka_wire::ApiKey;
+use minikafka_wire::{ApiKey, Records};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// How long a connection works before the other tasks of its thread get a turn.
@@ -21,6 +23,11 @@ const MAX_INLINE_PRODUCE_BYTES: usize = 2 << 20;
 const LARGE_REQUEST_BYTES: usize = 2 << 20;
 /// The most partitions in a cluster whose Metadata responses are built on a network thread.
 const MAX_INLINE_METADATA_PARTITIONS: usize = 5000;
+/// How long a read waits for a worker. All of them may be waiting for files that hang.
+const MAX_READ_QUEUE_TIME: Duration = Duration::from_millis(100);
+/// A read that takes this long is large or has waited for the disk. More like it are expected for a while.
+const LONG_READ: Duration = Duration::from_millis(1);
+const LONG_READS_LAST: Duration = Duration::from_millis(500);
 
 /// The kinds of expensive work. Each has its own queue, so that a flood of one does not delay the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +37,8 @@ pub(crate) enum Work {
     LargeRequest,
     /// Decompressing or compressing one batch.
     Codec,
+    /// A large read, or one that may wait for the disk.
+    Read,
 }
 
 impl Work {
@@ -80,7 +89,7 @@ impl Work {
 
 /// Limits how much work of each kind runs at once, and with that its memory.
 #[derive(Debug)]
-pub(crate) struct Workers([Semaphore; 3]);
+pub(crate) struct Workers([Semaphore; 4]);
 
 impl Default for Workers {
     /// One worker for each core and kind, and at least four, so that one client cannot occupy them all.
@@ -98,6 +107,7 @@ pub(crate) struct Offload(Arc<Shared>);
 struct Shared {
     workers: Arc<Workers>,
     guards: AtomicUsize,
+    last_long_read: Mutex<Option<Instant>>,
 }
 
 /// Keeps the connection off its network thread until it is dropped.
@@ -112,7 +122,7 @@ impl Drop for Offloaded {
 
 impl Offload {
     pub(super) fn new(workers: Arc<Workers>) -> Offload {
-        Offload(Arc::new(Shared { workers, guards: AtomicUsize::new(0) }))
+        Offload(Arc::new(Shared { workers, guards: AtomicUsize::new(0), last_long_read: Mutex::default() }))
     }
 
     /// Whether the connection's next poll belongs on the blocking pool.
@@ -123,10 +133,53 @@ impl Offload {
     /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything else.
     pub(super) async fn start(&self, work: Work) -> (Offloaded, SemaphorePermit<'_>) {
         let permit = self.0.workers.0[work as usize].acquire().await.expect("the semaphore is never closed");
+        (self.leave_network_thread().await, permit)
+    }
+
+    /// Like [`Offload::start`], but goes on without a permit if none comes.
+    pub(super) async fn start_read(&self) -> (Offloaded, Option<SemaphorePermit<'_>>) {
+        let permit =
+            tokio::time::timeout(MAX_READ_QUEUE_TIME, self.0.workers.0[Work::Read as usize].acquire()).await;
+        (self.leave_network_thread().await, permit.ok().and_then(Result::ok))
+    }
+
+    /// Runs reads whose size is not known before: on the blocking pool if recent ones took long.
+    pub(super) async fn run_reads<T>(&self, reads: impl FnOnce() -> T) -> T {
+        let is_long = self.0.last_long_read.lock().is_some_and(|at| at.elapsed() < LONG_READS_LAST);
+        let _offloaded = if is_long { Some(self.start_read().await) } else { None };
+        let started = Instant::now();
+        let result = reads();
+        if started.elapsed() >= LONG_READ {
+            *self.0.last_long_read.lock() = Some(Instant::now());
+        }
+        result
+    }
+
+    async fn leave_network_thread(&self) -> Offloaded {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
         // The thread is chosen before each poll.
         tokio::task::yield_now().await;
-        (offloaded, permit)
+        offloaded
+    }
+}
+
+impl Offloaded {
+    /// Returns the same records, which keep the connection off its network thread until they are sent.
+    pub(super) fn until_sent(self: &Arc<Self>, records: &Records) -> Records {
+        let guarded =
+            |bytes: &Bytes| Bytes::from_owner(Unsent { bytes: bytes.clone(), _guard: Arc::clone(self) });
+        Vec::from_iter(records.slices().iter().map(guarded)).into()
+    }
+}
+
+struct Unsent {
+    bytes: Bytes,
+    _guard: Arc<Offloaded>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }

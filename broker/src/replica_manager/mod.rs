@@ -14,14 +14,17 @@ mod log_runtime;
 mod purgatory;
 mod read;
 mod replicas;
+mod shared_reads;
 mod slow_reads;
 mod stalls;
 mod throttle;
 mod timers;
+mod watcher;
 
 pub(crate) use append::{DelayedWrite, Write, WriteOutcome, WriteStart};
 pub(crate) use coordinator_log::CoordinatorLog;
 pub(crate) use purgatory::{Purgatory, StreamWakes};
-pub(crate) use read::{ReadRequest, ReadResult};
+pub(crate) use read::{Inspection, LogOffsets, ReadRequest, ReadResult};
 pub(crate) use replicas::ReplicaManager;
 pub(crate) use throttle::THROTTLE_INTERVAL;
+pub(crate) use watcher::PartitionWatcher;

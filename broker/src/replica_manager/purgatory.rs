@@ -1,12 +1,12 @@
 //! Holds delayed requests, mapping the tickets and stream ids that replicas use to the tasks that wait.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use minikafka_model::{Ticket, TopicPartition};
-use minikafka_replication::{ProduceDone, StreamId, Written};
+use minikafka_replication::{Effect, ProduceDone, StreamId, Written};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -16,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 pub(crate) struct Purgatory {
     next: AtomicU64,
     writes: Mutex<HashMap<Ticket, WaitingWrite>>,
-    fetches: Mutex<HashMap<Ticket, Arc<Notify>>>,
+    fetches: Mutex<HashMap<Ticket, Arc<FetchWakes>>>,
     streams: Mutex<HashMap<StreamId, Arc<StreamWakes>>>,
 }
 
@@ -25,6 +25,15 @@ struct WaitingWrite {
     at: TopicPartition,
     written: Written,
     sender: oneshot::Sender<ProduceDone>,
+}
+
+/// What the replicas report to a consumer's fetch.
+#[derive(Debug, Default)]
+pub(super) struct FetchWakes {
+    pub(super) changed: Mutex<HashSet<TopicPartition>>,
+    pub(super) notify: Notify,
+    /// Set while a connection keeps its partitions parked between two requests.
+    pub(super) is_between_requests: AtomicBool,
 }
 
 /// The changed partitions that a follower stream has not processed yet. A replica wakes a stream once for each
@@ -90,10 +99,8 @@ impl Purgatory {
     }
 
     /// Registers a consumer's fetch.
-    pub(crate) fn fetch(&self, ticket: Ticket) -> Arc<Notify> {
-        let notify = Arc::new(Notify::new());
-        self.fetches.lock().insert(ticket, Arc::clone(&notify));
-        notify
+    pub(super) fn fetch(&self, ticket: Ticket) -> Arc<FetchWakes> {
+        Arc::clone(self.fetches.lock().entry(ticket).or_default())
     }
 
     /// Unregisters a consumer's fetch.
@@ -103,8 +110,28 @@ impl Purgatory {
 
     /// Wakes a consumer's fetch so that it reads again.
     pub(crate) fn wake_fetch(&self, ticket: Ticket) {
-        if let Some(notify) = self.fetches.lock().get(&ticket) {
-            notify.notify_one();
+        if let Some(wakes) = self.fetches.lock().get(&ticket) {
+            wakes.notify.notify_one();
+        }
+    }
+
+    /// Marks a partition as changed for the fetches that these effects will wake. Call it under the replica's lock:
+    /// a fetch that follows an acknowledged write must not take the partition for unchanged.
+    pub(super) fn mark_changed(&self, at: TopicPartition, effects: &[Effect]) {
+        for effect in effects {
+            if let Effect::WakeFetch { ticket } = effect
+                && let Some(wakes) = self.fetches.lock().get(ticket)
+            {
+                wakes.changed.lock().insert(at);
+            }
+        }
+    }
+
+    /// Wakes all fetches for a replica that cannot wake its own, because it hangs.
+    pub(super) fn wake_all_fetches(&self, at: TopicPartition) {
+        for wakes in self.fetches.lock().values() {
+            wakes.changed.lock().insert(at);
+            wakes.notify.notify_one();
         }
     }
 
@@ -133,6 +160,6 @@ impl Purgatory {
     }
 
     pub(crate) fn fetches_waiting(&self) -> usize {
-        self.fetches.lock().len()
+        self.fetches.lock().values().filter(|it| !it.is_between_requests.load(Ordering::Relaxed)).count()
     }
 }

@@ -1,26 +1,23 @@
-//! Reads records below the high watermark for consumers, and waits for new ones.
+//! Reads records below the high watermark for consumers.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use minikafka_model::{ErrorCode, LeaderEpoch, Offset, Ticket, TopicPartition};
+use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::IoKind;
 use minikafka_replication::{
-    Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
+    AvailableBytes, Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
 };
 use minikafka_storage::{AbortedTransaction, LogError, ReadStop};
-use tokio::sync::Notify;
 
 use super::replicas::ReplicaManager;
+use super::watcher::{PartitionWatcher, lock_if_quick};
 use crate::error_code::HasErrorCode;
 use crate::partition::{Partition, ReplicaGuard};
 
-/// How often a waiting request looks at a partition whose disk is slow.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// One partition of a consumer's fetch.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadRequest {
     pub(crate) at: TopicPartition,
     pub(crate) params: ConsumerFetch,
@@ -50,33 +47,77 @@ pub(crate) enum ReadResult {
     NotHosted,
 }
 
-impl ReplicaManager {
-    /// Reads without waiting. The read is planned under the replica's lock and runs outside it.
-    pub(crate) fn read(&self, request: &ReadRequest) -> ReadResult {
-        self.read_counting(request, true)
+/// The offsets of a partition that a response reports.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LogOffsets {
+    pub(crate) log_start: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) last_stable: Offset,
+}
+
+impl LogOffsets {
+    pub(crate) fn new(bounds: Bounds, last_stable: Offset) -> LogOffsets {
+        LogOffsets { log_start: bounds.log_start, high_watermark: bounds.high_watermark, last_stable }
     }
 
-    /// Without `counts_bytes`, the caller adds the records to `bytes_out` if it sends them.
-    pub(crate) fn read_counting(&self, request: &ReadRequest, counts_bytes: bool) -> ReadResult {
+    pub(crate) fn readable_end(self, isolation: Isolation) -> Offset {
+        match isolation {
+            Isolation::ReadCommitted => self.last_stable,
+            Isolation::ReadUncommitted => self.high_watermark,
+        }
+    }
+}
+
+/// What a read of one partition would find.
+#[derive(Debug)]
+pub(crate) enum Inspection {
+    /// No records, until the watcher reports a change.
+    Idle(LogOffsets),
+    /// Records. See [`ReadPlan::recent_size`].
+    Readable { recent_size: Option<usize> },
+    /// The result itself: an error, or what a read in the background has so far.
+    Read(ReadResult),
+}
+
+impl ReplicaManager {
+    /// Checks a fetch, counts its new bytes and watches the partition, without reading the records.
+    pub(crate) fn inspect(
+        &self,
+        request: &ReadRequest,
+        available: &mut AvailableBytes,
+        watcher: &mut PartitionWatcher,
+    ) -> Inspection {
+        let Some(hosted) = self.partitions.get(request.at) else {
+            return Inspection::Read(ReadResult::NotHosted);
+        };
+        let Some(mut locked) = lock_for(&hosted, request) else {
+            watcher.poll(request.at);
+            *available = AvailableBytes::Uncounted;
+            return Inspection::Read(self.read_in_background(&hosted, request));
+        };
+        if let Some(bounds) = locked.replica.bounds() {
+            // The last stable offset too advances only with the high watermark.
+            watcher.park_locked(&hosted, &mut locked, bounds.high_watermark);
+        }
+        match plan(locked, request) {
+            (ConsumerFetchResult::Empty { bounds }, last_stable) => {
+                Inspection::Idle(LogOffsets::new(bounds, last_stable))
+            }
+            (ConsumerFetchResult::Read { plan, .. }, _) => {
+                available.update(&plan);
+                Inspection::Readable { recent_size: plan.recent_size() }
+            }
+            failed => Inspection::Read(self.run_plan(&hosted, failed, request)),
+        }
+    }
+
+    /// Reads without waiting. The read is planned under the replica's lock and runs outside it.
+    pub(crate) fn read(&self, request: &ReadRequest) -> ReadResult {
         let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
-        let is_busy =
-            hosted.is_crowded() || (hosted.slow_time(IoKind::Read).is_some() && hosted.is_stalled());
-        let locked = if request.is_alone && !is_busy { Some(hosted.lock()) } else { lock_if_quick(&hosted) };
-        let result = match locked {
+        match lock_for(&hosted, request) {
             Some(locked) => self.execute_read(&hosted, locked, request),
             None => self.read_in_background(&hosted, request),
-        };
-        hosted.traffic.reads.one();
-        match &result {
-            ReadResult::Records { records, .. } if counts_bytes => {
-                hosted.traffic.bytes_out.add(records.iter().map(|bytes| bytes.len() as u64).sum());
-            }
-            ReadResult::Records { .. } | ReadResult::Diverging { .. } => {}
-            ReadResult::OutOfRange | ReadResult::Refused(_) | ReadResult::NotHosted => {
-                hosted.traffic.failed_reads.one();
-            }
         }
-        result
     }
 
     pub(super) fn execute_read(
@@ -85,12 +126,21 @@ impl ReplicaManager {
         locked: ReplicaGuard<'_>,
         request: &ReadRequest,
     ) -> ReadResult {
-        let result = locked.replica.consumer_fetch_with(&request.params, request.isolation);
-        let last_stable = locked.replica.last_stable_offset().unwrap_or(Offset::ZERO);
-        drop(locked);
-        let run = |plan: ReadPlan| match request.isolation {
-            Isolation::ReadUncommitted => plan.run().map(|read| (read, Vec::new())),
-            Isolation::ReadCommitted => plan.run_committed(),
+        self.run_plan(hosted, plan(locked, request), request)
+    }
+
+    fn run_plan(
+        &self,
+        hosted: &Arc<Partition>,
+        (result, last_stable): (ConsumerFetchResult, Offset),
+        request: &ReadRequest,
+    ) -> ReadResult {
+        let run = |plan: ReadPlan| {
+            if hosted.watchers.load(Ordering::Relaxed) > 1 {
+                self.shared_reads.with_cache(|cache| plan.run_with(request.isolation, Some(cache)))
+            } else {
+                plan.run_with(request.isolation, None)
+            }
         };
         match result {
             ConsumerFetchResult::Read { plan, bounds } => match run(plan) {
@@ -130,84 +180,20 @@ impl ReplicaManager {
     pub(crate) fn read_failed(&self, hosted: &Arc<Partition>, error: &LogError) {
         self.logs.replica_error(self, hosted, error);
     }
-
-    /// Creates a watcher for partition changes. Dropping it unregisters it from the replicas.
-    pub(crate) fn watch_partitions(self: &Arc<Self>) -> PartitionWatcher {
-        let ticket = self.purgatory.ticket();
-        PartitionWatcher {
-            replicas: Arc::clone(self),
-            ticket,
-            changed: self.purgatory.fetch(ticket),
-            parked: Vec::new(),
-            polls: false,
-        }
-    }
 }
 
-/// Returns `None` if the lock or a read would wait for a slow disk.
-fn lock_if_quick(hosted: &Partition) -> Option<ReplicaGuard<'_>> {
-    hosted.try_lock().filter(|it| it.is_stand_in || hosted.slow_time(IoKind::Read).is_none())
+/// Returns `None` if the partition must be read in the background.
+fn lock_for<'a>(hosted: &'a Partition, request: &ReadRequest) -> Option<ReplicaGuard<'a>> {
+    let is_busy = hosted.is_crowded() || (hosted.slow_time(IoKind::Read).is_some() && hosted.is_stalled());
+    if request.is_alone && !is_busy { Some(hosted.lock()) } else { lock_if_quick(hosted) }
 }
 
-/// Wakes a delayed Fetch or DeleteRecords request when one of its partitions changes.
-pub(crate) struct PartitionWatcher {
-    replicas: Arc<ReplicaManager>,
-    ticket: Ticket,
-    changed: Arc<Notify>,
-    parked: Vec<Arc<Partition>>,
-    /// Whether a partition could not be watched.
-    polls: bool,
-}
-
-impl PartitionWatcher {
-    /// Watches for the high watermark to pass `position` or for a role change. Returns false if the caller
-    /// should read again immediately.
-    pub(crate) fn park(&mut self, at: TopicPartition, position: Offset) -> bool {
-        let Some(hosted) = self.replicas.get(at) else { return false };
-        // The last read may have passed over records that are there already.
-        self.polls |= self.replicas.slow_reads.has_partition(at);
-        let locked = lock_if_quick(&hosted).filter(|it| !it.is_stand_in);
-        let Some(parked) = locked.map(|mut it| it.replica.park(self.ticket, position)) else {
-            self.polls = true;
-            return true;
-        };
-        self.parked.push(hosted);
-        parked
-    }
-
-    /// Waits for a change, then stops watching all partitions.
-    pub(crate) async fn changed(&mut self) {
-        if self.polls {
-            let _unchanged = tokio::time::timeout(POLL_INTERVAL, self.changed.notified()).await;
-        } else {
-            self.changed.notified().await;
-        }
-        self.unwatch();
-    }
-
-    fn unwatch(&mut self) {
-        self.polls = false;
-        let ticket = self.ticket;
-        for hosted in self.parked.drain(..) {
-            if let Some(mut locked) = hosted.try_lock().filter(|it| !it.is_stand_in) {
-                locked.replica.forget(ticket);
-            } else {
-                let waker = Arc::clone(&self.changed);
-                self.replicas.deliver(&hosted, move |replica, _| {
-                    replica.forget(ticket);
-                    // The request may have parked again meanwhile.
-                    waker.notify_one();
-                });
-            }
-        }
-    }
-}
-
-impl Drop for PartitionWatcher {
-    fn drop(&mut self) {
-        self.unwatch();
-        self.replicas.purgatory.forget_fetch(self.ticket);
-    }
+/// Also returns the last stable offset, and releases the lock.
+fn plan(locked: ReplicaGuard<'_>, request: &ReadRequest) -> (ConsumerFetchResult, Offset) {
+    let result = locked.replica.consumer_fetch_with(&request.params, request.isolation);
+    let last_stable = locked.replica.last_stable_offset().unwrap_or(Offset::ZERO);
+    drop(locked);
+    (result, last_stable)
 }
 
 impl HasErrorCode for ReadResult {

@@ -16,6 +16,7 @@ use super::fetcher_updates::FetcherUpdates;
 use super::flush_queue::FlushQueue;
 use super::isr_queue::IsrQueue;
 use super::purgatory::Purgatory;
+use super::shared_reads::SharedReads;
 use super::slow_reads::SlowReads;
 use super::throttle::Throttle;
 use super::timers::Timers;
@@ -41,6 +42,7 @@ pub(crate) struct ReplicaManager {
     /// Whether the replicas lack metadata, because applying it waits for a hung disk.
     pub(super) is_metadata_blocked: AtomicBool,
     pub(super) slow_reads: SlowReads,
+    pub(super) shared_reads: Arc<SharedReads>,
     this: Weak<ReplicaManager>,
     pub(super) flushes: FlushQueue,
     pub(super) maintenance_due: Notify,
@@ -72,6 +74,7 @@ impl ReplicaManager {
             hangs: Arc::default(),
             is_metadata_blocked: AtomicBool::new(false),
             slow_reads: SlowReads::default(),
+            shared_reads: Arc::default(),
             this: Weak::clone(this),
             flushes: FlushQueue::default(),
             maintenance_due: Notify::new(),
@@ -133,6 +136,7 @@ impl ReplicaManager {
         let log_end = core.replica.log().map(Log::end_offset);
         let result = input(&mut core.replica, &mut effects);
         self.isr_queue.absorb(hosted.at, &mut effects);
+        self.purgatory.mark_changed(hosted.at, &effects);
         let wake = core.replica.next_wake();
         // An early tick is harmless, and moving the timer on each write would cost more than the write.
         let rearm = match (core.armed, wake) {

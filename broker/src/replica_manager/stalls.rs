@@ -88,6 +88,7 @@ impl ReplicaManager {
     fn refuse_requests(&self, hosted: &Partition, stand_in: Replica) {
         if hosted.begin_hang(stand_in) {
             self.purgatory.fail_writes(hosted.at);
+            self.purgatory.wake_all_fetches(hosted.at);
             self.epochs_written.notify_waiters();
             self.fetcher_updates.put(hosted.at);
         }

@@ -89,7 +89,8 @@ impl Replica {
         ConsumerFetchResult::Read { plan: ReadPlan(plan), bounds }
     }
 
-    /// Parks a consumer fetch until the high watermark passes `position` or the role changes, signalled by
+    /// Parks a consumer fetch until the high watermark passes `position`, the log is shortened at either end, or
+    /// the role changes. That is signalled by
     /// [`Effect::WakeFetch`](crate::Effect::WakeFetch). Returns false if the caller should retry immediately.
     pub fn park(&mut self, ticket: Ticket, position: Offset) -> bool {
         let Some(online) = self.online_mut().filter(|online| position >= online.state.high_watermark) else {

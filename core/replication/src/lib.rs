@@ -26,6 +26,7 @@
 //! The rules are Kafka's (KIP-101, KIP-279, KIP-320, KIP-497, KIP-841, KIP-903, KIP-966). The invariants are
 //! listed in docs/invariants.md.
 
+mod available;
 mod batch_cache;
 mod config;
 mod consumer;
@@ -73,6 +74,7 @@ mod transaction_tests;
 mod truncation;
 mod verification;
 
+pub use available::AvailableBytes;
 pub use batch_cache::BatchCacheBudget;
 pub use config::ReplicaConfig;
 pub use consumer::{ConsumerFetch, ConsumerFetchResult, Isolation};

@@ -2,7 +2,11 @@
 
 use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset};
-use minikafka_storage::{AbortedTransaction, LogError, LogReader, ReadLimit as LogReadLimit, ReadStop};
+use minikafka_storage::{
+    AbortedTransaction, LogError, LogReader, ReadLimit as LogReadLimit, ReadRecords, ReadStop, TailCache,
+};
+
+use crate::consumer::Isolation;
 
 /// The follower may roll a segment for each one that it receives, and its fetcher's other partitions wait.
 const MAX_SEGMENTS_PER_READ: usize = 8;
@@ -62,13 +66,23 @@ impl ReadPlan {
         !matches!(self.0, Plan::BatchCache(_))
     }
 
+    /// The size of all that is readable, if that is near the log end, and so very likely in memory.
+    pub fn recent_size(&self) -> Option<usize> {
+        match &self.0 {
+            Plan::BatchCache(read) => Some(read.size()),
+            Plan::Log { reader, from, upto, .. } | Plan::Consumer { reader, from, upto, .. } => {
+                reader.recent_size(*from..*upto)
+            }
+        }
+    }
+
     /// Performs the read. Returns no batches if the log was truncated or deleted, or its start offset moved,
     /// since planning; the caller then retries.
     ///
     /// # Errors
     /// An I/O error or corrupt data.
     pub fn run(self) -> Result<ReadBatches, LogError> {
-        self.read(false).map(|(read, _)| read)
+        self.run_with(Isolation::ReadUncommitted, None).map(|(read, _)| read)
     }
 
     /// Like [`ReadPlan::run`], and also returns the aborted transactions among the batches.
@@ -76,17 +90,26 @@ impl ReadPlan {
     /// # Errors
     /// An I/O error or corrupt data.
     pub fn run_committed(self) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
-        self.read(true)
+        self.run_with(Isolation::ReadCommitted, None)
     }
 
-    fn read(self, list_aborted: bool) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+    /// Runs the plan for either isolation level. With a cache, consumers at the log end share their reads.
+    ///
+    /// # Errors
+    /// An I/O error or corrupt data.
+    pub fn run_with(
+        self,
+        isolation: Isolation,
+        cache: Option<&TailCache>,
+    ) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+        let list_aborted = isolation == Isolation::ReadCommitted;
         let read = match self.0 {
             Plan::BatchCache(read) => Ok((read, Vec::new())),
             Plan::Log { reader, from, upto, limit } => {
                 read_for_follower(&reader, from, limit.below(upto)).map(|read| (read, Vec::new()))
             }
             Plan::Consumer { reader, from, upto, limit } => {
-                read_for_consumer(&reader, from, limit.below(upto), list_aborted)
+                read_for_consumer(&reader, from, limit.below(upto), list_aborted, cache)
             }
         };
         match read {
@@ -135,11 +158,36 @@ fn read_for_consumer(
     from: Offset,
     limit: LogReadLimit,
     list_aborted: bool,
+    cache: Option<&TailCache>,
 ) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+    if let Some(cache) = cache
+        && let Some(parts) = reader.read_tail(from, limit, cache)?
+    {
+        return join_tail(reader, parts, list_aborted);
+    }
     let (read, stop) = reader.read_for_consumer(from, limit)?;
     let aborted = if list_aborted { reader.aborted_transactions(&read)? } else { Vec::new() };
     let batches = if read.records.is_empty() { Vec::new() } else { vec![read.records] };
     Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch, stop }, aborted))
+}
+
+fn join_tail(
+    reader: &LogReader,
+    parts: Vec<ReadRecords>,
+    list_aborted: bool,
+) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
+    let ReadRecords { end, last_epoch, .. } = *parts.last().expect("a read has a part");
+    let mut batches = Vec::with_capacity(parts.len());
+    let mut aborted = Vec::new();
+    for mut part in parts {
+        // The first part with a transactional batch lists those of all later parts too.
+        if list_aborted && aborted.is_empty() {
+            part.end = end;
+            aborted = reader.aborted_transactions(&part)?;
+        }
+        batches.push(part.records);
+    }
+    Ok((ReadBatches { batches, end, last_epoch, stop: ReadStop::End }, aborted))
 }
 
 #[cfg(test)]

@@ -148,7 +148,10 @@ impl Replica {
         input: impl FnOnce(&mut Role, &mut ReplicaState, &mut Vec<Effect>) -> Result<T, LogError>,
     ) -> Option<T> {
         let Online { role, state } = self.online_mut()?;
-        let error = match input(role, state, out) {
+        let before = state.bounds();
+        let result = input(role, state, out);
+        state.wake_consumers_if_shortened(before, out);
+        let error = match result {
             Ok(result) => {
                 state.assert_offset_order();
                 return Some(result);

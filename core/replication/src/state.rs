@@ -186,6 +186,13 @@ impl ReplicaState {
         out.extend(parked.into_iter().map(|(_, ticket)| Effect::WakeFetch { ticket }));
     }
 
+    /// A consumer that stays parked relies on its position being valid, and on the offsets that it has seen.
+    pub(crate) fn wake_consumers_if_shortened(&mut self, before: Bounds, out: &mut Vec<Effect>) {
+        if self.log.start_offset() != before.log_start || self.log.end_offset() < before.log_end {
+            self.wake_all_consumers(out);
+        }
+    }
+
     pub(crate) fn wake_consumers_below_high_watermark(&mut self, out: &mut Vec<Effect>) {
         while let Some((position, ticket)) = self.parked_consumers.first().copied()
             && position < self.high_watermark

@@ -140,6 +140,9 @@ pub trait File: Send + Sync + fmt::Debug {
         Ok(Bytes::from(buffer))
     }
 
+    /// A hint that `range` will be read soon. It does not wait for the data.
+    fn read_ahead(&self, _range: Range<u64>) {}
+
     /// Writes all bytes.
     ///
     /// # Errors

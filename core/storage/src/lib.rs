@@ -39,7 +39,7 @@ pub use error::{Damage, DiskOp, LogError, Reach, is_resource_exhaustion};
 pub use log::{
     Appended, Backlog, Candidate, CompactionError, DeletedSegment, DeletionReason, EpochCheckpoint, Log,
     LogReader, Opening, ReadLimit, ReadRecords, ReadStop, RecoveryReport, Removal, Retained, Round,
-    RoundStats, SyncPlan, SyncUpto, Synced, TimeHit, TornTail, Truncated, Verified,
+    RoundStats, SyncPlan, SyncUpto, Synced, TailCache, TimeHit, TornTail, Truncated, Verified,
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,

@@ -279,6 +279,10 @@ impl File for FaultyFile {
         self.inner.read_at(buffer, at)
     }
 
+    fn read_ahead(&self, range: std::ops::Range<u64>) {
+        self.inner.read_ahead(range);
+    }
+
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         self.inner.read_bytes_at(at, len)
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
@@ -64,6 +64,23 @@ pub(crate) fn allocate_ahead(file: &File, range: std::ops::Range<u64>) {
         // The append reports any error that matters.
         let _ = fallocate(file, FallocateFlags::KEEP_SIZE, range.start, length);
     }
+}
+
+/// Starts reading a range into the page cache.
+pub(crate) fn read_ahead(file: &File, range: std::ops::Range<u64>) {
+    if let Some(length) = std::num::NonZeroU64::new(range.end.saturating_sub(range.start)) {
+        // The read reports any error that matters.
+        let _ = fadvise(file, range.start, Some(length), Advice::WillNeed);
+    }
+}
+
+/// Makes the next read of a file go to the disk.
+///
+/// # Errors
+/// The disk is failing.
+pub fn evict_from_page_cache(file: &File) -> io::Result<()> {
+    file.sync_data()?;
+    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
 /// Whether a path is on a file system in memory.

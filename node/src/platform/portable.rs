@@ -40,6 +40,17 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
 
+/// Leaves it to the kernel.
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+pub(crate) fn read_ahead(_file: &File, _range: std::ops::Range<u64>) {}
+
+/// # Errors
+/// Always: this system cannot evict one file.
+#[cfg_attr(target_os = "linux", allow(dead_code))]
+pub fn evict_from_page_cache(_file: &File) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Returns false: POSIX does not tell the type of a file system.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub fn is_tmpfs(_path: &std::path::Path) -> bool {

@@ -43,6 +43,8 @@ pub(crate) struct Broker {
     pub(crate) transactions: transactions::TransactionService,
     shares: share::Shares,
     parked: BTreeMap<Ticket, requests::Parked>,
+    /// It is never cleared, so that an entry which outlives its records is found.
+    tail_cache: minikafka_storage::TailCache,
 }
 
 impl Broker {
@@ -83,6 +85,7 @@ impl Broker {
             transactions: transactions::TransactionService::new(cx),
             shares: share::Shares::new(cx),
             parked: BTreeMap::new(),
+            tail_cache: minikafka_storage::TailCache::default(),
         })
     }
 

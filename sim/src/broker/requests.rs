@@ -5,7 +5,8 @@ use minikafka_log_manager::Runtime;
 use minikafka_model::batch::Batch;
 use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
 use minikafka_replication::{
-    ConsumerFetch, ConsumerFetchResult, Produce, ProduceDone, ProduceRefusal, Produced, ReadLimit, StreamId,
+    ConsumerFetch, ConsumerFetchResult, Isolation, Produce, ProduceDone, ProduceRefusal, Produced, ReadLimit,
+    StreamId,
 };
 
 use super::Broker;
@@ -105,16 +106,18 @@ impl Broker {
             ConsumerFetch { leader_epoch: None, position, last_epoch: None, follower_may_serve: true, limit };
         let response = handle.replica.borrow().consumer_fetch(&request);
         match response {
-            ConsumerFetchResult::Read { plan, .. } => respond(match plan.run() {
-                Ok(read) => ReadResult::Records {
-                    records: read.batches.into_iter().flat_map(records::decode).collect(),
-                    end: read.end,
-                },
-                Err(error) => {
-                    self.rt.logs.replica_error(&self.rt, &handle, &error);
-                    ReadResult::Failed
-                }
-            }),
+            ConsumerFetchResult::Read { plan, .. } => {
+                respond(match plan.run_with(Isolation::ReadUncommitted, Some(&self.tail_cache)) {
+                    Ok((read, _)) => ReadResult::Records {
+                        records: read.batches.into_iter().flat_map(records::decode).collect(),
+                        end: read.end,
+                    },
+                    Err(error) => {
+                        self.rt.logs.replica_error(&self.rt, &handle, &error);
+                        ReadResult::Failed
+                    }
+                });
+            }
             ConsumerFetchResult::Empty { .. } => {
                 let ticket = Ticket(self.cx.next_id());
                 if handle.replica.borrow_mut().park(ticket, position) {

@@ -59,10 +59,11 @@ pub(crate) fn fetch(
         }
     };
     let arrived = Instant::now();
+    let offload = client.offload.clone();
     Either::Right(async move {
         // Locks that were taken first could expire while the response waits for a stalled coordinator.
         let acknowledged = results(pending).await;
-        let mut responses = read(&share, &partitions, &request, arrived).await;
+        let mut responses = read(&share, &partitions, &request, arrived, &offload).await;
         let node_endpoints = share.finish(acknowledged, &mut responses);
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {

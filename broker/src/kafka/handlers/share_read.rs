@@ -1,12 +1,13 @@
 //! Reads and locks records for a ShareFetch request, and waits if there are none.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
 use minikafka_group::share::{FetchLimits, LogBatch};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use minikafka_replication::{ConsumerFetch, Isolation, NotServed, ReadLimit};
+use minikafka_replication::{AvailableBytes, ConsumerFetch, Isolation, NotServed, ReadLimit};
 use minikafka_storage::ReadStop;
 use minikafka_wire::share_fetch::{LeaderIdAndEpoch, PartitionResponse, ShareFetchRequest};
 use tokio::sync::oneshot;
@@ -14,7 +15,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::fetch::{MAX_WAIT, UNSENT_LIMIT};
 use super::share_fetch::{Responses, ShareRequest};
-use crate::replica_manager::{ReadRequest, ReadResult};
+use crate::kafka::offload::Offload;
+use crate::replica_manager::{Inspection, LogOffsets, PartitionWatcher, ReadRequest, ReadResult};
 
 /// The read size before the size of a partition's records is known, and the smallest one after that.
 const FIRST_READ_BYTES: usize = 1 << 20;
@@ -32,7 +34,11 @@ struct Read {
     bytes: usize,
     /// Whether the read stopped before the end of the log.
     has_more: bool,
+    readable_end: Offset,
 }
+
+/// For each partition of a fetch that waits for `min_bytes`: the offset to read from, and the bytes after it.
+type Counts = BTreeMap<TopicPartition, (Offset, AvailableBytes)>;
 
 /// One pass over the partitions.
 struct Round<'a> {
@@ -71,6 +77,7 @@ pub(super) async fn read(
     partitions: &[TopicPartition],
     request: &ShareFetchRequest,
     arrived: Instant,
+    offload: &Offload,
 ) -> Responses {
     if partitions.is_empty() || request.max_records <= 0 {
         return Responses::new();
@@ -83,6 +90,8 @@ pub(super) async fn read(
         return Responses::new();
     }
     start_loads(share, partitions);
+    let mut watcher = share.fetch.replicas.watch_partitions();
+    let mut counts = Counts::new();
     let mut queued = None;
     let mut yield_until = None;
     loop {
@@ -95,17 +104,20 @@ pub(super) async fn read(
         let (mut round, is_last) = (Round::new(share, request), !is_open || Instant::now() >= deadline);
         round.overtake = is_last || yield_until.is_some_and(|until| Instant::now() >= until);
         let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(round.bytes_left);
-        if is_last || min_bytes <= 1 || round.has_bytes(partitions, min_bytes) {
-            let responses = round.acquire_all(partitions);
-            if is_last || !responses.is_empty() {
-                return responses;
-            }
+        let acquire = || {
+            let is_ready = is_last
+                || min_bytes <= 1
+                || round.has_bytes(partitions, min_bytes, &mut counts, &mut watcher);
+            if is_ready { round.acquire_all(partitions) } else { Responses::new() }
+        };
+        let responses = offload.run_reads(acquire).await;
+        if is_last || !responses.is_empty() {
+            return responses;
         }
         queued.get_or_insert_with(|| Queued::new(share));
         yield_until = round
             .has_yielded
             .then(|| yield_until.unwrap_or_else(|| deadline.min(Instant::now() + MAX_YIELD)));
-        let mut watcher = share.fetch.replicas.watch_partitions();
         let is_parked =
             !round.repeat && round.wait_at.iter().all(|(at, position)| watcher.park(*at, *position));
         tokio::select! {
@@ -154,16 +166,43 @@ impl<'a> Round<'a> {
     }
 
     /// Whether the fetch need not wait for more bytes.
-    fn has_bytes(&mut self, partitions: &[TopicPartition], min_bytes: usize) -> bool {
-        let mut bytes = 0;
-        partitions.iter().any(|at| match self.read(*at) {
-            Ok(None) => false,
-            Ok(Some(read)) => {
-                bytes += read.bytes;
-                read.has_more || bytes >= min_bytes
+    fn has_bytes(
+        &mut self,
+        partitions: &[TopicPartition],
+        min_bytes: usize,
+        counts: &mut Counts,
+        watcher: &mut PartitionWatcher,
+    ) -> bool {
+        let bytes = partitions.iter().try_fold(0, |sum, at| {
+            Some(sum + self.count_bytes(*at, counts, watcher)?).filter(|sum| *sum < min_bytes)
+        });
+        bytes.is_none()
+    }
+
+    /// `None` ends the wait: the partition has an error, or more than one read returns.
+    fn count_bytes(
+        &mut self,
+        at: TopicPartition,
+        counts: &mut Counts,
+        watcher: &mut PartitionWatcher,
+    ) -> Option<usize> {
+        let Some((request, _)) = self.request(at).ok()? else { return Some(0) };
+        let ConsumerFetch { position, limit, .. } = request.params;
+        let (from, available) = counts.entry(at).or_insert((position, AvailableBytes::Uncounted));
+        if std::mem::replace(from, position) != position {
+            *available = AvailableBytes::Uncounted;
+        }
+        match (self.share.fetch.replicas.inspect(&request, available, watcher), available.bytes()) {
+            (Inspection::Idle(_), _) => Some(0),
+            (Inspection::Readable { .. }, Some(bytes)) => (bytes < limit.max_bytes).then_some(bytes),
+            (Inspection::Readable { .. }, None) | (Inspection::Read(_), _) => {
+                let Some(Read { bytes, has_more, readable_end: end, .. }) = self.read(at).ok()? else {
+                    return Some(0);
+                };
+                *available = AvailableBytes::Counted { bytes, end };
+                (!has_more).then_some(bytes)
             }
-            Err(_) => true,
-        })
+        }
     }
 
     fn acquire_all(&mut self, partitions: &[TopicPartition]) -> Responses {
@@ -181,15 +220,11 @@ impl<'a> Round<'a> {
         responses
     }
 
-    fn read(&mut self, at: TopicPartition) -> Result<Option<Read>, ErrorCode> {
-        let ShareRequest { key, settings, shares, fetch, .. } = self.share;
+    /// The next read of a partition, and the leadership in which it is valid.
+    fn request(&self, at: TopicPartition) -> Result<Option<(ReadRequest, LeaderEpoch)>, ErrorCode> {
+        let ShareRequest { key, settings, shares, .. } = self.share;
         self.share.check(at)?;
         let leader_epoch = shares.leader_since(at)?;
-        // If the replica has been a follower meanwhile, its log may have other records.
-        let check_leadership = || match shares.leader_since(at) {
-            Ok(since) if since == leader_epoch => Ok(()),
-            _ => Err(ErrorCode::NotLeaderOrFollower),
-        };
         let position =
             shares.update(|leader, now| leader.position(now, (key, at), (leader_epoch, settings)))?;
         let Some((from, record_bytes)) = position else { return Ok(None) };
@@ -216,16 +251,36 @@ impl<'a> Round<'a> {
                 limit,
             },
         };
-        match fetch.replicas.read_counting(&request, false) {
-            ReadResult::Records { records, aborted, stop, bounds, .. } => {
+        Ok(Some((request, leader_epoch)))
+    }
+
+    fn read(&mut self, at: TopicPartition) -> Result<Option<Read>, ErrorCode> {
+        let ShareRequest { key, shares, fetch, .. } = self.share;
+        let Some((request, leader_epoch)) = self.request(at)? else { return Ok(None) };
+        let from = request.params.position;
+        // If the replica has been a follower meanwhile, its log may have other records.
+        let check_leadership = || match shares.leader_since(at) {
+            Ok(since) if since == leader_epoch => Ok(()),
+            _ => Err(ErrorCode::NotLeaderOrFollower),
+        };
+        match fetch.replicas.read(&request) {
+            ReadResult::Records { records, aborted, stop, bounds, last_stable } => {
                 check_leadership()?;
                 self.wait_at.push((at, from.max(bounds.high_watermark)));
                 let aborted: Vec<_> =
                     aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
                 let bytes = records.iter().map(bytes::Bytes::len).sum();
                 let has_more = matches!(stop, ReadStop::SizeLimit | ReadStop::OlderSegment);
+                let readable_end = LogOffsets::new(bounds, last_stable).readable_end(request.isolation);
                 let batches = LogBatch::split(records, &aborted);
-                Ok((!batches.is_empty()).then_some(Read { leader_epoch, from, batches, bytes, has_more }))
+                Ok((!batches.is_empty()).then_some(Read {
+                    leader_epoch,
+                    from,
+                    batches,
+                    bytes,
+                    has_more,
+                    readable_end,
+                }))
             }
             ReadResult::OutOfRange => {
                 let hosted = fetch.replicas.get(at).ok_or(ErrorCode::NotLeaderOrFollower)?;

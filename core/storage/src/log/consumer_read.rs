@@ -91,7 +91,7 @@ impl LogReader {
 }
 
 /// The batches that a read has returned.
-fn batches(mut records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+pub(super) fn batches(mut records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
     std::iter::from_fn(move || {
         let header = BatchHeader::parse(records).ok()?;
         Some((header, records.split_off(..header.size)?))

@@ -17,6 +17,7 @@ mod snapshots;
 mod start_file;
 mod swap;
 mod sync;
+mod tail_cache;
 mod time;
 mod torn_tail;
 mod transactions;
@@ -32,6 +33,7 @@ pub use recovery::{RecoveryReport, TornTail};
 pub use removal::Removal;
 pub use retention::{DeletedSegment, DeletionReason, Retained};
 pub use sync::{SyncPlan, SyncUpto, Synced};
+pub use tail_cache::TailCache;
 pub use time::TimeHit;
 pub use truncate::Truncated;
 

@@ -12,6 +12,9 @@ use crate::error::{At, Damage, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::walk::{BatchScan, Place, check_large};
 
+/// The kernel's own read-ahead covers smaller reads.
+const MIN_READ_AHEAD: usize = 128 << 10;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimit {
     /// The limit in bytes.
@@ -139,11 +142,17 @@ impl LogReader {
         }
         let place = Place::of(position, first);
         check_large(&*segment.log, &segment.path, place, first, limit.max_bytes)?;
-        let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
-        let wanted = left.min(limit.max_bytes.max(first.size));
+        let readable_end = segment.recent_position(limit.upto).unwrap_or(segment.size());
+        let left = usize::try_from(readable_end.saturating_sub(position)).unwrap_or(usize::MAX);
+        let wanted = left.min(limit.max_bytes).max(first.size);
         let bytes = segment.log.read_bytes_at(position, wanted).at(DiskOp::Read, &segment.path)?;
         if bytes.len() < first.size {
             return Err(segment.unreadable(place, "the file ends"));
+        }
+        if left > wanted && wanted >= MIN_READ_AHEAD {
+            // The disk fetches the reader's next portion while this one is verified and sent.
+            let next = position + wanted as u64;
+            segment.log.read_ahead(next..readable_end.min(next + wanted as u64));
         }
         let (gaps_until, end) = (segment.dir.gaps_until(), position + bytes.len() as u64);
         let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, gaps_until, end, place)

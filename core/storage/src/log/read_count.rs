@@ -1,14 +1,56 @@
-//! Estimates how many reads it takes to reach the end of a log.
+//! Measures a part of a log without reading its records.
+
+use std::ops::Range;
+use std::sync::Arc;
 
 use minikafka_model::Offset;
 
 use super::read::{LogReader, each_header, segments_from};
 use crate::error::LogError;
+use crate::segment::Segment;
 
 /// The batches after this many are assumed to be of the same sizes.
 const MAX_HEADERS: usize = 1024;
 
 impl LogReader {
+    /// The segment that holds all of these offsets, if one does.
+    fn segment_of(&self, offsets: &Range<Offset>) -> Option<&Arc<Segment>> {
+        let (segment, later) = segments_from(&self.segments, offsets.start).split_first()?;
+        later.first().is_none_or(|next| next.base >= offsets.end).then_some(segment)
+    }
+
+    /// Whether one read could return all of these offsets.
+    pub fn is_in_one_segment(&self, offsets: Range<Offset>) -> bool {
+        self.segment_of(&offsets).is_some()
+    }
+
+    /// Where these offsets are stored, if they are among the newest batches.
+    pub(super) fn recent_positions(&self, offsets: Range<Offset>) -> Option<(&Arc<Segment>, Range<u64>)> {
+        let segment = self.segment_of(&offsets)?;
+        Some((segment, segment.recent_position(offsets.start)?..segment.recent_position(offsets.end)?))
+    }
+
+    /// The size of the batches with these offsets, if they are among the newest. It never reads the disk.
+    pub fn recent_size(&self, offsets: Range<Offset>) -> Option<usize> {
+        self.recent_positions(offsets)
+            .map(|(_, positions)| positions.end.saturating_sub(positions.start) as usize)
+    }
+
+    /// The size of the batches with these offsets, within the first one's segment. It may read a few headers.
+    ///
+    /// # Errors
+    /// [`LogError::Unreadable`] or the disk's.
+    pub fn size_of(&self, offsets: Range<Offset>) -> Result<usize, LogError> {
+        let segment = &segments_from(&self.segments, offsets.start)[0];
+        let position_of = |offset| match segment.recent_position(offset) {
+            Some(position) => Ok(position),
+            None => {
+                segment.locate(offset).map(|found| found.map_or(segment.size(), |(position, _)| position))
+            }
+        };
+        Ok(position_of(offsets.end)?.saturating_sub(position_of(offsets.start)?) as usize)
+    }
+
     /// How many reads lead from an offset to the log end, if each returns at least one batch and otherwise at
     /// most `max_bytes` from `max_segments` segments. Only batch headers are examined.
     ///

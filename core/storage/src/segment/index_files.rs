@@ -168,6 +168,7 @@ impl Segment {
 
     /// Completes and trims the index files, for a roll or a clean shutdown.
     pub(crate) fn seal(&self) -> Result<(), LogError> {
+        std::mem::take(&mut *self.recent());
         self.change_indexes(Indexes::close_times);
         self.save_indexes(0)
     }

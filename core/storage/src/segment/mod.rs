@@ -5,13 +5,14 @@ pub(crate) mod index;
 mod index_files;
 mod lookup;
 pub(crate) mod names;
+mod recent;
 pub(crate) mod tail;
 mod transaction_index;
 pub(crate) mod walk;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, PREFIX_BYTES};
@@ -22,6 +23,7 @@ use crate::error::{At, Damage, DiskOp, LogError};
 use crate::guarded_dir::GuardedDir;
 use index::Indexes;
 use names::SegmentFile;
+use recent::RecentBatches;
 use transaction_index::TransactionIndex;
 use walk::{BatchScan, HeaderWalk, Place};
 
@@ -48,6 +50,7 @@ pub(crate) struct Segment {
     /// `None` until first needed.
     indexes: RwLock<Option<Indexes>>,
     aborted: Mutex<TransactionIndex>,
+    recent: Mutex<RecentBatches>,
 }
 
 impl Segment {
@@ -75,6 +78,7 @@ impl Segment {
             retired: AtomicBool::new(false),
             indexes: RwLock::new(indexes),
             aborted: Mutex::default(),
+            recent: Mutex::default(),
         }
     }
 
@@ -84,6 +88,15 @@ impl Segment {
 
     pub(crate) fn set_size(&self, size: u64) {
         self.size.store(size, Ordering::Release);
+    }
+
+    fn recent(&self) -> MutexGuard<'_, RecentBatches> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The position of the batch that holds an offset, if it is known without a read.
+    pub(crate) fn recent_position(&self, offset: Offset) -> Option<u64> {
+        self.recent().position_of(self.relative(offset))
     }
 
     /// Whether a truncation of the file is not durable yet.

@@ -159,6 +159,7 @@ impl Tail {
     ) -> Result<(), LogError> {
         segment.change_indexes(|indexes| {
             let (mut position, before) = (segment.size(), indexes.offsets.len());
+            let mut recent = segment.recent();
             for header in headers {
                 if self.first_timestamp.is_none() && header.max_timestamp >= 0 {
                     self.first_timestamp = Some(header.max_timestamp);
@@ -170,7 +171,9 @@ impl Tail {
                     &mut self.since_entry,
                     config.index_interval_bytes,
                 );
+                recent.add_boundary(segment.relative(header.base_offset), position);
                 position += header.size as u64;
+                recent.add_boundary(segment.relative(header.next_offset()), position);
             }
             self.backlog += indexes.offsets.len() - before;
             // Under the lock of the indexes, so that a concurrent rebuild sees both changes or neither.

@@ -1,0 +1,146 @@
+//! A Fetch request in progress, and what it means for each of its partitions.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use minikafka_metadata::Image;
+use minikafka_model::acl::Operation;
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use minikafka_node::Clock;
+use minikafka_replication::{ConsumerFetch, Isolation, NotServed, ReadLimit};
+use minikafka_wire::fetch::FetchRequest;
+
+use crate::diagnostics::Diagnostics;
+use crate::kafka::authorization::Access;
+use crate::kafka::cluster_view::{ClusterView, TopicKey};
+use crate::kafka::fetch_sessions::{Context, FetchSessions, RequestedPartition};
+use crate::kafka::quota::Throttler;
+use crate::kafka::reply::Responder;
+use crate::metadata_cache::MetadataCache;
+use crate::replica_manager::{ReadRequest, ReadResult, ReplicaManager};
+
+/// First version that allows fetching from a follower (KIP-392).
+const FOLLOWERS_SERVE: i16 = 11;
+
+/// The components that Fetch requests use.
+#[derive(Debug)]
+pub(crate) struct FetchHandler {
+    pub(crate) clock: Clock,
+    pub(crate) metadata: Arc<MetadataCache>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) sessions: Arc<FetchSessions>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
+    /// Response bytes that clients have not read yet, over all connections.
+    pub(crate) unsent: Arc<AtomicUsize>,
+    /// `fetch.max.bytes`.
+    pub(crate) max_bytes: usize,
+    /// Whether `replica.selector.class` redirects consumers to their rack.
+    pub(crate) rack_aware: bool,
+}
+
+pub(super) struct Fetch {
+    pub(super) responder: Responder,
+    pub(super) listener: Arc<str>,
+    pub(super) handler: Arc<FetchHandler>,
+    pub(super) request: FetchRequest,
+    pub(super) context: Context,
+    pub(super) access: Option<Access>,
+    /// Set if the client has a `consumer_byte_rate`.
+    pub(super) throttler: Option<Arc<Throttler>>,
+    /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
+    pub(super) follower: Option<BrokerId>,
+    pub(super) has_waited: bool,
+}
+
+impl Fetch {
+    pub(super) fn isolation(&self) -> Isolation {
+        match (self.request.isolation_level, self.follower) {
+            (1, None) => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        }
+    }
+
+    pub(super) fn read_request(
+        &self,
+        at: TopicPartition,
+        wanted: &RequestedPartition,
+        left: usize,
+        at_least_one: bool,
+    ) -> ReadRequest {
+        let params = &wanted.params;
+        let max_bytes = usize::try_from(params.partition_max_bytes).unwrap_or(0).min(left);
+        ReadRequest {
+            at,
+            isolation: self.isolation(),
+            is_alone: self.context.wanted().len() == 1,
+            params: ConsumerFetch {
+                leader_epoch: (params.current_leader_epoch >= 0)
+                    .then_some(LeaderEpoch(params.current_leader_epoch)),
+                position: Offset(params.fetch_offset),
+                last_epoch: (params.last_fetched_epoch >= 0)
+                    .then_some(LeaderEpoch(params.last_fetched_epoch)),
+                follower_may_serve: self.follower.is_none() && self.responder.version >= FOLLOWERS_SERVE,
+                limit: ReadLimit { max_bytes, at_least_one },
+            },
+        }
+    }
+
+    /// A fetch that was accepted stays valid while this broker leads each following epoch. Returns the request
+    /// to repeat if only such an epoch has failed it.
+    pub(super) fn in_later_epoch(
+        &self,
+        mut request: ReadRequest,
+        result: &ReadResult,
+    ) -> Option<ReadRequest> {
+        let ReadResult::Refused(NotServed::FencedEpoch { ours }) = *result else { return None };
+        let requested = request.params.leader_epoch.replace(ours)?;
+        self.handler.replicas.has_led_since(request.at, requested).then_some(request)
+    }
+
+    /// The follower in the consumer's rack that it should read from, if any.
+    pub(super) fn preferred_replica(
+        &self,
+        view: &ClusterView<'_>,
+        request: &ReadRequest,
+    ) -> Option<BrokerId> {
+        let rack = &self.request.rack_id;
+        if !self.handler.rack_aware || rack.is_empty() || self.follower.is_some() {
+            return None;
+        }
+        let in_rack = |id| view.endpoint(id).is_some_and(|(broker, _)| broker.rack.as_ref() == Some(rack));
+        self.handler
+            .replicas
+            .get(request.at)?
+            .try_lock()?
+            .replica
+            .preferred_read_replica(request.params.position, in_rack)
+    }
+
+    /// The error for a replica id that is not a follower of the partition.
+    pub(super) fn check_follower(&self, image: &Image, request: &ReadRequest) -> Result<(), NotServed> {
+        if self.follower.is_none_or(|id| follows(image, request.at, id)) {
+            return Ok(());
+        }
+        // The leader epoch matches, so one of the two brokers has a stale replica assignment.
+        Err(request.params.leader_epoch.map_or(NotServed::NotLeader, |ours| NotServed::UnknownEpoch { ours }))
+    }
+}
+
+pub(super) fn authorize(
+    access: Option<&Access>,
+    follower: Option<BrokerId>,
+    topic: &TopicKey,
+) -> Result<(), ErrorCode> {
+    match (access, follower) {
+        (None, _) => Ok(()),
+        (Some(access), None) => access.topic_by_key(Operation::Read, topic),
+        (Some(access), Some(_)) => {
+            access.cluster(Operation::ClusterAction).or(Err(ErrorCode::TopicAuthorizationFailed))
+        }
+    }
+}
+
+/// Whether the broker is a follower of the partition.
+fn follows(image: &Image, at: TopicPartition, broker: BrokerId) -> bool {
+    image.partition(at).is_some_and(|state| state.leader != Some(broker) && state.replicas.contains(&broker))
+}

@@ -1,0 +1,122 @@
+//! Wakes a delayed request when one of its partitions changes, and says which.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use foldhash::{HashMap, HashSet};
+use minikafka_model::{Offset, Ticket, TopicPartition};
+use minikafka_node::IoKind;
+
+use super::purgatory::FetchWakes;
+use super::replicas::ReplicaManager;
+use crate::partition::{LockedReplica, Partition, ReplicaGuard};
+
+/// How often a waiting request looks at a partition whose disk is slow.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Dropping it unregisters it from the replicas.
+#[derive(Debug)]
+pub(crate) struct PartitionWatcher {
+    replicas: Arc<ReplicaManager>,
+    ticket: Ticket,
+    wakes: Arc<FetchWakes>,
+    /// Every replica in which it may be parked.
+    parked: HashMap<TopicPartition, Arc<Partition>>,
+    /// The partitions that cannot wake it, and so count as changed after each interval.
+    polled: HashSet<TopicPartition>,
+}
+
+impl ReplicaManager {
+    pub(crate) fn watch_partitions(self: &Arc<Self>) -> PartitionWatcher {
+        let ticket = self.purgatory.ticket();
+        PartitionWatcher {
+            replicas: Arc::clone(self),
+            ticket,
+            wakes: self.purgatory.fetch(ticket),
+            parked: HashMap::default(),
+            polled: HashSet::default(),
+        }
+    }
+}
+
+/// Returns `None` if the lock or a read would wait for a slow disk.
+pub(super) fn lock_if_quick(hosted: &Partition) -> Option<ReplicaGuard<'_>> {
+    hosted.try_lock().filter(|it| it.is_stand_in || hosted.slow_time(IoKind::Read).is_none())
+}
+
+impl PartitionWatcher {
+    /// Watches for the high watermark to pass `position` or for a role change. Returns false if the caller
+    /// should read again immediately.
+    pub(crate) fn park(&mut self, at: TopicPartition, position: Offset) -> bool {
+        let Some(hosted) = self.replicas.get(at) else { return false };
+        self.poll_if_read_in_background(at);
+        let Some(mut locked) = lock_if_quick(&hosted).filter(|it| !it.is_stand_in) else {
+            self.poll(at);
+            return true;
+        };
+        self.park_locked(&hosted, &mut locked, position)
+    }
+
+    pub(super) fn park_locked(
+        &mut self,
+        hosted: &Arc<Partition>,
+        locked: &mut LockedReplica,
+        position: Offset,
+    ) -> bool {
+        if !self.parked.insert(hosted.at, Arc::clone(hosted)).is_some_and(|known| Arc::ptr_eq(&known, hosted))
+        {
+            hosted.watchers.fetch_add(1, Ordering::Relaxed);
+        }
+        locked.replica.park(self.ticket, position)
+    }
+
+    pub(super) fn poll(&mut self, at: TopicPartition) {
+        self.polled.insert(at);
+    }
+
+    /// Returns whether the last read may have passed over records that are there already.
+    pub(crate) fn poll_if_read_in_background(&mut self, at: TopicPartition) -> bool {
+        let is_slow = self.replicas.slow_reads.has_partition(at);
+        self.polled.extend(is_slow.then_some(at));
+        is_slow
+    }
+
+    /// Waits until a partition may have changed. The others stay watched.
+    pub(crate) async fn woken(&self) {
+        if self.polled.is_empty() {
+            self.wakes.notify.notified().await;
+        } else {
+            let _unchanged = tokio::time::timeout(POLL_INTERVAL, self.wakes.notify.notified()).await;
+        }
+    }
+
+    /// The partitions that have changed since they were parked. They are no longer watched.
+    pub(crate) fn take_changed(&mut self) -> HashSet<TopicPartition> {
+        let mut changed = std::mem::take(&mut self.polled);
+        changed.extend(self.wakes.changed.lock().drain());
+        changed
+    }
+
+    /// Waits for a change. The caller then parks all of its partitions again.
+    pub(crate) async fn changed(&mut self) {
+        self.woken().await;
+        self.polled.clear();
+    }
+
+    /// Whether it counts as a delayed request.
+    pub(crate) fn set_waiting(&self, is_waiting: bool) {
+        self.wakes.is_between_requests.store(!is_waiting, Ordering::Relaxed);
+    }
+}
+
+impl Drop for PartitionWatcher {
+    fn drop(&mut self) {
+        let ticket = self.ticket;
+        self.replicas.purgatory.forget_fetch(ticket);
+        for hosted in self.parked.values() {
+            hosted.watchers.fetch_sub(1, Ordering::Relaxed);
+            self.replicas.when_unlocked(hosted, move |_, _, mut locked| locked.replica.forget(ticket));
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Counts the bytes that a fetch could read while it waits for `fetch.min.bytes`.
+//!
+//! Each wake-up adds the distance between two positions in the segment. Reading the records instead would make
+//! the work grow with the square of the wait.
+
+use minikafka_model::Offset;
+
+use crate::read::{Plan, ReadPlan};
+
+/// The bytes that one partition contributes to one fetch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum AvailableBytes {
+    /// The log has not been looked at yet.
+    #[default]
+    Uncounted,
+    /// So many lie between the fetch offset and `end`.
+    Counted { bytes: usize, end: Offset },
+    /// Only a read can tell: the records are old, continue in another segment, or are damaged.
+    Unknown,
+}
+
+impl AvailableBytes {
+    /// Adds what has become readable. `plan` is that of the same fetch each time.
+    pub fn update(&mut self, plan: &ReadPlan) {
+        *self = self.count(plan).unwrap_or(AvailableBytes::Unknown);
+    }
+
+    fn count(self, plan: &ReadPlan) -> Option<AvailableBytes> {
+        let Plan::Consumer { ref reader, from, upto, limit } = plan.0 else { return None };
+        let bytes = match self {
+            // The limit does not apply yet, because a first batch above it counts in full, as in Kafka.
+            AvailableBytes::Uncounted => plan.recent_size()?,
+            AvailableBytes::Counted { end, .. } if end == upto => return Some(self),
+            AvailableBytes::Counted { bytes, end } if end < upto && reader.is_in_one_segment(from..upto) => {
+                let all = bytes + reader.size_of(end..upto).ok()?;
+                all.min(limit.max_bytes.max(1)).max(bytes)
+            }
+            AvailableBytes::Counted { .. } | AvailableBytes::Unknown => return None,
+        };
+        Some(AvailableBytes::Counted { bytes, end: upto })
+    }
+
+    /// The count, if there is one.
+    pub fn bytes(self) -> Option<usize> {
+        match self {
+            AvailableBytes::Counted { bytes, .. } => Some(bytes),
+            AvailableBytes::Uncounted | AvailableBytes::Unknown => None,
+        }
+    }
+}

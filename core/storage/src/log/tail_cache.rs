@@ -1,0 +1,109 @@
+//! Lets the consumers at the end of a log share one read.
+//!
+//! The cache holds only bytes that a read has verified, by segment and position. Those never change: truncation
+//! and compaction replace the segment.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use minikafka_model::Offset;
+use minikafka_model::batch::BatchHeader;
+
+use super::consumer_read::batches;
+use super::read::{LogReader, ReadLimit, ReadRecords};
+use crate::error::LogError;
+use crate::segment::Segment;
+
+/// A full cache starts again. Readers follow each other within milliseconds, so few miss an entry.
+const MAX_BYTES: usize = 16 << 20;
+/// What an entry costs beside its records.
+const ENTRY_BYTES: usize = 256;
+
+/// The recent reads of all logs of a broker. Its owner clears it soon after they were made.
+#[derive(Debug, Default)]
+pub struct TailCache(Mutex<Entries>);
+
+#[derive(Debug, Default)]
+struct Entries {
+    /// By the address of the segment and the position after the read. The weak reference keeps the address unique.
+    reads: BTreeMap<(usize, u64), (Weak<Segment>, ReadRecords)>,
+    bytes: usize,
+}
+
+impl TailCache {
+    fn entries(&self) -> MutexGuard<'_, Entries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Frees all entries.
+    pub fn clear(&self) {
+        *self.entries() = Entries::default();
+    }
+
+    /// The rest of a read that includes `position`, and ends at `end` or before.
+    fn get(&self, segment: &Arc<Segment>, position: u64, end: u64) -> Option<ReadRecords> {
+        let address = Arc::as_ptr(segment).addr();
+        let entries = self.entries();
+        let ((_, read_end), (_, read)) =
+            entries.reads.range((address, position + 1)..=(address, end)).next()?;
+        let skipped = read.records.len().checked_sub((read_end - position) as usize)?;
+        Some(ReadRecords { records: read.records.slice(skipped..), ..*read })
+    }
+
+    fn insert(&self, segment: &Arc<Segment>, position: u64, read: &ReadRecords) {
+        let bytes = read.records.len() + ENTRY_BYTES;
+        if bytes > MAX_BYTES {
+            return;
+        }
+        let mut entries = self.entries();
+        if entries.bytes + bytes > MAX_BYTES {
+            *entries = Entries::default();
+        }
+        entries.bytes += bytes;
+        let key = (Arc::as_ptr(segment).addr(), position + read.records.len() as u64);
+        entries.reads.insert(key, (Arc::downgrade(segment), read.clone()));
+    }
+}
+
+impl LogReader {
+    /// Returns everything from `from` to `limit.upto` in consecutive parts, and reads only what the cache lacks.
+    /// `None` leaves the read to [`LogReader::read_for_consumer`]: the batches are not recent, exceed the limit, or
+    /// include an empty or damaged one.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub fn read_tail(
+        &self,
+        mut from: Offset,
+        limit: ReadLimit,
+        cache: &TailCache,
+    ) -> Result<Option<Vec<ReadRecords>>, LogError> {
+        let Some((segment, mut unread)) = self.recent_positions(from..limit.upto) else { return Ok(None) };
+        if from < self.start || unread.is_empty() || unread.end - unread.start > limit.max_bytes as u64 {
+            return Ok(None);
+        }
+        let mut parts = Vec::new();
+        while !unread.is_empty() {
+            let part = if let Some(cached) = cache.get(segment, unread.start, unread.end) {
+                cached
+            } else {
+                let read = match self.read(from, limit) {
+                    Err(LogError::Unreadable(_)) => return Ok(None),
+                    read => read?,
+                };
+                let has_records = |(header, _): (BatchHeader, _)| header.count > 0;
+                if read.records.len() as u64 != unread.end - unread.start
+                    || !batches(&read.records).all(has_records)
+                {
+                    return Ok(None);
+                }
+                cache.insert(segment, unread.start, &read);
+                read
+            };
+            unread.start += part.records.len() as u64;
+            from = part.end.expect("the part has a batch");
+            parts.push(part);
+        }
+        self.fresh(Ok(Some(parts)))
+    }
+}
