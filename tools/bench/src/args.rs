@@ -337,7 +337,7 @@ impl ThreadSpread {
     }
 }
 
-/// Measure how fast a follower catches up, identify the bottleneck and recommend num.replica.fetchers.
+/// Measure how fast a follower catches up, identify the bottleneck and recommend the settings that help.
 ///
 /// Brokers 1 and 2 each lead half of the partitions. Broker 3 is assigned empty replicas and fetches through
 /// a proxy that adds the round-trip time. Finally, writes at a fixed rate measure the steady state.
@@ -347,6 +347,7 @@ impl ThreadSpread {
 #[command(after_help = "Examples:
   minikafka bench fetchers --html fetchers.html
   minikafka bench fetchers --kafka --sizes small
+  minikafka bench fetchers --partitions 2 --in-flight 1,8 --threads 1 --rtt 20 --sizes default
   minikafka bench fetchers --threads 1,8 --rtt 20 --partitions 96 --sizes small --repeat 3 --json")]
 pub struct Fetchers {
     /// Values of num.replica.fetchers
@@ -358,10 +359,13 @@ pub struct Fetchers {
         value_parser = clap::value_parser!(u16).range(1..=64)
     )]
     pub(crate) threads: Vec<u16>,
+    /// Values of minikafka.replica.fetch.max.in.flight; Kafka gets fetches that many times as large
+    #[arg(long, value_name = "N,..", value_delimiter = ',', default_value = "1", value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) in_flight: Vec<u16>,
     /// Round-trip times between the follower and the leaders, in milliseconds
     #[arg(long, value_name = "MS,..", value_delimiter = ',', default_value = "0,2,20")]
     pub(crate) rtt: Vec<u64>,
-    /// Partition counts
+    /// Partition counts; 2 gives each leader one busy partition
     #[arg(
         long,
         value_name = "N,..",
@@ -474,8 +478,8 @@ pub struct Compare {
     #[arg(long, value_name = "TEXT")]
     pub(crate) only: Option<String>,
     /// Workloads to run, in order [default: lz4, java, java-defaults, backlog, 256k, 100b, 64k, half-rate, 16k,
-    /// one-record, 64-producers, end-to-end, single] [others: 100b-16k, single-acks1, 50mb, 100mb]. one-record and 64-producers send
-    /// one record per batch at full speed; single waits for each record
+    /// one-record, 64-producers, end-to-end, single] [others: 100b-16k, single-acks1, 50mb, 100mb, cold-read,
+    /// tail-readers, quiet-6, quiet-1200]. one-record and 64-producers send one record per batch at full speed; single waits for each record
     #[arg(long, value_name = "ID,..", value_delimiter = ',', conflicts_with = "only")]
     pub(crate) workloads: Vec<String>,
     /// Instead of two systems, compare minikafka with and without these settings

@@ -60,6 +60,9 @@ pub(crate) struct Metrics {
     pub(crate) cpu_s_per_gb: Option<CpuPerGb>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) per_batch: Option<PerBatch>,
+    /// The CPU time of all brokers, in percent of one core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) brokers_cpu_percent: Option<f64>,
 }
 
 /// The mean size of a batch, and the CPU microseconds that it costs.
@@ -82,7 +85,14 @@ impl Metrics {
             latency_ms: None,
             cpu_s_per_gb: None,
             per_batch: None,
+            brokers_cpu_percent: None,
         }
+    }
+
+    /// The totals and the rates of two runs together.
+    pub(crate) fn followed_by(&self, next: &Metrics) -> Metrics {
+        let took = Duration::from_secs_f64(self.seconds + next.seconds);
+        Metrics::new(self.records + next.records, self.bytes + next.bytes, took)
     }
 
     pub(crate) fn set_records_per_batch(&mut self, records: f64) {
@@ -101,6 +111,9 @@ impl fmt::Display for Metrics {
         write!(f, "{:.1} MB/s, {:.0} records/s", self.mb_per_s, self.records_per_s)?;
         if let Some(LatencyMs { p50, p99, max, .. }) = self.latency_ms {
             write!(f, "; p50 {p50:.3}, p99 {p99:.3}, max {max:.1} ms")?;
+        }
+        if let Some(percent) = self.brokers_cpu_percent {
+            write!(f, "; brokers' CPU {percent:.1} % of a core")?;
         }
         if let Some(CpuPerGb { brokers, client, .. }) = self.cpu_s_per_gb {
             write!(f, "; CPU s/GB: brokers {brokers:.2}, client {client:.2}")?;

@@ -22,6 +22,14 @@ const COMMANDS: &str = "## Commands and hardware
 repeats the project's own, whose results are in [performance/](performance/).
 ";
 
+const IN_FLIGHT: &str = "## Fetches in flight
+
+An empty follower copies from two leaders, with several values of `minikafka.replica.fetch.max.in.flight`. Kafka
+always has one fetch in flight. At equal settings it has the same fetch sizes, and at equal bytes they are multiplied
+by that value. Only runs in the same row alternate. The writes have acks=all and come at 2,000 records a second from
+one idempotent producer with linger.ms=1, once the follower is in sync.
+";
+
 /// The kinds of results, in the order of their sections.
 const KINDS: [&str; 9] = [
     "compare",
@@ -93,7 +101,9 @@ impl Page {
             "compare" => {
                 let results = compare::Results::deserialize(results).ok()?;
                 // The method is described once.
-                if results.is_on_tmpfs() && !self.sections.is_empty() {
+                if results.has_only_reads() && !self.sections.is_empty() {
+                    self.sections.push(results.reads_markdown());
+                } else if results.is_on_tmpfs() && !self.sections.is_empty() {
                     self.sections.push(results.tmpfs_markdown());
                 } else {
                     let plot = self.plot(kind, "Ratios by workload", &results.plot());
@@ -129,6 +139,10 @@ impl Page {
 
     fn add_fetchers(&mut self, results: &Value) -> Option<()> {
         let cells = results["cells"].as_array()?;
+        if let Some(table) = fetchers::in_flight_table(cells) {
+            self.sections.push(format!("{IN_FLIGHT}\n{}", table.markdown()));
+            return Some(());
+        }
         let plots: String = fetchers::charts(cells)
             .map(|(chart, _)| self.plot("fetchers", &chart.y_label, &chart.svg()))
             .collect();

@@ -2,6 +2,7 @@
 
 pub(crate) mod costs;
 mod java;
+mod reads;
 mod results;
 mod storage;
 mod subject;
@@ -11,6 +12,7 @@ mod workload;
 use std::time::{Duration, Instant};
 
 use minikafka_command::{Failure, Outcome, errln, print_line};
+use minikafka_node::platform;
 
 use crate::args::{Compare, System};
 use crate::metrics::{Metrics, spread};
@@ -29,6 +31,10 @@ pub(crate) fn compare(args: &Compare) -> Outcome {
         return costs::costs(args);
     }
     let workloads = select(args)?;
+    if workloads.iter().any(|it| it.mode == Mode::ColdRead) && platform::is_tmpfs(&tempfile::env::temp_dir())
+    {
+        return Err(Failure::usage("cold-read needs a disk, and the data would be on tmpfs; set --data-dir"));
+    }
     if let Some(path) = &args.save {
         let opened = std::fs::File::options().append(true).create(true).open(path);
         opened.map_err(|error| Failure::usage(format!("--save {}: {error}", path.display())))?;

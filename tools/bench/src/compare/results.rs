@@ -117,6 +117,13 @@ impl Results {
                 }
                 vec![row]
             }
+            Mode::ColdRead => {
+                vec![row("p50 ms", "/latency_ms/p50", false), p99, row("MB/s read", "/mb_per_s", true)]
+            }
+            Mode::Tail(_) => vec![
+                row("brokers' CPU in % of a core", "/brokers_cpu_percent", false),
+                row("p50 ms to a reader", "/latency_ms/p50", false),
+            ],
             Mode::OneAtATime | Mode::EndToEnd => vec![row("p50 ms", "/latency_ms/p50", false), p99],
             Mode::Paced(_) | Mode::HalfRate => {
                 let rates = medians("/mb_per_s");
@@ -214,6 +221,26 @@ impl Results {
         )
     }
 
+    pub(crate) fn has_only_reads(&self) -> bool {
+        let mut names = self.systems.values().flat_map(|system| system.rows.keys());
+        names.all(|name| WORKLOADS.iter().any(|it| it.name == name && it.reads()))
+    }
+
+    /// A section that refers to the method of the comparison of writes.
+    pub(crate) fn reads_markdown(&self) -> String {
+        let Results { repeat, seconds, kafka_version, .. } = self;
+        let table = Table { rows: self.workload_rows().map(Row::cells).collect(), ..self.table() };
+        format!(
+            "## Reading, compared with Apache Kafka {kafka_version}\n\n{}\n\
+             - Each workload has {repeat} pairs of {seconds} s runs.\n\
+             - The backlog is in the page cache. For the cold read it is evicted before each pass, and another topic\n  \
+             gets a single record with acks=all every 5 ms.\n\
+             - The readers follow every partition of a topic that gets 100 records a second. They share one thread,\n  \
+             and use no fetch sessions, as librdkafka does not.\n",
+            table.markdown()
+        )
+    }
+
     pub(crate) fn plot(&self) -> String {
         let bars: Vec<_> = self.workload_rows().filter_map(|row| Some((row.name, row.ratio?))).collect();
         chart::ratio_bars("times better than Apache Kafka", &bars)
@@ -252,8 +279,7 @@ impl Results {
                  socket\n  buffers. It is warmed up {warmup}at the start and again for each workload of \
                  our client.\n\
                  - Both use {mib} MiB segments and a short retention to bound the data\n  \
-                 ([reasons](decisions/0008-what-a-benchmark-measures.md)). The backlog \
-                 is in the page cache.\n\
+                 ([reasons](decisions/0008-what-a-benchmark-measures.md)).\n\
                  - `ProducerPerformance` cross-checks our load generator, with one producer and 1 KiB \
                  records in 64 KiB batches."
             ),

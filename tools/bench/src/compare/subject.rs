@@ -10,21 +10,20 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::java;
+use super::reads::{self, Backlog, PARTITIONS, READ_TIMEOUT};
 use super::storage::records_per_batch;
 use super::tls::Tls;
-use super::workload::{Mode, TOP_RATE, Workload};
+use super::workload::{Mode, SINGLE, TOP_RATE, Workload};
 use crate::args::{Compare, System, TopicShape, borrow_keys};
 use crate::brokers::BrokerProcesses;
 use crate::latency::Latencies;
 use crate::load::{Amount, Load, RoundRobin, send_all};
-use crate::metrics::{CpuClock, LatencyMs, Metrics};
+use crate::metrics::{LatencyMs, Metrics};
 use crate::produce::one_run;
 use crate::system::{Running, client, first_write};
 use crate::{consume, topic};
 
 const TOPIC: &str = "load";
-const BACKLOG: &str = "backlog";
-const PARTITIONS: i32 = 6;
 /// The most that a partition retains beyond one segment.
 const RETENTION_BYTES: u64 = 64 << 20;
 /// Both systems get these, so that retention bounds the data within a run.
@@ -39,7 +38,8 @@ const IDLE: Duration = Duration::from_secs(3);
 const LEAD_IN: Duration = Duration::from_millis(100);
 /// The default of `buffer.memory`.
 const BUFFER_MEMORY: usize = 32 << 20;
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Between the writes beside a cold read.
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Serialize)]
 pub(super) struct Startup {
@@ -52,7 +52,7 @@ pub(super) struct Subject {
     pub(super) startup: Startup,
     running: Running,
     tls: Tls,
-    backlog_records: u64,
+    backlog: Backlog,
     producers: u16,
 }
 
@@ -75,8 +75,8 @@ impl Subject {
             Ok(Startup { first_write_s, idle_broker_mb })
         };
         let startup = explained(prepare.await, running.bootstrap()).await?;
-        let backlog_records = args.volume * 1_000_000 / TOP_RATE.record_bytes as u64;
-        Ok(Subject { system, startup, running, tls, backlog_records, producers: args.producers })
+        let backlog = Backlog { records: args.volume * 1_000_000 / TOP_RATE.record_bytes as u64 };
+        Ok(Subject { system, startup, running, tls, backlog, producers: args.producers })
     }
 
     fn client(&self, workload: &Workload) -> Outcome<Client> {
@@ -85,21 +85,16 @@ impl Subject {
 
     /// Writes the data that a workload reads.
     pub(super) async fn set_up(&self, workload: &Workload) -> Outcome {
-        if workload.mode == Mode::Backlog {
-            let client = self.client(workload)?;
-            topic::create_if_missing(&client, BACKLOG, &TopicShape::default(), &[]).await?;
-            let load = Load {
-                partitions: Some(RoundRobin { partitions: PARTITIONS, records: 63 }),
-                ..Load::new(BACKLOG, workload.values(), Amount::Records(self.backlog_records))
-            };
-            send_all(&client.producer(), &load).await?;
+        match workload.mode {
+            Mode::Backlog | Mode::ColdRead => self.backlog.write(&self.client(workload)?, workload).await,
+            Mode::Tail(readers) => reads::create_followed(&self.client(workload)?, workload, readers).await,
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     pub(super) async fn tear_down(&self, workload: &Workload) -> Outcome {
-        if workload.mode == Mode::Backlog {
-            topic::remove(&self.client(workload)?, BACKLOG).await?;
+        if workload.reads() {
+            topic::remove(&self.client(workload)?, workload.id).await?;
         }
         Ok(())
     }
@@ -115,12 +110,14 @@ impl Subject {
             Mode::OneAtATime => self.write(workload, 1, &Load { window: Some(1), ..load }).await,
             Mode::Paced(rate) => self.write(workload, 1, &Load { rate: Some(rate), ..load }).await,
             Mode::JavaProducer => java::produce(&client, bootstrap, &self.tls, TOPIC, workload, time).await,
-            Mode::Backlog => self.read_backlog(&client, time).await,
+            Mode::Backlog => self.backlog.read(&client, workload.id, time).await,
+            Mode::ColdRead => self.write_beside_cold_read(workload, time).await,
+            Mode::Tail(readers) => reads::follow(&client, workload, readers, time).await,
             Mode::EndToEnd => self.end_to_end(&client, workload, time).await,
         };
         let mut metrics = explained(measured, bootstrap).await?;
         let partition = self.running.log_dir(1)?.join(format!("{TOPIC}-0"));
-        if workload.mode != Mode::Backlog
+        if !workload.reads()
             && let Some(records) = records_per_batch(&partition, started)
         {
             metrics.set_records_per_batch(records);
@@ -143,19 +140,34 @@ impl Subject {
         one_run(&client, &producers, load, None).await
     }
 
-    async fn read_backlog(&self, client: &Client, time: Duration) -> Outcome<Metrics> {
-        let processes = BrokerProcesses::of(client).await?;
-        let (cpu, started) = (CpuClock::start(&processes), Instant::now());
-        let (mut records, mut bytes) = (0, 0);
-        while started.elapsed() < time {
-            let builder =
-                (0..PARTITIONS).fold(client.consumer(), |b, index| b.assign(BACKLOG, index, Start::Earliest));
-            let pass = consume::read(&mut builder.start(), self.backlog_records, READ_TIMEOUT).await?;
-            records += pass.records;
-            bytes += pass.bytes;
+    /// Returns the latency of the writes and the rate of the read.
+    async fn write_beside_cold_read(&self, workload: &Workload, time: Duration) -> Outcome<Metrics> {
+        let producer = self.client(&SINGLE)?.producer();
+        let record = Record::to(TOPIC).value(vec![b'x'; workload.record_bytes]);
+        let write = async |number: u64| {
+            producer.send(record.clone().partition((number % PARTITIONS as u64) as i32)).await?.await?;
+            Outcome::Ok(())
+        };
+        for number in 0..PARTITIONS as u64 {
+            write(number).await?;
         }
-        let metrics = Metrics::new(records, bytes, started.elapsed());
-        Ok(Metrics { cpu_s_per_gb: Some(cpu.per_gb(bytes)), ..metrics })
+        let reader = reads::ReaderThread::start()?;
+        let client = reader.enter(|| self.client(workload))?;
+        let mut latencies = Latencies::default();
+        let mut total = Metrics::new(0, 0, Duration::ZERO);
+        while total.seconds < time.as_secs_f64() {
+            (1..=3).try_for_each(|id| reads::evict(&self.running.log_dir(id)?, workload.id))?;
+            let pass = reader.spawn(self.backlog.pass(client.clone(), workload.id));
+            // Back to back, most writes would fall into the pauses of the read.
+            while !pass.is_finished() {
+                let sent = Instant::now();
+                write(latencies.count()).await?;
+                latencies.add(sent.elapsed());
+                tokio::time::sleep_until(sent + WRITE_INTERVAL).await;
+            }
+            total = total.followed_by(&pass.await.map_err(Failure::error)??);
+        }
+        Ok(Metrics { latency_ms: Some(LatencyMs::from(&latencies)), ..total })
     }
 
     async fn end_to_end(&self, client: &Client, workload: &Workload, time: Duration) -> Outcome<Metrics> {

@@ -17,6 +17,10 @@ pub(super) enum Mode {
     JavaProducer,
     /// Reads a topic from its beginning, repeatedly.
     Backlog,
+    /// Writes single records while a consumer reads another topic from the disk.
+    ColdRead,
+    /// Writes at a fixed rate while consumers follow the end of every partition.
+    Tail(Readers),
     /// Writes one record and waits for its acknowledgement.
     OneAtATime,
     /// Writes one record and waits until a consumer has it.
@@ -25,6 +29,17 @@ pub(super) enum Mode {
     Paced(f64),
     /// Writes at half of the rate that Kafka reaches in [`TOP_RATE`].
     HalfRate,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Readers {
+    pub(super) consumers: usize,
+    pub(super) partitions: i32,
+    pub(super) records_per_s: u32,
+}
+
+const fn tail(consumers: usize, partitions: i32, records_per_s: u32) -> Mode {
+    Mode::Tail(Readers { consumers, partitions, records_per_s })
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,6 +98,10 @@ pub(super) const WORKLOADS: &[Workload] = &[
     row("java", "Kafka's ProducerPerformance", Mode::JavaProducer, 1024, BATCH_64K),
     row("java-defaults", "the Java client with its default settings", Mode::JavaProducer, 1024, &[]),
     row("backlog", "consuming a backlog", Mode::Backlog, 1024, BACKLOG),
+    row("cold-read", "writes beside a cold read", Mode::ColdRead, 1024, BACKLOG),
+    row("tail-readers", "50 readers at the log end, 16 KiB records", tail(50, 6, 100), 16384, NO_LINGER),
+    row("quiet-6", "ten readers of 6 quiet partitions", tail(10, 6, 100), 1024, NO_LINGER),
+    row("quiet-1200", "ten readers of 1,200 quiet partitions", tail(10, 1200, 100), 1024, NO_LINGER),
     SINGLE,
     row("single-acks1", "one 1 KiB record at a time, acks=1", Mode::OneAtATime, 1024, LEADER_ACK),
     row("end-to-end", "one record from producer to consumer", Mode::EndToEnd, 1024, NO_LINGER),
@@ -109,6 +128,11 @@ pub(super) const DEFAULT: [&str; 13] = [
 ];
 
 impl Workload {
+    /// Whether it has its own topic to read.
+    pub(super) fn reads(&self) -> bool {
+        matches!(self.mode, Mode::Backlog | Mode::ColdRead | Mode::Tail(_))
+    }
+
     pub(super) fn is_compressed(&self) -> bool {
         self.client.iter().any(|(key, _)| *key == "compression.type")
     }

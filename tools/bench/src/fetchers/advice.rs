@@ -1,8 +1,9 @@
-//! Recommends a thread count for each curve, and summarizes the curves in a table.
+//! Recommends a thread count and a window for each curve, and summarizes the curves in a table.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::cell::{IN_FLIGHT_KEY, PARTITION_BYTES};
 use crate::args::System;
 use crate::paired::{Ratio, Summary};
 use crate::table::{Table, optional};
@@ -15,16 +16,18 @@ pub(super) fn agree(rates: Summary) -> bool {
     rates.max - rates.min <= TOLERANCE * rates.median
 }
 
-/// The recommendation for the cells that differ only in their thread count.
+/// The recommendation for the cells that differ only in their threads and fetches in flight.
 #[derive(Serialize)]
 pub(super) struct Advice {
     conditions: String,
     /// The fewest threads whose rate is within the tolerance of the best.
     threads: u64,
+    /// The fewest fetches in flight with which any thread count gets there.
+    in_flight: u64,
     pub(super) sentence: String,
 }
 
-fn conditions(cell: &Value) -> String {
+pub(super) fn conditions(cell: &Value) -> String {
     let kib = cell["response_bytes"].as_u64().unwrap_or(0) / 1024;
     let hash = if cell["spread"] == "kafka" { ", Kafka's hash" } else { "" };
     format!("{} ms, {} partitions, {kib} KiB responses{hash}", cell["rtt_ms"], cell["partitions"])
@@ -32,6 +35,23 @@ fn conditions(cell: &Value) -> String {
 
 fn threads(cell: &Value) -> u64 {
     cell["threads"].as_u64().unwrap_or(0)
+}
+
+pub(super) fn in_flight(cell: &Value) -> u64 {
+    cell["in_flight"].as_u64().unwrap_or(1)
+}
+
+/// A partition belongs to one thread, and each of the two leaders has half of them.
+fn useful_threads(cell: &Value) -> u64 {
+    cell["partitions"].as_u64().map_or(u64::MAX, |count| count.div_ceil(2))
+}
+
+/// Formats the steady write latency, with Kafka's if it was measured.
+pub(super) fn steady_text(cell: &Value) -> String {
+    let text =
+        |latency: &Value| ["p50", "p99"].map(|it| optional(latency[it]["median"].as_f64(), 1)).join(" / ");
+    let kafka = cell.get("kafka_steady_latency_ms").map(|it| format!("; Kafka {}", text(it)));
+    text(&cell["figures"]["steady_latency_ms"]) + &kafka.unwrap_or_default()
 }
 
 pub(super) fn rate(cell: &Value) -> Option<Summary> {
@@ -54,7 +74,7 @@ fn limit(cell: &Value) -> &str {
     cell["limit"]["short"].as_str().unwrap_or_default()
 }
 
-fn runs(cell: &Value, system: &str) -> Vec<f64> {
+pub(super) fn runs(cell: &Value, system: &str) -> Vec<f64> {
     Vec::deserialize(&cell["runs"][system]).unwrap_or_default()
 }
 
@@ -73,40 +93,91 @@ pub(super) fn rate_text(cell: &Value) -> String {
     format!("{}{noise}{}", optional(rate(cell), 0), kafka.unwrap_or_default())
 }
 
-fn curves(cells: &[Value]) -> impl Iterator<Item = &[Value]> {
-    cells.chunk_by(|a, b| conditions(a) == conditions(b))
+fn curves(cells: &[Value]) -> Vec<Vec<&Value>> {
+    let mut curves: Vec<Vec<&Value>> = Vec::new();
+    for cell in cells {
+        match curves.iter_mut().find(|curve| conditions(curve[0]) == conditions(cell)) {
+            Some(curve) => curve.push(cell),
+            None => curves.push(vec![cell]),
+        }
+    }
+    curves
 }
 
-fn recommended(curve: &[Value], system: System) -> &Value {
-    let enough = curve.iter().map(|cell| median(cell, system)).fold(0.0, f64::max) * (1.0 - TOLERANCE);
-    let fast_enough = curve.iter().filter(|cell| median(cell, system) >= enough);
-    fast_enough.min_by_key(|cell| threads(cell)).unwrap_or(&curve[0])
+fn recommended<'a>(curve: &[&'a Value], system: System) -> &'a Value {
+    // Threads without a partition are faster only by chance. Kafka's hash may need some, to separate partitions.
+    let sufficient = curve.iter().filter(|it| {
+        threads(it) >= useful_threads(it) && (it["spread"] != "kafka" || useful_threads(it) == 1)
+    });
+    let most = sufficient.map(|cell| threads(cell)).min().unwrap_or(u64::MAX);
+    let candidates = curve.iter().filter(|cell| threads(cell) <= most);
+    let enough = candidates.clone().map(|cell| median(cell, system)).fold(0.0, f64::max) * (1.0 - TOLERANCE);
+    let fast_enough = candidates.filter(|cell| median(cell, system) >= enough);
+    fast_enough.min_by_key(|cell| (in_flight(cell), threads(cell))).unwrap_or(&curve[0])
+}
+
+/// The settings of a cell, as the system names them.
+fn settings(cell: &Value, system: System) -> String {
+    let window = match (in_flight(cell), system) {
+        (1, _) => String::new(),
+        (count, System::Minikafka) => format!(" and {IN_FLIGHT_KEY}={count}"),
+        (count, System::Kafka) => format!(
+            ", replica.fetch.max.bytes={} and replica.fetch.response.max.bytes={}",
+            count.saturating_mul(PARTITION_BYTES),
+            count.saturating_mul(cell["response_bytes"].as_u64().unwrap_or(0))
+        ),
+    };
+    format!("num.replica.fetchers={}{window}", threads(cell))
+}
+
+/// What to try beyond the measured values, for a follower that waits for the network.
+fn next_step(cell: &Value, curve: &[&Value], system: System) -> Option<String> {
+    let is_largest = |value: fn(&Value) -> u64| curve.iter().all(|other| value(other) <= value(cell));
+    let partitions_per_thread = useful_threads(cell).div_ceil(threads(cell).max(1));
+    let fills_response =
+        cell["response_bytes"].as_u64() <= Some(partitions_per_thread.saturating_mul(PARTITION_BYTES));
+    let key = match system {
+        System::Minikafka => IN_FLIGHT_KEY,
+        System::Kafka if fills_response => "replica.fetch.response.max.bytes",
+        System::Kafka => "replica.fetch.max.bytes",
+    };
+    if !is_largest(in_flight) {
+        None
+    } else if partitions_per_thread == 1 && (cell["spread"] != "kafka" || useful_threads(cell) == 1) {
+        Some(format!("; with one partition each, more threads cannot help, but a higher {key} may"))
+    } else if is_largest(threads) && fills_response {
+        Some(format!("; more threads or a higher {key} may be faster still"))
+    } else {
+        (system == System::Minikafka || is_largest(threads))
+            .then(|| format!("; a higher {key} may be faster still"))
+    }
 }
 
 /// Advises on each curve that was measured for the system. Only minikafka's bottleneck is known.
 pub(super) fn advise(cells: &[Value], system: System) -> Vec<Advice> {
-    let advice = |curve: &[Value]| {
+    let advice = |curve: &Vec<&Value>| {
         let cell = recommended(curve, system);
         let (conditions, count) = (conditions(cell), threads(cell));
         let mut sentence =
-            format!("{conditions}: use num.replica.fetchers={count} ({:.0} MB/s", median(cell, system));
-        if let Some(one) = curve.iter().find(|other| threads(other) == 1 && count > 1) {
-            sentence += &format!(" against {:.0} with one thread", median(one, system));
+            format!("{conditions}: use {} ({:.0} MB/s", settings(cell, system), median(cell, system));
+        let is_default = |cell: &Value| (threads(cell), in_flight(cell)) == (1, 1);
+        if let Some(one) = curve.iter().find(|other| is_default(other) && !is_default(cell)) {
+            let what = if in_flight(cell) > 1 { "the defaults" } else { "one thread" };
+            sentence += &format!(" against {:.0} with {what}", median(one, system));
         }
         if system == System::Minikafka {
             sentence += &format!(", limited by {}", limit(cell));
         }
         sentence.push(')');
-        let may_grow = system == System::Kafka || limit(cell) == "round trip";
-        if may_grow && curve.iter().all(|other| threads(other) <= count) {
-            sentence.push_str("; more threads or larger responses may be faster still");
+        if system == System::Kafka || limit(cell) == "round trip" {
+            sentence.extend(next_step(cell, curve, system));
         }
         if curve.iter().any(|cell| is_noisy(cell, system)) {
             sentence.push_str("; uncertain, because some repeats differ by more than 15 %");
         }
-        Advice { conditions, threads: count, sentence }
+        Advice { conditions, threads: count, in_flight: in_flight(cell), sentence }
     };
-    curves(cells).filter(|curve| rate_of(&curve[0], system).is_some()).map(advice).collect()
+    curves(cells).iter().filter(|curve| rate_of(curve[0], system).is_some()).map(advice).collect()
 }
 
 /// Returns the advice under a heading for each measured system.
@@ -119,9 +190,14 @@ pub(super) fn by_system(cells: &[Value]) -> impl Iterator<Item = (&'static str, 
 pub(crate) fn overview(cells: &[Value]) -> Table {
     let mark = |inconclusive: bool| if inconclusive { "?" } else { "" };
     let rate_text = |rate: Summary| format!("{:.0}{}", rate.median, mark(!agree(rate)));
-    let row = |curve: &[Value]| {
+    let row = |curve: &Vec<&Value>| {
         let each = |text: &dyn Fn(&Value) -> Option<String>| {
-            curve.iter().map(text).collect::<Option<Vec<_>>>().map_or("-".to_owned(), |all| all.join(" / "))
+            curve
+                .iter()
+                .copied()
+                .map(text)
+                .collect::<Option<Vec<_>>>()
+                .map_or("-".to_owned(), |all| all.join(" / "))
         };
         let (best, for_kafka) = (recommended(curve, System::Minikafka), recommended(curve, System::Kafka));
         vec![
@@ -144,7 +220,7 @@ pub(crate) fn overview(cells: &[Value]) -> Table {
             "minikafka needs (limit)",
             "Kafka needs",
         ],
-        rows: curves(cells).map(row).collect(),
+        rows: curves(cells).iter().map(row).collect(),
     }
 }
 
@@ -165,6 +241,33 @@ mod tests {
         let advice = advise(&[near, far].concat(), System::Minikafka);
         let found: Vec<_> = advice.iter().map(|it| (it.threads, it.sentence.contains("uncertain"))).collect();
         assert_eq!(found, [(2, false), (4, true)]);
+    }
+
+    #[test]
+    fn one_partition_per_leader_needs_more_bytes_in_flight_and_no_threads() {
+        let cell = |(threads, in_flight, rate): (u64, u64, f64)| {
+            json!({
+                "partitions": 2, "threads": threads, "in_flight": in_flight, "response_bytes": 10 << 20,
+                "figures": {"mb_per_s": Summary::of(&[rate])}, "runs": {"kafka": [rate]},
+                "limit": {"short": "round trip"},
+            })
+        };
+        let cells = [(1, 1, 75.0), (8, 1, 91.0), (1, 8, 600.0)].map(cell);
+        for (count, system, expected) in [
+            (
+                2,
+                System::Minikafka,
+                "more threads cannot help, but a higher minikafka.replica.fetch.max.in.flight",
+            ),
+            (2, System::Kafka, "more threads cannot help, but a higher replica.fetch.max.bytes"),
+            (3, System::Minikafka, "minikafka.replica.fetch.max.in.flight=8 (600 MB/s against 75"),
+            (3, System::Kafka, "replica.fetch.max.bytes=8388608"),
+        ] {
+            let [Advice { threads, sentence, .. }] = &advise(&cells[..count], system)[..] else {
+                panic!("one curve")
+            };
+            assert!(*threads == 1 && sentence.contains(expected), "{sentence}");
+        }
     }
 
     #[test]

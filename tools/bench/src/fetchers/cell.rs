@@ -8,12 +8,16 @@ use serde_json::{Value, json};
 
 use crate::args::{FetchSize, System, ThreadSpread};
 use crate::cluster::Overrides;
-use crate::metrics::LatencyMs;
+
+pub(super) const IN_FLIGHT_KEY: &str = "minikafka.replica.fetch.max.in.flight";
+/// The default of `replica.fetch.max.bytes`.
+pub(super) const PARTITION_BYTES: u64 = 1 << 20;
 
 /// One combination of parameters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cell {
     pub(super) threads: u16,
+    pub(super) in_flight: u16,
     pub(super) rtt_ms: u64,
     pub(super) partitions: i32,
     pub(super) size: FetchSize,
@@ -22,9 +26,12 @@ pub(super) struct Cell {
 
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Cell { threads, rtt_ms, partitions, size, spread } = self;
+        let Cell { threads, in_flight, rtt_ms, partitions, size, spread } = self;
         let (kib, spread) = (size.response_bytes() / 1024, spread.value());
-        write!(f, "{threads} threads, {rtt_ms} ms, {partitions} partitions, {kib} KiB, spread {spread}")
+        write!(
+            f,
+            "{threads} threads, {in_flight} in flight, {rtt_ms} ms, {partitions} partitions, {kib} KiB, spread {spread}"
+        )
     }
 }
 
@@ -32,6 +39,7 @@ impl Cell {
     pub(super) fn to_json(self) -> Value {
         json!({
             "threads": self.threads,
+            "in_flight": self.in_flight,
             "rtt_ms": self.rtt_ms,
             "partitions": self.partitions,
             "response_bytes": self.size.response_bytes(),
@@ -41,9 +49,19 @@ impl Cell {
 
     /// Returns the follower's settings that take a restart to change.
     pub(super) fn static_settings(self, system: System) -> Overrides {
-        let mut settings = vec![("replica.fetch.response.max.bytes", self.size.response_bytes().to_string())];
+        // Kafka has one fetch in flight, so it gets the same bytes in a larger one.
+        let scale = if system == System::Kafka { u64::from(self.in_flight) } else { 1 };
+        let mut settings =
+            vec![("replica.fetch.response.max.bytes", (scale * self.size.response_bytes()).to_string())];
         if system == System::Minikafka {
             settings.push(("minikafka.replica.fetcher.spread", self.spread.value().to_owned()));
+        }
+        // The default leaves these keys to --node-config.
+        if self.in_flight > 1 {
+            settings.push(match system {
+                System::Minikafka => (IN_FLIGHT_KEY, self.in_flight.to_string()),
+                System::Kafka => ("replica.fetch.max.bytes", (scale * PARTITION_BYTES).to_string()),
+            });
         }
         settings
     }
@@ -79,14 +97,13 @@ impl CatchUp {
         slope(&progress.collect::<Vec<_>>()) / 1e6
     }
 
-    pub(super) fn figures(&self, steady: LatencyMs) -> Value {
+    pub(super) fn figures(&self) -> Value {
         json!({
             "mb_per_s": self.mb_per_s(),
             "volume_mb": self.samples.last().map(|(_, bytes)| (bytes[0] + bytes[1]) / 1_000_000),
             "cpu_percent": self.cpu_percent,
             "busiest_thread_percent": self.threads.iter().map(|it| it.busy_percent).fold(0.0, f64::max),
             "threads_with_partitions": self.threads.len(),
-            "steady_latency_ms": steady,
         })
     }
 }

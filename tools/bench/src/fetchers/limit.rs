@@ -1,12 +1,13 @@
 //! Identifies the bottleneck of a catch-up.
 //!
-//! A fetcher thread has one request in flight, so it transfers at most one response per round trip plus
-//! service time. More threads raise the rate until a resource is saturated.
+//! A fetcher thread transfers at most one response for each request in flight, per round trip plus service
+//! time. More of either raise the rate until a resource is saturated.
 
 use serde_json::{Value, json};
 
-/// The maximum bytes per partition in a response (`replica.fetch.max.bytes`).
-const PARTITION_BYTES: f64 = 1_048_576.0;
+use super::advice::in_flight;
+use super::cell::PARTITION_BYTES;
+
 /// The utilization at which a resource counts as saturated.
 const FULL_PERCENT: f64 = 88.0;
 /// The round trip is the bottleneck once the rate reaches this fraction of its ceiling.
@@ -35,7 +36,8 @@ impl Measured {
             threads: number("threads"),
             holding,
             rtt_s: number("rtt_ms") / 1000.0,
-            in_flight: number("response_bytes").min(of_one_thread * PARTITION_BYTES),
+            in_flight: in_flight(cell) as f64
+                * number("response_bytes").min(of_one_thread * PARTITION_BYTES as f64),
             rate: figure("mb_per_s") * 1e6,
             cpu_percent: figure("cpu_percent"),
             busiest_percent: figure("busiest_thread_percent"),

@@ -1,8 +1,9 @@
-//! `minikafka bench fetchers`: measures follower catch-up by threads, round-trip time, partitions and fetch
-//! size.
+//! `minikafka bench fetchers`: measures follower catch-up by threads, fetches in flight, round-trip time,
+//! partitions and fetch size.
 
 mod advice;
 mod cell;
+mod in_flight;
 mod limit;
 mod link;
 mod page;
@@ -17,10 +18,10 @@ use serde_json::{Value, json};
 use crate::args::{FetchSize, Fetchers, System, ThreadSpread};
 use crate::metrics::{format_metric, spread};
 use crate::paired::{Summary, alternate};
-use crate::table::optional;
 use crate::{cluster, kafka, machine};
 pub(crate) use advice::overview;
 use cell::{CatchUp, Cell};
+pub(crate) use in_flight::in_flight_table;
 pub(crate) use page::{charts, page};
 use subject::Subject;
 
@@ -81,7 +82,8 @@ async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
         }
         // The slow leader counts as one more cell.
         let later_cells = (cells.len() - index) as u32;
-        let setups = cells[index..].chunk_by(|a, b| (a.size, a.partitions) == (b.size, b.partitions));
+        let setups = cells[index..]
+            .chunk_by(|a, b| (a.size, a.partitions, a.in_flight) == (b.size, b.partitions, b.in_flight));
         let later_warmups = if args.kafka { setups.count() as u32 - 1 } else { 0 };
         // A restart of Kafka's follower takes about as long as its warm-up.
         let time_left = budget.saturating_sub(started.elapsed() + args.warmup * 2 * later_warmups);
@@ -135,7 +137,12 @@ async fn measure_cell(
     };
     let started = Instant::now();
     let mut runs = pairs(args.volume.is_none().then_some(FIRST_WINDOW)).await?;
-    let steady = subjects[0].explained(subjects[0].steady().await).await?;
+    // The threads hardly change the latency, so only a comparison of windows needs its spread.
+    let steady_runs = if args.in_flight.len() > 1 { args.repeat.into() } else { 1 };
+    let steady = alternate(subjects, steady_runs, async |it: &Subject| {
+        Ok(json!(it.explained(it.steady().await).await?))
+    })
+    .await?;
     let cell_time = started.elapsed();
     for factor in [2, 4] {
         if runs.iter().any(needs_more) && started.elapsed() + cell_time * (factor + later_cells) < time_left {
@@ -144,7 +151,11 @@ async fn measure_cell(
         }
     }
     let mut result = cell.to_json();
-    result["figures"] = spread(&runs[0].iter().map(|run| run.figures(steady)).collect::<Vec<_>>());
+    result["figures"] = spread(&runs[0].iter().map(CatchUp::figures).collect::<Vec<_>>());
+    result["figures"]["steady_latency_ms"] = spread(&steady[0]);
+    if let Some(kafka) = steady.get(1) {
+        result["kafka_steady_latency_ms"] = spread(kafka);
+    }
     result["threads_of"] = json!(runs[0].last().map(|run| &run.threads));
     for (subject, runs) in subjects.iter().zip(&runs) {
         result["runs"][subject.system.name()] = rates(runs).into();
@@ -155,7 +166,7 @@ async fn measure_cell(
 
 /// Measures the catch-up rate per leader with and without a delay on the first leader.
 async fn slow_source(args: &Fetchers, subject: &mut Subject, last: Cell) -> Outcome<Value> {
-    let cell = Cell { threads: 2, size: FetchSize::Small, spread: ThreadSpread::Even, ..last };
+    let cell = Cell { threads: 2, in_flight: 1, size: FetchSize::Small, spread: ThreadSpread::Even, ..last };
     subject.configure(&cell, args.topic_mb()).await?;
     let mut result = json!({"rtt_ms": SLOW_RTT_MS});
     for (name, delays) in [("near", [0, 0]), ("slow", [SLOW_RTT_MS, 0])] {
@@ -173,10 +184,17 @@ fn cells(args: &Fetchers) -> Vec<Cell> {
     for partitions in &args.partitions {
         for size in &args.sizes {
             for spread in spreads {
-                for rtt_ms in &args.rtt {
-                    for threads in &args.threads {
-                        let (partitions, size, spread) = (*partitions, *size, *spread);
-                        cells.push(Cell { threads: *threads, rtt_ms: *rtt_ms, partitions, size, spread });
+                // A new window takes a restart.
+                for in_flight in &args.in_flight {
+                    for rtt_ms in &args.rtt {
+                        cells.extend(args.threads.iter().map(|threads| Cell {
+                            threads: *threads,
+                            in_flight: *in_flight,
+                            rtt_ms: *rtt_ms,
+                            partitions: *partitions,
+                            size: *size,
+                            spread: *spread,
+                        }));
                     }
                 }
             }
@@ -195,6 +213,7 @@ fn table(cells: &[Value]) -> String {
     table.load_style(comfy_table::presets::NOTHING);
     table.set_header([
         "threads",
+        "in flight",
         "round trip",
         "partitions",
         "response",
@@ -203,13 +222,14 @@ fn table(cells: &[Value]) -> String {
         "CPU %",
         "busiest thread %",
         "threads with partitions",
-        "steady p99 ms",
+        "steady p50 / p99 ms",
         "limited by",
     ]);
     for cell in cells {
         let figure = |path: &str, digits| format_metric(&cell["figures"], path, digits);
         table.add_row([
             cell["threads"].to_string(),
+            advice::in_flight(cell).to_string(),
             format!("{} ms", cell["rtt_ms"]),
             cell["partitions"].to_string(),
             format!("{} KiB", cell["response_bytes"].as_u64().unwrap_or(0) / 1024),
@@ -218,7 +238,7 @@ fn table(cells: &[Value]) -> String {
             figure("/cpu_percent", 0),
             figure("/busiest_thread_percent", 0),
             figure("/threads_with_partitions", 0),
-            optional(cell["figures"]["steady_latency_ms"]["p99"]["median"].as_f64(), 1),
+            advice::steady_text(cell),
             cell["limit"]["short"].as_str().unwrap_or_default().to_owned(),
         ]);
     }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use super::advice::{agree, by_system, kafka_rate, rate, ratio};
+use super::advice::{agree, by_system, in_flight, kafka_rate, rate, ratio, steady_text};
 use crate::chart::{Chart, Curve, Line, Point, escape};
 use crate::paired::Summary;
 use crate::table::optional;
@@ -48,7 +48,8 @@ pub(crate) fn page(report: &Value) -> String {
          content=\"width=device-width\"><title>How many fetcher \
          threads?</title><style>{STYLE}</style><main><h1>How many fetcher threads?</h1><p><b>Rule of thumb:</b> \
          add threads while the follower waits for the network, and stop when the CPU is busy. Each thread has \
-         one fetch in flight, so</p><p class=\"law\">rate &le; threads with partitions &times; response size / \
+         one fetch in flight, unless minikafka.replica.fetch.max.in.flight allows more, so</p><p class=\"law\">rate \
+         &le; threads with partitions &times; fetches in flight &times; response size / \
          (round trip + service time)</p><p>The longer the round trip and the smaller the responses, the more \
          threads are needed. num.replica.fetchers counts the threads for each leader.</p><p>Here a follower with \
          an empty disk copies up to {} MB from two leaders. The advice names the fewest threads within 15 % of \
@@ -96,37 +97,65 @@ fn size(bytes: u64) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", bytes >> 20) } else { format!("{} KiB", bytes >> 10) }
 }
 
-/// Builds one curve per round-trip time, assignment strategy and system.
+/// The curves of one colour.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Group {
+    rtt_ms: u64,
+    threads: Option<u64>,
+}
+
+impl std::fmt::Display for Group {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} ms", self.rtt_ms)?;
+        self.threads.filter(|count| *count > 1).map_or(Ok(()), |count| write!(f, ", {count} threads"))
+    }
+}
+
+/// Builds one curve per round-trip time, assignment strategy and system. If the fetches in flight vary,
+/// they take the x-axis, and each thread count has its own curves.
 fn chart(cells: &[Value]) -> Chart {
-    let mut curves: BTreeMap<(u64, Line), Vec<Point>> = BTreeMap::new();
+    let by_window = cells.iter().any(|cell| in_flight(cell) != in_flight(&cells[0]));
+    let mut curves: BTreeMap<(Group, Line), Vec<Point>> = BTreeMap::new();
     for cell in cells {
         let line = if cell["spread"] == "kafka" { Line::Dashed } else { Line::Solid };
         let kafka = kafka_rate(cell).filter(|_| cell["spread"] == cells[0]["spread"]);
         for (line, rate) in [(line, rate(cell)), (Line::Dotted, kafka)] {
             if let Some(Summary { median, min, max }) = rate {
-                let point = Point { x: number(cell, "threads"), y: median, least: min, most: max };
-                curves.entry((number(cell, "rtt_ms"), line)).or_default().push(point);
+                let threads = number(cell, "threads");
+                let point = Point {
+                    x: if by_window { in_flight(cell) } else { threads },
+                    y: median,
+                    least: min,
+                    most: max,
+                };
+                let group = Group { rtt_ms: number(cell, "rtt_ms"), threads: by_window.then_some(threads) };
+                curves.entry((group, line)).or_default().push(point);
             }
         }
     }
-    let mut colors: Vec<u64> = curves.keys().map(|(rtt, _)| *rtt).collect();
+    let mut colors: Vec<Group> = curves.keys().map(|(group, _)| *group).collect();
     colors.dedup();
-    let color = |rtt: u64| colors.iter().position(|known| *known == rtt).unwrap_or(0);
+    let color = |group: Group| colors.iter().position(|known| *known == group).unwrap_or(0);
     let drawn: Vec<Curve> = curves
         .into_iter()
-        .map(|((rtt, line), points)| Curve {
+        .map(|((group, line), points)| Curve {
             name: match line {
-                Line::Solid => format!("{rtt} ms, minikafka"),
-                Line::Dashed => format!("{rtt} ms, minikafka, hashed"),
-                Line::Dotted => format!("{rtt} ms, Apache Kafka"),
+                Line::Solid => format!("{group}, minikafka"),
+                Line::Dashed => format!("{group}, minikafka, hashed"),
+                Line::Dotted => format!("{group}, Apache Kafka"),
             },
-            color: color(rtt),
+            color: color(group),
             line,
             points,
         })
         .collect();
     Chart {
-        x_label: "num.replica.fetchers".to_owned(),
+        x_label: if by_window {
+            "fetches in flight; for Kafka, times the fetch size"
+        } else {
+            "num.replica.fetchers"
+        }
+        .to_owned(),
         y_label: format!("MB/s, logarithmic; {}", title(&cells[0])),
         curves: drawn,
     }
@@ -161,9 +190,10 @@ fn table(cells: &[Value]) -> String {
         };
         let _ = write!(
             rows,
-            "<tr><td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{}{kafka}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
-             <td>{:.1}<td class=\"text\">{}",
+            "<tr><td>{}<td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{}{kafka}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
+             <td>{}<td class=\"text\">{}",
             number(cell, "threads"),
+            in_flight(cell),
             number(cell, "rtt_ms"),
             number(cell, "partitions"),
             size(number(cell, "response_bytes")),
@@ -172,15 +202,15 @@ fn table(cells: &[Value]) -> String {
             figure(cell, "busiest_thread_percent/median"),
             figure(cell, "threads_with_partitions/median"),
             2 * number(cell, "threads"),
-            figure(cell, "steady_latency_ms/p99/median"),
+            steady_text(cell),
             escape(cell["limit"]["sentence"].as_str().unwrap_or_default()),
         );
     }
     let kafka = if has_kafka { "<th>Kafka MB/s<th>ratio" } else { "" };
     format!(
-        "<section><h2>Every combination</h2><div class=\"wide\"><table><tr><th>threads<th>round trip\
+        "<section><h2>Every combination</h2><div class=\"wide\"><table><tr><th>threads<th>in flight<th>round trip\
          <th>partitions<th>response<th>spread<th>minikafka MB/s{kafka}<th>CPU %<th>busiest thread %<th>threads with \
-         partitions<th>steady write p99 ms<th class=\"text\">bottleneck{rows}</table></div><p>A question \
+         partitions<th>steady write p50 / p99 ms<th class=\"text\">bottleneck{rows}</table></div><p>A question \
          mark follows a rate whose runs differ by more than 15 %. The columns from CPU on describe minikafka. \
          Steady write: acks=all at 2000 records a second once the follower was in sync, from the moment each \
          record was due.</p></section>"

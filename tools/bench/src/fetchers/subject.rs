@@ -293,7 +293,10 @@ impl Subject {
         let name = format!("{TOPIC}-steady-{}", rand::random::<u32>());
         self.create(&name, Some(FOLLOWER)).await?;
         let producer = self.client.producer();
-        send_all(&producer, &self.load(&name, Amount::Records(self.partitions as u64), 1)).await?;
+        // The first batch of a partition starts its epoch, and the second opens its window.
+        for _ in 0..2 {
+            send_all(&producer, &self.load(&name, Amount::Records(self.partitions as u64), 1)).await?;
+        }
         let load =
             Load { rate: Some(STEADY_RATE), ..self.load(&name, Amount::For(STEADY_TIME), BATCH_RECORDS) };
         let results = send_all(&producer, &load).await?;

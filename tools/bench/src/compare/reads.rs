@@ -1,0 +1,182 @@
+//! The consumers of the workloads that read. Each such workload has a topic with its id as the name.
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Buf;
+use futures::StreamExt;
+use minikafka_client::{Client, Consumer, Offset, OffsetSpec, Record, Start};
+use minikafka_command::{Failure, Kind, Outcome};
+use minikafka_node::platform;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::workload::{Readers, Workload};
+use crate::args::TopicShape;
+use crate::brokers::BrokerProcesses;
+use crate::latency::Latencies;
+use crate::load::{Amount, Load, RoundRobin, send_all};
+use crate::metrics::{CpuClock, LatencyMs, Metrics};
+use crate::{consume, topic};
+
+pub(super) const PARTITIONS: i32 = 6;
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A topic that is written once and read from its beginning.
+#[derive(Clone, Copy)]
+pub(super) struct Backlog {
+    pub(super) records: u64,
+}
+
+impl Backlog {
+    pub(super) async fn write(self, client: &Client, workload: &Workload) -> Outcome {
+        fill(client, workload, RoundRobin { partitions: PARTITIONS, records: 63 }, self.records).await
+    }
+
+    pub(super) async fn pass(self, client: Client, topic: &str) -> Outcome<Metrics> {
+        let builder =
+            (0..PARTITIONS).fold(client.consumer(), |it, index| it.assign(topic, index, Start::Earliest));
+        consume::read(&mut builder.start(), self.records, READ_TIMEOUT).await
+    }
+
+    pub(super) async fn read(self, client: &Client, topic: &str, time: Duration) -> Outcome<Metrics> {
+        let processes = BrokerProcesses::of(client).await?;
+        let cpu = CpuClock::start(&processes);
+        let mut total = Metrics::new(0, 0, Duration::ZERO);
+        while total.seconds < time.as_secs_f64() {
+            total = total.followed_by(&self.pass(client.clone(), topic).await?);
+        }
+        Ok(Metrics { cpu_s_per_gb: Some(cpu.per_gb(total.bytes)), ..total })
+    }
+}
+
+async fn fill(client: &Client, workload: &Workload, order: RoundRobin, records: u64) -> Outcome {
+    let shape = TopicShape { partitions: order.partitions, ..TopicShape::default() };
+    topic::create_if_missing(client, workload.id, &shape, &[]).await?;
+    let load = Load::new(workload.id, workload.values(), Amount::Records(records));
+    send_all(&client.producer(), &Load { partitions: Some(order), ..load }).await.map(drop)
+}
+
+/// Removes one broker's copy of a backlog from the page cache.
+pub(super) fn evict(log_dir: &Path, topic: &str) -> Outcome {
+    let evict_partition = |index| {
+        for entry in std::fs::read_dir(log_dir.join(format!("{topic}-{index}")))? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|it| it == "log") {
+                platform::evict_from_page_cache(&File::open(path)?)?;
+            }
+        }
+        std::io::Result::Ok(())
+    };
+    (0..PARTITIONS).try_for_each(evict_partition).map_err(|error| {
+        Failure::error(format!("cannot evict {} from the page cache: {error}", log_dir.display()))
+            .hint("cold-read needs Linux")
+    })
+}
+
+/// Runs a consumer where its work does not count in the latency of a producer. It ends when it is dropped.
+pub(super) struct ReaderThread {
+    runtime: Handle,
+    _running: oneshot::Sender<()>,
+}
+
+impl ReaderThread {
+    pub(super) fn start() -> Outcome<ReaderThread> {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
+        let (running, stopped) = oneshot::channel();
+        let thread = ReaderThread { runtime: runtime.handle().clone(), _running: running };
+        std::thread::spawn(move || runtime.block_on(stopped));
+        Ok(thread)
+    }
+
+    /// The tasks that `create` starts run on this thread.
+    pub(super) fn enter<T>(&self, create: impl FnOnce() -> T) -> T {
+        let _entered = self.runtime.enter();
+        create()
+    }
+
+    pub(super) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.runtime.spawn(task)
+    }
+}
+
+/// Gives every partition a record, because the first of an epoch costs each follower a checkpoint.
+pub(super) async fn create_followed(client: &Client, workload: &Workload, readers: Readers) -> Outcome {
+    fill(
+        client,
+        workload,
+        RoundRobin { partitions: readers.partitions, records: 1 },
+        readers.partitions as u64,
+    )
+    .await
+}
+
+/// Writes to the partitions in turn, and measures the brokers until every consumer has every record.
+pub(super) async fn follow(
+    client: &Client,
+    workload: &Workload,
+    readers: Readers,
+    time: Duration,
+) -> Outcome<Metrics> {
+    let ends = topic::offsets(client, workload.id, OffsetSpec::Latest).await?;
+    let start = |_| {
+        let assigned = (0..).zip(&ends).fold(client.consumer(), |it, (index, end)| {
+            it.assign(workload.id, index, Start::At(Offset(*end)))
+        });
+        assigned.start()
+    };
+    let consumers: Vec<Consumer> = (0..readers.consumers).map(start).collect();
+    for consumer in &consumers {
+        timeout(READ_TIMEOUT, consumer.positions().caught_up()).await.map_err(|_| timed_out())?;
+    }
+    let count = (time.as_secs_f64() * f64::from(readers.records_per_s)).ceil() as u32;
+    let processes = BrokerProcesses::of(client).await?;
+    let cpu_before: f64 = processes.cpu().values().sum();
+    let started = Instant::now();
+    let reading: JoinSet<_> = consumers.into_iter().map(|it| receive(it, count, started)).collect();
+    let producer = client.producer();
+    let mut deliveries = Vec::new();
+    for number in 0..count {
+        sleep_until(started + Duration::from_secs(number.into()) / readers.records_per_s).await;
+        let mut value = (started.elapsed().as_micros() as u64).to_be_bytes().to_vec();
+        value.resize(workload.record_bytes, b'x');
+        let record =
+            Record::to(workload.id).partition(number.cast_signed() % readers.partitions).value(value);
+        deliveries.push(producer.send(record).await?);
+    }
+    futures::future::try_join_all(deliveries).await?;
+    let mut latencies = Latencies::default();
+    for received in reading.join_all().await {
+        latencies.merge(&received?);
+    }
+    let metrics =
+        Metrics::new(latencies.count(), latencies.count() * workload.record_bytes as u64, started.elapsed());
+    let cpu = processes.cpu().values().sum::<f64>() - cpu_before;
+    Ok(Metrics {
+        latency_ms: Some(LatencyMs::from(&latencies)),
+        brokers_cpu_percent: Some(100.0 * cpu / metrics.seconds),
+        ..metrics
+    })
+}
+
+/// Each value begins with the microseconds from `started` to its write.
+async fn receive(mut consumer: Consumer, count: u32, started: Instant) -> Outcome<Latencies> {
+    let mut latencies = Latencies::default();
+    for _ in 0..count {
+        let record = timeout(READ_TIMEOUT, consumer.next()).await.ok().flatten().ok_or_else(timed_out)??;
+        let sent = record.value.unwrap_or_default().try_get_u64().map_err(Failure::error)?;
+        latencies.add(started.elapsed().saturating_sub(Duration::from_micros(sent)));
+    }
+    Ok(latencies)
+}
+
+fn timed_out() -> Failure {
+    Failure::of(Kind::TimedOut, format!("a consumer received nothing for {READ_TIMEOUT:?}"))
+}
