@@ -324,8 +324,8 @@ impl File for CachedFile {
         self.run(IoKind::Read, |file| file.read_at(buffer, at))?
     }
 
-    fn read_ahead(&self, range: Range<u64>) {
-        let _only_a_hint = self.run(IoKind::Inspect, |file| file.read_ahead(range));
+    fn read_ahead(&self) {
+        let _only_a_hint = self.run(IoKind::Inspect, OsFile::read_ahead);
     }
 
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {

@@ -101,8 +101,8 @@ impl File for OsFile {
         self.0.read_at(buffer, at)
     }
 
-    fn read_ahead(&self, range: Range<u64>) {
-        crate::platform::read_ahead(&self.0, range);
+    fn read_ahead(&self) {
+        crate::platform::read_ahead(&self.0);
     }
 
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {

@@ -61,6 +61,25 @@ def test_a_follower_catches_up_and_the_page_says_what_limits_it(tmp_path):
     assert "hold no partition" in page.read_text() and "<svg" in page.read_text()
 
 
+def test_fetches_in_flight_are_measured_and_reported(tmp_path):
+    small = "--partitions 2 --in-flight 1,4 --threads 1 --rtt 30 --sizes small --spread even --volume 8"
+    found = bench("fetchers", *small.split(), "--html", tmp_path / "page.html")
+    assert [cell["in_flight"] for cell in found["cells"]] == [1, 4] and len(found["recommendations"]) == 1
+    assert all(cell["figures"]["steady_latency_ms"]["p50"]["median"] >= 30 for cell in found["cells"])
+    (tmp_path / "found.json").write_text(json.dumps(found))
+    assert "| 1 x 4 |" in subprocess.check_output([BINARY, "bench", "report", tmp_path / "found.json"], text=True)
+
+
+@pytest.mark.slow
+def test_every_reader_of_a_workload_gets_every_record():
+    small = "--systems minikafka --repeat 1 --duration 100ms --segment-mib 1 --volume 1 --workloads cold-read,tail-readers,quiet-6"
+    runs = bench("compare", *small.split(), "--data-dir", ROOT / "target")["systems"]["minikafka"]["runs"]
+    assert runs.pop("writes beside a cold read")[0]["latency_ms"]["p50"] > 0
+    assert sorted(run["records"] for [run] in runs.values()) == [10 * 10, 50 * 10]
+    in_memory = subprocess.run([BINARY, "bench", "compare", *small.split(), "--data-dir", "/dev/shm"], capture_output=True, text=True)
+    assert in_memory.returncode == 2 and "cold-read needs a disk" in in_memory.stderr
+
+
 def test_writes_stand_still_and_go_on_when_a_leader_stops():
     found = bench("failover", "--events", "stop,kill-controller", "--trials", 1)
     stop, controller = found["results"]

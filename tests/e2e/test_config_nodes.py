@@ -349,11 +349,12 @@ def test_follower_fetch_limits():
         wait("60 empty fetches, which take 30 s by default", lambda: follower_fetches(c) >= 60)
 
 
-@covers("minikafka.replica.fetch.max.outstanding")
-@pytest.mark.parametrize(("outstanding", "pipelined"), [(1, False), (4, True)])
-def test_a_leader_sends_ahead_of_acknowledgements(outstanding, pipelined):
-    config = {"minikafka.replica.fetch.max.outstanding": outstanding, "broker.session.timeout.ms": HOUR}
-    with small_cluster(config | {"replica.fetch.wait.max.ms": 20_000}, 2) as c:
+@covers("minikafka.replica.fetch.max.in.flight", "minikafka.replica.fetch.max.outstanding")
+@pytest.mark.parametrize(("key", "count"), [("in.flight", 1), ("in.flight", 64), ("outstanding", 4)])
+def test_a_leader_sends_ahead_of_acknowledgements(key, count):
+    pipelined = count > 1
+    with small_cluster({"broker.session.timeout.ms": HOUR, "replica.fetch.wait.max.ms": 20_000}, 2) as c:
+        restart(c.brokers[2], {f"minikafka.replica.fetch.max.{key}": count})
         log = Log(c, replicas=(1, 2))
         # The first batch starts an epoch and the second confirms the follower's position in it.
         log.append(acks=-1)
@@ -369,6 +370,7 @@ def test_a_leader_sends_ahead_of_acknowledgements(outstanding, pipelined):
         log.append(value=b"x" * 1000)
         let_time_pass(log.broker, 0.1)
         wait("the second batch is sent or held", lambda: (sent() > 2000) == pipelined)
+        assert log.state()["high_watermark"] == 2
 
 
 @covers("replica.fetch.backoff.ms")

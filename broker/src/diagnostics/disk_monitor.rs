@@ -137,7 +137,8 @@ impl DiskMonitor {
         self.isolate_while(task, || false)
     }
 
-    /// Like [`DiskMonitor::isolate`], and also uses the blocking pool while `is_busy` returns true.
+    /// Like [`DiskMonitor::isolate`], and also uses the blocking pool while `is_busy` returns true. It is called
+    /// before each poll.
     pub(crate) fn isolate_while<F, B>(
         self: &Arc<Self>,
         task: F,
@@ -168,7 +169,7 @@ impl DiskMonitor {
         async move {
             loop {
                 let in_place = poll_fn(|context| {
-                    if monitor.is_slow() || is_busy() {
+                    if is_busy() || monitor.is_slow() {
                         Poll::Ready(None)
                     } else {
                         task.as_mut().poll(context).map(Some)

@@ -326,7 +326,8 @@ pub(crate) fn by_topic(
     responses: impl IntoIterator<Item = (impl Borrow<TopicKey>, PartitionResponse)>,
 ) -> Vec<TopicResponse> {
     let mut topics: Vec<TopicResponse> = Vec::new();
-    for (key, response) in responses {
+    let mut responses = responses.into_iter();
+    while let Some((key, response)) = responses.next() {
         let (name, id) = match key.borrow() {
             TopicKey::Name(name) => (&**name, Uuid::ZERO),
             TopicKey::Id(id) => ("", *id),
@@ -334,11 +335,11 @@ pub(crate) fn by_topic(
         match topics.last_mut() {
             Some(last) if last.topic == name && last.topic_id == id => last.partitions.push(response),
             _ => {
-                topics.push(TopicResponse {
-                    topic: name.to_owned(),
-                    topic_id: id,
-                    partitions: vec![response],
-                });
+                // Often all partitions are of one topic.
+                let mut partitions =
+                    Vec::with_capacity(1 + if topics.is_empty() { responses.size_hint().0 } else { 0 });
+                partitions.push(response);
+                topics.push(TopicResponse { topic: name.to_owned(), topic_id: id, partitions });
             }
         }
     }

@@ -106,7 +106,7 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
         let offload = Offload::new(Arc::clone(&acceptor.dispatch.workers));
         let client = Client::anonymous(address, Arc::clone(&name), offload.clone());
         let connection = async move { acceptor.handle(stream, client, permit).await };
-        connections.spawn(disk.isolate_while(connection, move || offload.is_active()));
+        connections.spawn(disk.isolate_while(connection, move || offload.begin_poll()));
     }
 }
 

@@ -4,7 +4,7 @@
 //! requests keep their order and a handler needs no second form. Ordinary requests never pay for a hand-off.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -107,6 +107,8 @@ pub(crate) struct Offload(Arc<Shared>);
 struct Shared {
     workers: Arc<Workers>,
     guards: AtomicUsize,
+    /// Whether the current poll is on the blocking pool.
+    is_on_pool: AtomicBool,
     last_long_read: Mutex<Option<Instant>>,
 }
 
@@ -122,12 +124,19 @@ impl Drop for Offloaded {
 
 impl Offload {
     pub(super) fn new(workers: Arc<Workers>) -> Offload {
-        Offload(Arc::new(Shared { workers, guards: AtomicUsize::new(0), last_long_read: Mutex::default() }))
+        Offload(Arc::new(Shared {
+            workers,
+            guards: AtomicUsize::new(0),
+            is_on_pool: AtomicBool::new(false),
+            last_long_read: Mutex::default(),
+        }))
     }
 
-    /// Whether the connection's next poll belongs on the blocking pool.
-    pub(super) fn is_active(&self) -> bool {
-        self.0.guards.load(Ordering::Relaxed) > 0
+    /// Returns whether the connection's next poll belongs on the blocking pool.
+    pub(super) fn begin_poll(&self) -> bool {
+        let is_active = self.0.guards.load(Ordering::Relaxed) > 0;
+        self.0.is_on_pool.store(is_active, Ordering::Relaxed);
+        is_active
     }
 
     /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything else.
@@ -138,9 +147,10 @@ impl Offload {
 
     /// Like [`Offload::start`], but goes on without a permit if none comes.
     pub(super) async fn start_read(&self) -> (Offloaded, Option<SemaphorePermit<'_>>) {
+        let offloaded = self.leave_network_thread().await;
         let permit =
             tokio::time::timeout(MAX_READ_QUEUE_TIME, self.0.workers.0[Work::Read as usize].acquire()).await;
-        (self.leave_network_thread().await, permit.ok().and_then(Result::ok))
+        (offloaded, permit.ok().and_then(Result::ok))
     }
 
     /// Runs reads whose size is not known before: on the blocking pool if recent ones took long.
@@ -158,8 +168,10 @@ impl Offload {
     async fn leave_network_thread(&self) -> Offloaded {
         self.0.guards.fetch_add(1, Ordering::Relaxed);
         let offloaded = Offloaded(self.clone());
-        // The thread is chosen before each poll.
-        tokio::task::yield_now().await;
+        // The thread is chosen before each poll of the connection, which may poll a response more than once.
+        while !self.0.is_on_pool.load(Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
         offloaded
     }
 }

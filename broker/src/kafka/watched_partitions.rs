@@ -11,10 +11,7 @@ use minikafka_model::{LeaderEpoch, Offset, TopicPartition};
 use minikafka_replication::{AvailableBytes, ConsumerFetch, Isolation};
 use parking_lot::Mutex;
 
-use crate::metrics::TopicMetrics;
-use crate::replica_manager::{
-    Inspection, LogOffsets, PartitionWatcher, ReadRequest, ReadResult, ReplicaManager,
-};
+use crate::replica_manager::{Inspection, LogOffsets, PartitionWatcher, ReadRequest, ReplicaManager};
 
 /// Holds the partitions between requests. A request that overlaps another starts without any.
 pub(crate) type WatchedByConnection = Arc<Mutex<Option<WatchedPartitions>>>;
@@ -26,17 +23,21 @@ const SPARE_ENTRIES: usize = 64;
 pub(crate) struct WatchedPartitions {
     replicas: Arc<ReplicaManager>,
     pub(crate) watcher: PartitionWatcher,
-    entries: HashMap<TopicPartition, Entry>,
+    /// In the order in which they were first fetched. Clients mostly keep that order, so the entry after the
+    /// last one used is tried before `places`, which would miss the processor's cache.
+    entries: Vec<Entry>,
+    places: HashMap<TopicPartition, usize>,
+    next_place: usize,
     /// Counts the requests.
     request: u64,
 }
 
 #[derive(Debug)]
 struct Entry {
+    at: TopicPartition,
     /// The last request with this partition, and its index there.
     request: u64,
     index: usize,
-    traffic: Arc<TopicMetrics>,
     idle: Option<(IdleFetch, LogOffsets)>,
 }
 
@@ -58,16 +59,6 @@ impl IdleFetch {
     }
 }
 
-impl Entry {
-    /// A partition counts as fetched once in each request.
-    fn visit(&mut self, request: u64, index: usize) {
-        if std::mem::replace(&mut self.request, request) != request {
-            self.traffic.reads.one();
-        }
-        self.index = index;
-    }
-}
-
 impl WatchedPartitions {
     /// Starts a request with so many partitions.
     pub(crate) fn take(
@@ -80,7 +71,9 @@ impl WatchedPartitions {
         let mut watched = kept.unwrap_or_else(|| WatchedPartitions {
             replicas: Arc::clone(replicas),
             watcher: replicas.watch_partitions(),
-            entries: HashMap::default(),
+            entries: Vec::new(),
+            places: HashMap::default(),
+            next_place: 0,
             request: 0,
         });
         watched.request += 1;
@@ -89,10 +82,20 @@ impl WatchedPartitions {
         watched
     }
 
+    /// Notes the index of a known partition in the current request.
+    fn visit(&mut self, at: TopicPartition, index: usize) -> Option<&mut Entry> {
+        let is_next = self.entries.get(self.next_place).is_some_and(|it| it.at == at);
+        let place = if is_next { self.next_place } else { *self.places.get(&at)? };
+        self.next_place = place + 1;
+        let entry = &mut self.entries[place];
+        entry.request = self.request;
+        entry.index = index;
+        Some(entry)
+    }
+
     /// The offsets of a partition that has not changed since the same fetch found nothing in it.
     pub(crate) fn still_idle(&mut self, index: usize, request: &ReadRequest) -> Option<LogOffsets> {
-        let entry = self.entries.get_mut(&request.at)?;
-        entry.visit(self.request, index);
+        let entry = self.visit(request.at, index)?;
         entry.idle.as_ref().filter(|(fetch, _)| *fetch == IdleFetch::of(request)).map(|(_, offsets)| *offsets)
     }
 
@@ -104,18 +107,16 @@ impl WatchedPartitions {
         available: &mut AvailableBytes,
     ) -> Inspection {
         let found = self.replicas.inspect(request, available, &mut self.watcher);
-        let Some(hosted) = self.replicas.get(request.at) else {
-            return Inspection::Read(ReadResult::NotHosted);
-        };
-        let new = || Entry { request: 0, index, traffic: Arc::clone(&hosted.traffic), idle: None };
-        let entry = self.entries.entry(request.at).or_insert_with(new);
-        entry.visit(self.request, index);
-        // The replica may have left this broker and returned.
-        entry.traffic.clone_from(&hosted.traffic);
-        entry.idle = match found {
+        let idle = match found {
             Inspection::Idle(offsets) => Some((IdleFetch::of(request), offsets)),
             Inspection::Readable { .. } | Inspection::Read(_) => None,
         };
+        if let Some(entry) = self.visit(request.at, index) {
+            entry.idle = idle;
+        } else {
+            self.places.insert(request.at, self.entries.len());
+            self.entries.push(Entry { at: request.at, request: self.request, index, idle });
+        }
         found
     }
 
@@ -123,7 +124,8 @@ impl WatchedPartitions {
     pub(crate) fn take_changed(&mut self) -> Vec<usize> {
         let mut indexes = Vec::new();
         for at in self.watcher.take_changed() {
-            if let Some(entry) = self.entries.get_mut(&at) {
+            if let Some(place) = self.places.get(&at) {
+                let entry = &mut self.entries[*place];
                 entry.idle = None;
                 indexes.extend((entry.request == self.request).then_some(entry.index));
             }

@@ -140,8 +140,8 @@ pub trait File: Send + Sync + fmt::Debug {
         Ok(Bytes::from(buffer))
     }
 
-    /// A hint that `range` will be read soon. It does not wait for the data.
-    fn read_ahead(&self, _range: Range<u64>) {}
+    /// A hint that the file is read in order, so that the disk can work further ahead of its reader.
+    fn read_ahead(&self) {}
 
     /// Writes all bytes.
     ///

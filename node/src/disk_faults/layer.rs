@@ -279,8 +279,8 @@ impl File for FaultyFile {
         self.inner.read_at(buffer, at)
     }
 
-    fn read_ahead(&self, range: std::ops::Range<u64>) {
-        self.inner.read_ahead(range);
+    fn read_ahead(&self) {
+        self.inner.read_ahead();
     }
 
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {

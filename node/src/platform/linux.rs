@@ -66,12 +66,11 @@ pub(crate) fn allocate_ahead(file: &File, range: std::ops::Range<u64>) {
     }
 }
 
-/// Starts reading a range into the page cache.
-pub(crate) fn read_ahead(file: &File, range: std::ops::Range<u64>) {
-    if let Some(length) = std::num::NonZeroU64::new(range.end.saturating_sub(range.start)) {
-        // The read reports any error that matters.
-        let _ = fadvise(file, range.start, Some(length), Advice::WillNeed);
-    }
+/// Doubles the kernel's read-ahead for a file. Asking for the next range with `WillNeed` made cold reads a third
+/// slower.
+pub(crate) fn read_ahead(file: &File) {
+    // The read reports any error that matters.
+    let _ = fadvise(file, 0, None, Advice::Sequential);
 }
 
 /// Makes the next read of a file go to the disk.

@@ -42,7 +42,7 @@ pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
 
 /// Leaves it to the kernel.
 #[cfg_attr(target_os = "linux", allow(dead_code))]
-pub(crate) fn read_ahead(_file: &File, _range: std::ops::Range<u64>) {}
+pub(crate) fn read_ahead(_file: &File) {}
 
 /// # Errors
 /// Always: this system cannot evict one file.

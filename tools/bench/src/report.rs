@@ -27,7 +27,8 @@ const IN_FLIGHT: &str = "## Fetches in flight
 An empty follower copies from two leaders, with several values of `minikafka.replica.fetch.max.in.flight`. Kafka
 always has one fetch in flight. At equal settings it has the same fetch sizes, and at equal bytes they are multiplied
 by that value. Only runs in the same row alternate. The writes have acks=all and come at 2,000 records a second from
-one idempotent producer with linger.ms=1, once the follower is in sync.
+one idempotent producer with linger.ms=1, once the follower is in sync and after a lead-in of 300 ms. Each partition
+has two replicas.
 ";
 
 /// The kinds of results, in the order of their sections.

@@ -263,7 +263,12 @@ impl<'a> Round<'a> {
             Ok(since) if since == leader_epoch => Ok(()),
             _ => Err(ErrorCode::NotLeaderOrFollower),
         };
-        match fetch.replicas.read(&request) {
+        let result = fetch.replicas.read(&request);
+        if let Some(hosted) = fetch.replicas.get(at) {
+            hosted.traffic.reads.one();
+            hosted.traffic.failed_reads.add((!matches!(result, ReadResult::Records { .. })).into());
+        }
+        match result {
             ReadResult::Records { records, aborted, stop, bounds, last_stable } => {
                 check_leadership()?;
                 self.wait_at.push((at, from.max(bounds.high_watermark)));

@@ -12,7 +12,7 @@ use crate::error::{At, Damage, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::walk::{BatchScan, Place, check_large};
 
-/// The kernel's own read-ahead covers smaller reads.
+/// A read of this size that leaves records behind is taken to be part of a scan.
 const MIN_READ_AHEAD: usize = 128 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,9 +150,7 @@ impl LogReader {
             return Err(segment.unreadable(place, "the file ends"));
         }
         if left > wanted && wanted >= MIN_READ_AHEAD {
-            // The disk fetches the reader's next portion while this one is verified and sent.
-            let next = position + wanted as u64;
-            segment.log.read_ahead(next..readable_end.min(next + wanted as u64));
+            segment.log.read_ahead();
         }
         let (gaps_until, end) = (segment.dir.gaps_until(), position + bytes.len() as u64);
         let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, gaps_until, end, place)

@@ -178,8 +178,8 @@ impl File for ReservingFile {
         self.file.read_at(buffer, at)
     }
 
-    fn read_ahead(&self, range: Range<u64>) {
-        self.file.read_ahead(range);
+    fn read_ahead(&self) {
+        self.file.read_ahead();
     }
 
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {

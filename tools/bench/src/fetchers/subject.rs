@@ -38,6 +38,8 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// The records per second and the duration of the steady-state measurement.
 const STEADY_RATE: f64 = 2000.0;
 const STEADY_TIME: Duration = Duration::from_secs(1);
+/// Unmeasured writes at the same rate. A connection takes a few round trips until its writes overlap.
+const STEADY_LEAD_IN: Duration = Duration::from_millis(300);
 
 pub(super) struct Subject {
     pub(super) system: System,
@@ -293,12 +295,10 @@ impl Subject {
         let name = format!("{TOPIC}-steady-{}", rand::random::<u32>());
         self.create(&name, Some(FOLLOWER)).await?;
         let producer = self.client.producer();
-        // The first batch of a partition starts its epoch, and the second opens its window.
-        for _ in 0..2 {
-            send_all(&producer, &self.load(&name, Amount::Records(self.partitions as u64), 1)).await?;
-        }
+        send_all(&producer, &self.load(&name, Amount::Records(self.partitions as u64), 1)).await?;
         let load =
             Load { rate: Some(STEADY_RATE), ..self.load(&name, Amount::For(STEADY_TIME), BATCH_RECORDS) };
+        send_all(&producer, &Load { amount: Amount::For(STEADY_LEAD_IN), ..load.clone() }).await?;
         let results = send_all(&producer, &load).await?;
         topic::remove(&self.client, &name).await?;
         self.wait_until_follower_is_empty().await?;

@@ -81,6 +81,7 @@ impl Partitions {
         let states = fetch.context.wanted().iter().map(|_| State::Uninspected).collect();
         let mut partitions = Partitions { watched, states, bytes: 0, image: Weak::new() };
         partitions.inspect_changed(fetch);
+        fetch.count_reads();
         partitions
     }
 

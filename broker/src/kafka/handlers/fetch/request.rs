@@ -85,6 +85,19 @@ impl Fetch {
         }
     }
 
+    /// Each partition counts as read once in a request, however often it is inspected.
+    pub(super) fn count_reads(&self) {
+        let view = ClusterView { image: &self.handler.metadata.load(), listener: &self.listener };
+        let hosted = |it: &RequestedPartition| {
+            self.handler.replicas.get(view.partition(&it.topic, it.params.partition).ok()?)
+        };
+        for of_topic in self.context.wanted().chunk_by(|a, b| a.topic == b.topic) {
+            if let Some(hosted) = of_topic.iter().find_map(hosted) {
+                hosted.traffic.reads.add(of_topic.len() as u64);
+            }
+        }
+    }
+
     /// A fetch that was accepted stays valid while this broker leads each following epoch. Returns the request
     /// to repeat if only such an epoch has failed it.
     pub(super) fn in_later_epoch(

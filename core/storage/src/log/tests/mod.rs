@@ -11,6 +11,7 @@ mod model;
 mod recovery;
 mod retention;
 mod space;
+mod tail;
 mod transactions;
 mod truncation;
 mod verification;

@@ -1,0 +1,146 @@
+"""What a consumer's fetch costs while it waits, and what a connection remembers between its fetches."""
+
+import contextlib
+import pathlib
+import re
+
+import pytest
+from clients import ask, codec
+from cluster import probe
+from config_support import Log, small_cluster, wait
+from metrics import Metrics
+
+OUT_OF_RANGE, UNKNOWN_PARTITION, UNKNOWN_LEADER_EPOCH = 1, 3, 75
+BYTES_OUT = "kafka_server_brokertopicmetrics_bytesout_total"
+BATCH_BYTES = len(codec.batch())
+
+
+@pytest.fixture
+def c():
+    with small_cluster() as cluster:
+        yield cluster
+
+
+class Reader:
+    """One connection."""
+
+    def __init__(self, log):
+        self.log = log
+        self.connection = probe.Conn(log.broker.address(), 60)
+
+    def send(self, offsets, min_bytes=0, limit=1 << 24, **fields):
+        partitions = [
+            {"Partition": index, "FetchOffset": offset, "PartitionMaxBytes": limit, **fields}
+            for index, offset in enumerate(offsets)
+        ]
+        topics = [{"Topic": self.log.name, "Partitions": partitions}]
+        self.connection.send("Fetch", 12, {"MinBytes": min_bytes, "MaxWaitMs": 600_000, "Topics": topics})
+        return self
+
+    def receive(self, field="Records"):
+        return [it[field] for it in self.connection.answer("Fetch", 12)["Responses"][0]["Partitions"]]
+
+
+def wait_until_delayed(log, count):
+    name = "kafka_server_delayedoperationpurgatory_purgatorysize"
+    wait(f"{count} delayed fetches", lambda: Metrics(log.broker)(name, delayedOperation="Fetch") == count)
+
+
+def process(log):
+    return pathlib.Path(f"/proc/{log.broker.pid}")
+
+
+def file_bytes_read(task):
+    return int(re.search(r"rchar: (\d+)", (task / "io").read_text())[1])
+
+
+def test_a_fetch_that_waits_for_min_bytes_reads_and_counts_once(c):
+    log = Log(c)
+    size = 400 * len(codec.batch(value=b"x" * 2500))
+    reader = Reader(log).send([0], size)
+    wait_until_delayed(log, 1)
+    before = file_bytes_read(process(log))
+    for _ in range(400):
+        log.append(value=b"x" * 2500)
+    assert len(reader.receive()[0]) == size
+    assert file_bytes_read(process(log)) - before < 2 * size
+    assert Metrics(log.broker)(BYTES_OUT, topic=log.name) == size
+
+
+@pytest.mark.parametrize("stored", [0, 3, 300])
+def test_min_bytes_is_exact_over_old_and_new_records_of_all_partitions(c, stored):
+    log = Log(c, partitions=2)
+    for _ in range(stored):
+        log.append()
+    reader = Reader(log).send([0, 0], (stored + 2) * BATCH_BYTES + 1)
+    for partition in (1, 0, 1):
+        wait_until_delayed(log, 1)
+        log.append(partition=partition)
+    assert [len(it) // BATCH_BYTES for it in reader.receive()] == [stored + 1, 2]
+    wait_until_delayed(log, 0)
+
+
+def test_a_new_segment_ends_the_wait(c):
+    log = Log(c, {"segment.bytes": 1 << 20})
+    reader = Reader(log).send([0], 10 << 20)
+    for _ in range(2):
+        wait_until_delayed(log, 1)
+        log.append(value=b"x" * 600_000)
+    assert len(codec.batches(reader.receive()[0])) == 1
+
+
+def test_a_first_batch_above_the_limit_ends_the_wait(c):
+    log = Log(c)
+    reader = Reader(log).send([0], 1, limit=0)
+    wait_until_delayed(log, 1)
+    log.append()
+    assert len(reader.receive()[0]) == BATCH_BYTES
+
+
+def test_readers_at_the_log_end_share_their_reads(c):
+    log = Log(c)
+    readers = [Reader(log).send([0], 1) for _ in range(40)]
+    wait_until_delayed(log, 40)
+    before = file_bytes_read(process(log))
+    log.append(value=b"x" * 50_000)
+    [records] = {reader.receive()[0] for reader in readers}
+    assert file_bytes_read(process(log)) - before < 20 * len(records)
+
+
+def test_a_connection_sees_every_change_of_a_partition_that_was_quiet(c):
+    log = Log(c, partitions=2)
+    reader = Reader(log)
+    for end in range(3):
+        assert reader.send([end, 0]).receive("HighWatermark") == [end, 0]
+        log.append()
+        assert [len(it) for it in reader.send([end, 0]).receive()] == [BATCH_BYTES, 0]
+    for offsets, fields, codes in [
+        ([4, 0], {}, [OUT_OF_RANGE, 0]),
+        ([3, 0], {"CurrentLeaderEpoch": 9}, [UNKNOWN_LEADER_EPOCH] * 2),
+        ([3, 0, 0], {}, [0, 0, UNKNOWN_PARTITION]),
+    ]:
+        assert reader.send([3, 0]).receive("LogStartOffset") == [0, 0]
+        assert reader.send(offsets, **fields).receive("ErrorCode") == codes
+
+    deletion = [{"Name": log.name, "Partitions": [{"PartitionIndex": 0, "Offset": 2}]}]
+    ask(log.broker, "DeleteRecords", 2, {"Topics": deletion, "TimeoutMs": 20_000})
+    assert reader.send([3, 0]).receive("LogStartOffset") == [2, 0]
+
+    reader.send([3, 0], 1)
+    wait_until_delayed(log, 1)
+    ask(log.broker, "DeleteTopics", 5, {"TopicNames": [log.name], "TimeoutMs": 20_000})
+    assert reader.receive("ErrorCode") == [UNKNOWN_PARTITION] * 2
+
+
+def test_a_large_read_leaves_the_network_threads(c):
+    log = Log(c)
+    for _ in range(4):
+        log.append(value=b"x" * 500_000)
+    assert len(log.batches()) == 4
+    tasks = (process(log) / "task").iterdir()
+    read = 0
+    for task in tasks:
+        # A thread may exit at any time.
+        with contextlib.suppress(OSError):
+            read += file_bytes_read(task) if (task / "comm").read_text() == "network\n" else 0
+    assert read < 1_000_000
