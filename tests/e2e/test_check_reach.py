@@ -138,14 +138,16 @@ def test_an_interrupted_check_repairs_the_destination_and_reports_what_it_has(tm
         assert (run.returncode, report["verdict"], len(report["scenarios"])) == (130, "inconclusive", 2)
 
 
-def test_an_interrupted_baseline_keeps_the_output_of_the_application(tmp_path):
+def test_an_interrupted_baseline_shows_the_output_of_the_application(tmp_path):
     words = [BINARY, "check", *TOPICS, "--", "sh", "-c", "echo waiting for my database; sleep 300"]
-    with subprocess.Popen(words, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as run:
+    with subprocess.Popen(
+        words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as run:
         assert any("no output yet" in line for line in run.stderr)
         run.send_signal(signal.SIGINT)
-        run.communicate()
+        printed = run.communicate()[0]
     assert run.returncode == 130
-    assert "waiting for my database" in (tmp_path / "minikafka-check/baseline.log").read_text()
+    assert "waiting for my database" in printed
 
 
 @pytest.mark.slow

@@ -128,6 +128,7 @@ impl Check<'_> {
             () = &mut interrupt => {
                 // Whoever gives up on a baseline needs the application's output.
                 row.report.end_with(&Error::Inconclusive("interrupted".to_owned()));
+                row.report.output_tail = std::mem::take(&mut row.traces).log.tail();
                 Err(Interrupted)
             }
         };

@@ -31,7 +31,7 @@ pub(crate) struct Runner<'a> {
 /// What a trial leaves for the user if it does not pass.
 #[derive(Default)]
 pub(crate) struct Traces {
-    log: Log,
+    pub(crate) log: Log,
     /// The lab keeps the recording. `None` if the application was never started.
     lab: Option<Arc<Lab>>,
 }
@@ -91,7 +91,6 @@ impl<'a> Runner<'a> {
         let context = Context::new(&cluster, launcher, &self.codec, ids);
         let trial = Trial::new(&context, plan, notify);
         let seed = options.seed.wrapping_add(scenario.map_or(0, |it| it as u64 + 1));
-        traces.lab = Some(Arc::clone(&cluster.lab));
         let result = Box::pin(trial.run(seed, scenario.map(|it| trial.perform(it)))).await;
         let starts = trial.supervisor.instances.borrow().len() as u32;
         report.restarts = starts.saturating_sub(1);
@@ -103,7 +102,7 @@ impl<'a> Runner<'a> {
         }
         drop(trial);
         cluster.lab.collect_requests().await;
-        traces.lab.take_if(|_| starts == 0);
+        traces.lab = (starts > 0).then(|| Arc::clone(&cluster.lab));
         result
     }
 }
