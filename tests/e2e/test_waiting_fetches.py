@@ -8,6 +8,7 @@ import pytest
 from clients import ask, codec
 from cluster import probe
 from config_support import Log, small_cluster, wait
+from disk_faults import failing_calls, segment
 from metrics import Metrics
 
 OUT_OF_RANGE, UNKNOWN_PARTITION, UNKNOWN_LEADER_EPOCH = 1, 3, 75
@@ -28,13 +29,17 @@ class Reader:
         self.log = log
         self.connection = probe.Conn(log.broker.address(), 60)
 
-    def send(self, offsets, min_bytes=0, limit=1 << 24, **fields):
+    def send(self, offsets, min_bytes=0, limit=1 << 24, max_bytes=1 << 30, **fields):
         partitions = [
             {"Partition": index, "FetchOffset": offset, "PartitionMaxBytes": limit, **fields}
             for index, offset in enumerate(offsets)
         ]
         topics = [{"Topic": self.log.name, "Partitions": partitions}]
-        self.connection.send("Fetch", 12, {"MinBytes": min_bytes, "MaxWaitMs": 600_000, "Topics": topics})
+        self.connection.send(
+            "Fetch",
+            12,
+            {"MinBytes": min_bytes, "MaxBytes": max_bytes, "MaxWaitMs": 600_000, "Topics": topics},
+        )
         return self
 
     def receive(self, field="Records"):
@@ -144,3 +149,44 @@ def test_a_large_read_leaves_the_network_threads(c):
         with contextlib.suppress(OSError):
             read += file_bytes_read(task) if (task / "comm").read_text() == "network\n" else 0
     assert read < 1_000_000
+
+
+def test_only_partitions_that_exist_count_as_fetched(c):
+    log = Log(c, partitions=2)
+    Reader(log).send([0] * 50).receive()
+    assert (
+        Metrics(log.broker)("kafka_server_brokertopicmetrics_totalfetchrequests_total", topic=log.name) == 2
+    )
+
+
+def test_a_stalled_read_with_a_large_limit_leaves_others_their_bytes(c):
+    stalled, other = Log(c), Log(c)
+    for log in (stalled, other, other):
+        log.append(value=b"x" * 300_000)
+    readers = [Reader(stalled) for _ in range(8)]
+    with failing_calls(
+        stalled.broker, segment(stalled.broker, stalled.name), "pread64", "delay_enter=3600s"
+    ) as trace:
+        for reader in readers:
+            reader.send([0], 1, limit=50 << 20)
+        wait("the reads stall", lambda: trace.read_text().count("pread64("))
+        assert [len(other.batches()) for _ in range(10)] == [2] * 10
+
+
+@pytest.mark.parametrize(("partitions", "batches"), [(3, 1), (40, 1000)])
+def test_a_slow_disk_returns_every_partition_within_the_limit(c, partitions, batches):
+    log = Log(c, partitions=partitions)
+    offsets = [0] * partitions
+    for partition in [*range(partitions)] * 2:
+        log.append(partition=partition)
+    reader = Reader(log)
+    with failing_calls(log.broker, None, "pread64", "delay_enter=120ms"):
+        # The first read shows the broker that each file is slow.
+        reader.send(offsets, 1).receive()
+        while offsets != [2] * partitions:
+            counts = [
+                len(it) // BATCH_BYTES
+                for it in reader.send(offsets, 1, max_bytes=batches * BATCH_BYTES).receive()
+            ]
+            assert 0 < sum(counts) <= batches
+            offsets = [offset + count for offset, count in zip(offsets, counts, strict=True)]

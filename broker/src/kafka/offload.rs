@@ -3,15 +3,18 @@
 //! The connection's whole task is polled on the blocking pool for as long as an [`Offloaded`] exists, so its
 //! requests keep their order and a handler needs no second form. Ordinary requests never pay for a hand-off.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use minikafka_metadata::Image;
 use minikafka_wire::{ApiKey, Records};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
 
 /// How long a connection works before the other tasks of its thread get a turn.
 pub(super) const TIME_SLICE: Duration = Duration::from_millis(5);
@@ -23,8 +26,8 @@ const MAX_INLINE_PRODUCE_BYTES: usize = 2 << 20;
 const LARGE_REQUEST_BYTES: usize = 2 << 20;
 /// The most partitions in a cluster whose Metadata responses are built on a network thread.
 const MAX_INLINE_METADATA_PARTITIONS: usize = 5000;
-/// How long a read waits for a worker. All of them may be waiting for files that hang.
-const MAX_READ_QUEUE_TIME: Duration = Duration::from_millis(100);
+/// If no worker has become free for this long, all of them wait for files that are slow or hang.
+const MAX_READ_STANDSTILL: Duration = Duration::from_millis(100);
 /// A read that takes this long is large or has waited for the disk. More like it are expected for a while.
 const LONG_READ: Duration = Duration::from_millis(1);
 const LONG_READS_LAST: Duration = Duration::from_millis(500);
@@ -89,13 +92,39 @@ impl Work {
 
 /// Limits how much work of each kind runs at once, and with that its memory.
 #[derive(Debug)]
-pub(crate) struct Workers([Semaphore; 4]);
+pub(crate) struct Workers {
+    permits: [Semaphore; 4],
+    last_read_started: Mutex<Instant>,
+}
 
 impl Default for Workers {
     /// One worker for each core and kind, and at least four, so that one client cannot occupy them all.
     fn default() -> Workers {
         let count = std::thread::available_parallelism().map_or(1, usize::from).max(4);
-        Workers(std::array::from_fn(|_| Semaphore::new(count)))
+        Workers {
+            permits: std::array::from_fn(|_| Semaphore::new(count)),
+            last_read_started: Mutex::new(Instant::now()),
+        }
+    }
+}
+
+impl Workers {
+    /// Returns `None` once the queue has stood still for a while, and from then on at once.
+    async fn acquire_for_read(&self) -> Option<SemaphorePermit<'_>> {
+        let mut acquire = pin!(self.permits[Work::Read as usize].acquire());
+        loop {
+            let deadline = *self.last_read_started.lock() + MAX_READ_STANDSTILL;
+            let has_stood_still = Instant::now() >= deadline;
+            let permit = if has_stood_still {
+                Some(acquire.as_mut().now_or_never()?)
+            } else {
+                timeout_at(deadline, &mut acquire).await.ok()
+            };
+            if let Some(permit) = permit {
+                *self.last_read_started.lock() = Instant::now();
+                return permit.ok();
+            }
+        }
     }
 }
 
@@ -141,16 +170,15 @@ impl Offload {
 
     /// Waits for a worker, and returns on the blocking pool. Drop the permit before waiting for anything else.
     pub(super) async fn start(&self, work: Work) -> (Offloaded, SemaphorePermit<'_>) {
-        let permit = self.0.workers.0[work as usize].acquire().await.expect("the semaphore is never closed");
+        let permit =
+            self.0.workers.permits[work as usize].acquire().await.expect("the semaphore is never closed");
         (self.leave_network_thread().await, permit)
     }
 
     /// Like [`Offload::start`], but goes on without a permit if none comes.
     pub(super) async fn start_read(&self) -> (Offloaded, Option<SemaphorePermit<'_>>) {
         let offloaded = self.leave_network_thread().await;
-        let permit =
-            tokio::time::timeout(MAX_READ_QUEUE_TIME, self.0.workers.0[Work::Read as usize].acquire()).await;
-        (offloaded, permit.ok().and_then(Result::ok))
+        (offloaded, self.0.workers.acquire_for_read().await)
     }
 
     /// Runs reads whose size is not known before: on the blocking pool if recent ones took long.
@@ -193,5 +221,24 @@ struct Unsent {
 impl AsRef<[u8]> for Unsent {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_that_hang_delay_the_others_only_once() {
+        let workers = Workers::default();
+        let started = Instant::now();
+        let mut hung = Vec::new();
+        while let Some(permit) = workers.acquire_for_read().await {
+            hung.push(permit);
+        }
+        assert!(workers.acquire_for_read().await.is_none());
+        assert_eq!(started.elapsed(), MAX_READ_STANDSTILL);
+        hung.pop();
+        assert!(workers.acquire_for_read().await.is_some());
     }
 }

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use minikafka_model::batch::split_batches;
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::IoKind;
 use minikafka_replication::{
-    AvailableBytes, Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadPlan,
+    AvailableBytes, Bounds, ConsumerFetch, ConsumerFetchResult, Divergence, Isolation, NotServed, ReadLimit,
+    ReadPlan,
 };
 use minikafka_storage::{AbortedTransaction, LogError, ReadStop};
 
@@ -45,6 +47,26 @@ pub(crate) enum ReadResult {
     Refused(NotServed),
     /// This broker hosts no replica of the partition.
     NotHosted,
+}
+
+impl ReadResult {
+    /// Drops the batches that a read with this limit would not have returned.
+    pub(crate) fn within(mut self, limit: ReadLimit) -> ReadResult {
+        if let ReadResult::Records { records, stop, .. } = &mut self
+            && records.iter().map(Bytes::len).sum::<usize>() > limit.max_bytes
+        {
+            let mut bytes = 0;
+            for batch in std::mem::take(records).into_iter().flat_map(split_batches).map_while(Result::ok) {
+                bytes += batch.len();
+                if bytes > limit.max_bytes && !(limit.at_least_one && records.is_empty()) {
+                    *stop = ReadStop::SizeLimit;
+                    break;
+                }
+                records.push(batch);
+            }
+        }
+        self
+    }
 }
 
 /// The offsets of a partition that a response reports.

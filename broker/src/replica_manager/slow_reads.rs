@@ -50,24 +50,18 @@ impl SlowRead {
 impl ReplicaManager {
     /// Returns the result of an earlier call's read, or no records.
     pub(super) fn read_in_background(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> ReadResult {
-        let result = self.find_or_start_read(hosted, request);
+        let result = self.find_or_start_read(hosted, request).map(|it| it.within(request.params.limit));
         let summary = hosted.summary();
         let Some((bounds, last_stable)) = summary.bounds.zip(summary.last_stable) else {
             return ReadResult::Refused(NotServed::Offline);
-        };
-        let limit = request.params.limit;
-        let fits = |records: &[bytes::Bytes]| {
-            limit.at_least_one || records.iter().map(bytes::Bytes::len).sum::<usize>() <= limit.max_bytes
         };
         let nothing = (Vec::new(), Vec::new(), ReadStop::End);
         let (records, aborted, stop) = match result {
             Some(ReadResult::Records { .. }) if request.params.position < bounds.log_start => {
                 return ReadResult::OutOfRange;
             }
-            Some(ReadResult::Records { records, aborted, stop, .. }) if fits(&records) => {
-                (records, aborted, stop)
-            }
-            Some(ReadResult::Records { .. }) | None => nothing,
+            Some(ReadResult::Records { records, aborted, stop, .. }) => (records, aborted, stop),
+            None => nothing,
             // The log has grown since.
             Some(ReadResult::OutOfRange)
                 if (bounds.log_start..=bounds.log_end).contains(&request.params.position) =>

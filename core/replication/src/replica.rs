@@ -150,7 +150,7 @@ impl Replica {
         let Online { role, state } = self.online_mut()?;
         let before = state.bounds();
         let result = input(role, state, out);
-        state.wake_consumers_if_shortened(before, out);
+        state.wake_consumers_after_change(before, out);
         let error = match result {
             Ok(result) => {
                 state.assert_offset_order();

@@ -187,10 +187,11 @@ impl ReplicaState {
     }
 
     /// A consumer that stays parked relies on its position being valid, and on the offsets that it has seen.
-    pub(crate) fn wake_consumers_if_shortened(&mut self, before: Bounds, out: &mut Vec<Effect>) {
+    pub(crate) fn wake_consumers_after_change(&mut self, before: Bounds, out: &mut Vec<Effect>) {
         if self.log.start_offset() != before.log_start || self.log.end_offset() < before.log_end {
             self.wake_all_consumers(out);
         }
+        self.wake_consumers_below_high_watermark(out);
     }
 
     pub(crate) fn wake_consumers_below_high_watermark(&mut self, out: &mut Vec<Effect>) {

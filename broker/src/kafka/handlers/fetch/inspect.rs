@@ -31,13 +31,15 @@ pub(super) struct Partitions {
 
 pub(super) enum State {
     Uninspected,
+    /// The partition does not exist, or the client may not read it.
+    Unresolved(ErrorCode),
     Idle(LogOffsets),
     Readable(Box<Readable>),
     /// An error, a diverging epoch or a preferred replica, which ends the wait.
     Final(Box<PartitionResponse>),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Readable {
     pub(super) at: TopicPartition,
     pub(super) available: AvailableBytes,
@@ -45,6 +47,8 @@ pub(super) struct Readable {
     pub(super) bytes: u64,
     /// The size of its records, if reading them should not wait for the disk.
     pub(super) recent_size: Option<usize>,
+    /// What a slow disk has returned so far. Other partitions may push it out before it could be looked up again.
+    pub(super) read_in_background: Option<ReadResult>,
 }
 
 impl State {
@@ -52,12 +56,8 @@ impl State {
         match self {
             State::Uninspected | State::Idle(_) => 0,
             State::Readable(readable) => readable.bytes,
-            State::Final(_) => ENOUGH,
+            State::Unresolved(_) | State::Final(_) => ENOUGH,
         }
-    }
-
-    fn unknown(code: ErrorCode) -> State {
-        State::Final(Box::new(PartitionResponse { aborted_transactions: Some(Vec::new()), ..failed(code) }))
     }
 }
 
@@ -81,7 +81,7 @@ impl Partitions {
         let states = fetch.context.wanted().iter().map(|_| State::Uninspected).collect();
         let mut partitions = Partitions { watched, states, bytes: 0, image: Weak::new() };
         partitions.inspect_changed(fetch);
-        fetch.count_reads();
+        fetch.count_reads(partitions.states.iter().map(|it| !matches!(it, State::Unresolved(_))));
         partitions
     }
 
@@ -118,7 +118,7 @@ impl Partitions {
             last_topic.take_if(|(last, _)| *last != key);
             let state = match last_topic.get_or_insert_with(|| (key, resolve(key))).1 {
                 Ok(topic) => self.inspect_partition(fetch, &view, topic, index),
-                Err(code) => State::unknown(code),
+                Err(code) => State::Unresolved(code),
             };
             self.set(index, state);
         }
@@ -151,7 +151,7 @@ impl Partitions {
         }
         match view.partition(&wanted.topic, wanted.params.partition) {
             Ok(_) => self.inspect_replica(fetch, view.image, &request, index),
-            Err(code) => State::unknown(code),
+            Err(code) => State::Unresolved(code),
         }
     }
 
@@ -167,7 +167,7 @@ impl Partitions {
         let mut available = match &self.states[index] {
             State::Idle(_) => AvailableBytes::Counted { bytes: 0, end: Offset(wanted.params.fetch_offset) },
             State::Readable(readable) => readable.available,
-            State::Uninspected | State::Final(_) => AvailableBytes::Uncounted,
+            State::Uninspected | State::Unresolved(_) | State::Final(_) => AvailableBytes::Uncounted,
         };
         let mut found = self.watched.inspect(index, request, &mut available);
         if fetch.has_waited
@@ -181,8 +181,9 @@ impl Partitions {
         {
             found = Inspection::Read(ReadResult::Refused(refusal));
         }
-        let readable =
-            |bytes, recent_size| State::Readable(Box::new(Readable { at, available, bytes, recent_size }));
+        let readable = |bytes, recent_size, read_in_background| {
+            State::Readable(Box::new(Readable { at, available, bytes, recent_size, read_in_background }))
+        };
         match found {
             Inspection::Idle(offsets) => State::Idle(offsets),
             Inspection::Readable { .. }
@@ -191,10 +192,10 @@ impl Partitions {
                 State::Final(Box::new(failed(ErrorCode::UnknownServerError)))
             }
             Inspection::Readable { recent_size } => {
-                readable(available.bytes().map_or(ENOUGH, |it| it as u64), recent_size)
+                readable(available.bytes().map_or(ENOUGH, |it| it as u64), recent_size, None)
             }
             Inspection::Read(result @ ReadResult::Records { .. }) => {
-                readable(counted_bytes(&result, wanted), Some(0))
+                readable(counted_bytes(&result, wanted), Some(0), Some(result))
             }
             Inspection::Read(result) => State::Final(Box::new(fetch.partition_response(at, result))),
         }
@@ -216,6 +217,9 @@ impl Partitions {
                 }
                 State::Idle(offsets) => fetch.without_records(offsets),
                 State::Readable(_) => reads.remove(&index).expect("every readable partition was read"),
+                State::Unresolved(code) => {
+                    PartitionResponse { aborted_transactions: Some(Vec::new()), ..failed(code) }
+                }
                 State::Final(response) => *response,
                 State::Uninspected => unreachable!("a request starts with an inspection"),
             };

@@ -13,7 +13,8 @@ use super::request::Fetch;
 use crate::kafka::offload::Offload;
 use crate::replica_manager::{LogOffsets, ReadRequest, ReadResult};
 
-/// Limit on unsent response bytes over all connections. Each fetch may exceed it by one batch.
+/// Limit on unsent response bytes over all connections. Each fetch may exceed it by one batch, and
+/// each thread by the partition that it is reading.
 pub(crate) const UNSENT_LIMIT: usize = 256 << 20;
 /// Reading and sending this much takes about as long as a write.
 const MAX_INLINE_BYTES: usize = 256 << 10;
@@ -27,8 +28,8 @@ impl Partitions {
     ) -> BTreeMap<usize, PartitionResponse> {
         let readable =
             Vec::from_iter(self.states.iter().enumerate().filter_map(|(index, state)| match state {
-                State::Readable(readable) => Some((index, **readable)),
-                State::Uninspected | State::Idle(_) | State::Final(_) => None,
+                State::Readable(readable) => Some((index, Readable::clone(readable))),
+                State::Uninspected | State::Idle(_) | State::Unresolved(_) | State::Final(_) => None,
             }));
         let recent_size: Option<usize> = readable.iter().map(|(_, it)| it.recent_size).sum();
         if recent_size.is_some_and(|size| size <= MAX_INLINE_BYTES) {
@@ -58,12 +59,9 @@ impl Partitions {
                 .saturating_sub(bytes)
                 .min(UNSENT_LIMIT.saturating_sub(unsent.load(Ordering::Relaxed)));
             let request = fetch.read_request(readable.at, &fetch.context.wanted()[index], left, bytes == 0);
-            // Other threads read at the same time, so the bytes count before they are there.
-            let reserved = request.params.limit.max_bytes;
-            unsent.fetch_add(reserved, Ordering::Relaxed);
             let response = self.read_partition(fetch, index, readable, request);
+            // Other threads read at the same time.
             unsent.fetch_add(response.records.len(), Ordering::Relaxed);
-            unsent.fetch_sub(reserved, Ordering::Relaxed);
             bytes += response.records.len();
             responses.insert(index, response);
         }
@@ -80,7 +78,10 @@ impl Partitions {
         request: ReadRequest,
     ) -> PartitionResponse {
         let wanted = &fetch.context.wanted()[index];
-        let mut result = fetch.handler.replicas.read(&request);
+        let mut result = match readable.read_in_background.take() {
+            Some(result) => result.within(request.params.limit),
+            None => fetch.handler.replicas.read(&request),
+        };
         if let Some(request) = fetch.in_later_epoch(request, &result) {
             result = fetch.handler.replicas.read(&request);
         }
@@ -95,6 +96,6 @@ impl Partitions {
             _ => AvailableBytes::Uncounted,
         };
         self.set(index, State::Readable(Box::new(readable)));
-        fetch.partition_response(readable.at, result)
+        fetch.partition_response(request.at, result)
     }
 }

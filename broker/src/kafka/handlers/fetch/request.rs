@@ -85,15 +85,16 @@ impl Fetch {
         }
     }
 
-    /// Each partition counts as read once in a request, however often it is inspected.
-    pub(super) fn count_reads(&self) {
+    /// Each resolved partition counts as read once in a request, however often it is inspected.
+    pub(super) fn count_reads(&self, mut is_resolved: impl Iterator<Item = bool>) {
         let view = ClusterView { image: &self.handler.metadata.load(), listener: &self.listener };
         let hosted = |it: &RequestedPartition| {
             self.handler.replicas.get(view.partition(&it.topic, it.params.partition).ok()?)
         };
         for of_topic in self.context.wanted().chunk_by(|a, b| a.topic == b.topic) {
+            let count = is_resolved.by_ref().take(of_topic.len()).filter(|it| *it).count();
             if let Some(hosted) = of_topic.iter().find_map(hosted) {
-                hosted.traffic.reads.add(of_topic.len() as u64);
+                hosted.traffic.reads.add(count as u64);
             }
         }
     }
