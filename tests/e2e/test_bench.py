@@ -68,6 +68,8 @@ def test_fetches_in_flight_are_measured_and_reported(tmp_path):
     assert all(cell["figures"]["steady_latency_ms"]["p50"]["median"] >= 30 for cell in found["cells"])
     (tmp_path / "found.json").write_text(json.dumps(found))
     assert "| 1 x 4 |" in subprocess.check_output([BINARY, "bench", "report", tmp_path / "found.json"], text=True)
+    unsaved = subprocess.run([BINARY, "bench", "fetchers", "--html", tmp_path / "no" / "x"], capture_output=True, text=True)
+    assert unsaved.returncode == 2 and "starting" not in unsaved.stderr
 
 
 @pytest.mark.slow

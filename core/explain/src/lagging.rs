@@ -171,6 +171,15 @@ impl ClusterView<'_> {
 /// Partitions whose records do not fit in one response take turns.
 fn acknowledges_ms(follower: &FollowerDiagnostics, fetch_ms: u64) -> u64 {
     let pace = follower.pace;
+    if pace.max_in_flight > 1 {
+        // Each turn completes that many fetches, and the write's own takes a whole turn.
+        let earlier = follower
+            .fetches_behind
+            .saturating_mul(1 + pace.queued_responses)
+            .saturating_add(pace.queued_responses);
+        let turn_us = pace.mean_fetch_us.max(fetch_ms * 1000);
+        return fetch_ms + earlier.saturating_mul(turn_us) / pace.max_in_flight / 1000;
+    }
     let earlier_ms = match follower.fetches_behind {
         0 if !pace.awaits_request => 0,
         0 | 1 => fetch_ms,
@@ -243,7 +252,13 @@ fn why(
     }
     if fetching.append_ms >= SLOW_APPEND_MS {
         let text = format!("appends slowly, {} ms for the last fetch, {behind}", fetching.append_ms);
-        return (Cause::FollowerDiskSlow, text);
+        let queue = match member.pace.max_in_flight {
+            0 | 1 => String::new(),
+            count => format!(
+                ", and up to {count} fetches queue for its disk (minikafka.replica.fetch.max.in.flight)"
+            ),
+        };
+        return (Cause::FollowerDiskSlow, text + &queue);
     }
     let text = match member.stream.map_or(0, |it| it.turn_ms) {
         turn @ ..SLOW_MS if member.log_end < leader.log_end && is_passed_over(member, turn) => {

@@ -246,6 +246,9 @@ pub struct StreamPace {
     pub queued_responses: u64,
     /// The follower's limit on the bytes of one partition in a response.
     pub max_bytes: u64,
+    /// The fetches that it keeps in flight, or 0 if that is unknown.
+    #[serde(default)]
+    pub max_in_flight: u64,
 }
 
 /// A follower's fetch stream on the leader.

@@ -48,11 +48,9 @@ impl StreamTimes {
         let previous = std::mem::replace(&mut state.last_request, now.0);
         state.max_bytes = max_bytes;
         state.held_requests += 1;
-        let overlapping = state.responses.len() as u64;
         if let Some(responded) = state.responses.pop_front() {
             state.turnaround = now.0.saturating_sub(responded);
-            let fetch =
-                (state.turnaround + responded.saturating_sub(previous).min(MAX_READ_US)) / overlapping;
+            let fetch = state.turnaround + responded.saturating_sub(previous).min(MAX_READ_US);
             state.mean_fetch = (state.mean_fetch * (SMOOTHING - 1) + fetch) / SMOOTHING;
         }
     }
@@ -77,7 +75,9 @@ impl StreamTimes {
     /// The state and the speed of the stream.
     pub fn snapshot(&self, now: Mono) -> (StreamDiagnostics, StreamPace) {
         let state = self.state();
-        let under_way = state.responses.front().map_or(0, |sent| now.0.saturating_sub(*sent));
+        // Only a turn that has completed may exceed the time since the last request.
+        let under_way =
+            state.responses.front().map_or(0, |sent| now.0.saturating_sub(state.last_request.max(*sent)));
         let stream = StreamDiagnostics {
             open: !state.closed,
             asked_ms_ago: now.0.saturating_sub(state.last_request) / 1000,
@@ -88,6 +88,7 @@ impl StreamTimes {
             mean_fetch_us: state.mean_fetch,
             queued_responses: state.queued_responses,
             max_bytes: state.max_bytes,
+            max_in_flight: state.window as u64,
         };
         (stream, pace)
     }
@@ -106,6 +107,6 @@ mod tests {
             times.record_response(Mono(ms * 1000), 1, 0);
         }
         times.record_request(Mono(350_000), 1);
-        assert_eq!([350_000, 900_000].map(|us| times.snapshot(Mono(us)).0.turn_ms), [250, 700]);
+        assert_eq!([350_000, 900_000].map(|us| times.snapshot(Mono(us)).0.turn_ms), [250, 550]);
     }
 }

@@ -40,6 +40,15 @@ fn many_quick_fetches_add_up() {
 }
 
 #[test]
+fn fetches_in_flight_share_their_round_trips() {
+    let mut cluster = with_backlog(80);
+    cluster.fetching().append_ms = 0;
+    cluster.third().stream.as_mut().unwrap().turn_ms = 300;
+    cluster.third().pace.max_in_flight = 8;
+    assert_eq!(cluster.diagnose().outcome, after(3300));
+}
+
+#[test]
 fn a_write_waits_for_the_turns_of_other_partitions() {
     let mut cluster = with_backlog(3);
     cluster.third().pace.queued_responses = 4;

@@ -33,6 +33,10 @@ const SLOW_TIME: Duration = Duration::from_secs(2);
 
 /// Measures every combination, prints the results and writes the HTML page.
 pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
+    if let Some(path) = &args.html {
+        let opened = std::fs::File::options().append(true).create(true).open(path);
+        opened.map_err(|error| Failure::usage(format!("--html {}: {error}", path.display())))?;
+    }
     let baseline = machine::CpuBaseline::begin();
     let (cells, slow_source) = cluster::run(Box::pin(measure(args)))?;
     let document = json!({
@@ -249,7 +253,7 @@ fn slow_source_text(found: &Value) -> String {
     let rate = |path: &str| found.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
     format!(
         "with a {} ms delay on broker 1: partitions of broker 2 catch up at {:.0} MB/s ({:.0} without the \
-         delay), those of broker 1 at {:.0} MB/s ({:.0} without)",
+         delay), those of broker 1 at {:.0} MB/s ({:.0} without); 2 threads, 1 in flight, 256 KiB responses",
         found["rtt_ms"],
         rate("/slow/2"),
         rate("/near/2"),
