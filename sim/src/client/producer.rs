@@ -49,8 +49,10 @@ pub(crate) struct Producer {
     /// How many more records to write.
     pub(crate) remaining: u32,
     pub(crate) load: Load,
-    /// The last write that failed or got no response.
+    /// The last write that failed or got no response. A new partition's first writes do not count if they
+    /// reach its leader before the metadata does.
     pub(crate) failure: Option<(RecordId, ErrorCode)>,
+    has_reached_leader: bool,
 }
 
 impl Producer {
@@ -69,6 +71,7 @@ impl Producer {
             remaining: if cx.workload.writes_continuously { u32::MAX } else { 0 },
             load: Load::Light,
             failure: None,
+            has_reached_leader: false,
         }
     }
 
@@ -200,8 +203,11 @@ impl Producer {
                 }
                 _ => {}
             }
+            self.has_reached_leader |= !matches!(result, Err((ErrorCode::NotLeaderOrFollower, _)));
             if let Err((code, _)) = result {
-                self.failure = Some((write.id, code));
+                if self.has_reached_leader {
+                    self.failure = Some((write.id, code));
+                }
                 return self.disconnect();
             }
             self.last_progress = cx.now();

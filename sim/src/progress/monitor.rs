@@ -84,9 +84,8 @@ impl Monitor {
 
     pub(super) fn check(&mut self, cluster: &Cluster) -> Checked {
         for (at, client) in &cluster.clients {
-            // A partition's first write may reach its leader before the metadata does.
             if let Client::Producer(producer) = client
-                && let Some((id, code)) = producer.failure.filter(|(id, _)| id.sequence > 0)
+                && let Some((id, code)) = producer.failure
             {
                 return Err(format!("{}: {id} failed with {}", cluster.name(*at), code.name()));
             }
