@@ -148,6 +148,13 @@ impl Cluster {
         Some(hosted.replica.borrow().status())
     }
 
+    /// Whether the running replicas of a partition have applied its last committed change.
+    pub(crate) fn replicas_know(&self, at: TopicPartition) -> bool {
+        let committed = self.image().partition(at);
+        let replicas = committed.iter().flat_map(|it| &it.replicas);
+        replicas.filter_map(|id| self.broker(*id)).all(|it| it.image.partition(at) == committed)
+    }
+
     pub(crate) fn controller(&self, id: ControllerId) -> Option<&Controller> {
         match &self.machines[&Node::Controller(id)].process {
             Some(Process::Controller(controller)) => Some(controller),

@@ -33,6 +33,7 @@ impl Injector {
         })?;
         if !self.cx.workload.is_combined && self.cx.chance(40) {
             self.wait(ms(300))?;
+            self.within("the replicas learn who leads", |it| Ok(it.cluster.replicas_know(at)))?;
             for id in self.cluster.voters.clone() {
                 self.pause(Node::Controller(id), ms(8000));
             }

@@ -109,12 +109,7 @@ fn observe(injector: &mut Injector, probes: &mut Probes, broker: BrokerId, hidde
     for at in partitions {
         let replicas = injector.cluster.image().partition(at).map_or(Vec::new(), |it| it.replicas.clone());
         // Paused controllers cannot tell a broker of a reassignment that they have just completed.
-        let cluster = &injector.cluster;
-        let is_known = has_quorum
-            || replicas
-                .iter()
-                .filter_map(|id| cluster.broker(*id))
-                .all(|it| it.image.partition(at) == cluster.image().partition(at));
+        let is_known = has_quorum || injector.cluster.replicas_know(at);
         if (is_known && !replicas.contains(&broker)) || (has_quorum && replicas.len() > MIN_INSYNC_REPLICAS) {
             let prediction = probes.send(&mut injector.cluster, at)?;
             let is_writable = matches!(prediction.outcome, Outcome::Accepted { .. });
