@@ -324,10 +324,6 @@ impl File for CachedFile {
         self.run(IoKind::Read, |file| file.read_at(buffer, at))?
     }
 
-    fn read_ahead(&self) {
-        let _only_a_hint = self.run(IoKind::Inspect, OsFile::read_ahead);
-    }
-
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         self.run(IoKind::Read, |file| file.read_bytes_at(at, len))?
     }

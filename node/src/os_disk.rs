@@ -101,10 +101,6 @@ impl File for OsFile {
         self.0.read_at(buffer, at)
     }
 
-    fn read_ahead(&self) {
-        crate::platform::read_ahead(&self.0);
-    }
-
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         let mut buffer: Vec<u8> = Vec::with_capacity(len);
         // The capacity may exceed `len`, but only `len` bytes must be returned.

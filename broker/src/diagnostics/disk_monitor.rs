@@ -5,14 +5,16 @@
 //! coordinator is slow, the tasks are therefore polled on the blocking pool.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use minikafka_explain::SLOW_APPEND_MS;
 use minikafka_model::Mono;
 use minikafka_node::{Clock, Executor, FaultKind, Faults, IoMonitor};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, Semaphore};
 
 /// An append that takes this long indicates a slow disk.
@@ -21,6 +23,11 @@ pub(crate) const SLOW_APPEND: Duration = Duration::from_millis(SLOW_APPEND_MS);
 const RELEVANCE: Duration = Duration::from_secs(10);
 /// The maximum number of tasks that are polled on the blocking pool at once.
 const MAX_THREADS: u32 = 256;
+/// A busy task keeps its thread there while fewer than this many are in use.
+const MAX_KEPT_THREADS: usize = 32;
+/// It gives the thread up after waiting this long, or after this long in all. Only then can it be cancelled.
+const MAX_IDLE: Duration = Duration::from_millis(10);
+const MAX_STAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct DiskMonitor {
@@ -40,11 +47,59 @@ pub(crate) struct DiskMonitor {
     threads: Arc<Semaphore>,
 }
 
-struct NotifyWaker(Notify);
+/// Wakes a task that was last polled on the blocking pool, whether or not its thread still waits for it.
+#[derive(Default)]
+struct PoolWaker {
+    state: Mutex<PoolWakerState>,
+    thread: Condvar,
+    executor: Notify,
+}
 
-impl Wake for NotifyWaker {
+#[derive(Default)]
+struct PoolWakerState {
+    is_woken: bool,
+    has_left_thread: bool,
+}
+
+impl Wake for PoolWaker {
     fn wake(self: Arc<Self>) {
-        self.0.notify_one();
+        let mut state = self.state.lock();
+        state.is_woken = true;
+        if state.has_left_thread {
+            self.executor.notify_one();
+        } else {
+            self.thread.notify_one();
+        }
+    }
+}
+
+impl PoolWaker {
+    /// Polls a task, and again whenever it is woken soon and `stays` holds. A consumer that is catching up would
+    /// otherwise change threads twice for each request, and find its buffers in no processor's cache.
+    fn poll_while<F: Future>(
+        self: &Arc<Self>,
+        mut task: Pin<&mut F>,
+        stays: impl Fn() -> bool,
+    ) -> Poll<F::Output> {
+        let waker = Waker::from(Arc::clone(self));
+        let started = Instant::now();
+        loop {
+            if let Poll::Ready(output) = task.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return Poll::Ready(output);
+            }
+            let may_stay = started.elapsed() < MAX_STAY && stays();
+            let mut state = self.state.lock();
+            if may_stay {
+                self.thread.wait_while_for(&mut state, |it| !it.is_woken, MAX_IDLE);
+            }
+            if !(may_stay && std::mem::take(&mut state.is_woken)) {
+                state.has_left_thread = true;
+                if state.is_woken {
+                    self.executor.notify_one();
+                }
+                return Poll::Pending;
+            }
+        }
     }
 }
 
@@ -163,9 +218,10 @@ impl DiskMonitor {
     ) -> impl Future<Output = F::Output> + use<F, B>
     where
         F: Future<Output: Send> + Send + 'static,
-        B: Fn() -> bool + Send + Sync,
+        B: Fn() -> bool + Send + Sync + 'static,
     {
         let (monitor, mut task) = (Arc::clone(self), Box::pin(task));
+        let is_busy = Arc::new(is_busy);
         async move {
             loop {
                 let in_place = poll_fn(|context| {
@@ -178,14 +234,15 @@ impl DiskMonitor {
                 if let Some(output) = in_place.await {
                     return output;
                 }
-                let woken = Arc::new(NotifyWaker(Notify::new()));
-                let waker = Waker::from(Arc::clone(&woken));
+                let woken = Arc::new(PoolWaker::default());
+                let waker = Arc::clone(&woken);
+                let is_busy = Arc::clone(&is_busy);
                 let Ok(permit) = Arc::clone(&monitor.threads).acquire_owned().await else {
                     return std::future::pending().await;
                 };
                 let polling = tokio::task::spawn_blocking(move || {
-                    let _permit = permit;
-                    (task.as_mut().poll(&mut Context::from_waker(&waker)), task)
+                    let in_use = || MAX_THREADS as usize - permit.semaphore().available_permits();
+                    (waker.poll_while(task.as_mut(), || in_use() < MAX_KEPT_THREADS && is_busy()), task)
                 });
                 task = match polling.await {
                     Ok((Poll::Ready(output), _)) => return output,
@@ -193,7 +250,7 @@ impl DiskMonitor {
                     // The task panicked or the runtime is shutting down. Either stops the broker.
                     Err(_) => return std::future::pending().await,
                 };
-                woken.0.notified().await;
+                woken.executor.notified().await;
             }
         }
     }

@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt;
 use minikafka_metadata::Image;
-use minikafka_wire::{ApiKey, Records};
+use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
@@ -30,7 +29,7 @@ const MAX_INLINE_METADATA_PARTITIONS: usize = 5000;
 const MAX_READ_STANDSTILL: Duration = Duration::from_millis(100);
 /// A read that takes this long is large or has waited for the disk. More like it are expected for a while.
 const LONG_READ: Duration = Duration::from_millis(1);
-const LONG_READS_LAST: Duration = Duration::from_millis(500);
+const LONG_READS_LAST: Duration = Duration::from_millis(200);
 
 /// The kinds of expensive work. Each has its own queue, so that a flood of one does not delay the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,7 +162,9 @@ impl Offload {
 
     /// Returns whether the connection's next poll belongs on the blocking pool.
     pub(super) fn begin_poll(&self) -> bool {
-        let is_active = self.0.guards.load(Ordering::Relaxed) > 0;
+        let mut last_long_read = self.0.last_long_read.lock();
+        last_long_read.take_if(|at| at.elapsed() >= LONG_READS_LAST);
+        let is_active = last_long_read.is_some() || self.0.guards.load(Ordering::Relaxed) > 0;
         self.0.is_on_pool.store(is_active, Ordering::Relaxed);
         is_active
     }
@@ -175,22 +176,30 @@ impl Offload {
         (self.leave_network_thread().await, permit)
     }
 
-    /// Like [`Offload::start`], but goes on without a permit if none comes.
-    pub(super) async fn start_read(&self) -> (Offloaded, Option<SemaphorePermit<'_>>) {
-        let offloaded = self.leave_network_thread().await;
-        (offloaded, self.0.workers.acquire_for_read().await)
+    /// Runs large or cold reads on the blocking pool. The connection stays there to send them, and for the next
+    /// request of a consumer that is catching up.
+    pub(super) async fn run_large_reads<T>(&self, reads: impl FnOnce() -> T) -> T {
+        let _offloaded = self.leave_network_thread().await;
+        let _permit = self.0.workers.acquire_for_read().await;
+        let result = reads();
+        self.stay_on_pool();
+        result
     }
 
-    /// Runs reads whose size is not known before: on the blocking pool if recent ones took long.
+    /// Runs reads whose size is not known before. If they take long, the following ones leave the network thread.
     pub(super) async fn run_reads<T>(&self, reads: impl FnOnce() -> T) -> T {
-        let is_long = self.0.last_long_read.lock().is_some_and(|at| at.elapsed() < LONG_READS_LAST);
-        let _offloaded = if is_long { Some(self.start_read().await) } else { None };
+        let is_on_pool = self.0.is_on_pool.load(Ordering::Relaxed);
+        let _permit = if is_on_pool { self.0.workers.acquire_for_read().await } else { None };
         let started = Instant::now();
         let result = reads();
         if started.elapsed() >= LONG_READ {
-            *self.0.last_long_read.lock() = Some(Instant::now());
+            self.stay_on_pool();
         }
         result
+    }
+
+    fn stay_on_pool(&self) {
+        *self.0.last_long_read.lock() = Some(Instant::now());
     }
 
     async fn leave_network_thread(&self) -> Offloaded {
@@ -201,26 +210,6 @@ impl Offload {
             tokio::task::yield_now().await;
         }
         offloaded
-    }
-}
-
-impl Offloaded {
-    /// Returns the same records, which keep the connection off its network thread until they are sent.
-    pub(super) fn until_sent(self: &Arc<Self>, records: &Records) -> Records {
-        let guarded =
-            |bytes: &Bytes| Bytes::from_owner(Unsent { bytes: bytes.clone(), _guard: Arc::clone(self) });
-        Vec::from_iter(records.slices().iter().map(guarded)).into()
-    }
-}
-
-struct Unsent {
-    bytes: Bytes,
-    _guard: Arc<Offloaded>,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

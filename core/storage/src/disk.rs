@@ -140,9 +140,6 @@ pub trait File: Send + Sync + fmt::Debug {
         Ok(Bytes::from(buffer))
     }
 
-    /// A hint that the file is read in order, so that the disk can work further ahead of its reader.
-    fn read_ahead(&self) {}
-
     /// Writes all bytes.
     ///
     /// # Errors

@@ -279,10 +279,6 @@ impl File for FaultyFile {
         self.inner.read_at(buffer, at)
     }
 
-    fn read_ahead(&self) {
-        self.inner.read_ahead();
-    }
-
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         self.inner.read_bytes_at(at, len)
     }

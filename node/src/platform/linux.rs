@@ -66,13 +66,6 @@ pub(crate) fn allocate_ahead(file: &File, range: std::ops::Range<u64>) {
     }
 }
 
-/// Doubles the kernel's read-ahead for a file. Asking for the next range with `WillNeed` made cold reads a third
-/// slower.
-pub(crate) fn read_ahead(file: &File) {
-    // The read reports any error that matters.
-    let _ = fadvise(file, 0, None, Advice::Sequential);
-}
-
 /// Makes the next read of a file go to the disk.
 ///
 /// # Errors

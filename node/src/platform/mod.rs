@@ -19,7 +19,7 @@ use linux as native;
 use portable as native;
 
 pub use allocator::raise_malloc_thresholds;
-pub(crate) use native::{allocate_ahead, read_ahead, sync_file_system};
+pub(crate) use native::{allocate_ahead, sync_file_system};
 pub use native::{
     cpu_ticks, end_with_parent, evict_from_page_cache, is_tmpfs, listening_process, machine, preallocate,
     process_usage, processes_with_variable, thread_cpu,

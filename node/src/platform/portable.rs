@@ -40,10 +40,6 @@ pub fn preallocate(_file: &File, _len: u64) -> io::Result<()> {
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 pub(crate) fn allocate_ahead(_file: &File, _range: std::ops::Range<u64>) {}
 
-/// Leaves it to the kernel.
-#[cfg_attr(target_os = "linux", allow(dead_code))]
-pub(crate) fn read_ahead(_file: &File) {}
-
 /// # Errors
 /// Always: this system cannot evict one file.
 #[cfg_attr(target_os = "linux", allow(dead_code))]

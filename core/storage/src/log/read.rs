@@ -12,9 +12,6 @@ use crate::error::{At, Damage, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::walk::{BatchScan, Place, check_large};
 
-/// A read of this size that leaves records behind is taken to be part of a scan.
-const MIN_READ_AHEAD: usize = 128 << 10;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimit {
     /// The limit in bytes.
@@ -148,9 +145,6 @@ impl LogReader {
         let bytes = segment.log.read_bytes_at(position, wanted).at(DiskOp::Read, &segment.path)?;
         if bytes.len() < first.size {
             return Err(segment.unreadable(place, "the file ends"));
-        }
-        if left > wanted && wanted >= MIN_READ_AHEAD {
-            segment.log.read_ahead();
         }
         let (gaps_until, end) = (segment.dir.gaps_until(), position + bytes.len() as u64);
         let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, gaps_until, end, place)

@@ -178,10 +178,6 @@ impl File for ReservingFile {
         self.file.read_at(buffer, at)
     }
 
-    fn read_ahead(&self) {
-        self.file.read_ahead();
-    }
-
     fn read_bytes_at(&self, at: u64, len: usize) -> io::Result<Bytes> {
         self.file.read_bytes_at(at, len)
     }

@@ -2,7 +2,6 @@
 //! it would delay the writes of other connections.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use minikafka_replication::AvailableBytes;
@@ -35,13 +34,7 @@ impl Partitions {
         if recent_size.is_some_and(|size| size <= MAX_INLINE_BYTES) {
             return self.read_each(fetch, readable);
         }
-        let (offloaded, _permit) = offload.start_read().await;
-        let offloaded = Arc::new(offloaded);
-        let mut responses = self.read_each(fetch, readable);
-        for response in responses.values_mut() {
-            response.records = offloaded.until_sent(&response.records);
-        }
-        responses
+        offload.run_large_reads(|| self.read_each(fetch, readable)).await
     }
 
     /// Reads in order and within the size limits. The first batch may exceed them (KIP-74).
