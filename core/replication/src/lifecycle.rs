@@ -193,8 +193,8 @@ impl BrokerLifecycle {
         self.bug = Some(bug);
     }
 
-    /// From this time on, responses to clients must wait. It passes only if the process is frozen for a session,
-    /// which is long enough to be replaced. The writes that arrived meanwhile would otherwise be acknowledged
+    /// From this time on, responses to clients must wait. It passes only if the process is frozen until its session
+    /// ends, after which it can be replaced. The writes that arrived meanwhile would otherwise be acknowledged
     /// before anything shows the successor.
     ///
     /// The wait ends with the next heartbeat, also if that fails: a leader serves without controllers.
@@ -265,9 +265,6 @@ impl BrokerLifecycle {
 
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
-        if now < self.responds_until {
-            self.keep_responding(now);
-        }
         if let Some(stopping) = self.stopping
             && self.phase != Phase::Ended
             && now >= self.stop_limit(stopping)
@@ -382,8 +379,14 @@ impl BrokerLifecycle {
         out: &mut Vec<LifecycleEffect>,
     ) {
         self.heartbeat_in_flight = false;
-        if response != Err(Some(ErrorCode::StaleBrokerEpoch)) {
-            self.keep_responding(self.last_heartbeat);
+        match response {
+            // The controller renewed the session at that time or later, so it lasts at least as long there.
+            Ok(_) => self.keep_responding(self.last_heartbeat),
+            Err(Some(ErrorCode::StaleBrokerEpoch)) => {}
+            Err(_) if now < self.responds_until => self.keep_responding(now),
+            Err(_) if self.last_heartbeat >= self.responds_until => self.keep_responding(self.last_heartbeat),
+            // It may have failed only because of the freeze.
+            Err(_) => {}
         }
         if self.phase == Phase::Ended {
             return;

@@ -169,6 +169,21 @@ fn after_a_freeze_responses_wait_for_a_new_heartbeat() {
 }
 
 #[test]
+fn a_frozen_broker_responds_no_longer_than_the_controller_keeps_its_session() {
+    let session_end = at(30).after(LifecycleConfig::default().session_timeout);
+    // It freezes between two heartbeats, or with one that never leaves the process.
+    for frozen_at in [2000, 2030] {
+        let mut it = Fixture::unfenced();
+        it.lifecycle.tick(at(frozen_at), &mut it.out);
+        assert_eq!(it.lifecycle.responds_until(), session_end);
+        if it.lifecycle.heartbeat_in_flight {
+            it.lifecycle.handle_heartbeat_response(session_end, Err(None), &mut it.out);
+            assert_eq!(it.lifecycle.responds_until(), session_end);
+        }
+    }
+}
+
+#[test]
 fn responses_do_not_wait_while_the_controllers_are_down() {
     let mut it = Fixture::unfenced();
     for sent in (3000..60_000).step_by(4600) {
