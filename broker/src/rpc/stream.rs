@@ -225,6 +225,7 @@ impl FollowerStream {
                 self.context.diagnostics.metrics.follower_fetch_expires.one();
             }
             let served = responses.iter().filter(|it| !it.batches.is_empty()).count();
+            self.times.set_responses_overlap(self.session.responses_overlap());
             self.times.record_response(self.context.clock.mono(), served, self.session.queued_partitions());
             for message in messages(sequence, responses) {
                 if let Some(frame) = self.outbound.pass(encode(message)) {

@@ -63,7 +63,9 @@ impl ClusterView<'_> {
         // A follower connects to its leader, so it can fetch although its own address fails.
         let only_unreachable =
             !self.brokers.contains_key(&member.id) && self.address_fault(member.id, member.id).is_some();
-        if (unable.is_none() || only_unreachable) && is_quick && !late {
+        // A follower can learn before its leader that a reassignment has removed it.
+        let has_left = lags && self.brokers.contains_key(&member.id) && fetching.is_none();
+        if (unable.is_none() || only_unreachable) && is_quick && !late && !has_left {
             return None;
         }
         let (cause, why) = unable.unwrap_or_else(|| why(member, leader, fetching));

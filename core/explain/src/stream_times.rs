@@ -21,9 +21,11 @@ pub struct StreamTimes(Mutex<State>);
 struct State {
     closed: bool,
     last_request: u64,
+    last_response: u64,
     /// The follower's limit on requests in flight, and those of them that the leader holds.
     window: usize,
     held_requests: usize,
+    responses_overlap: bool,
     /// When each response was sent that no request has followed yet, oldest first.
     responses: VecDeque<u64>,
     turnaround: u64,
@@ -40,6 +42,12 @@ impl StreamTimes {
     /// Sets how many requests the follower keeps in flight. The default is one.
     pub fn set_window(&self, window: usize) {
         self.state().window = window;
+    }
+
+    /// Sets whether the last response is unacknowledged as the next is sent. That also occurs with a window of one:
+    /// after an extra request, two partitions can take turns for as long as both have records.
+    pub fn set_responses_overlap(&self, overlap: bool) {
+        self.state().responses_overlap = overlap;
     }
 
     /// Records a request that takes at most `max_bytes` of a partition.
@@ -59,9 +67,15 @@ impl StreamTimes {
     pub fn record_response(&self, now: Mono, served: usize, queued: usize) {
         let state = &mut *self.state();
         state.held_requests = state.held_requests.saturating_sub(1);
+        let previous = std::mem::replace(&mut state.last_response, now.0);
+        if state.responses_overlap && state.responses.is_empty() {
+            // The request that seemed to follow it was an extra one.
+            state.responses.push_back(previous);
+        }
         state.responses.push_back(now.0);
-        // No request follows the response to an extra one.
-        while state.responses.len() > state.window.saturating_sub(state.held_requests).max(1) {
+        // No request follows the response to an extra one, unless it has records to acknowledge.
+        let unacknowledged = if state.responses_overlap { 2 } else { 1 };
+        while state.responses.len() > state.window.saturating_sub(state.held_requests).max(unacknowledged) {
             state.responses.pop_front();
         }
         state.queued_responses = queued.div_ceil(served.max(1)) as u64;
@@ -97,6 +111,18 @@ impl StreamTimes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_extra_request_does_not_shorten_the_turn() {
+        let times = StreamTimes::default();
+        for (ms, overlap) in [(0, false), (130, true), (150, true)] {
+            times.record_request(Mono(ms * 1000), 1);
+            times.set_responses_overlap(overlap);
+            times.record_response(Mono(ms * 1000), 1, 0);
+        }
+        times.record_request(Mono(280_000), 1);
+        assert_eq!(times.snapshot(Mono(280_000)).0.turn_ms, 150);
+    }
 
     #[test]
     fn with_several_fetches_in_flight_a_request_follows_the_oldest_response() {

@@ -193,6 +193,8 @@ pub struct LeaderSession {
     response: PartialResponse,
     /// The partitions with records that did not fit in the last response.
     queued: usize,
+    /// One read of each of the last two responses, oldest first.
+    recent_reads: [Option<(TopicPartition, Offset)>; 2],
     seeded: Option<SeededBug>,
 }
 
@@ -216,6 +218,8 @@ struct PartialResponse {
     skipped: Vec<TopicPartition>,
     /// Partitions that have records in it and space in their window. They go last in the next response.
     served: Vec<TopicPartition>,
+    /// The partition and the end of its last read.
+    last_read: Option<(TopicPartition, Offset)>,
 }
 
 impl LeaderSession {
@@ -247,6 +251,7 @@ impl LeaderSession {
             max_outstanding: 1,
             response: PartialResponse::default(),
             queued: 0,
+            recent_reads: [None; 2],
             seeded: None,
         }
     }
@@ -454,6 +459,7 @@ impl LeaderSession {
         match served {
             Served::Records { bytes, end, last_epoch, bounds } => {
                 self.response.bytes += bytes;
+                self.response.last_read = Some((partition, end));
                 entry.position = end;
                 entry.last_epoch = Some(last_epoch);
                 entry.in_flight.push_back(end);
@@ -528,7 +534,8 @@ impl LeaderSession {
         if let Some(next) = self.requests.front_mut() {
             next.deadline = now.after(next.max_wait);
         }
-        let PartialResponse { skipped, served, .. } = std::mem::take(&mut self.response);
+        let PartialResponse { skipped, served, last_read, .. } = std::mem::take(&mut self.response);
+        self.recent_reads = [self.recent_reads[1], last_read];
         for partition in skipped.into_iter().rev() {
             self.ready.push_front(partition);
         }
@@ -545,6 +552,13 @@ impl LeaderSession {
     /// After a response: how many partitions have records that did not fit in it.
     pub fn queued_partitions(&self) -> usize {
         self.queued
+    }
+
+    /// After a response: whether the one before it still waits for its acknowledgement.
+    pub fn responses_overlap(&self) -> bool {
+        self.recent_reads[0].is_some_and(|(partition, end)| {
+            self.entries.get(&partition).is_some_and(|entry| entry.in_flight.contains(&end))
+        })
     }
 
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.

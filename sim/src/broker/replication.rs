@@ -269,6 +269,7 @@ impl Broker {
                 let served = partitions.iter().filter(
                     |it| matches!(&it.response, FetchResponse::Data { records, .. } if !records.is_empty()),
                 );
+                times.set_responses_overlap(session.responses_overlap());
                 times.record_response(cx.now(), served.count(), session.queued_partitions());
             }
             cx.send(Node::Broker(session.follower()), Message::Fetched { stream, partitions });

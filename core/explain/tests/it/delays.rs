@@ -32,6 +32,15 @@ fn a_write_waits_for_the_whole_backlog() {
 }
 
 #[test]
+fn a_follower_without_the_replica_is_not_quick_although_its_stream_is() {
+    let mut cluster = Cluster::healthy();
+    cluster.third().log_end = Some(Offset(99));
+    assert_eq!(cluster.diagnose().outcome, Outcome::Accepted { after_ms: None });
+    cluster.brokers[2].replica = None;
+    has(&cluster.diagnose().text, &["Broker 3 is in the ISR but"]);
+}
+
+#[test]
 fn many_quick_fetches_add_up() {
     let mut cluster = with_backlog(4000);
     cluster.fetching().append_ms = 0;
