@@ -18,7 +18,8 @@ BATCH_BYTES = len(codec.batch())
 
 @pytest.fixture
 def c():
-    with small_cluster() as cluster:
+    # The scrub would add its reads to those that the tests count.
+    with small_cluster({"minikafka.log.scrub.bytes.per.second": 0}) as cluster:
         yield cluster
 
 
