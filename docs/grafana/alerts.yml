@@ -1,9 +1,30 @@
-# Prometheus alert rules. A test checks the metric names against docs/metrics.md.
+# Prometheus alert rules. alerts.test.yml has their tests.
 groups:
   - name: minikafka
     rules:
+      - alert: AllNodesDown
+        expr: absent(minikafka_build_info)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "No node responds to Prometheus."
+      # In a job of another name, a target counts as a node for a day after its last response.
+      - alert: NodeDown
+        expr: up{job="minikafka"} == 0 or (up == 0 and on (job, instance) last_over_time(minikafka_build_info[1d]))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond: run `minikafka explain --cluster`."
+      # Service discovery drops the target of a pod that is gone, so NodeDown cannot see it.
+      - alert: BrokerFenced
+        expr: max by (broker) (kafka_controller_kafkacontroller_brokerregistrationstate) == 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.broker }} is fenced: start it, or remove it from the cluster."
+      # Without any controller, the sum is empty and not 0.
       - alert: NoActiveController
-        expr: sum(kafka_controller_kafkacontroller_activecontrollercount) != 1
+        expr: (sum(kafka_controller_kafkacontroller_activecontrollercount) or vector(0)) != 1
         for: 10s
         labels: {severity: critical}
         annotations:

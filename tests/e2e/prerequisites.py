@@ -34,7 +34,13 @@ OPTIONAL = {
         "postgres": "checks of a sink into PostgreSQL",
         "npm": "tests with Node.js clients, and accessibility checks",
         "chromium": "browser tests",
+        "promtool": "the tests of the alerts",
+        "systemd-analyze": "the check of the systemd unit",
     },
+    "kubernetes": dict.fromkeys(
+        ["root", "Kubernetes", "containerd", "CNI plugins", "curl", "ip", "iptables", "openssl"],
+        "the tests of the Helm chart",
+    ),
 }
 TOOLS = {tool for tools in OPTIONAL.values() for tool in tools}
 # Being on the path is not enough for these: rustup installs a stub, and a kernel or a container may refuse.
@@ -44,6 +50,9 @@ PROBES = {
     "namespaces": "unshare -rmn mount -t tmpfs tmpfs /tmp",
     "iptables": "unshare -rn iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset",
     "strace": "sleep 1 & strace -o /dev/null -p $!",
+    "root": "unshare -mnpf --mount-proc true",
+    "Kubernetes": "which coredns etcd helm kubectl kubelet kube-apiserver kube-proxy",
+    "CNI plugins": "test -x /usr/lib/cni/bridge",
 }
 
 
