@@ -42,10 +42,24 @@ pub(crate) struct BrokerMetrics {
     failed_isr_updates: Count,
     truncated: Count,
     failures: Mutex<BTreeMap<ErrorCode, u64>>,
-    /// Keyed by name, so a recreated topic continues its predecessor's counters.
-    topics: Mutex<BTreeMap<Arc<str>, Arc<TopicMetrics>>>,
+    topics: Mutex<Topics>,
     pub(crate) metadata_time: AtomicI64,
     controller_contact: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Topics {
+    /// A topic that is recreated before the next sweep continues its predecessor's counters.
+    by_name: BTreeMap<Arc<str>, Arc<TopicMetrics>>,
+    len_after_sweep: usize,
+}
+
+impl Topics {
+    /// Drops the counters of topics that no longer have a local replica.
+    fn sweep(&mut self) {
+        self.by_name.retain(|_, traffic| Arc::strong_count(traffic) > 1);
+        self.len_after_sweep = self.by_name.len();
+    }
 }
 
 /// Client traffic of one topic on this broker.
@@ -89,7 +103,13 @@ impl BrokerMetrics {
 
     /// Returns the topic's counters, which its replicas keep.
     pub(crate) fn topic(&self, name: &Arc<str>) -> Arc<TopicMetrics> {
-        Arc::clone(self.topics.lock().entry(Arc::clone(name)).or_default())
+        let mut topics = self.topics.lock();
+        let traffic = Arc::clone(topics.by_name.entry(Arc::clone(name)).or_default());
+        // A broker may never be scraped. Waiting until the table has doubled keeps the cost per topic constant.
+        if topics.by_name.len() > 2 * topics.len_after_sweep {
+            topics.sweep();
+        }
+        traffic
     }
 
     /// Counts a failed write.
@@ -151,9 +171,8 @@ impl BrokerMetrics {
             scrape.put(&list::PRODUCE_FAILURES, &[&code.name()], *count);
         }
         let mut topics = self.topics.lock();
-        // Drop the counters of topics that no longer have a local replica.
-        topics.retain(|_, traffic| Arc::strong_count(traffic) > 1);
-        for (topic, traffic) in &*topics {
+        topics.sweep();
+        for (topic, traffic) in &topics.by_name {
             for (metric, count) in [
                 (&list::MESSAGES_IN, &traffic.messages_in),
                 (&list::BYTES_IN, &traffic.bytes_in),
@@ -167,5 +186,21 @@ impl BrokerMetrics {
                 scrape.put(metric, &[topic], count.get());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_counters_of_deleted_topics_are_freed_without_a_scrape() {
+        let metrics = BrokerMetrics::default();
+        let hosted = metrics.topic(&"hosted".into());
+        let deleted: Vec<_> =
+            (0..1000).map(|number| Arc::downgrade(&metrics.topic(&format!("t{number}").into()))).collect();
+        let kept = deleted.iter().filter(|it| it.strong_count() > 0).count();
+        assert!(kept < 5, "{kept} are kept");
+        assert!(Arc::ptr_eq(&hosted, &metrics.topic(&"hosted".into())));
     }
 }
