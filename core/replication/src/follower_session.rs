@@ -80,7 +80,10 @@ impl FollowerSession {
 
     /// Adds a partition or replaces its fetch state.
     pub fn add(&mut self, partition: TopicPartition, fetch: FetchState) {
-        self.forgotten.remove(&partition);
+        if self.forgotten.remove(&partition) {
+            // The leader still has it, and must learn of the next removal.
+            self.known.insert(partition);
+        }
         self.entries.insert(partition, Entry::New(fetch));
         self.unsent.insert(partition);
     }

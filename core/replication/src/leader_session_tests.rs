@@ -1,6 +1,7 @@
 use minikafka_model::{PartitionIndex, TopicId, Uuid};
 
 use super::*;
+use crate::follower_session::{FetchLimits, FollowerSession};
 
 const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
 
@@ -228,4 +229,19 @@ fn an_idle_stream_completes_one_request_per_wait() {
     turn(&mut session, Mono(0), Served::Parked { untold: false });
     let finished = [500, 500, 999, 1000].map(|ms| session.finish(Mono(ms * 1000)));
     assert_eq!(finished, [Some(0), None, None, Some(1)]);
+}
+
+#[test]
+fn a_partition_that_leaves_twice_between_requests_is_forgotten() {
+    let mut leader = LeaderSession::new(StreamId(1), BrokerId(2), BrokerEpoch(1), 1);
+    let mut follower = FollowerSession::new(FetchLimits::default());
+    follower.set_keep_alive(true);
+    follower.add(AT, fetch(0));
+    leader.request(Mono(0), follower.next_request(Mono(0)).expect("a request")).expect("in order");
+    follower.remove(AT);
+    follower.add(AT, FetchState { generation: 2, ..fetch(0) });
+    follower.remove(AT);
+    follower.handle_response();
+    leader.request(Mono(0), follower.next_request(Mono(0)).expect("a request")).expect("in order");
+    assert_eq!(leader.generation(AT), None);
 }
