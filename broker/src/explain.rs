@@ -8,7 +8,8 @@ use arc_swap::ArcSwap;
 use minikafka_explain::{
     AutoCreation, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics, Fetching,
     FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node, NodeDiagnostics,
-    PartitionQuery, Query, Recent, ReplicaDiagnostics, Role, StableOffsetDiagnostics, TransactionDiagnostics,
+    PartitionQuery, Query, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics,
+    TransactionDiagnostics,
 };
 use minikafka_metadata::{Image, TRANSACTION_TOPIC};
 use minikafka_model::batch::BatchHeader;
@@ -17,15 +18,17 @@ use minikafka_model::{
     BrokerId, ErrorCode, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition,
     TraceId,
 };
-use minikafka_node::{Clock, DiagnosticQuery, IoKind, spawn_named};
+use minikafka_node::{Clock, DiagnosticQuery, IoKind, Shutdown, spawn_named};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_clients, collect_trace, identity_response, is_clients_query, node_response,
-    partition_diagnostics, read_group, read_query, read_trace, read_transaction_query, steps_response,
+    Peer, check_caller, collect_clients, collect_reports, collect_trace, identity_response, is_clients_query,
+    node_response, partition_diagnostics, read_group, read_query, read_trace, read_transaction_query,
+    steps_response,
 };
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
 use minikafka_storage::{LogReader, ProducerVerdict};
+use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, partition_key, safe_to_stop};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
@@ -38,6 +41,7 @@ use crate::kafka::check_topic_name;
 use crate::metadata_cache::MetadataCache;
 use crate::partition::{Logs, Partition, Partitions};
 use crate::settings::BrokerSettings;
+use crate::status::BrokerEpochCell;
 
 /// Maximum number of recent events in an explanation.
 const RECENT: usize = 3;
@@ -49,6 +53,8 @@ const MAX_BLOCKED_REPAIRS: usize = 100;
 const MAX_TROUBLED: usize = 4;
 /// A follower that is behind for less than this is merely fetching.
 const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
+/// An ISR member that is behind for longer than this cannot be relied on to stay in the ISR.
+const FAILING_LAG: Duration = Duration::from_secs(2);
 /// How long a query waits for the disk, to count the fetches that followers are behind.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(150);
 
@@ -67,6 +73,8 @@ pub(crate) struct Explainer {
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
+    pub(crate) registered: Arc<BrokerEpochCell>,
+    pub(crate) stopping: Shutdown,
 }
 
 fn ms(span: Duration) -> u64 {
@@ -88,6 +96,10 @@ impl Explainer {
                 Ok(minikafka_proto::explain(peers, &self.security, &image, &Query::parse(&params)?).await)
             }
             DiagnosticQuery::Clients => Ok(collect_clients(&peers, &self.security, image.cluster()).await),
+            DiagnosticQuery::SafeToStop => {
+                let verdict = self.safe_to_stop(&image, &params).await.map_err(|error| error.to_string())?;
+                Ok(serde_json::to_value(verdict).unwrap_or_default())
+            }
             DiagnosticQuery::Trace => {
                 let id = params.get("id").map_or("", String::as_str).parse::<TraceId>();
                 let trace = collect_trace(
@@ -100,6 +112,24 @@ impl Explainer {
                 Ok(serde_json::to_value(trace).unwrap_or_default())
             }
         }
+    }
+
+    async fn safe_to_stop(
+        &self,
+        image: &Image,
+        params: &BTreeMap<String, String>,
+    ) -> Result<StopVerdict, StopError> {
+        let query = StopQuery::parse(self.id.0, params)?;
+        let reports = collect_reports(
+            self.peers(image),
+            &self.security,
+            image.cluster(),
+            &PartitionQuery::all_replicas(),
+        )
+        .await;
+        let latest = self.metadata.image();
+        let metadata = Metadata::newer_than(None, &latest, |key| self.settings.config.text(key));
+        safe_to_stop(query, &reports, &metadata.unwrap_or_default())
     }
 
     /// Asks every node for its version, for `cluster info`.
@@ -119,6 +149,20 @@ impl Explainer {
             node: Node::Broker(broker.id),
             addresses: address(broker).into_iter().collect(),
         });
+        let voters = self.metadata.dynamic_voters();
+        if !voters.is_empty() {
+            let voters = voters.iter().map(|(id, endpoint)| {
+                let configured = self
+                    .settings
+                    .controllers
+                    .iter()
+                    .filter(|it| it.id == Some(*id) && it.address != *endpoint);
+                let addresses =
+                    [endpoint].into_iter().chain(configured.map(|it| &it.address)).cloned().collect();
+                Peer { node: Node::Controller(id.to_string()), addresses }
+            });
+            return brokers.chain(voters).collect();
+        }
         let controllers = self.settings.controllers.iter().map(|controller| {
             let name = controller.id.map_or_else(|| controller.address.clone(), |id| id.to_string());
             Peer { node: Node::Controller(name), addresses: vec![controller.address.clone()] }
@@ -162,7 +206,30 @@ impl Explainer {
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
             below_min_isr: if query.topic.is_empty() { self.below_min_isr(&image) } else { Vec::new() },
             hung_disk: self.hung_disk(find(&image, query)),
+            service: if *query == PartitionQuery::all_replicas() {
+                self.service(&image, now)
+            } else {
+                ServiceDiagnostics::default()
+            },
         }
+    }
+
+    fn service(&self, image: &Image, now: Mono) -> ServiceDiagnostics {
+        let mut service = ServiceDiagnostics {
+            registering: self.registered.get().is_none(),
+            stopping: self.stopping.requested(),
+            ..ServiceDiagnostics::default()
+        };
+        for hosted in self.partitions.all().iter() {
+            let (status, _) = hosted.status(image);
+            let mut failing = followers_behind(&status, now, FAILING_LAG);
+            failing.extend(status.offline_reason.is_some().then_some(self.id.0));
+            if !failing.is_empty() {
+                service.failing_replicas.insert(partition_key(&hosted.topic, hosted.at.partition.0), failing);
+            }
+            service.min_isr.insert(hosted.topic.to_string(), hosted.settings().replica.min_insync_replicas);
+        }
+        service
     }
 
     /// The partitions that this broker leads with too small an ISR. It locks no replica.
@@ -397,11 +464,15 @@ fn count_fetches(log: &LogReader, from: Offset, max_bytes: u64) -> Option<u64> {
 
 /// The ISR members that have held back a leader's high watermark for a noticeable time.
 pub(crate) fn late_followers(status: &ReplicaStatus, now: Mono) -> Vec<i32> {
+    followers_behind(status, now, NOTICEABLE_LAG)
+}
+
+fn followers_behind(status: &ReplicaStatus, now: Mono, limit: Duration) -> Vec<i32> {
     let Some(bounds) = status.bounds else { return Vec::new() };
     let late = status.followers.iter().filter(|(id, progress)| {
         status.isr.contains(id)
             && progress.acknowledged.unwrap_or(bounds.high_watermark) < bounds.log_end
-            && progress.caught_up.is_none_or(|at| now.since(at) > NOTICEABLE_LAG)
+            && progress.caught_up.is_none_or(|at| now.since(at) > limit)
     });
     late.map(|(id, _)| id.0).collect()
 }

@@ -1,11 +1,12 @@
 //! The broker's copy of the cluster metadata. Readers never block.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
-use minikafka_model::BrokerId;
+use minikafka_model::{BrokerId, ControllerId};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -13,6 +14,7 @@ use tokio::sync::futures::Notified;
 pub(crate) struct MetadataCache {
     latest: ArcSwap<Image>,
     for_clients: ArcSwap<Image>,
+    voters: ArcSwap<BTreeMap<ControllerId, String>>,
     published: Notify,
     has_client_quotas: AtomicBool,
     client_quotas_changed: Notify,
@@ -25,10 +27,20 @@ impl MetadataCache {
         MetadataCache {
             latest: ArcSwap::from(Arc::clone(&image)),
             for_clients: ArcSwap::from(image),
+            voters: ArcSwap::default(),
             published: Notify::new(),
             has_client_quotas,
             client_quotas_changed: Notify::new(),
         }
+    }
+
+    /// The endpoints of the quorum's voters. Static ones are only in the configuration.
+    pub(crate) fn dynamic_voters(&self) -> Arc<BTreeMap<ControllerId, String>> {
+        self.voters.load_full()
+    }
+
+    pub(crate) fn set_dynamic_voters(&self, voters: BTreeMap<ControllerId, String>) {
+        self.voters.store(Arc::new(voters));
     }
 
     /// Returns the latest image.

@@ -16,8 +16,14 @@ use minikafka_proto::cluster::{admin_request, admin_response, config_resource};
 
 use crate::cluster_codec::{Bad, id_bytes, uuid};
 
-/// The command for the controller event queue, or `None` if the request does not need the queue.
-pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Result<Option<Command>, Bad> {
+/// An admin request. Those about the quorum bypass the controller's state machine.
+pub(crate) enum Operation {
+    Command(Command),
+    DescribeQuorum,
+    ChangeVoters(wire::ChangeVoters),
+}
+
+pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Result<Operation, Bad> {
     use admin_request::Command as Request;
     let command = match it {
         Request::CreateTopics(it) => match request_id {
@@ -45,9 +51,10 @@ pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Re
             entries: it.entries.into_iter().map(quota_alteration).collect(),
             validate_only: it.validate_only,
         }),
-        Request::DescribeQuorum(_) => return Ok(None),
+        Request::DescribeQuorum(_) => return Ok(Operation::DescribeQuorum),
+        Request::ChangeVoters(it) => return Ok(Operation::ChangeVoters(it)),
     };
-    Ok(Some(command))
+    Ok(Operation::Command(command))
 }
 
 /// Subjects a command to the mutation quota of its client.
@@ -93,7 +100,9 @@ pub(crate) fn response(it: Response) -> Result<admin_response::Answer, Response>
         Response::AlteredConfigs(resources) => {
             outcomes(resources.into_iter().map(|it| outcome(it.outcome)).collect())
         }
-        Response::Unregistered | Response::UpdatedFeatures(_) => outcomes(Vec::new()),
+        Response::Unregistered | Response::ChangedVoters | Response::UpdatedFeatures(_) => {
+            outcomes(Vec::new())
+        }
         Response::CreatedAcls(results)
         | Response::AlteredScramCredentials(results)
         | Response::AlteredClientQuotas(results) => outcomes(results.into_iter().map(outcome).collect()),

@@ -76,6 +76,7 @@ pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result
         want_shut_down: it.want_shutdown,
         offline_log_dirs: dirs.collect::<Result<_, Bad>>()?,
         cannot_append: it.cannot_append,
+        statically_cordoned: it.statically_cordoned,
         hung_replicas: hung.collect::<Result<_, Bad>>()?,
         max_level: max_level(it.caller.as_ref()),
     })

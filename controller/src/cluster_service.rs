@@ -14,15 +14,15 @@ use minikafka_proto::cluster::admin_response;
 use minikafka_proto::cluster::cluster_server::Cluster;
 use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL, REQUEST_ID_HEADER};
 use minikafka_quorum::{CommandError, Cursor};
-use minikafka_raft::RoleName;
+use minikafka_raft::{RoleName, VoterChange, VoterStatus};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::admin_codec;
+use crate::admin_codec::{self, Operation};
 use crate::cluster_codec as codec;
 use crate::feed_stream;
-use crate::shared::{Contact, Shared, Work, WorkQueue};
+use crate::shared::{Contact, Reply, Shared, Work, WorkQueue};
 
 /// The timeout of a command whose caller sets none.
 const DEFAULT_WAIT: Duration = Duration::from_secs(5);
@@ -62,10 +62,7 @@ impl ClusterService {
             error_code: code.code().into(),
             message: message.into(),
             active_controller: leader.map(|id| id.0),
-            active_endpoint: leader
-                .and_then(|id| self.shared.endpoints.get(&id))
-                .cloned()
-                .unwrap_or_default(),
+            active_endpoint: leader.map(|id| self.shared.addresses.endpoint(id)).unwrap_or_default(),
             term: picture.quorum.term.0,
         }
     }
@@ -105,10 +102,20 @@ impl ClusterService {
 
     /// Sends a command to the engine and waits for its response.
     async fn ask(&self, command: Command, wait: Duration) -> Result<ControlResponse, Refused> {
+        self.submit(wait, |deadline, reply| {
+            Work::Command(minikafka_quorum::Request { command, deadline, reply })
+        })
+        .await
+    }
+
+    async fn submit(
+        &self,
+        wait: Duration,
+        work: impl FnOnce(Mono, Reply) -> Work,
+    ) -> Result<ControlResponse, Refused> {
         let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
         let (reply, responded) = oneshot::channel();
-        let work = Work::Command(minikafka_quorum::Request { command, deadline, reply });
-        if !self.queue.put(work) {
+        if !self.queue.put(work(deadline, reply)) {
             let text = "the controller is overloaded or shutting down; nothing was done";
             return Err(self.status(ErrorCode::RequestTimedOut, text));
         }
@@ -212,15 +219,43 @@ impl ClusterService {
     ) -> Result<(admin_response::Answer, i32), Refused> {
         self.welcome(it.caller.as_ref())?;
         let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
-        let Some(command) = admin_codec::command(command, request_id).map_err(|bad| self.bad(&bad))? else {
-            return Ok((admin_response::Answer::QuorumState(self.quorum()?), 0));
+        let wait = wait_of(it.timeout_ms);
+        let response = match admin_codec::command(command, request_id).map_err(|bad| self.bad(&bad))? {
+            Operation::Command(command) => {
+                self.ask(admin_codec::on_behalf_of(it.client, command), wait).await?
+            }
+            Operation::ChangeVoters(change) => self.change_voters(&change, wait).await?,
+            Operation::DescribeQuorum => return Ok((admin_response::Answer::QuorumState(self.quorum()?), 0)),
         };
-        let response =
-            self.ask(admin_codec::on_behalf_of(it.client, command), wait_of(it.timeout_ms)).await?;
         let (response, throttle_time_ms) = admin_codec::without_throttle_time(response);
         // A client that has created a topic may query any broker for it next.
         self.shared.known_everywhere(KNOWN_WITHIN).await;
         Ok((admin_codec::response(response).map_err(|other| self.unexpected(&other))?, throttle_time_ms))
+    }
+
+    async fn change_voters(
+        &self,
+        it: &wire::ChangeVoters,
+        wait: Duration,
+    ) -> Result<ControlResponse, Refused> {
+        let id = ControllerId(it.voter_id);
+        let requested = codec::directory(&it.directory_id).map_err(|bad| self.bad(&bad))?;
+        // Tools read the id from `meta.properties`, which on a combined node may have only the broker's.
+        let of_broker = self.shared.contacts.lock().get(&BrokerId(id.0)).map(|contact| contact.directory);
+        let directory = Some(requested).filter(|it| Some(*it) != of_broker);
+        let (change, already_done) = match it.remove {
+            true => (VoterChange::Remove { id, directory }, ErrorCode::VoterNotFound),
+            false => (VoterChange::Add { id, directory }, ErrorCode::DuplicateVoter),
+        };
+        let outcome =
+            self.submit(wait, |deadline, reply| Work::ChangeVoters { change, deadline, reply }).await;
+        let is_done = self.shared.addresses.voters().contains_key(&id) != it.remove;
+        match outcome {
+            Err(refused) if it.resent && is_done && refused.error_code == i32::from(already_done.code()) => {
+                Ok(ControlResponse::ChangedVoters)
+            }
+            outcome => outcome,
+        }
     }
 
     fn quorum(&self) -> Result<wire::QuorumState, Refused> {
@@ -230,7 +265,7 @@ impl ClusterService {
             return Err(self.status(ErrorCode::NotController, "this controller does not lead the quorum"));
         }
         let wall = |at: Option<Mono>| at.map_or(-1, |at| wall_of(now.wall, now.mono, at).0);
-        let voters = quorum.voters.iter().map(|voter| {
+        let controller = |voter: &VoterStatus| {
             let own = voter.id == quorum.id;
             wire::QuorumReplica {
                 node_id: voter.id.0,
@@ -238,9 +273,9 @@ impl ClusterService {
                 log_end_offset: if own { quorum.log_end.0 } else { voter.match_end.map_or(-1, |end| end.0) },
                 last_fetch_ms: if own { now.wall.0 } else { wall(voter.last_contact) },
                 last_caught_up_ms: if own { now.wall.0 } else { wall(voter.last_caught_up) },
-                endpoint: self.shared.endpoints.get(&voter.id).cloned().unwrap_or_default(),
+                endpoint: self.shared.addresses.endpoint(voter.id),
             }
-        });
+        };
         let observer = |(broker, contact): (&BrokerId, &Contact)| wire::QuorumReplica {
             node_id: broker.0,
             directory_id: contact.directory.0.to_bytes().to_vec().into(),
@@ -250,12 +285,13 @@ impl ClusterService {
             endpoint: String::new(),
         };
         let contacts = self.shared.contacts.lock();
+        let brokers = contacts.iter().filter(|(id, _)| quorum.observers.iter().all(|it| it.id.0 != id.0));
         Ok(wire::QuorumState {
             leader: quorum.id.0,
             term: quorum.term.0,
             high_watermark: quorum.committed.0,
-            voters: voters.collect(),
-            observers: contacts.iter().map(observer).collect(),
+            voters: quorum.voters.iter().map(controller).collect(),
+            observers: quorum.observers.iter().map(controller).chain(brokers.map(observer)).collect(),
         })
     }
 }

@@ -1,25 +1,30 @@
 //! Diagnostics: reports this controller's state and queries all nodes for `/v1/explain`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_explain::{
-    BrokerLiveness, ControllerDiagnostics, Node, NodeDiagnostics, PartitionQuery, Query, Step, StepKind,
+    BrokerLiveness, ControllerDiagnostics, Node, NodeDiagnostics, PartitionQuery, Query, QuorumDiagnostics,
+    Step, StepKind,
 };
 use minikafka_metadata::BrokerRegistration;
-use minikafka_model::TraceId;
+use minikafka_model::{Mono, TraceId};
 use minikafka_node::net::host_port;
 use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_caller, collect_trace, identity_response, node_response, partition_diagnostics, read_query,
-    steps_response,
+    Peer, check_caller, collect_reports, collect_trace, identity_response, node_response,
+    partition_diagnostics, read_query, steps_response,
 };
 use minikafka_quorum::ControllerEvent;
+use minikafka_raft::VoterStatus;
+use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, safe_to_stop};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use crate::shared::Shared;
+use crate::shared::{Picture, Shared};
 
 /// Decisions about one partition that are looked at.
 const DECISIONS: usize = 100;
@@ -31,6 +36,8 @@ pub(crate) struct DiagnosticsService {
     /// The brokers' gRPC listener (`inter.broker.listener.name`), if it is configured on the controllers.
     pub(crate) broker_listener: String,
     pub(crate) security: NodeSecurity,
+    /// A voter that has not kept up with the leader for this long is out of sync.
+    pub(crate) voter_timeout: Duration,
 }
 
 impl DiagnosticsService {
@@ -50,6 +57,24 @@ impl DiagnosticsService {
         serde_json::to_value(story).unwrap_or_default()
     }
 
+    pub(crate) async fn safe_to_stop(
+        &self,
+        params: &BTreeMap<String, String>,
+        config: &BTreeMap<String, String>,
+    ) -> Result<StopVerdict, StopError> {
+        let query = StopQuery::parse(self.shared.id.0, params)?;
+        let reports = collect_reports(
+            self.peers(),
+            &self.security,
+            &self.shared.cluster,
+            &PartitionQuery::all_replicas(),
+        )
+        .await;
+        let picture = self.shared.picture.load_full();
+        let metadata = Metadata::newer_than(None, &picture.image, |key| config.get(key).map(String::as_str));
+        safe_to_stop(query, &reports, &metadata.unwrap_or_default())
+    }
+
     fn peers(&self) -> Vec<Peer> {
         let picture = self.shared.picture.load();
         let broker = |broker: &Arc<BrokerRegistration>| {
@@ -59,10 +84,11 @@ impl DiagnosticsService {
             let addresses = listeners.iter().map(|it| host_port(&it.host, it.port)).collect();
             Peer { node: Node::Broker(broker.id), addresses }
         };
-        let voters = self.shared.endpoints.iter().map(|(id, address)| Peer {
-            node: Node::Controller(id.to_string()),
-            addresses: vec![address.clone()],
-        });
+        let voters =
+            self.shared.addresses.voters().into_iter().map(|(id, address)| Peer {
+                node: Node::Controller(id.to_string()),
+                addresses: vec![address],
+            });
         picture.image.brokers().values().map(broker).chain(voters).collect()
     }
 
@@ -92,7 +118,7 @@ impl DiagnosticsService {
     pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> ControllerDiagnostics {
         let (picture, now) = (self.shared.picture.load(), self.shared.clock.mono());
         let contacts = self.shared.contacts.lock();
-        let ms = |span: std::time::Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let incarnation = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
             id: broker.id,
             fenced: broker.fenced,
@@ -106,11 +132,31 @@ impl DiagnosticsService {
             id: self.shared.id,
             active: picture.active,
             term: picture.quorum.term,
-            voters: self.shared.endpoints.len(),
+            voters: self.shared.addresses.voters().len(),
             metadata_offset: picture.image.offset(),
             partition: partition_diagnostics(&picture.image, query),
             brokers: picture.image.brokers().values().map(incarnation).collect(),
             shortage: picture.shortage.clone(),
+            quorum: Some(self.quorum(&picture, now)),
+        }
+    }
+
+    fn quorum(&self, picture: &Picture, now: Mono) -> QuorumDiagnostics {
+        let quorum = &picture.quorum;
+        let is_recent = |time: Option<Mono>| time.is_some_and(|at| now.since(at) <= self.voter_timeout);
+        let keeps_up = |voter: &VoterStatus| {
+            if voter.id == quorum.id {
+                return picture.caught_up && picture.blocked.is_none();
+            }
+            is_recent(voter.last_contact)
+                && (voter.match_end >= Some(quorum.committed) || is_recent(voter.last_caught_up))
+        };
+        QuorumDiagnostics {
+            voters: quorum.voters.iter().map(|it| it.id).collect(),
+            in_sync: quorum.voters.iter().filter(|it| it.counts && keeps_up(it)).map(|it| it.id).collect(),
+            observers: quorum.observers.iter().map(|it| it.id).collect(),
+            changing: self.shared.addresses.is_changing(),
+            stopping: self.shared.is_stopping(),
         }
     }
 }

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use minikafka_model::{BrokerId, ErrorCode, MetadataOffset};
 use minikafka_node::{Direction, FaultKind};
 use minikafka_proto::cluster::metadata_chunk::Body;
-use minikafka_proto::cluster::{MetadataChunk, MetadataEntry, Progress, SnapshotPiece, Status};
+use minikafka_proto::cluster::{MetadataChunk, MetadataEntry, Progress, SnapshotPiece, Status, Voters};
 use minikafka_quorum::{Cursor, FeedEntry, FeedSnapshot, Next};
+use minikafka_raft::Endpoints;
 use tokio::sync::mpsc::Sender;
 
 use crate::shared::Shared;
@@ -27,7 +28,8 @@ type Chunks = Sender<Result<MetadataChunk, tonic::Status>>;
 
 /// Streams metadata until the broker disconnects or this controller can no longer serve it committed entries.
 pub(crate) async fn feed(shared: Arc<Shared>, broker: BrokerId, cursor: Cursor, chunks: Chunks) {
-    let mut stream = Stream { shared, broker, cursor, chunks, led: Instant::now() };
+    let mut stream =
+        Stream { shared, broker, cursor, chunks, led: Instant::now(), sent_voters: Endpoints::new() };
     while stream.one_round().await.is_some() {}
 }
 
@@ -38,6 +40,7 @@ struct Stream {
     chunks: Chunks,
     /// When a leader was last known.
     led: Instant,
+    sent_voters: Endpoints,
 }
 
 impl Stream {
@@ -125,6 +128,12 @@ impl Stream {
         let picture = self.shared.picture.load_full();
         let current = picture.caught_up && committed >= picture.quorum.committed;
         let Some(leader) = picture.quorum.leader.filter(|_| current) else { return Some(()) };
+        let voters = self.shared.addresses.stored_voters();
+        if voters != self.sent_voters {
+            let endpoints = voters.iter().map(|(id, endpoint)| (id.0, endpoint.clone())).collect();
+            self.sent_voters = voters;
+            self.send(Body::Voters(Voters { endpoints })).await?;
+        }
         self.send(Body::Progress(Progress {
             committed: committed.0 - 1,
             active_controller: Some(leader.0),
@@ -155,10 +164,7 @@ impl Stream {
             error_code: code.code().into(),
             message,
             active_controller: leader.map(|id| id.0),
-            active_endpoint: leader
-                .and_then(|id| self.shared.endpoints.get(&id))
-                .cloned()
-                .unwrap_or_default(),
+            active_endpoint: leader.map(|id| self.shared.addresses.endpoint(id)).unwrap_or_default(),
             term: picture.quorum.term.0,
         };
         let _gone = self.send(Body::Refused(refused)).await;

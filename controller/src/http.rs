@@ -80,6 +80,15 @@ impl HttpHandler for ControllerHttpHandler {
                 let diagnostics = self.diagnostics.clone();
                 Box::pin(async move { Ok(diagnostics.clients().await) })
             }
+            DiagnosticQuery::SafeToStop => {
+                let diagnostics = self.diagnostics.clone();
+                let config = self.settings.given.clone();
+                Box::pin(async move {
+                    let verdict =
+                        diagnostics.safe_to_stop(&words, &config).await.map_err(|error| error.to_string())?;
+                    Ok(serde_json::to_value(verdict).unwrap_or_default())
+                })
+            }
             DiagnosticQuery::Trace => {
                 let diagnostics = self.diagnostics.clone();
                 let id = words.get("id").map_or("", String::as_str).parse::<TraceId>();
@@ -90,13 +99,14 @@ impl HttpHandler for ControllerHttpHandler {
 
     fn watch(&self, request: &str) -> serde_json::Result<Value> {
         let request: WatchRequest = serde_json::from_str(request)?;
-        let ControllerSettings { voters, control, timers, given, .. } = &self.settings;
+        let ControllerSettings { control, timers, given, .. } = &self.settings;
         let Picture { quorum, active, sessions, image, .. } = &**self.shared.picture.load();
         let configured = |key: &str| given.get(key).map(String::as_str);
         let report = ControllerReport {
             id: Some(self.shared.id.0),
             raft: Raft { role: quorum.role.word().to_owned(), term: quorum.term.0, active: *active },
-            voters: voters.len(),
+            voters: self.shared.addresses.voters().len(),
+            voter_ids: quorum.voters.iter().map(|it| it.id.0).collect(),
             session_ms: ms(control.session_timeout),
             election_ms: ms(timers.patience.max + timers.retry.max),
             fast_failover: self.settings.fast_failover(),
@@ -121,7 +131,7 @@ impl ControllerHttpHandler {
             json!({
                 "id": voter.id.0,
                 "directory": voter.directory.map(|id| id.to_string()),
-                "endpoint": self.shared.endpoints.get(&voter.id),
+                "endpoint": self.shared.addresses.endpoint(voter.id),
                 "log_end": voter.match_end.map(|end| end.0),
                 "last_contact_ms_ago": voter.last_contact.map(|at| ms(now.since(at))),
                 "caught_up_ms_ago": voter.last_caught_up.map(|at| ms(now.since(at))),

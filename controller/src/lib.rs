@@ -4,6 +4,7 @@
 //! drives the engine, `peers` carries Raft's messages, `cluster_service` serves the brokers' requests and
 //! `feed_stream` sends them the committed metadata.
 
+mod address_book;
 mod admin_codec;
 mod cluster_codec;
 mod cluster_service;
@@ -11,6 +12,7 @@ mod counters;
 mod crash_detector;
 mod diagnostics;
 mod directory;
+mod discovery;
 mod feed_stream;
 mod http;
 mod initial_credentials;
@@ -22,7 +24,6 @@ mod run;
 mod server;
 mod settings;
 mod shared;
-mod voter_levels;
 
 pub use directory::DirectoryProblem;
 pub use minikafka_quorum::{

@@ -12,7 +12,7 @@ pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     let image = &picture.image;
     brokers(shared, image, scrape);
     partitions(image, scrape);
-    raft(shared, &picture, scrape);
+    raft(&picture, scrape);
     scrape.put(&list::ACTIVE, &[], i64::from(picture.active));
     scrape.put(&list::LAST_APPLIED, &[], image.offset().map_or(-1, |at| at.0));
     scrape.put(&list::LAST_COMMITTED, &[], picture.quorum.committed.0 - 1);
@@ -62,14 +62,14 @@ fn partitions(image: &Image, scrape: &mut Scrape) {
     scrape.put(&list::IMBALANCE, &[], imbalanced);
 }
 
-fn raft(shared: &Shared, picture: &Picture, scrape: &mut Scrape) {
+fn raft(picture: &Picture, scrape: &mut Scrape) {
     let quorum = &picture.quorum;
     scrape.put(&list::RAFT_STATE, &[&quorum.role.word()], 1);
     scrape.put(&list::RAFT_LEADER, &[], quorum.leader.map_or(-1, |id| id.0));
     scrape.put(&list::RAFT_EPOCH, &[], quorum.term.0);
     scrape.put(&list::RAFT_HIGH_WATERMARK, &[], quorum.committed.0);
     scrape.put(&list::RAFT_LOG_END, &[], quorum.log_end.0);
-    scrape.put(&list::RAFT_VOTERS, &[], shared.endpoints.len());
+    scrape.put(&list::RAFT_VOTERS, &[], quorum.voters.len());
     if quorum.leader == Some(quorum.id) {
         for voter in quorum.voters.iter().filter(|voter| voter.id != quorum.id) {
             let has = voter.match_end.map_or(0, |end| end.0);

@@ -1,4 +1,4 @@
-//! The Raft transport: one outgoing stream to each voter, reconnected as needed, and one incoming stream from
+//! The Raft transport: one outgoing stream to each peer, reconnected as needed, and one incoming stream from
 //! each. Raft tolerates messages lost to a full queue or a broken connection. A connection closed by the peer
 //! is reported immediately, so that followers of a dead leader can start an election without waiting for a
 //! timeout.
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
-use minikafka_model::{ClusterId, ControllerId, DirectoryId};
+use minikafka_model::ControllerId;
 use minikafka_node::{Shutdown, Transport, WarningLimiter};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::raft_client::RaftClient;
@@ -17,11 +17,13 @@ use minikafka_proto::raft::raft_server::Raft;
 use minikafka_proto::raft::{Envelope, Hello, Refusal};
 use minikafka_proto::{PROTOCOL_LEVEL, Target};
 use minikafka_raft::Message;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::address_book::Handshake;
 use crate::raft_codec;
 use crate::shared::{FromPeers, Shared};
 
@@ -45,47 +47,42 @@ pub(crate) const FRAME: u32 = 256 << 10;
 /// The callback for transport events. Must not block.
 pub(crate) type Inbox = Arc<dyn Fn(FromPeers) + Send + Sync>;
 
-/// This node's identity, for the handshake.
-#[derive(Debug, Clone)]
-pub(crate) struct Identity {
-    pub(crate) cluster: ClusterId,
-    pub(crate) id: ControllerId,
-    pub(crate) directory: DirectoryId,
-}
-
 /// The outgoing side.
-#[derive(Debug)]
 pub(crate) struct Peers {
+    shared: Arc<Shared>,
+    transport: Transport,
+    inbox: Inbox,
+    shutdown: Shutdown,
+    runtime: Handle,
     queues: BTreeMap<ControllerId, mpsc::Sender<Envelope>>,
 }
 
 impl Peers {
-    /// Starts one task for each peer on the current runtime. `endpoints` are `host:port`.
-    pub(crate) fn start(
-        identity: &Identity,
-        endpoints: &BTreeMap<ControllerId, String>,
-        transport: &Transport,
-        inbox: &Inbox,
-        shutdown: &Shutdown,
-    ) -> Peers {
-        let mut queues = BTreeMap::new();
-        for (&peer, endpoint) in endpoints.iter().filter(|(peer, _)| **peer != identity.id) {
+    /// The tasks will run on the current runtime.
+    pub(crate) fn new(shared: Arc<Shared>, transport: Transport, inbox: Inbox, shutdown: Shutdown) -> Peers {
+        Peers { shared, transport, inbox, shutdown, runtime: Handle::current(), queues: BTreeMap::new() }
+    }
+
+    /// Keeps one task for each peer in the address book.
+    pub(crate) fn update(&mut self) {
+        let mut peers = self.shared.addresses.peers();
+        peers.remove(&self.shared.id);
+        self.queues.retain(|peer, _| peers.remove(peer));
+        for peer in peers {
             let (sender, receiver) = mpsc::channel(QUEUE);
-            queues.insert(peer, sender);
+            self.queues.insert(peer, sender);
             let link = Link {
-                identity: identity.clone(),
+                shared: Arc::clone(&self.shared),
                 peer,
-                endpoint: endpoint.clone(),
-                transport: transport.clone(),
-                inbox: inbox.clone(),
+                transport: self.transport.clone(),
+                inbox: self.inbox.clone(),
                 receiver,
             };
-            let shutdown = shutdown.clone();
-            tokio::spawn(async move {
+            let shutdown = self.shutdown.clone();
+            self.runtime.spawn(async move {
                 tokio::select! { () = link.run() => {} () = shutdown.wait() => {} }
             });
         }
-        Peers { queues }
     }
 
     /// Queues a message for a peer, or drops it where the peer does not keep up.
@@ -98,9 +95,8 @@ impl Peers {
 }
 
 struct Link {
-    identity: Identity,
+    shared: Arc<Shared>,
     peer: ControllerId,
-    endpoint: String,
     transport: Transport,
     inbox: Inbox,
     receiver: mpsc::Receiver<Envelope>,
@@ -108,20 +104,20 @@ struct Link {
 
 impl Link {
     async fn run(mut self) {
-        let mut events = String::new();
-        loop {
-            match self.serve_one_connection().await {
-                Ok(()) => events.clear(),
-                Err(why) => {
-                    // Once per reason: a peer that is down would fill the log otherwise.
-                    if why != events {
-                        tracing::info!(
-                            "[RaftManager id={}] no connection to controller {}: {why}",
-                            self.identity.id,
-                            self.peer
-                        );
-                        events = why;
-                    }
+        let mut last_errors = BTreeMap::new();
+        while !self.receiver.is_closed() {
+            for endpoint in self.shared.addresses.candidates(self.peer) {
+                let Err(why) = self.serve_one_connection(&endpoint).await else {
+                    last_errors.clear();
+                    break;
+                };
+                // Once per reason: a peer that is down would fill the log otherwise.
+                if last_errors.insert(endpoint, why.clone()).as_ref() != Some(&why) {
+                    tracing::info!(
+                        "[RaftManager id={}] no connection to controller {}: {why}",
+                        self.shared.id,
+                        self.peer
+                    );
                 }
             }
             // Messages queued for the old connection are stale.
@@ -130,7 +126,7 @@ impl Link {
         }
     }
 
-    async fn serve_one_connection(&mut self) -> Result<(), String> {
+    async fn serve_one_connection(&mut self, endpoint: &str) -> Result<(), String> {
         let configure = |endpoint: Endpoint| {
             endpoint
                 .http2_keep_alive_interval(KEEPALIVE)
@@ -142,23 +138,26 @@ impl Link {
         // TLS adds up to two round trips to that of TCP.
         let limit = if self.transport.is_secure() { 3 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
         let node = Node::Controller(self.peer.to_string());
-        let target = Target::new(node, &self.endpoint, &self.identity.cluster, &self.transport, limit);
+        let target = Target::new(node, endpoint, &self.shared.cluster, &self.transport, limit);
         let reached = target.or_any_controller().channel(configure, |stream| stream).await;
         let mut client = RaftClient::new(reached.map_err(|error| error.to_string())?.connection);
         let (sender, receiver) = mpsc::channel(QUEUE);
         let hello = Hello {
-            cluster_id: self.identity.cluster.0.clone(),
-            node_id: self.identity.id.0,
-            directory_id: bytes::Bytes::copy_from_slice(&self.identity.directory.0.to_bytes()),
+            cluster_id: self.shared.cluster.0.clone(),
+            node_id: self.shared.id.0,
+            directory_id: bytes::Bytes::copy_from_slice(&self.shared.picture.load().directory.0.to_bytes()),
             protocol_level: PROTOCOL_LEVEL,
             to: self.peer.0,
             max_feature_level: MAX_LEVEL.into(),
+            endpoint: self.shared.endpoint.clone(),
+            dynamic_voters: self.shared.addresses.is_dynamic(),
         };
         let hello = Envelope { trace_parent: String::new(), body: Some(Body::Hello(hello)) };
         sender.try_send(hello).map_err(|_| "the stream did not open".to_owned())?;
         let response =
             client.exchange(ReceiverStream::new(receiver)).await.map_err(|e| e.message().to_owned())?;
         let mut refusals = response.into_inner();
+        let connected = self.shared.addresses.record_outgoing(self.peer, endpoint);
         (self.inbox)(FromPeers::Opened(self.peer));
         let ended = loop {
             tokio::select! {
@@ -175,6 +174,7 @@ impl Link {
                 },
             }
         };
+        drop(connected);
         (self.inbox)(FromPeers::Closed(self.peer));
         ended
     }
@@ -182,7 +182,6 @@ impl Link {
 
 /// The incoming side: the gRPC service.
 pub(crate) struct RaftService {
-    identity: Identity,
     shared: Arc<Shared>,
     refusals: WarningLimiter,
     inbox: Inbox,
@@ -190,19 +189,14 @@ pub(crate) struct RaftService {
 }
 
 impl RaftService {
-    pub(crate) fn new(
-        identity: Identity,
-        shared: Arc<Shared>,
-        inbox: Inbox,
-        shutdown: Shutdown,
-    ) -> RaftService {
+    pub(crate) fn new(shared: Arc<Shared>, inbox: Inbox, shutdown: Shutdown) -> RaftService {
         let refusals = WarningLimiter::new(MAX_REFUSALS_LOGGED, 1);
-        RaftService { identity, shared, refusals, inbox, shutdown }
+        RaftService { shared, refusals, inbox, shutdown }
     }
 
     /// Validates a handshake. Returns the peer's id and feature level, or an error that names both sides.
     fn check(&self, hello: &Hello) -> Result<(ControllerId, u16), String> {
-        let ours = &self.identity;
+        let ours = &self.shared;
         let (them, us) = (hello.node_id, ours.id);
         if hello.protocol_level != PROTOCOL_LEVEL {
             let theirs = hello.protocol_level;
@@ -223,15 +217,43 @@ impl RaftService {
             ));
         }
         let id = ControllerId(them);
-        if id == us || !self.shared.endpoints.contains_key(&id) {
-            return Err(format!(
-                "controller {them} is not another voter of controller {us} (controller.quorum.voters)"
-            ));
-        }
+        self.check_membership(id, hello)?;
         let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
         let supported = self.shared.picture.load().image.check_node_level(max_level);
         supported.map_err(|why| format!("controller {them} is too old: {why}"))?;
         Ok((id, max_level))
+    }
+
+    /// A controller with static voters may have missed the change that added the peer, unless it leads.
+    fn check_membership(&self, peer: ControllerId, hello: &Hello) -> Result<(), String> {
+        let us = self.shared.id;
+        let addresses = &self.shared.addresses;
+        let voters = addresses.voters();
+        let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
+        if let Some(other) = other_process.filter(|_| addresses.is_dynamic()) {
+            return Err(format!(
+                "controller {peer} is already connected from {:?}; stop that process, or choose another node.id",
+                other.endpoint
+            ));
+        }
+        if peer != us && voters.contains_key(&peer) {
+            return Ok(());
+        }
+        if peer == us || !hello.dynamic_voters {
+            return Err(format!(
+                "controller {peer} is not another voter of controller {us} (controller.quorum.voters); to join, it \
+                 needs its own node.id, and controller.quorum.bootstrap.servers instead"
+            ));
+        }
+        let picture = self.shared.picture.load();
+        // A sole voter is about to lead, unless it waits to be admitted again after damage.
+        let leads = picture.quorum.leader == Some(us) || (voters.len() == 1 && picture.blocked.is_none());
+        if leads && !addresses.is_dynamic() {
+            return Err(format!(
+                "controller {peer} cannot join while the voters are static; run `minikafka features kraft.version=1`"
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -249,11 +271,13 @@ impl Raft for RaftService {
             return Err(Status::failed_precondition("a Raft stream must begin with a handshake"));
         };
         let (peer, max_level) = self.check(&hello).map_err(|reason| {
-            let id = self.identity.id;
+            let id = self.shared.id;
             self.refusals.warn(&reason, format_args!("[RaftManager id={id}] refused a connection: {reason}"));
             Status::failed_precondition(reason)
         })?;
-        let report = self.shared.voter_levels.report(peer, max_level);
+        let handshake =
+            Handshake { max_level, endpoint: hello.endpoint, dynamic_voters: hello.dynamic_voters };
+        let report = self.shared.addresses.record_incoming(peer, handshake);
         let (inbox, shutdown) = (self.inbox.clone(), self.shutdown.clone());
         tokio::spawn(async move {
             let listening = async {

@@ -230,8 +230,9 @@ mod tests {
 
     #[test]
     fn every_message_round_trips() {
-        let voters =
-            VoterSet([(ControllerId(101), directory_id(7)), (ControllerId(102), directory_id(8))].into());
+        let voters = VoterSet::new(
+            [(ControllerId(101), directory_id(7)), (ControllerId(102), directory_id(8))].into(),
+        );
         let info = SnapshotInfo {
             end: MetadataOffset(40),
             last_term: Term(3),

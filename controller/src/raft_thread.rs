@@ -56,6 +56,9 @@ impl RaftThread {
                 Work::Peer(FromPeers::Opened(peer)) => Input::PeerOpened(peer),
                 Work::Peer(FromPeers::Closed(peer)) => Input::PeerClosed(peer),
                 Work::Command(request) => Input::Command(request),
+                Work::ChangeVoters { change, deadline, reply } => {
+                    Input::ChangeVoters { change, deadline, reply }
+                }
                 Work::BrokerCrashed(broker, epoch) => {
                     crashed.push((broker, epoch));
                     continue;
@@ -74,9 +77,7 @@ impl RaftThread {
         for (broker, contact) in self.shared.contacts.lock().iter() {
             self.engine.broker_contact(contact.at, *broker, contact.epoch);
         }
-        for (voter, max_level) in self.shared.voter_levels.current() {
-            self.engine.set_voter_level(voter, max_level);
-        }
+        self.report_connections();
         self.engine.poll(now)?;
         // After the queued commands, or the broker's last heartbeat would unfence it again.
         crashed.into_iter().for_each(|(broker, epoch)| self.engine.broker_crashed(broker, epoch));
@@ -85,8 +86,20 @@ impl RaftThread {
         self.engine.sync(self.shared.clock.now())
     }
 
+    fn report_connections(&mut self) {
+        let addresses = &self.shared.addresses;
+        for voter in self.engine.raft().voters() {
+            self.engine.set_voter_level(voter, addresses.handshake(voter).map(|it| it.max_level));
+        }
+        let mut connected = addresses.connected();
+        connected.insert(self.shared.id, self.shared.endpoint.clone());
+        self.engine.set_connected(connected);
+    }
+
     /// Publishes the state first, so that a caller who receives a response can see its effect.
     fn deliver(&mut self) {
+        self.shared.addresses.update_voters(self.engine.raft());
+        self.peers.update();
         self.publish();
         for output in self.engine.take_outputs() {
             match output {

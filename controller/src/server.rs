@@ -28,17 +28,18 @@ use minikafka_storage::Disk;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::address_book::AddressBook;
 use crate::cluster_service::ClusterService;
 use crate::counters::ControllerMetrics;
 use crate::crash_detector::CrashDetector;
 use crate::diagnostics::DiagnosticsService;
 use crate::directory::{self, DirectoryProblem};
+use crate::discovery::Discovery;
 use crate::http::ControllerHttpHandler;
-use crate::peers::{FRAME, Identity, Inbox, Peers, RaftService, WINDOW};
+use crate::peers::{FRAME, Inbox, Peers, RaftService, WINDOW};
 use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
 use crate::shared::{Picture, QUEUE, Reply, Shared, Work, WorkQueue};
-use crate::voter_levels::VoterLevels;
 
 /// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -116,12 +117,17 @@ impl Controller {
         let clock = Clock::new();
         let security = load_security(settings)?;
         let lock = directory::lock(settings)?;
-        let engine = open_engine(settings, &clock)?;
+        let mut engine = open_engine(settings, &clock)?;
+        engine.set_configured_endpoints(settings.voters.clone());
         let shared = Arc::new(share(settings, clock, &engine));
+        for warning in settings.warnings(&shared.addresses.stored_voters()) {
+            tracing::warn!("{warning}");
+        }
         let (sender, queue) = sync_channel(QUEUE);
         let (stop_network, stop_rest) = (Shutdown::new(), Shutdown::new());
         let work = WorkQueue(sender);
         let diagnostics = DiagnosticsService {
+            voter_timeout: settings.timers.patience.min,
             shared: Arc::clone(&shared),
             broker_listener: settings.broker_listener.clone(),
             security,
@@ -223,7 +229,7 @@ impl Controller {
     pub async fn hand_over(&self) {
         self.shared.stopping.store(true, Ordering::Release);
         let mut turns = self.shared.turns.subscribe();
-        if self.shared.endpoints.len() == 1
+        if self.shared.addresses.voters().len() == 1
             || self.shared.picture.load().quorum.leader != Some(self.shared.id)
         {
             return;
@@ -321,17 +327,18 @@ fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Re
 
 fn share(settings: &ControllerSettings, clock: Clock, engine: &Engine<Reply>) -> Shared {
     let picture = Picture::of(engine, clock.mono());
+    let addresses = AddressBook::new(settings.voters.clone(), engine.raft());
     Shared {
         id: settings.id,
         cluster: engine.cluster_id().clone(),
-        endpoints: settings.voters.clone(),
+        endpoint: settings.endpoint(&addresses.stored_voters()),
+        addresses,
         clock,
         picture: ArcSwap::from_pointee(picture),
         turns: watch::Sender::new(0),
         feed: Arc::clone(engine.feed()),
         feed_end: watch::Sender::new(engine.feed().end()),
         contacts: Mutex::default(),
-        voter_levels: VoterLevels::default(),
         confirmed: watch::Sender::default(),
         events: EventRing::new(EventRing::<ControllerEvent>::CAPACITY, settings.event_order.clone()),
         metrics: ControllerMetrics::default(),
@@ -357,13 +364,19 @@ fn start_network(
     stop: &Shutdown,
 ) -> Result<NetworkThread, StartError> {
     let (shared, diagnostics) = (Arc::clone(&diagnostics.shared), diagnostics.clone());
-    let identity = Identity {
-        cluster: shared.cluster.clone(),
-        id: shared.id,
-        directory: shared.picture.load().directory,
-    };
     let (bound, events) = sync_channel(1);
-    let (listen, voters, stop) = (settings.listen.clone(), settings.voters.clone(), stop.clone());
+    let (listen, stop) = (settings.listen.clone(), stop.clone());
+    let transport = diagnostics.security.controllers.clone();
+    let discovery = Discovery {
+        shared: Arc::clone(&shared),
+        transport: transport.clone(),
+        bootstrap_servers: settings
+            .bootstrap_servers
+            .iter()
+            .chain(settings.voters.values())
+            .cloned()
+            .collect(),
+    };
     let (queue, message_limit) = (queue.clone(), settings.message_limit());
     let detector = settings.fast_failover().then(|| CrashDetector {
         shared: Arc::clone(&shared),
@@ -386,9 +399,10 @@ fn start_network(
             // A message is dropped if the queue is full. Raft retransmits it.
             let _lost = to_engine.put(Work::Peer(update));
         });
-        let peers = Peers::start(&identity, &voters, &diagnostics.security.controllers, &inbox, &stop);
-        let raft = RaftService::new(identity, Arc::clone(&shared), inbox, stop.clone());
+        let peers = Peers::new(Arc::clone(&shared), transport, inbox.clone(), stop.clone());
+        let raft = RaftService::new(Arc::clone(&shared), inbox, stop.clone());
         let _waits = bound.send(Ok((address, peers)));
+        tokio::spawn(discovery.run());
         if let Some(detector) = detector {
             tokio::spawn(detector.run());
         }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use minikafka_control::{ControlConfig, KeyRules};
 use minikafka_model::ControllerId;
 use minikafka_model::config::{Key, Resolved, keys};
-use minikafka_node::net::host_port;
-use minikafka_node::{EventOrder, Faults};
+use minikafka_node::net::{host_port, split_host_port};
+use minikafka_node::{EventOrder, Faults, platform};
 use minikafka_quorum::EngineConfig;
-use minikafka_raft::{Limits, Span, Timers};
+use minikafka_raft::{Endpoints, Limits, Span, Timers};
 
 use crate::initial_credentials;
 
@@ -27,8 +27,14 @@ pub struct ControllerSettings {
     pub id: ControllerId,
     /// `minikafka.cluster.id` or `CLUSTER_ID`; needed at the first start, checked at later ones.
     pub cluster_id: Option<String>,
-    /// `controller.quorum.voters`: `host:port` of each voter, this one included.
+    /// `controller.quorum.voters`: `host:port` of each voter, this one included. Empty if it joins a quorum.
     pub voters: BTreeMap<ControllerId, String>,
+    /// `controller.quorum.bootstrap.servers`.
+    pub bootstrap_servers: Vec<String>,
+    /// The controller listener's entry in `advertised.listeners`, as `host:port`.
+    pub advertised: Option<String>,
+    /// The names of the controller listeners after the first.
+    pub unbound_listeners: Vec<String>,
     /// Where the controller listener binds, `host:port`.
     pub listen: String,
     /// `metadata.log.dir`, else the first of `log.dirs`.
@@ -76,11 +82,10 @@ impl ControllerSettings {
             .map(|voter| (voter.id, host_port(&voter.host, voter.port)))
             .collect();
         let names = config.controller_listeners();
-        let listener = config
-            .listeners()?
-            .into_iter()
-            .find(|listener| names.contains(&listener.name))
-            .ok_or_else(|| "listeners has none of controller.listener.names".to_owned())?;
+        let mut listeners = config.listeners()?.into_iter().filter(|listener| names.contains(&listener.name));
+        let listener =
+            listeners.next().ok_or_else(|| "listeners has none of controller.listener.names".to_owned())?;
+        let advertised = config.advertised_listeners()?.into_iter().find(|it| it.name == listener.name);
         let directory = config.metadata_log_dir();
         if directory.is_empty() {
             return Err("log.dirs (or metadata.log.dir) is missing".to_owned());
@@ -93,6 +98,13 @@ impl ControllerSettings {
             id,
             cluster_id: config.get(keys::MINIKAFKA_CLUSTER_ID).map(str::to_owned),
             voters,
+            bootstrap_servers: config
+                .bootstrap_controllers()?
+                .iter()
+                .map(|(host, port)| host_port(host, *port))
+                .collect(),
+            advertised: advertised.filter(|it| !it.host.is_empty()).map(|it| host_port(&it.host, it.port)),
+            unbound_listeners: listeners.map(|it| it.name).collect(),
             listen: host_port(&listener.host, listener.port),
             directory: PathBuf::from(directory),
             take_lock: true,
@@ -110,6 +122,37 @@ impl ControllerSettings {
             control: ControlConfig { rules, ..ControlConfig::of(id, config) },
             given: config.given_redacted(),
         })
+    }
+
+    /// Where the other controllers can reach this one. `stored` are the voters in the log.
+    pub(crate) fn endpoint(&self, stored: &Endpoints) -> String {
+        if let Some(configured) = self.advertised.as_ref().or(self.voters.get(&self.id)) {
+            return configured.clone();
+        }
+        let Some(("" | "0.0.0.0" | "::", port)) = split_host_port(&self.listen) else {
+            return self.listen.clone();
+        };
+        let known = stored.get(&self.id).and_then(|it| split_host_port(it)).map(|(host, _)| host.to_owned());
+        host_port(known.or_else(platform::canonical_host_name).as_deref().unwrap_or("localhost"), port)
+    }
+
+    /// The settings that do not do what they seem to. `stored` are the voters in the log.
+    pub(crate) fn warnings(&self, stored: &Endpoints) -> Vec<String> {
+        let unbound = |name| {
+            format!(
+                "listeners: {name} stays unbound, because a controller binds only its first controller listener"
+            )
+        };
+        let mut warnings: Vec<String> = self.unbound_listeners.iter().map(unbound).collect();
+        if !self.voters.is_empty() && !stored.is_empty() && !stored.keys().eq(self.voters.keys()) {
+            warnings.push(format!(
+                "the voters have changed: replace controller.quorum.voters by \
+                 controller.quorum.bootstrap.servers={}. Otherwise this controller may start a cluster of its own if \
+                 it loses its disk",
+                stored.values().cloned().collect::<Vec<_>>().join(",")
+            ));
+        }
+        warnings
     }
 
     /// The largest gRPC message to accept: a forwarded client request or a Raft message, doubled to allow

@@ -13,12 +13,12 @@ use minikafka_model::{
 };
 use minikafka_node::{Clock, EventRing, Faults};
 use minikafka_quorum::{ControllerEvent, Engine, Feed, Outcome, Request, Stats};
-use minikafka_raft::{Message, Status};
+use minikafka_raft::{Message, Status, VoterChange};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
+use crate::address_book::AddressBook;
 use crate::counters::ControllerMetrics;
-use crate::voter_levels::VoterLevels;
 
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const QUEUE: usize = 8192;
@@ -44,6 +44,8 @@ pub(crate) enum Work {
     Peer(FromPeers),
     /// A command from a broker.
     Command(Request<Reply>),
+    /// Adds or removes a voter.
+    ChangeVoters { change: VoterChange, deadline: Mono, reply: Reply },
     /// This incarnation of a broker appears to have exited.
     BrokerCrashed(BrokerId, BrokerEpoch),
     /// This broker cannot reach the active controller.
@@ -117,8 +119,9 @@ impl Picture {
 pub(crate) struct Shared {
     pub(crate) id: ControllerId,
     pub(crate) cluster: ClusterId,
-    /// `host:port` of each voter.
-    pub(crate) endpoints: BTreeMap<ControllerId, String>,
+    /// `host:port` at which the other controllers can reach this one.
+    pub(crate) endpoint: String,
+    pub(crate) addresses: AddressBook,
     pub(crate) clock: Clock,
     pub(crate) picture: ArcSwap<Picture>,
     /// Rises with each change of role, term, leader or activity.
@@ -127,7 +130,6 @@ pub(crate) struct Shared {
     /// Wakes the brokers' streams when the feed changes.
     pub(crate) feed_end: watch::Sender<MetadataOffset>,
     pub(crate) contacts: Mutex<BTreeMap<BrokerId, Contact>>,
-    pub(crate) voter_levels: VoterLevels,
     /// The applied metadata offset that each broker reported to this controller.
     pub(crate) confirmed: watch::Sender<BTreeMap<BrokerId, MetadataOffset>>,
     pub(crate) events: EventRing<ControllerEvent>,

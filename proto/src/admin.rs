@@ -1,10 +1,11 @@
 //! The admin commands that brokers forward to the controller, each with its response type.
 
 use crate::cluster::{
-    AlterClientQuotas, AlterConfigs, AlterScramCredentials, CreateAcls, CreatePartitions, CreateTopics,
-    CreatedTopics, DeleteAcls, DeleteTopics, DeletedAcls, DeletedTopics, DescribeQuorum, ElectLeaders,
-    IncrementalAlterConfigs, ListReassignments, Outcomes, PartitionOutcomes, QuorumState, ReassignPartitions,
-    Reassignments, TopicOutcomes, UnregisterBroker, UpdateFeatures, admin_request, admin_response,
+    AlterClientQuotas, AlterConfigs, AlterScramCredentials, ChangeVoters, CreateAcls, CreatePartitions,
+    CreateTopics, CreatedTopics, DeleteAcls, DeleteTopics, DeletedAcls, DeletedTopics, DescribeQuorum,
+    ElectLeaders, IncrementalAlterConfigs, ListReassignments, Outcomes, PartitionOutcomes, QuorumState,
+    ReassignPartitions, Reassignments, TopicOutcomes, UnregisterBroker, UpdateFeatures, admin_request,
+    admin_response,
 };
 
 /// A command of a client for the active controller.
@@ -53,6 +54,7 @@ admin_commands! {
     UnregisterBroker => Outcomes;
     UpdateFeatures => Outcomes;
     DescribeQuorum => QuorumState;
+    ChangeVoters => Outcomes;
     CreateAcls => Outcomes;
     DeleteAcls => DeletedAcls;
     AlterScramCredentials => Outcomes;

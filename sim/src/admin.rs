@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use minikafka_control::{
-    Assignment, Command, ConfigOp, CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs,
-    NamedResource, NewPartitions, NewTopic, PartitionName, ReassignPartitions, Reassignment, TopicSelector,
+    Assignment, Command, ConfigOp, CreatePartitions, CreateTopics, DeleteTopics, FeatureUpdate,
+    IncrementalAlterConfigs, NamedResource, NewPartitions, NewTopic, PartitionName, ReassignPartitions,
+    Reassignment, TopicSelector, UpdateFeatures, UpgradeType,
 };
-use minikafka_metadata::{Image, TRANSACTION_TOPIC};
+use minikafka_metadata::{Image, KRAFT_VERSION, TRANSACTION_TOPIC};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, PartitionIndex, TopicPartition};
 
@@ -108,4 +109,9 @@ pub(crate) fn reassign(topic: &str, replicas: Option<Vec<BrokerId>>) -> Command 
     let at = PartitionName { topic: topic.to_owned(), partition: PartitionIndex(0) };
     let partitions = vec![Reassignment { at, replicas }];
     Command::ReassignPartitions(ReassignPartitions { partitions, allow_replication_factor_change: true })
+}
+
+pub(crate) fn enable_voter_changes() -> Command {
+    let update = FeatureUpdate { name: KRAFT_VERSION.to_owned(), level: 1, kind: UpgradeType::Upgrade };
+    Command::UpdateFeatures(UpdateFeatures { updates: vec![update], validate_only: false })
 }

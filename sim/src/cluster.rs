@@ -12,6 +12,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ControllerId, Mono, TopicPartition};
 use minikafka_quorum::QuorumError;
 use minikafka_raft::RaftLog;
+use minikafka_raft::VoterChange;
 use minikafka_replication::ReplicaStatus;
 use minikafka_storage::{DirectoryError, SimDisk, SimFault};
 
@@ -78,7 +79,9 @@ struct Scheduled {
 pub(crate) struct Cluster {
     pub(crate) cx: Rc<Context>,
     pub(crate) broker_ids: Vec<BrokerId>,
-    pub(crate) voters: Vec<ControllerId>,
+    pub(crate) controller_ids: Vec<ControllerId>,
+    /// The first voters. Any other controllers start as observers.
+    founders: Vec<ControllerId>,
     pub(crate) machines: BTreeMap<Node, Machine>,
     pub(crate) replaced: Option<ReplacedBroker>,
     pub(crate) clients: Vec<(TopicPartition, Client)>,
@@ -97,18 +100,23 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(cx: &Rc<Context>, brokers: i32, controllers: i32) -> Cluster {
         let broker_ids: Vec<_> = (1..=brokers).map(BrokerId).collect();
-        let voters: Vec<_> = (FIRST_CONTROLLER..FIRST_CONTROLLER + controllers).map(ControllerId).collect();
-        let nodes =
-            broker_ids.iter().copied().map(Node::Broker).chain(voters.iter().copied().map(Node::Controller));
+        let first = |count| Vec::from_iter((FIRST_CONTROLLER..FIRST_CONTROLLER + count).map(ControllerId));
+        let controller_ids = first(controllers + if cx.workload.changes_voters { 2 } else { 0 });
+        let nodes = broker_ids
+            .iter()
+            .copied()
+            .map(Node::Broker)
+            .chain(controller_ids.iter().copied().map(Node::Controller));
         let mut network = Network::default();
-        for (broker, voter) in broker_ids.iter().zip(&voters).filter(|_| cx.workload.is_combined) {
+        for (broker, voter) in broker_ids.iter().zip(&controller_ids).filter(|_| cx.workload.is_combined) {
             network.combine(Node::Broker(*broker), Node::Controller(*voter));
         }
         Cluster {
             cx: Rc::clone(cx),
             machines: nodes.map(|node| (node, Machine::default())).collect(),
             broker_ids,
-            voters,
+            controller_ids,
+            founders: first(controllers),
             replaced: None,
             clients: Vec::new(),
             probe_results: Vec::new(),
@@ -163,8 +171,10 @@ impl Cluster {
     }
 
     pub(crate) fn active_controller(&self) -> Option<Node> {
-        let active =
-            self.voters.iter().filter(|id| self.controller(**id).is_some_and(|it| it.engine.is_active()));
+        let active = self
+            .controller_ids
+            .iter()
+            .filter(|id| self.controller(**id).is_some_and(|it| it.engine.is_active()));
         active.map(|id| Node::Controller(*id)).find(|node| self.machines[node].paused.is_none())
     }
 
@@ -184,6 +194,19 @@ impl Cluster {
             Input::Message(ADMIN, Message::Request { call: 0, command: Box::new(command) }),
         )?;
         Ok(true)
+    }
+
+    /// Sends the request to every controller that takes itself for the leader.
+    pub(crate) fn change_voters(&mut self, change: &VoterChange) -> Checked {
+        for id in self.controller_ids.clone() {
+            let node = Node::Controller(id);
+            if self.controller(id).is_some_and(|it| it.engine.raft().leads())
+                && self.machines[&node].paused.is_none()
+            {
+                self.step(node, Input::Message(ADMIN, Message::ChangeVoters(change.clone())))?;
+            }
+        }
+        Ok(())
     }
 
     /// The role that stands for a node's process: on a combined node, the broker.
@@ -211,18 +234,26 @@ impl Cluster {
         Ok(true)
     }
 
+    /// `controller.quorum.voters`. The operator removes it only where an empty disk would start a new cluster.
+    fn configured_voters(&self, node: Node) -> Vec<ControllerId> {
+        let is_founder = self.founders.iter().any(|id| Node::Controller(*id) == node);
+        let is_removed = self.founders.len() == 1 && self.checker.quorum.voter_set.is_dynamic();
+        if is_founder && !is_removed { self.founders.clone() } else { Vec::new() }
+    }
+
     fn start_role(&mut self, node: Node) -> Checked<bool> {
-        let (cx, voters) = (Rc::clone(&self.cx), self.voters.clone());
+        let (cx, controllers) = (Rc::clone(&self.cx), self.controller_ids.clone());
+        let voters = self.configured_voters(node);
         let machine = self.machine(node);
         cx.log(format_args!("--- {node:?} starts"));
         machine.process = Some(match node {
-            Node::Broker(id) => match Broker::start(&cx, id, voters, &machine.disk) {
+            Node::Broker(id) => match Broker::start(&cx, id, controllers, &machine.disk) {
                 Ok(broker) => Process::Broker(Box::new(broker)),
                 Err(DirectoryError::Log(error)) if error.is_resource_exhaustion() => return Ok(false),
                 Err(error) => return Err(format!("broker {id} cannot start: {error}")),
             },
             Node::Controller(id) => {
-                match Controller::start(&cx, id, voters.into_iter().collect(), &machine.disk) {
+                match Controller::start(&cx, id, voters.into_iter().collect(), &controllers, &machine.disk) {
                     Ok(controller) => {
                         if controller.engine.log().snapshot().is_some() {
                             cx.count(Event::ControllerOpenedSnapshot);
@@ -246,7 +277,7 @@ impl Cluster {
         });
         machine.backup = None;
         machine.incarnation += 1;
-        self.notify_voters(node, &Message::PeerOpened);
+        self.notify_controllers(node, &Message::PeerOpened);
         self.step(node, Input::Timer(Timer::Tick))?;
         Ok(true)
     }
@@ -270,7 +301,7 @@ impl Cluster {
         (machine.paused, machine.crash_at_op) = (None, None);
         if was_running {
             self.cx.log(format_args!("--- {node:?} is down"));
-            self.notify_voters(node, &Message::PeerClosed);
+            self.notify_controllers(node, &Message::PeerClosed);
         }
     }
 
@@ -293,8 +324,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn notify_voters(&mut self, from: Node, message: &Message) {
-        for peer in self.voters.clone().into_iter().map(Node::Controller) {
+    fn notify_controllers(&mut self, from: Node, message: &Message) {
+        for peer in self.controller_ids.clone().into_iter().map(Node::Controller) {
             if matches!(from, Node::Controller(_)) && peer != from {
                 self.send(from, peer, message.clone());
             }

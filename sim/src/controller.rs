@@ -37,6 +37,11 @@ fn open(cx: &Context, disk: &SimDisk, config: EngineConfig) -> Result<Engine<Rep
         Some(crate::setup::Bug::Quorum(bug)) => {
             return Engine::open_with_bug(&disk, config, cx.random(), cx.clocks(), bug);
         }
+        Some(crate::setup::Bug::Raft(bug)) => {
+            let mut engine = Engine::open(&disk, config, cx.random(), cx.clocks())?;
+            engine.plant_raft(bug);
+            return Ok(engine);
+        }
         // Brokers and controllers both enforce this rule.
         Some(crate::setup::Bug::LogManager(minikafka_log_manager::SeededBug::ResignsWithoutSuccessor)) => {
             let faults = minikafka_control::Faults::plant(minikafka_control::SeededBug::UncleanResignation);
@@ -53,6 +58,7 @@ impl Controller {
         cx: &Rc<Context>,
         id: ControllerId,
         voters: BTreeSet<ControllerId>,
+        controllers: &[ControllerId],
         disk: &SimDisk,
     ) -> Result<Controller, QuorumError> {
         let config = EngineConfig {
@@ -75,7 +81,8 @@ impl Controller {
                 ..ControlConfig::of(id, &NODE_CONFIG)
             },
         };
-        let engine = open(cx, disk, config)?;
+        let mut engine = open(cx, disk, config)?;
+        engine.set_connected(controllers.iter().map(|id| (*id, format!("controller-{id}:9093"))).collect());
         Ok(Controller {
             cx: Rc::clone(cx),
             id,
@@ -158,6 +165,9 @@ impl Controller {
                 }
                 let deadline = now.after(COMMAND_TIMEOUT);
                 quorum::Input::Command(Request { command: *command, deadline, reply: (from, call) })
+            }
+            (_, Message::ChangeVoters(change)) => {
+                quorum::Input::ChangeVoters { change, deadline: now.after(COMMAND_TIMEOUT), reply: (from, 0) }
             }
             (_, Message::FollowMetadata { stream, applied }) => {
                 self.subscriptions.push(Subscription::new(from, stream, applied, now));

@@ -56,6 +56,8 @@ kinds! {
         OverlappingDamage,
         BrokerReplaced,
         BrokersCutFromActiveController,
+        VoterChange,
+        VoterChangeDuringElection,
     }
 }
 
@@ -99,6 +101,9 @@ kinds! {
         ControllerOpenedSnapshot,
         BrokerLoadedSnapshot,
         VoterReplaced,
+        VoterAdded,
+        VoterRemoved,
+        ActiveVoterRemoved,
         SoleVoterRefusedToStart,
         CoordinatorLoaded,
         CoordinatorRolledBack,

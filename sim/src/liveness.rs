@@ -16,14 +16,15 @@ use crate::records;
 use crate::setup::DATA_DIR;
 
 impl Cluster {
-    /// Every controller runs, is a voter, and has exactly the committed log.
+    /// Every controller runs, is admitted if it is a voter, and has exactly the committed log.
     pub(crate) fn quorum_is_healthy(&self) -> Checked {
         ensure!(self.active_controller().is_some(), "no controller is active");
-        for id in &self.voters {
+        for id in &self.controller_ids {
             let engine = &self.controller(*id).ok_or_else(|| format!("controller {id} is down"))?.engine;
             let (raft, end) = (engine.raft(), self.checker.quorum.end());
             let admitted = raft.committed_voters().and_then(|it| it.voters.directory(*id));
-            ensure!(admitted == Some(engine.directory_id()), "controller {id} is not a voter");
+            let is_observer = self.cx.workload.changes_voters && admitted.is_none();
+            ensure!(is_observer || admitted == Some(engine.directory_id()), "controller {id} is not a voter");
             ensure!(
                 raft.committed() == end && raft.log_end() == end,
                 "controller {id} is not at offset {end}"

@@ -113,6 +113,7 @@ pub(crate) enum Message {
 
     // Between controllers.
     Raft(minikafka_raft::Message),
+    ChangeVoters(minikafka_raft::VoterChange),
     PeerOpened,
     PeerClosed,
 

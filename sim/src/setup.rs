@@ -76,6 +76,9 @@ impl Setup {
     /// The seeds from this one on run a share group instead.
     pub const FIRST_SHARE_SEED: u64 = 2_000_000;
 
+    /// The seeds from this one on add and remove voters instead.
+    pub const FIRST_VOTER_SEED: u64 = 3_000_000;
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
@@ -119,6 +122,8 @@ pub(crate) struct Workload {
     pub(crate) writes_continuously: bool,
     pub(crate) has_transactions: bool,
     pub(crate) has_share_group: bool,
+    /// Whether two more controllers run, and the voters change.
+    pub(crate) changes_voters: bool,
     /// Until then the feature level stays 0, at which a share group stores only snapshots.
     pub(crate) upgraded_at: minikafka_model::Mono,
     /// Whether the topics are compacted.
@@ -137,7 +142,7 @@ pub(crate) struct Workload {
 
 impl Workload {
     pub(crate) fn of_seed(seed: u64) -> Workload {
-        let has_share_group = seed >= Setup::FIRST_SHARE_SEED;
+        let has_share_group = (Setup::FIRST_SHARE_SEED..Setup::FIRST_VOTER_SEED).contains(&seed);
         let has_operator = seed % 4 < 2;
         Workload {
             is_combined: seed % 17 < 4,
@@ -145,6 +150,7 @@ impl Workload {
             writes_continuously: true,
             has_transactions: (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed),
             has_share_group,
+            changes_voters: seed >= Setup::FIRST_VOTER_SEED,
             upgraded_at: minikafka_model::Mono(0).after(ms(if has_share_group && seed % 5 < 2 {
                 7000
             } else {
@@ -182,6 +188,8 @@ pub enum Bug {
     LogManager(minikafka_log_manager::SeededBug),
     /// In every controller.
     Quorum(minikafka_quorum::SeededBug),
+    /// In every controller's Raft.
+    Raft(minikafka_raft::SeededBug),
     /// A log restores only the last batch of each producer from a snapshot.
     SnapshotKeepsLastBatchOnly,
     /// In every group and transaction coordinator.

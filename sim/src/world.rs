@@ -91,7 +91,12 @@ impl World {
     fn simulate_progress(self) -> (Outcome, Coverage) {
         let fetch_max_bytes = Some(progress::FETCH_MAX_BYTES);
         // The rules of progress assume that a broker's fault leaves the quorum alone.
-        let workload = Workload { fetch_max_bytes, is_combined: false, ..Workload::of_seed(self.setup.seed) };
+        let workload = Workload {
+            fetch_max_bytes,
+            is_combined: false,
+            changes_voters: false,
+            ..Workload::of_seed(self.setup.seed)
+        };
         let cx = Rc::new(Context::new(&self.setup, workload, self.bug));
         self.run_cluster(&cx, progress::BROKERS, progress::run)
     }

@@ -46,8 +46,8 @@ def normal(answer):
     return answer
 
 
-# Features that stand for something we have; the others belong to groups, share groups, streams and Kafka's own quorum.
-FEATURES = {"metadata.version", "eligible.leader.replicas.version", "transaction.version"}
+# Features that stand for something we have; the others belong to groups, share groups and streams.
+FEATURES = {"metadata.version", "eligible.leader.replicas.version", "transaction.version", "kraft.version"}
 
 
 def recorded(name, ours):

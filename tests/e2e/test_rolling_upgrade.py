@@ -95,9 +95,9 @@ def restart(c, binaries):
 
 
 @contextlib.contextmanager
-def stock_clients(c):
+def stock_clients(c, replicas=([1, 2, 3], [2, 3, 1], [3, 1, 2])):
     """Runs an idempotent producer and a group consumer. Yields a function that waits for more records."""
-    topic = c.create("orders", [[1, 2, 3], [2, 3, 1], [3, 1, 2]], min_insync_replicas=2)
+    topic = c.create("orders", replicas, min_insync_replicas=2)
     common = {"bootstrap.servers": c.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 500}
     producer = Producer(common | {"enable.idempotence": True})
     consumer = Consumer(common | {"group.id": "reader", "auto.offset.reset": "earliest"})
@@ -156,6 +156,7 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
         await_versions(c, {"broker 3": None, "controller 103": None})
         await_refusal(c, "Controller 103 is down or has not reported yet. Broker 3 is down")
         restart(c, dict.fromkeys(down, BINARY))
+        assert f"Finalize {FEATURE}=1 first" in run(c, "features", "kraft.version=1").stderr
         finalize(c)
         for flags in ([], ["--downgrade"]):
             assert "cannot be lowered" in run(c, "features", f"{FEATURE}=0", *flags).stderr

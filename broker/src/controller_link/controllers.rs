@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use minikafka_explain::Node;
@@ -45,7 +46,7 @@ const MESSAGE_LIMIT: usize = 72 << 20;
 /// A client of one controller.
 pub(crate) type Client = ClusterClient<Channel>;
 
-/// A controller address, from the configuration or from a redirect.
+/// A controller address, from the configuration, the quorum or a redirect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Voter {
     /// `None` for a bootstrap address.
@@ -92,7 +93,9 @@ impl_has_status!(
 /// This broker's connection to the controller quorum.
 #[derive(Debug)]
 pub(crate) struct Controllers {
-    voters: Vec<Voter>,
+    configured: Vec<Voter>,
+    /// The voters that the quorum has named, and then the other configured addresses.
+    voters: ArcSwap<Vec<Voter>>,
     caller: Caller,
     faults: Arc<Faults>,
     transport: Transport,
@@ -157,7 +160,14 @@ impl Controllers {
         }
         let voter = voters.first().cloned().unwrap_or(Voter { id: None, address: String::new() });
         let current = Mutex::new(Current::new(voter));
-        Controllers { voters, caller, faults, transport, current }
+        Controllers {
+            configured: voters.clone(),
+            voters: ArcSwap::from_pointee(voters),
+            caller,
+            faults,
+            transport,
+            current,
+        }
     }
 
     /// Returns the identity to put in a request.
@@ -170,7 +180,7 @@ impl Controllers {
         let (address, generation, dial) = {
             let mut current = self.current.lock();
             if current.voter.id.is_some_and(|id| self.faults.is_cut_from_controller(id.0)) {
-                current.rotate(&self.voters);
+                current.rotate(&self.voters());
                 return Err("dropped by an injected fault".to_owned());
             }
             if let Some(connection) = &current.connection {
@@ -189,8 +199,8 @@ impl Controllers {
                 current.dials.remove(&address);
             }
             match &finished {
-                Some(Ok(connection)) => current.connected(connection.clone(), &self.voters),
-                Some(Err(_)) | None => current.rotate(&self.voters),
+                Some(Ok(connection)) => current.connected(connection.clone(), &self.voters()),
+                Some(Err(_)) | None => current.rotate(&self.voters()),
             }
         }
         let result = finished.unwrap_or_else(|| Err("no connection yet".to_owned()));
@@ -220,7 +230,7 @@ impl Controllers {
         if current.generation != generation {
             return;
         }
-        current.rotate(&self.voters);
+        current.rotate(&self.voters());
     }
 
     /// Drops this connection and moves on to the next controller.
@@ -232,7 +242,7 @@ impl Controllers {
     /// reach it under another name than the controllers do. That address is outdated after a change of host.
     pub(crate) fn redirected(&self, connection: &Connection, status: &Status) {
         let named = status.active_controller.map(ControllerId);
-        let known = named.and_then(|id| self.voters.iter().find(|voter| voter.id == Some(id)));
+        let known = named.and_then(|id| self.configured.iter().find(|voter| voter.id == Some(id)));
         let mut addresses = Vec::from_iter(known.map(|voter| voter.address.clone()));
         addresses.push(status.active_endpoint.clone());
         addresses.retain(|it| !it.is_empty() && *it != connection.voter.address);
@@ -248,8 +258,25 @@ impl Controllers {
         }
     }
 
-    pub(super) fn voters(&self) -> &[Voter] {
-        &self.voters
+    pub(super) fn voters(&self) -> Arc<Vec<Voter>> {
+        self.voters.load_full()
+    }
+
+    /// The configured addresses stay, because this broker may reach the controllers under other names.
+    pub(super) fn set_dynamic_voters(&self, endpoints: &BTreeMap<ControllerId, String>) {
+        for (host, _) in endpoints.values().filter_map(|endpoint| split_host_port(endpoint)) {
+            Resolver::system().prefetch(host);
+        }
+        let named = endpoints.iter().map(|(id, address)| Voter { id: Some(*id), address: address.clone() });
+        let others = self.configured.iter().filter(|it| {
+            it.id.is_none_or(|id| endpoints.contains_key(&id))
+                && endpoints.values().all(|named| *named != it.address)
+        });
+        let voters: Vec<Voter> = named.chain(others.cloned()).collect();
+        if !voters.is_empty() {
+            self.voters.store(Arc::new(voters));
+            self.current.lock().moved.retain(|id, address| endpoints.get(id) == Some(address));
+        }
     }
 
     /// Sends a request to one voter over a new connection. If that one is active, later calls go to it.

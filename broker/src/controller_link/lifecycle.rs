@@ -33,6 +33,8 @@ pub(crate) struct Registration {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) rack: Option<String>,
     pub(crate) directory: DirectoryId,
+    /// Reported in every heartbeat, because the active controller may be too old to store it.
+    pub(crate) statically_cordoned: bool,
     /// From the clean-shutdown marker.
     pub(crate) previous_epoch: Option<BrokerEpoch>,
 }
@@ -276,6 +278,7 @@ impl LifecycleManager {
             want_shutdown: heartbeat.want_shut_down,
             offline_log_dirs: Vec::new(),
             cannot_append: self.replicas.logs.shortage().is_some(),
+            statically_cordoned: self.registration.statically_cordoned,
             hung_replicas: self.replicas.hangs.load().replicas.keys().map(hung_replica).collect(),
         };
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;

@@ -235,11 +235,18 @@ impl MetadataLoader {
         match chunk.body {
             Some(Body::Entry(entry)) => self.entry(&entry).await,
             Some(Body::Snapshot(piece)) => self.snapshot_piece(&piece, snapshot).await,
+            Some(Body::Voters(voters)) => {
+                let voters =
+                    voters.endpoints.into_iter().map(|(id, endpoint)| (ControllerId(id), endpoint)).collect();
+                self.controllers.set_dynamic_voters(&voters);
+                self.publisher.metadata.set_dynamic_voters(voters);
+                Ok(())
+            }
             Some(Body::Progress(progress)) => {
                 // The registration response may have arrived after the successor's record.
                 self.lifecycle.check_not_replaced(&self.image)?;
                 self.committed = Some(MetadataOffset(progress.committed));
-                self.names.update(&self.image, &self.publisher.settings);
+                self.names.update(&self.image, &self.controllers, &self.publisher.settings);
                 if self.updater.is_behind() {
                     self.apply_to_replicas(Some(Delta::default())).await?;
                 } else if self.logs_open && self.image.offset() >= self.committed {

@@ -8,6 +8,7 @@ use minikafka_model::BrokerEpoch;
 use minikafka_node::net::split_host_port;
 use minikafka_security::{LookupBudget, Resolver};
 
+use super::controllers::Controllers;
 use crate::settings::BrokerSettings;
 
 /// As long as a JVM keeps an address.
@@ -22,10 +23,10 @@ pub(super) struct NameRefresher {
 
 impl NameRefresher {
     /// Looks up the brokers that have registered since the last call, and all nodes once per interval.
-    pub(super) fn update(&mut self, image: &Image, settings: &BrokerSettings) {
+    pub(super) fn update(&mut self, image: &Image, controllers: &Controllers, settings: &BrokerSettings) {
         if self.last_round.is_none_or(|at| at.elapsed() >= INTERVAL) {
             *self = NameRefresher { last_round: Some(Instant::now()), newest_epoch: None };
-            for (host, _) in settings.controllers.iter().filter_map(|it| split_host_port(&it.address)) {
+            for (host, _) in controllers.voters().iter().filter_map(|it| split_host_port(&it.address)) {
                 look_up(host.to_owned());
             }
         }

@@ -33,9 +33,9 @@ use super::handlers::{
     create_topics, delegation_tokens, delete_records, delete_topics, describe_cluster, describe_configs,
     describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions, diagnostics,
     elect_leaders, fetch, find_coordinator, group_admin, group_membership, group_offsets, init_producer_id,
-    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, sasl,
-    scram_credentials, share_fetch, share_offsets, transaction, transaction_admin, txn_offset_commit,
-    unregister_broker, update_features,
+    list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, raft_voters,
+    reassignments, sasl, scram_credentials, share_fetch, share_offsets, transaction, transaction_admin,
+    txn_offset_commit, unregister_broker, update_features,
 };
 use super::intercept::Interceptor;
 use super::offload::{Work, Workers};
@@ -246,14 +246,21 @@ impl KafkaApis {
             ApiKey::ListConfigResources => {
                 call.read()?.now(|it| list_config_resources::handle(&it, version, &image))
             }
-            ApiKey::DescribeLogDirs => call
-                .read_limited()?
-                .now(|it| describe_log_dirs::handle(it, &settings.log_dir, &self.logs, &replicas.partitions)),
+            ApiKey::DescribeLogDirs => call.read_limited()?.now(|it| {
+                describe_log_dirs::handle(
+                    it,
+                    &settings.log_dir,
+                    image.is_cordoned(settings.id),
+                    &self.logs,
+                    &replicas.partitions,
+                )
+            }),
             ApiKey::AlterReplicaLogDirs => call.read_limited()?.now(|it| {
                 alter_replica_log_dirs::handle(
                     &it,
                     &view(),
                     &settings.log_dir,
+                    image.is_cordoned(settings.id),
                     &self.logs,
                     &replicas.partitions,
                 )
@@ -398,13 +405,21 @@ impl KafkaApis {
             ApiKey::UnregisterBroker => {
                 call.read()?.later(|it| unregister_broker::handle(it, forwarder.clone()))
             }
+            ApiKey::AddRaftVoter => {
+                call.read()?.later(|it| raft_voters::add(it, Arc::clone(&image), forwarder.clone()))
+            }
+            ApiKey::RemoveRaftVoter => {
+                call.read()?.later(|it| raft_voters::remove(it, Arc::clone(&image), forwarder.clone()))
+            }
             ApiKey::UpdateFeatures => {
                 call.read_limited()?.later(|it| update_features::handle(it, version, forwarder.clone()))
             }
             ApiKey::DescribeQuorum => {
                 let names = settings.config.controller_listeners();
                 let listener = names.into_iter().next().unwrap_or_default();
-                call.read_limited()?.later(|it| describe_quorum::handle(it, listener, forwarder.clone()))
+                call.read_limited()?.later(|it| {
+                    describe_quorum::handle(it, image.voter_changes_enabled(), listener, forwarder.clone())
+                })
             }
             ApiKey::CreateAcls => {
                 call.read_limited()?.later(|it| acls::create(it, access.is_some(), forwarder.clone()))

@@ -23,6 +23,7 @@ mod quorum;
 mod template;
 mod topic;
 mod trace;
+mod voters;
 mod warnings;
 mod watch;
 
@@ -40,7 +41,7 @@ pub(crate) use leader::leader;
 pub(crate) use log_dirs::log_dirs;
 pub(crate) use log_dump::log_dump;
 pub(crate) use offsets::offsets;
-pub(crate) use partition::partition;
+pub(crate) use partition::{Move, missed_targets, partition, progress};
 pub(crate) use produce::produce;
 pub(crate) use quorum::quorum;
 pub(crate) use topic::topic;

@@ -3,23 +3,29 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use minikafka_client::{QuorumDescription, QuorumReplica};
-use minikafka_command::{Outcome, Output, connect, print_line, run};
+use minikafka_command::{Connection, Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
 
+use super::voters::{self, Change};
 use crate::args::Quorum;
 use crate::table::Table;
 
 /// `minikafka quorum ...`.
 pub(crate) fn quorum(args: &Quorum) -> Outcome {
-    run(async {
-        let (Quorum::Status(flags) | Quorum::Replication(flags)) = args;
-        let client = connect(&flags.connection, &[]).await?;
-        let quorum = client.admin().describe_quorum().await?;
-        print_line(&match (args, flags.connection.output) {
-            (_, Output::Json) => object(&quorum).to_string(),
-            (Quorum::Status(_), Output::Table) => status(&quorum),
-            (Quorum::Replication(_), Output::Table) => replication(&quorum),
-        })
+    match args {
+        Quorum::Status(args) => run(describe(&args.connection, status)),
+        Quorum::Replication(args) => run(describe(&args.connection, replication)),
+        Quorum::Add(args) => run(voters::change(args, Change::Add)),
+        Quorum::Remove(args) => run(voters::change(args, Change::Remove)),
+    }
+}
+
+async fn describe(connection: &Connection, text: fn(&QuorumDescription) -> String) -> Outcome {
+    let client = connect(connection, &[]).await?;
+    let quorum = client.admin().describe_quorum().await?;
+    print_line(&match connection.output {
+        Output::Json => object(&quorum).to_string(),
+        Output::Table => text(&quorum),
     })
 }
 

@@ -1,9 +1,11 @@
-//! Describes the controller quorum and its replication progress.
+//! Describes the controller quorum, and changes its voters.
 
 use minikafka_model::{BrokerId, Uuid};
+use minikafka_wire::add_raft_voter::{AddRaftVoterRequest, VoterListener};
 use minikafka_wire::describe_quorum::{
     DescribeQuorumRequest, QuorumNode, QuorumPartition, QuorumTopic, ReplicaState,
 };
+use minikafka_wire::remove_raft_voter::RemoveRaftVoterRequest;
 
 use super::handle::{Admin, RetryPolicy};
 use crate::connection::Connection;
@@ -92,6 +94,54 @@ impl Admin {
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
         self.any_broker("describing the quorum", RetryPolicy::ReadOnly, |connection, left| async move {
             request(&connection, left).await
+        })
+        .await
+    }
+
+    /// Makes a running controller a voter (KIP-853). Apache Kafka needs its `endpoints`, and minikafka does not.
+    ///
+    /// # Errors
+    /// The request fails or is rejected: with `UNSUPPORTED_VERSION` below `kraft.version` 1, with `DUPLICATE_VOTER`,
+    /// or with `REQUEST_TIMED_OUT` until the controller has caught up and any other change is committed.
+    pub async fn add_raft_voter(
+        &self,
+        id: BrokerId,
+        directory: Uuid,
+        endpoints: &[VoterEndpoint],
+    ) -> Result<(), Error> {
+        let listener = |it: &VoterEndpoint| VoterListener {
+            name: it.listener.clone(),
+            host: it.host.clone(),
+            port: it.port,
+        };
+        self.any_broker("adding a voter", RetryPolicy::Mutating, |connection, left| async move {
+            let request = AddRaftVoterRequest {
+                cluster_id: None,
+                timeout_ms: i32::try_from(left.as_millis()).unwrap_or(i32::MAX),
+                voter_id: id.0,
+                voter_directory_id: directory,
+                listeners: endpoints.iter().map(listener).collect(),
+                ack_when_committed: true,
+            };
+            let response = connection.call(&request, left).await?;
+            BrokerError::check(response.error_code, response.error_message)
+                .map_err(|error| Error::broker("the quorum", error))
+        })
+        .await
+    }
+
+    /// Removes a voter, which may be the active controller (KIP-853).
+    ///
+    /// # Errors
+    /// The request fails or is rejected: with `UNSUPPORTED_VERSION` below `kraft.version` 1, with `VOTER_NOT_FOUND`,
+    /// or with `INVALID_REQUEST` if the remaining voters have no working majority.
+    pub async fn remove_raft_voter(&self, id: BrokerId, directory: Uuid) -> Result<(), Error> {
+        self.any_broker("removing a voter", RetryPolicy::Mutating, |connection, left| async move {
+            let request =
+                RemoveRaftVoterRequest { cluster_id: None, voter_id: id.0, voter_directory_id: directory };
+            let response = connection.call(&request, left).await?;
+            BrokerError::check(response.error_code, response.error_message)
+                .map_err(|error| Error::broker("the quorum", error))
         })
         .await
     }

@@ -36,6 +36,7 @@ macro_rules! throttled {
 throttled! {
     add_offsets_to_txn::AddOffsetsToTxnRequest,
     add_partitions_to_txn::AddPartitionsToTxnRequest,
+    add_raft_voter::AddRaftVoterRequest,
     alter_client_quotas::AlterClientQuotasRequest,
     alter_partition_reassignments::AlterPartitionReassignmentsRequest,
     alter_share_group_offsets::AlterShareGroupOffsetsRequest,
@@ -82,6 +83,7 @@ throttled! {
     offset_fetch::OffsetFetchRequest,
     offset_for_leader_epoch::OffsetForLeaderEpochRequest,
     produce::ProduceRequest,
+    remove_raft_voter::RemoveRaftVoterRequest,
     share_acknowledge::ShareAcknowledgeRequest,
     share_fetch::ShareFetchRequest,
     share_group_describe::ShareGroupDescribeRequest,

@@ -204,6 +204,7 @@ pub(crate) fn heartbeat(node: i32, epoch: i64, offset: i64) -> wire::HeartbeatRe
         want_shutdown: false,
         offline_log_dirs: Vec::new(),
         cannot_append: false,
+        statically_cordoned: false,
         hung_replicas: Vec::new(),
     }
 }

@@ -29,7 +29,7 @@ fn log_with(disk: &SimDisk, entries: i64, term: i32) -> MetadataLog {
 fn no_older_term_follows_a_snapshot_after_any_crash() {
     let mut leader = log_with(&SimDisk::new(), 100, 5);
     let directories = BTreeMap::from([(ControllerId(101), DirectoryId(Uuid(7)))]);
-    let voters = VotersAt { offset: MetadataOffset(0), voters: VoterSet(directories) };
+    let voters = VotersAt { offset: MetadataOffset(0), voters: VoterSet::new(directories) };
     let image = encode_snapshot(&Image::empty(ClusterId("c".to_owned())));
     leader.take_snapshot(MetadataOffset(100), Term(5), &voters, &image, NOW).expect("written");
     let info = leader.snapshot().expect("there is one");

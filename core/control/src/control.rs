@@ -125,6 +125,11 @@ impl Control {
         self.voters.insert(voter, max_level);
     }
 
+    /// Replaces the other voters and their levels.
+    pub fn set_voter_levels(&mut self, levels: VoterLevels) {
+        self.voters = levels;
+    }
+
     /// Expires the session of this broker epoch at the next tick, because the process appears to have exited.
     /// A wrong report is as safe as a session timeout, and the broker's next heartbeat unfences it.
     pub fn broker_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {

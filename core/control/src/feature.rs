@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_metadata::{
-    ConfigResource, ELIGIBLE_LEADER_REPLICAS, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION, Record,
-    TRANSACTION_VERSION,
+    ConfigResource, DYNAMIC_VOTERS_LEVEL, ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, MAX_LEVEL,
+    METADATA_VERSION, MINIKAFKA_VERSION, Record, TRANSACTION_VERSION,
 };
 use minikafka_model::{BrokerId, ErrorCode};
 
@@ -41,6 +41,9 @@ pub const FEATURES: [FeatureRange; 2] = [
 
 /// Only clients act on this feature. Brokers serve both transaction protocols at every level.
 const TRANSACTIONS: FeatureRange = FeatureRange { name: TRANSACTION_VERSION, min: 0, max: 2 };
+
+/// The quorum acts on this feature once it is committed.
+const KRAFT: FeatureRange = FeatureRange { name: KRAFT_VERSION, min: 0, max: 1 };
 
 /// The only feature whose range differs between releases, so the only one that nodes report.
 const MINIKAFKA: FeatureRange = FeatureRange { name: MINIKAFKA_VERSION, min: 0, max: MAX_LEVEL };
@@ -94,7 +97,8 @@ impl Draft<'_> {
         let Ok(wanted) = u16::try_from(*level) else {
             return invalid("A feature version cannot be less than 0.".to_owned());
         };
-        let Some(range) = FEATURES.iter().chain([&TRANSACTIONS, &MINIKAFKA]).find(|range| range.name == name)
+        let Some(range) =
+            FEATURES.iter().chain([&TRANSACTIONS, &KRAFT, &MINIKAFKA]).find(|range| range.name == name)
         else {
             return invalid(format!("Local controller {controller} does not support this feature."));
         };
@@ -105,7 +109,8 @@ impl Draft<'_> {
             ));
         }
         let current = self.image.feature(name);
-        if wanted < current && *kind == UpgradeType::Upgrade && name != MINIKAFKA_VERSION {
+        let is_permanent = name == MINIKAFKA_VERSION || name == KRAFT_VERSION;
+        if wanted < current && *kind == UpgradeType::Upgrade && !is_permanent {
             return invalid(
                 "Can't downgrade the version of this feature without setting the upgrade type to either safe \
                  or unsafe downgrade."
@@ -125,10 +130,13 @@ impl Draft<'_> {
             };
             return Err(format!("Unsupported metadata.version downgrade from {current} to {wanted}. {why}"));
         }
-        if name == MINIKAFKA_VERSION && wanted < current {
+        if is_permanent && wanted < current {
             return invalid(format!(
                 "It cannot be lowered, because the logs may hold records of level {current}."
             ));
+        }
+        if name == KRAFT_VERSION && wanted > current && self.image.level() < DYNAMIC_VOTERS_LEVEL {
+            return invalid(format!("Finalize {MINIKAFKA_VERSION}={DYNAMIC_VOTERS_LEVEL} first."));
         }
         if name == MINIKAFKA_VERSION && wanted > current {
             return nodes.require(&self.image, wanted).or_else(|old| invalid(old.to_string()));

@@ -66,6 +66,8 @@ pub enum Response {
     AlteredConfigs(Vec<ResourceResult>),
     /// A broker was removed.
     Unregistered,
+    /// A voter was added or removed.
+    ChangedVoters,
     /// UpdateFeatures results. If any update fails, the response is [`Response::Refused`] instead.
     UpdatedFeatures(Vec<FeatureResult>),
     /// A periodic task ran.

@@ -11,6 +11,10 @@ pub const MINIKAFKA_VERSION: &str = "minikafka.version";
 pub const SHARE_UPDATES_LEVEL: u16 = 1;
 /// From this level on, one partition change may skip epochs.
 const EPOCH_SKIPS_LEVEL: u16 = 1;
+/// From this level on, [`KRAFT_VERSION`] may be raised.
+pub const DYNAMIC_VOTERS_LEVEL: u16 = 1;
+/// Kafka's feature for a quorum whose voters can change (KIP-853).
+pub const KRAFT_VERSION: &str = "kraft.version";
 /// The highest level that this release supports. It supports all lower ones too.
 pub const MAX_LEVEL: u16 = SHARE_UPDATES_LEVEL;
 
@@ -28,6 +32,11 @@ impl Image {
     /// Whether a partition change may skip epochs.
     pub fn epoch_skips_enabled(&self) -> bool {
         self.level() >= EPOCH_SKIPS_LEVEL
+    }
+
+    /// Whether voter sets may have endpoints, and may change.
+    pub fn voter_changes_enabled(&self) -> bool {
+        self.feature(KRAFT_VERSION) >= 1
     }
 
     /// Checks that a node which supports the levels up to `max_level` may join the cluster.

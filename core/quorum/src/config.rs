@@ -15,7 +15,7 @@ pub struct EngineConfig {
     pub id: ControllerId,
     /// The configured cluster id. Only a sole voter can format a directory without it.
     pub cluster_id: Option<String>,
-    /// The ids in `controller.quorum.voters`.
+    /// The ids in `controller.quorum.voters`. Without any, a new controller joins as an observer.
     pub voters: BTreeSet<ControllerId>,
     /// The metadata directory.
     pub directory: PathBuf,

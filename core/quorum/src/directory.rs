@@ -4,10 +4,11 @@
 //! takes a new directory id, so that the quorum ignores it until a majority has admitted that id. Nothing
 //! is written until verification has finished.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use minikafka_model::{ClusterId, DirectoryId, MetadataOffset, Uuid, WallMs, seeded_bug};
+use minikafka_model::{ClusterId, ControllerId, DirectoryId, MetadataOffset, Uuid, WallMs, seeded_bug};
 use minikafka_raft::{HardState, Payload, RaftLog};
 use minikafka_storage::{Disk, DiskOp, LogDirectory, LogError, META_PROPERTIES, MetaProperties};
 use rand::RngExt;
@@ -62,6 +63,7 @@ impl Directory {
             None => catch_damage(self.read_meta())?.ok().flatten(),
         };
         meta.as_ref().map_or(Ok(()), |meta| self.check_owner(meta))?;
+        self.check_recovery_voters()?;
         if let Some(unfinished) = checkpoint.filter(|checkpoint| checkpoint.formatting) {
             self.format(unfinished)?;
         } else if self.is_new()? {
@@ -85,6 +87,22 @@ impl Directory {
             store.vote.save(&vote.state)?;
         }
         Ok((store, vote.state))
+    }
+
+    /// The voters as far as they are known before the log is verified. The configured ones may be outdated.
+    fn known_voters(&self) -> Result<BTreeSet<ControllerId>, MetadataLogError> {
+        let stored = catch_damage(self.vote_file().load())?.unwrap_or_default().voters;
+        let dynamic = stored.filter(|set| set.voters.is_dynamic());
+        Ok(dynamic.map_or_else(|| self.config.voters.clone(), |set| set.voters.ids().collect()))
+    }
+
+    /// A forced recovery waits for the configured voters. Any others could still be running as a quorum.
+    fn check_recovery_voters(&self) -> Result<(), QuorumError> {
+        let known = self.known_voters()?;
+        if self.recovery_requested()? && (known.is_empty() || known != self.config.voters) {
+            return Err(QuorumError::RecoveryNeedsVoters { known: known.iter().map(|id| id.0).collect() });
+        }
+        Ok(())
     }
 
     fn vote_file(&self) -> VoteFile {
@@ -201,7 +219,7 @@ impl Directory {
         meta: Option<MetaProperties>,
         rng: &mut StdRng,
     ) -> Result<QuorumEvent, QuorumError> {
-        if self.config.is_sole_voter() && !self.recovery_requested()? {
+        if self.known_voters()? == [self.config.id].into() && !self.recovery_requested()? {
             let marker = self.path(FORCE_RECOVERY_FILE);
             return Err(QuorumError::SoleVoterDamaged { damage: Box::new(damage), marker });
         }

@@ -8,6 +8,8 @@
 //! A read that finds damage makes the engine save its image as a snapshot and reopen the directory, which
 //! applies the same rules as a start.
 
+mod voters;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use minikafka_model::{
 };
 use minikafka_raft::{
     self as raft, Broken, Effect, Entry, Message, Payload, Raft, RaftConfig, RaftLog, RoleName, SnapshotInfo,
-    Status,
+    Status, VoterChange,
 };
 use minikafka_storage::{Disk, LogError, Reserve};
 use rand::rngs::StdRng;
@@ -40,6 +42,7 @@ use crate::recovery::Recovery;
 use crate::seeded::SeededBug;
 use crate::store::Store;
 use crate::takeover::Takeover;
+use voters::Peers;
 
 /// The largest snapshot accepted from a leader.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
@@ -49,6 +52,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
 /// The reserve grows by its smallest size for this many partitions, each of which may change a few times.
 const PARTITIONS_PER_RESERVE: u64 = 512;
+/// A log up to this size keeps its segment after a snapshot, because a new one would take as much space.
+const DISK_BLOCK_BYTES: u64 = 4096;
 
 /// An input of an engine. `R` identifies the caller of a command.
 #[derive(Debug)]
@@ -69,6 +74,8 @@ pub enum Input<R> {
     Unreachable { broker: BrokerId, active: ControllerId },
     /// A command from a broker.
     Command(Request<R>),
+    /// Adds or removes a voter. The reply comes when that is committed.
+    ChangeVoters { change: VoterChange, deadline: Mono, reply: R },
 }
 
 /// Something for the runtime to deliver.
@@ -186,6 +193,7 @@ pub struct Engine<R> {
     tasks: VecDeque<Task>,
     stall: Option<Stall>,
     takeover: Takeover,
+    peers: Peers,
     outputs: Vec<Output<R>>,
     last_snapshot: Mono,
     snapshot_retry_at: Mono,
@@ -215,10 +223,7 @@ impl<R> Engine<R> {
         let mut events = Vec::new();
         let voter = Voter::open(&directory, &mut rng, now, &mut events)?;
         let config = &directory.config;
-        let mut control = Control::new(config.control.clone());
-        for voter in config.voters.iter().filter(|voter| **voter != config.id) {
-            control.set_voter_level(*voter, None);
-        }
+        let control = Control::new(config.control.clone());
         let mut engine = Engine {
             queue: EventQueue::new(control, config.limits.uncommitted_bytes),
             directory,
@@ -231,6 +236,7 @@ impl<R> Engine<R> {
             tasks: VecDeque::new(),
             stall: None,
             takeover: Takeover::default(),
+            peers: Peers::default(),
             outputs: Vec::new(),
             last_snapshot: now.mono,
             snapshot_retry_at: now.mono,
@@ -264,6 +270,9 @@ impl<R> Engine<R> {
                 ));
                 raft::Input::TakeOver
             }
+            Input::ChangeVoters { change, deadline, reply } => {
+                return self.change_voters(now, change, deadline, reply);
+            }
             Input::Command(request) => {
                 match self.stall.as_ref().map(|stall| self.stalled_outcome(&request.command, &stall.cause)) {
                     Some(outcome) => self.queue.replies.push((request.reply, outcome)),
@@ -286,12 +295,6 @@ impl<R> Engine<R> {
         self.queue.control.contact(arrived, broker, epoch);
     }
 
-    /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is not
-    /// connected.
-    pub fn set_voter_level(&mut self, voter: ControllerId, max_level: Option<u16>) {
-        self.queue.control.set_voter_level(voter, max_level);
-    }
-
     /// Fences this incarnation of a broker at the next poll, if this controller is active.
     pub fn broker_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         self.queue.control.broker_crashed(broker, epoch);
@@ -303,6 +306,7 @@ impl<R> Engine<R> {
     /// The disk fails or an invariant is broken.
     pub fn poll(&mut self, now: Now) -> Result<(), QuorumError> {
         self.poll_recovery(now.mono);
+        self.poll_voters(now)?;
         if self.is_running() && self.raft().deadline() <= now.mono {
             self.step(now, raft::Input::Tick);
         }
@@ -420,7 +424,10 @@ impl<R> Engine<R> {
                 marker().display()
             ));
         }
-        (self.voter.store.checkpoint.get().damaged_dir.is_some() && !self.raft().is_admitted()).then(|| {
+        let is_observer =
+            self.raft().is_caught_up() && !self.raft().voters().contains(&self.directory.config.id);
+        let was_damaged = self.voter.store.checkpoint.get().damaged_dir.is_some();
+        (was_damaged && !self.raft().is_admitted() && !is_observer).then(|| {
             format!(
                 "its metadata was damaged, and it waits for a majority of intact voters to admit it again; \
                  without such a majority, see \"lost quorum\" in docs/operations.md ({FORCE_RECOVERY_FILE})"
@@ -490,7 +497,7 @@ impl<R> Engine<R> {
         }
         self.takeover.record(now, raft.term(), broker);
         let unfenced = committed.image.brokers().values().filter(|it| !it.fenced).map(|it| it.id);
-        let rank = config.voters.iter().filter(|id| **id != active && **id < config.id).count();
+        let rank = raft.voters().iter().filter(|id| **id != active && **id < config.id).count();
         self.takeover.is_due(now, unfenced, rank as u32)
     }
 
@@ -500,7 +507,7 @@ impl<R> Engine<R> {
     }
 
     fn is_detached(&self) -> bool {
-        self.stall.is_some() && !self.directory.config.is_sole_voter()
+        self.stall.is_some() && !self.is_sole_voter()
     }
 
     fn emit(&mut self, event: QuorumEvent) {
@@ -579,7 +586,7 @@ impl<R> Engine<R> {
                 format!("{cause}; retrying until space or file descriptors are available"),
             );
         }
-        let sole = self.directory.config.is_sole_voter();
+        let sole = self.is_sole_voter();
         self.queue.fail(
             if sole { ErrorCode::RequestTimedOut } else { ErrorCode::NotController },
             &cause,
@@ -748,7 +755,10 @@ impl<R> Engine<R> {
         }
         store.log.take_snapshot(committed.applied, last.term, voters, &image, now.wall)?;
         (committed.bytes_since_snapshot, self.last_snapshot) = (0, now.mono);
-        let trimmed = if self.stats.disk_full { store.log.delete_active_segment(now.wall) } else { Ok(()) };
+        // A timed snapshot leaves a short log, from which forced recovery can replace a damaged snapshot.
+        let is_long = store.log.size() > self.directory.config.snapshot_bytes.max(DISK_BLOCK_BYTES);
+        let must_trim = is_long || self.stats.disk_full;
+        let trimmed = if must_trim { store.log.delete_active_segment(now.wall) } else { Ok(()) };
         self.feed.reset(&store.log);
         Ok(trimmed?)
     }

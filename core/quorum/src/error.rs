@@ -47,6 +47,12 @@ impl MetadataLogError {
 /// Why an engine cannot start or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
+    /// A forced recovery was requested, and the configured voters are not those of the log.
+    #[error(
+        "forced recovery needs controller.quorum.voters to list the current voters, on every controller; this \
+         one knows of {known:?}. To cancel the recovery, delete the file force-recovery"
+    )]
+    RecoveryNeedsVoters { known: Vec<i32> },
     /// A file cannot be used.
     #[error(transparent)]
     Storage(#[from] MetadataLogError),

@@ -123,6 +123,11 @@ impl<R> EventQueue<R> {
         self.replies.push((request.reply, Err(error)));
     }
 
+    /// Holds the response to a change that Raft has appended itself, until the entries before `end` are committed.
+    pub(crate) fn hold(&mut self, end: MetadataOffset, deadline: Mono, response: Response, reply: R) {
+        self.pending.push_back(Pending { end, deadline, response, reply });
+    }
+
     /// Starts to accept commands. They are decided after [`EventQueue::activate`].
     pub(crate) fn elected(&mut self, term: Term) {
         self.leader_term = Some(term);

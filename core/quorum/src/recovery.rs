@@ -3,7 +3,7 @@
 //! That controller stays out of Raft until every other voter has reported an empty log, which shows that
 //! no other quorum is running. It does not respond to such probes itself, so two recoveries block each
 //! other. It then writes its intact metadata as a snapshot whose voter set has the reported directory ids,
-//! and an ordinary election follows.
+//! and an ordinary election follows. The set is static until the new leader has stored the endpoints again.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -89,7 +89,8 @@ impl Recovery {
         let term = Term(checkpoint.vote.term.max(best.last_term()).0.saturating_add(SKIPPED_EPOCHS));
         let offset = best.end();
         image.apply(Position { offset, term }, &skip_epochs(&image))?;
-        let mut voters = VotersAt { offset, voters: VoterSet(self.empty.clone()) };
+        let mut voters = VotersAt { offset, voters: VoterSet::new(self.empty.clone()) };
+        voters.voters.0.retain(|id, _| config.voters.contains(id));
         voters.voters.0.insert(config.id, checkpoint.voter_id);
 
         // Until the snapshot is installed the vote keeps its old voter set.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Term};
-use minikafka_raft::{HardState, VoterSet, VotersAt};
+use minikafka_raft::{Endpoints, HardState, VoterSet, VotersAt};
 use minikafka_storage::Disk;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,8 @@ struct Stored {
 struct StoredVoters {
     offset: MetadataOffset,
     directories: BTreeMap<i32, DirectoryId>,
+    #[serde(default, skip_serializing_if = "Endpoints::is_empty")]
+    endpoints: Endpoints,
 }
 
 /// A summary of a vote that recognises both an altered and an older one.
@@ -99,7 +101,10 @@ impl VoteFile {
             serde_json::from_slice(&bytes).map_err(|error| MetadataLogError::damaged(&self.path, error))?;
         let voters = stored.voters.map(|set| VotersAt {
             offset: set.offset,
-            voters: VoterSet(set.directories.into_iter().map(|(id, dir)| (ControllerId(id), dir)).collect()),
+            voters: VoterSet(
+                set.directories.into_iter().map(|(id, dir)| (ControllerId(id), dir)).collect(),
+                set.endpoints,
+            ),
         });
         let state = HardState { term: stored.term, voted_for: stored.voted_for, voters };
         let expected = match stored.version {
@@ -124,6 +129,7 @@ impl VoteFile {
         let voters = state.voters.as_ref().map(|set| StoredVoters {
             offset: set.offset,
             directories: set.voters.0.iter().map(|(id, dir)| (id.0, *dir)).collect(),
+            endpoints: set.voters.endpoints().clone(),
         });
         let checksum = Some(VoteDigest::of(state).checksum);
         let stored =

@@ -95,7 +95,8 @@ pub struct RaftConfig {
     pub id: ControllerId,
     /// `directory.id` of this node's metadata directory: another id means that the directory was wiped.
     pub directory: DirectoryId,
-    /// The configured voters (`controller.quorum.voters`), this node among them. They never change.
+    /// The configured voters (`controller.quorum.voters`), this node among them, or none if it joins a
+    /// quorum. The voter set in the log replaces them.
     pub voters: BTreeSet<ControllerId>,
     /// Waiting times.
     pub timers: Timers,
@@ -121,8 +122,8 @@ pub enum ConfigError {
     /// The voters in the log differ from the configured voters.
     #[error(
         "controller.quorum.voters is {configured:?}, but this metadata log belongs to the voters \
-         {founded:?}. The voters cannot change, so restore the setting. Emptying the controllers' directories would \
-         start a new cluster, without any topic"
+         {founded:?}. Restore the setting. To change the voters, see \"Adding a controller\" in \
+         docs/deployment.md. Emptying the controllers' directories would start a new cluster, without any topic"
     )]
     OtherVoters {
         /// Ids of `controller.quorum.voters`.

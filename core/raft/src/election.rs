@@ -54,7 +54,7 @@ impl Raft {
     ) {
         let node = &mut self.node;
         let (directory, log) = (node.config.directory, node.view.log_end());
-        let granted = [(node.config.id, directory)].into();
+        let granted = node.counts_itself().then_some((node.config.id, directory)).into_iter().collect();
         self.role = Role::Candidate(Candidate { pre_vote, granted, voted_for_others: Vec::new() });
         node.reset_election_timer(now, node.config.timers.retry);
         for to in node.other_voters() {

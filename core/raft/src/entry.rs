@@ -1,10 +1,10 @@
 //! Log entries and the persistent vote state.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use bytes::Bytes;
+use minikafka_model::{ControllerId, MetadataOffset, Term};
 
-use bytes::{BufMut, Bytes, BytesMut};
-use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Term, Uuid};
+use crate::payload_error::PayloadError;
+use crate::voter_set::{VoterSet, VotersAt};
 
 /// One entry of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,20 +26,6 @@ pub enum Payload {
     Voters(VoterSet),
     /// A decision of the controller; Raft does not look inside.
     Command(Bytes),
-}
-
-/// Stored bytes that are not a payload.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PayloadError {
-    /// A kind this version does not know.
-    #[error("a metadata log entry of the unknown kind {0}: it was written by a newer version")]
-    UnknownKind(u8),
-    /// A voter set that does not decode.
-    #[error("a voter set of {0} bytes does not decode")]
-    BadVoterSet(usize),
-    /// A no-op with content.
-    #[error("a no-op entry with {0} bytes of content")]
-    BadNoOp(usize),
 }
 
 impl Payload {
@@ -79,7 +65,7 @@ impl Payload {
     pub fn len(&self) -> usize {
         match self {
             Payload::NoOp => 0,
-            Payload::Voters(voters) => voters.0.len() * VOTER_BYTES,
+            Payload::Voters(voters) => voters.encode().len() - 1,
             Payload::Command(bytes) => bytes.len(),
         }
     }
@@ -88,68 +74,6 @@ impl Payload {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
-}
-
-const VOTER_BYTES: usize = 20;
-const VOTER_SET_VERSION: u8 = 1;
-
-/// The voters and the directory id of each.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct VoterSet(pub BTreeMap<ControllerId, DirectoryId>);
-
-impl VoterSet {
-    /// Version byte, then id (big endian) and directory id of each voter.
-    pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(1 + self.0.len() * VOTER_BYTES);
-        out.put_u8(VOTER_SET_VERSION);
-        for (id, directory) in &self.0 {
-            out.put_i32(id.0);
-            out.put_slice(&directory.0.to_bytes());
-        }
-        out.freeze()
-    }
-
-    /// Decodes the output of [`VoterSet::encode`].
-    ///
-    /// # Errors
-    /// Another version, or a length that does not fit.
-    pub fn decode(bytes: &[u8]) -> Result<VoterSet, PayloadError> {
-        let bad = || PayloadError::BadVoterSet(bytes.len());
-        let (version, rest) = bytes.split_first().ok_or_else(bad)?;
-        if *version != VOTER_SET_VERSION || rest.len() % VOTER_BYTES != 0 {
-            return Err(bad());
-        }
-        let mut voters = BTreeMap::new();
-        for voter in rest.chunks_exact(VOTER_BYTES) {
-            let (id, directory) = voter.split_at(4);
-            let id = i32::from_be_bytes(id.try_into().map_err(|_| bad())?);
-            let directory = Uuid::from_bytes(directory.try_into().map_err(|_| bad())?);
-            voters.insert(ControllerId(id), DirectoryId(directory));
-        }
-        if voters.is_empty() { Err(bad()) } else { Ok(VoterSet(voters)) }
-    }
-
-    /// The directory of one voter.
-    pub fn directory(&self, id: ControllerId) -> Option<DirectoryId> {
-        self.0.get(&id).copied()
-    }
-}
-
-impl fmt::Display for VoterSet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, (id, directory)) in self.0.iter().enumerate() {
-            write!(f, "{}{id}={directory}", if i == 0 { "" } else { " " })?;
-        }
-        Ok(())
-    }
-}
-
-/// A voter set and its position in the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VotersAt {
-    /// Offset of its entry.
-    pub offset: MetadataOffset,
-    pub voters: VoterSet,
 }
 
 /// The persistent vote state. It must be durable before any message that depends on it is sent.

@@ -112,6 +112,8 @@ pub enum StepDown {
         /// Voters needed.
         needed: usize,
     },
+    /// It is no longer a voter.
+    Removed,
 }
 
 impl RaftEvent {
@@ -123,6 +125,7 @@ impl RaftEvent {
             RaftEvent::Elected { .. } => "elected",
             RaftEvent::SteppedDown { why: StepDown::NewerTerm { .. }, .. } => "newer-term",
             RaftEvent::SteppedDown { why: StepDown::NoMajority { .. }, .. } => "no-majority",
+            RaftEvent::SteppedDown { why: StepDown::Removed, .. } => "removed",
             RaftEvent::Following { .. } => "following",
             RaftEvent::LeaderLost { closed: true, .. } => "leader-closed",
             RaftEvent::LeaderLost { closed: false, .. } => "leader-silent",
@@ -165,6 +168,9 @@ impl fmt::Display for RaftEvent {
                 "stepped down as leader of term {term}: in contact with {reachable} voters (itself \
                  included), {needed} are needed"
             ),
+            RaftEvent::SteppedDown { term, why: StepDown::Removed } => {
+                write!(f, "stepped down as leader of term {term}: it is no longer a voter")
+            }
             RaftEvent::Following { leader, term } => {
                 write!(f, "follows controller {leader}, leader of term {term}")
             }

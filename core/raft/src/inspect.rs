@@ -1,12 +1,15 @@
 //! What the runtime can read from a Raft node.
 
+use std::collections::BTreeSet;
+
 use minikafka_model::{ControllerId, MetadataOffset, Mono, Term};
 
-use crate::entry::VotersAt;
 use crate::leader::Leader;
 use crate::raft::{Candidate, Raft, Role};
 use crate::status::{RoleName, Status, VoterStatus, Waiting};
 use crate::step::RefusedProposal;
+use crate::voter_change::{VoterChange, VoterChangeError};
+use crate::voter_set::VotersAt;
 
 impl Raft {
     pub(crate) fn as_leader(&self) -> Option<&Leader> {
@@ -47,6 +50,24 @@ impl Raft {
     /// The newest voter set known to be committed: what a snapshot of the committed state carries.
     pub fn committed_voters(&self) -> Option<&VotersAt> {
         self.node.hard.voters.as_ref()
+    }
+
+    /// The newest voter set in the log. It applies although it may not be committed.
+    pub fn latest_voters(&self) -> Option<&VotersAt> {
+        self.node.latest_voters()
+    }
+
+    /// The ids in that set, or the configured ones while the log is empty.
+    pub fn voters(&self) -> BTreeSet<ControllerId> {
+        self.node.voters()
+    }
+
+    /// Whether this change would be appended now.
+    ///
+    /// # Errors
+    /// The reason it would not.
+    pub fn check_voter_change(&self, now: Mono, change: &VoterChange) -> Result<(), VoterChangeError> {
+        self.as_leader().ok_or(VoterChangeError::NotLeader)?.voters_after(&self.node, now, change).map(drop)
     }
 
     /// Whether this node may campaign.
@@ -97,6 +118,8 @@ impl Raft {
 
     pub fn status(&self) -> Status {
         let node = &self.node;
+        let voters = node.voters();
+        let followers = self.as_leader().into_iter().flat_map(|leader| leader.progress.keys());
         Status {
             id: node.config.id,
             role: self.role_name(),
@@ -106,7 +129,8 @@ impl Raft {
             log_start: node.view.start(),
             log_end: node.view.end(),
             durable: node.durable,
-            voters: node.config.voters.iter().map(|id| self.voter_status(*id)).collect(),
+            voters: voters.iter().map(|id| self.voter_status(*id)).collect(),
+            observers: followers.filter(|id| !voters.contains(id)).map(|id| self.voter_status(*id)).collect(),
             waiting: self.waiting(),
             transferring_to: self.as_leader().and_then(|leader| leader.transfer).map(|transfer| transfer.to),
         }
@@ -137,10 +161,10 @@ impl Raft {
         if self.leader().is_some() {
             return None;
         }
-        if let Some(set) = node.trusted_voters()
-            && !node.is_admitted()
-        {
-            let known = set.voters.directory(node.config.id)?;
+        if !node.is_admitted() && !node.voters().contains(&node.config.id) {
+            return Some(Waiting::Observer);
+        }
+        if let Some(known) = node.expected_directory(node.config.id).filter(|_| !node.is_admitted()) {
             return Some(Waiting::Admission { known, own: node.config.directory });
         }
         let mut missing = node.other_voters();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Mono, Ticket, seeded_bug};
 
-use crate::entry::{Entry, Payload, VoterSet};
+use crate::entry::{Entry, Payload};
 use crate::event::RaftEvent;
 use crate::log::RaftLog;
 use crate::message::{AppendRequest, AppendResponse, Conflict, Message};
@@ -13,16 +13,19 @@ use crate::node::Node;
 use crate::progress::Progress;
 use crate::seeded::SeededBug;
 use crate::step::{Broken, Effect, RefusedProposal};
+use crate::voter_set::VoterSet;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Leader {
-    /// One for each other voter.
+    /// One for each other voter, and for each observer.
     pub(crate) progress: BTreeMap<ControllerId, Progress>,
     /// The sequence number of the last request.
     pub(crate) sequence: u64,
     elected_at: Mono,
     uncommitted_bytes: usize,
     pub(crate) transfer: Option<Transfer>,
+    /// Whether it has started the transfer that follows its removal.
+    is_leaving: bool,
 }
 
 /// A leadership transfer in progress.
@@ -48,12 +51,17 @@ impl Leader {
             term: node.term(),
             votes: votes.keys().copied().collect(),
         }));
-        let progress =
-            node.other_voters().into_iter().map(|id| (id, Progress::new(node.view.end(), now))).collect();
-        let mut leader =
-            Leader { progress, sequence: 0, elected_at: now, uncommitted_bytes: 0, transfer: None };
+        let mut leader = Leader {
+            progress: BTreeMap::new(),
+            sequence: 0,
+            elected_at: now,
+            uncommitted_bytes: 0,
+            transfer: None,
+            is_leaving: false,
+        };
+        leader.update_followers(node, now);
         let first = Some(if node.trusted_voters().is_none() {
-            Payload::Voters(VoterSet(votes))
+            Payload::Voters(VoterSet::new(votes))
         } else {
             Payload::NoOp
         });
@@ -63,6 +71,21 @@ impl Leader {
         }
         leader.broadcast(node, now, log, true, out)?;
         Ok(leader)
+    }
+
+    /// Starts and stops replicating, after a change of the voters or of the connections.
+    pub(crate) fn update_followers(&mut self, node: &Node, now: Mono) {
+        let mut followers = node.voters();
+        followers.extend(node.connected.keys());
+        followers.remove(&node.config.id);
+        self.progress.retain(|id, _| followers.contains(id));
+        for id in followers {
+            self.progress.entry(id).or_insert_with(|| Progress::new(node.view.end(), now));
+        }
+    }
+
+    fn followers(&self) -> Vec<ControllerId> {
+        self.progress.keys().copied().collect()
     }
 
     pub(crate) fn check_proposal(&self, node: &Node, bytes: usize) -> Result<(), RefusedProposal> {
@@ -94,7 +117,7 @@ impl Leader {
         self.broadcast(node, now, log, false, out)
     }
 
-    fn append(&mut self, node: &mut Node, payloads: Vec<Payload>, out: &mut Vec<Effect>) {
+    pub(crate) fn append(&mut self, node: &mut Node, payloads: Vec<Payload>, out: &mut Vec<Effect>) {
         self.uncommitted_bytes += payloads.iter().map(Payload::len).sum::<usize>();
         let entry = |(payload, offset)| Entry { offset: MetadataOffset(offset), term: node.term(), payload };
         let entries: Vec<Entry> = payloads.into_iter().zip(node.view.end().0..).map(entry).collect();
@@ -103,7 +126,7 @@ impl Leader {
         out.push(Effect::Sync);
     }
 
-    fn broadcast(
+    pub(crate) fn broadcast(
         &mut self,
         node: &Node,
         now: Mono,
@@ -111,9 +134,7 @@ impl Leader {
         heartbeat: bool,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        node.other_voters()
-            .into_iter()
-            .try_for_each(|to| self.replicate_to(node, now, log, to, heartbeat, out))
+        self.followers().into_iter().try_for_each(|to| self.replicate_to(node, now, log, to, heartbeat, out))
     }
 
     /// Sends a voter the entries that it lacks. With `heartbeat`, it sends a request even if there are none.
@@ -127,7 +148,7 @@ impl Leader {
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
         let (limits, view) = (node.config.limits, &node.view);
-        // The transport may report a connection to a node that is not a voter.
+        // The transport may report a connection to an observer before it is listed.
         let Some(progress) = self.progress.get_mut(&to) else { return Ok(()) };
         loop {
             let start = progress.next;
@@ -172,7 +193,8 @@ impl Leader {
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
         let end = node.view.end();
-        let progress = self.progress.get_mut(&from).expect("only other voters' messages are handled");
+        // It may have been removed since the request.
+        let Some(progress) = self.progress.get_mut(&from) else { return Ok(()) };
         progress.set_directory(response.directory, now);
         progress.record_response(response.sequence, response.sent_at);
         match response.conflict {
@@ -192,7 +214,10 @@ impl Leader {
                 }
             }
         }
-        if let Some((voters, old)) = node.set_to_admit(from, response.directory) {
+        // Without a majority the entry could not commit, and would only keep the old directory from returning.
+        if let Some((voters, old)) = node.set_to_admit(from, response.directory)
+            && self.reachable_voters(node, now) >= node.majority()
+        {
             out.push(Effect::Event(RaftEvent::AdmittingVoter { voter: from, old, new: response.directory }));
             self.append(node, vec![Payload::Voters(voters)], out);
         }
@@ -221,7 +246,7 @@ impl Leader {
         let counted =
             self.progress.iter().filter(|(id, it)| it.directory.is_some_and(|dir| node.counts(**id, dir)));
         let mut ends: Vec<_> =
-            counted.map(|(_, it)| it.matched).chain(node.is_admitted().then_some(own)).collect();
+            counted.map(|(_, it)| it.matched).chain(node.counts_itself().then_some(own)).collect();
         ends.sort_unstable();
         let Some(on_majority) = ends.into_iter().nth_back(node.majority() - 1) else { return };
 
@@ -233,13 +258,16 @@ impl Leader {
         }
     }
 
-    /// The voters that have responded within the check-quorum time, and this one.
+    /// The voters that have responded within the check-quorum time, and this node if it is one.
     pub(crate) fn reachable_voters(&self, node: &Node, now: Mono) -> usize {
         let is_reachable = |(id, progress): &(&ControllerId, &Progress)| {
             now.since(progress.contact.unwrap_or(self.elected_at)) < node.config.timers.check_quorum
-                && progress.directory.is_none_or(|directory| node.counts(**id, directory))
+                && progress
+                    .directory
+                    .or(node.expected_directory(**id))
+                    .is_some_and(|directory| node.counts(**id, directory))
         };
-        1 + self.progress.iter().filter(is_reachable).count()
+        usize::from(node.counts_itself()) + self.progress.iter().filter(is_reachable).count()
     }
 
     /// The latest time at which a majority still followed this leader.
@@ -248,7 +276,8 @@ impl Leader {
             let counts = node.counts(*id, progress.directory?);
             progress.contact.filter(|at| counts && *at <= now)
         };
-        let mut contacts: Vec<Mono> = self.progress.iter().filter_map(contact).chain([now]).collect();
+        let mut contacts: Vec<Mono> =
+            self.progress.iter().filter_map(contact).chain(node.counts_itself().then_some(now)).collect();
         contacts.sort_unstable();
         contacts.into_iter().nth_back(node.majority() - 1)
     }
@@ -269,7 +298,7 @@ impl Leader {
         if self.progress.is_empty() {
             node.election_deadline = now.after(timers.check_quorum);
         }
-        for to in node.other_voters() {
+        for to in self.followers() {
             if now.since(self.progress[&to].last_sent) >= timers.heartbeat {
                 self.replicate_to(node, now, log, to, true, out)?;
             }
@@ -294,8 +323,7 @@ impl Leader {
     ) {
         let can_lead = |(id, progress): &(&ControllerId, &Progress)| {
             progress.contact.is_some()
-                && progress.directory.is_some()
-                && node.expected_directory(**id) == progress.directory
+                && progress.directory.is_some_and(|directory| node.counts(**id, directory))
         };
         let candidates = self.progress.iter().filter(can_lead);
         if let Some((&to, _)) =
@@ -306,6 +334,14 @@ impl Leader {
             out.push(Effect::Event(RaftEvent::TransferStarted { to }));
             self.continue_transfer(node, out);
         }
+    }
+
+    /// Tries one transfer. Returns whether it is over.
+    pub(crate) fn leave(&mut self, node: &Node, now: Mono, out: &mut Vec<Effect>) -> bool {
+        if !std::mem::replace(&mut self.is_leaving, true) {
+            self.start_transfer(node, now, None, out);
+        }
+        self.transfer.is_none_or(|transfer| transfer.timeout_now_sent)
     }
 
     /// The successor campaigns as soon as it has the entire log, so that no voter refuses it.

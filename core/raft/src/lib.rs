@@ -1,5 +1,5 @@
-//! A sans-io Raft for the metadata log: static voters, pre-vote, check-quorum, leadership transfer,
-//! snapshots.
+//! A sans-io Raft for the metadata log: pre-vote, check-quorum, leadership transfer, snapshots and voter
+//! changes.
 //!
 //! [`Raft`] is driven in a loop by its owner:
 //!
@@ -12,7 +12,7 @@
 //!
 //! Positions follow Kafka's conventions: an *end* is exclusive, entry 0 is the first one, and "committed end"
 //! is what Kafka calls the high watermark of the metadata log. The rules for voters whose directory was
-//! wiped, and for the very first start, are in `membership.rs`.
+//! wiped, and for the very first start, are in `membership.rs`. `voter_change.rs` adds and removes voters.
 //!
 //! The paper's rules are in `election.rs`, `leader.rs` and `follower.rs`. Lines with
 //! [`seeded_bug!`](minikafka_model::seeded_bug) break a rule for a test, and can be skipped.
@@ -28,6 +28,7 @@ mod log;
 mod membership;
 mod message;
 mod node;
+mod payload_error;
 mod progress;
 mod raft;
 mod random;
@@ -36,16 +37,21 @@ mod snapshot;
 mod status;
 mod step;
 mod view;
+mod voter_change;
+mod voter_set;
 
 pub use config::{ConfigError, Limits, RaftConfig, Span, Timers};
-pub use entry::{Entry, HardState, Payload, PayloadError, VoterSet, VotersAt};
+pub use entry::{Entry, HardState, Payload};
 pub use event::{RaftEvent, StepDown};
 pub use log::{LogReadError, RaftLog, SnapshotInfo};
 pub use message::{
     AppendRequest, AppendResponse, Conflict, LogEnd, Message, SnapshotRequest, SnapshotResponse, VoteRefusal,
     VoteRequest, VoteResponse,
 };
+pub use payload_error::PayloadError;
 pub use raft::Raft;
 pub use seeded::SeededBug;
 pub use status::{RoleName, Status, VoterStatus, Waiting};
 pub use step::{Broken, Effect, Input, RefusedProposal};
+pub use voter_change::{VoterChange, VoterChangeError};
+pub use voter_set::{Endpoints, VoterSet, VotersAt};

@@ -4,26 +4,42 @@
 //! needs every configured voter, each with an empty log. A cluster is therefore bootstrapped only once: a
 //! wiped majority cannot create a new one while any voter still has its log.
 //!
-//! The *trusted* set is the newest one known to be committed, or, before any is known to be, the first one in
-//! the log. A voter whose directory is not the trusted one was wiped: it neither votes nor campaigns, and its
-//! acknowledgements do not count, until a set with its new directory is committed by a majority without it.
+//! The voters are those of the *latest* set in the log, committed or not. The *trusted* set is the newest one
+//! known to be committed, or, before any is known to be, the first one in the log. A voter whose directory is
+//! not the trusted one was wiped: it neither votes nor campaigns, and its acknowledgements do not count, until
+//! a set with its new directory is committed by a majority without it.
+
+use std::collections::BTreeSet;
 
 use minikafka_model::{ControllerId, DirectoryId, seeded_bug};
 
-use crate::entry::{VoterSet, VotersAt};
 use crate::event::RaftEvent;
 use crate::message::VoteRequest;
 use crate::node::Node;
 use crate::seeded::SeededBug;
 use crate::step::Effect;
+use crate::voter_set::{VoterSet, VotersAt};
 
 impl Node {
+    /// A leader appends a set only after the one before it is committed.
     pub(crate) fn trusted_voters(&self) -> Option<&VotersAt> {
-        self.hard.voters.as_ref().or_else(|| self.view.first_voters())
+        self.hard.voters.iter().chain(self.view.previous_voters()).max_by_key(|set| set.offset)
+    }
+
+    pub(crate) fn latest_voters(&self) -> Option<&VotersAt> {
+        self.hard.voters.iter().chain(self.view.last_voters()).max_by_key(|set| set.offset)
+    }
+
+    pub(crate) fn voters(&self) -> BTreeSet<ControllerId> {
+        self.latest_voters().map_or_else(|| self.config.voters.clone(), |set| set.voters.ids().collect())
+    }
+
+    pub(crate) fn other_voters(&self) -> Vec<ControllerId> {
+        self.voters().into_iter().filter(|id| *id != self.config.id).collect()
     }
 
     pub(crate) fn majority(&self) -> usize {
-        self.config.voters.len() / 2 + 1
+        self.latest_voters().map_or(self.config.voters.len(), |set| set.voters.ids().len()) / 2 + 1
     }
 
     pub(crate) fn votes_needed(&self) -> usize {
@@ -31,11 +47,16 @@ impl Node {
         if self.trusted_voters().is_none() { self.config.voters.len() } else { self.majority() }
     }
 
-    /// Whether this node may campaign.
+    /// Whether this node may campaign. It still may while its removal is not committed:
+    ///
+    /// 1. Voter 1 leads voters 1 and 2. It appends its own removal, and restarts before voter 2 has that entry.
+    /// 2. Voter 2 needs the vote of 1, but has the shorter log. Only 1 can be elected.
     pub(crate) fn is_admitted(&self) -> bool {
-        let has_own_directory =
-            |set: &VotersAt| set.voters.directory(self.config.id) == Some(self.config.directory);
-        self.trusted_voters().map_or(self.may_bootstrap, has_own_directory)
+        seeded_bug!(self.faults, LeavingVoterNeverCampaigns => if !self.counts_itself() { return false });
+        match self.trusted_voters() {
+            Some(_) => self.expected_directory(self.config.id) == Some(self.config.directory),
+            None => self.may_bootstrap,
+        }
     }
 
     /// Whether this voter's votes and acknowledgements count. Raft assumes that a voter keeps its disk:
@@ -43,25 +64,38 @@ impl Node {
     /// 1. Voters 1 and 2 commit an entry that voter 3 has not received.
     /// 2. Voter 2 returns with an empty disk, and votes for 3.
     /// 3. Voter 3 leads, and removes the committed entry from voter 1.
+    ///
+    /// The old directory stops counting as soon as the new one is in the log, because its host may still run.
     pub(crate) fn counts(&self, voter: ControllerId, directory: DirectoryId) -> bool {
         seeded_bug!(self.faults, WipedVoterCounts => return true);
-        self.trusted_voters().is_none_or(|set| set.voters.directory(voter) == Some(directory))
+        let Some(latest) = self.latest_voters() else { return self.config.voters.contains(&voter) };
+        latest.voters.directory(voter) == Some(directory) && self.expected_directory(voter) == Some(directory)
+    }
+
+    pub(crate) fn counts_itself(&self) -> bool {
+        self.counts(self.config.id, self.config.directory)
     }
 
     /// Whether this voter and the candidate belong to the same quorum, neither having been wiped.
     pub(crate) fn may_vote_for(&self, candidate: ControllerId, request: &VoteRequest) -> bool {
-        let is_expected = request.expected.is_none_or(|directory| directory == self.config.directory);
-        // A candidate with an empty log bootstraps a cluster, so the voter's log must be empty too.
-        let would_bootstrap_again = request.log.is_empty() && !self.view.log_end().is_empty();
-        // A node without a log may vote for a candidate whose voter set already has its directory.
-        let is_admitted =
-            self.is_admitted() || (self.trusted_voters().is_none() && request.expected.is_some());
-        is_expected && is_admitted && self.counts(candidate, request.directory) && !would_bootstrap_again
+        let Some(expected) = request.expected else {
+            // A candidate with an empty log bootstraps a cluster, so the voter's log must be empty too.
+            return self.view.log_end().is_empty() && self.may_bootstrap;
+        };
+        // This log may lack the entry that added the candidate, or this voter.
+        let knows_more = request.log > self.view.log_end();
+        seeded_bug!(self.faults, VotesOnlyAmongKnownVoters => let knows_more = self.view.log_end().is_empty());
+        let are_admitted =
+            self.is_admitted() && self.expected_directory(candidate) == Some(request.directory);
+        expected == self.config.directory && (knows_more || are_admitted)
     }
 
-    /// The directory that this node trusts the voter to have.
+    /// The directory that this node trusts the voter to have. One that is being added is trusted at once.
     pub(crate) fn expected_directory(&self, voter: ControllerId) -> Option<DirectoryId> {
-        self.trusted_voters().and_then(|set| set.voters.directory(voter))
+        self.trusted_voters()?
+            .voters
+            .directory(voter)
+            .or_else(|| self.latest_voters()?.voters.directory(voter))
     }
 
     /// A newer voter set may have been committed.

@@ -8,6 +8,7 @@ use crate::random::Random;
 use crate::seeded::Faults;
 use crate::step::Effect;
 use crate::view::View;
+use crate::voter_set::Endpoints;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
@@ -25,16 +26,14 @@ pub(crate) struct Node {
     pub(crate) first_split_vote: Option<Term>,
     pub(crate) random: Random,
     pub(crate) may_bootstrap: bool,
+    /// The controllers that the transport reaches, and this one. Those that are not voters are observers.
+    pub(crate) connected: Endpoints,
     pub(crate) faults: Faults,
 }
 
 impl Node {
     pub(crate) fn term(&self) -> Term {
         self.hard.term
-    }
-
-    pub(crate) fn other_voters(&self) -> Vec<ControllerId> {
-        self.config.voters.iter().copied().filter(|id| *id != self.config.id).collect()
     }
 
     /// Enters a later term. The effect makes it durable before any message of that term is sent.

@@ -17,6 +17,7 @@ use crate::seeded::{Faults, SeededBug};
 use crate::status::RoleName;
 use crate::step::{Broken, Effect, Input, RefusedProposal};
 use crate::view::View;
+use crate::voter_set::Endpoints;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Role {
@@ -59,22 +60,14 @@ impl Raft {
         now: Mono,
     ) -> Result<Raft, ConfigError> {
         let ids = |set: &mut dyn Iterator<Item = ControllerId>| set.map(|id| id.0).collect::<Vec<_>>();
-        if !config.voters.contains(&config.id) {
+        let is_joining = config.voters.is_empty();
+        if !is_joining && !config.voters.contains(&config.id) {
             return Err(ConfigError::NotAVoter {
                 id: config.id,
                 voters: ids(&mut config.voters.iter().copied()),
             });
         }
         let view = View::read(log)?;
-        if let Some(set) = hard.voters.as_ref().or_else(|| view.first_voters())
-            && !set.voters.0.keys().eq(config.voters.iter())
-        {
-            let configured = ids(&mut config.voters.iter().copied());
-            return Err(ConfigError::OtherVoters {
-                configured,
-                founded: ids(&mut set.voters.0.keys().copied()),
-            });
-        }
         let mut random = Random::new(config.seed);
         let election_deadline = now.after(random.draw(config.timers.backoff()));
         let reported_role = (RoleName::Follower, hard.term, None);
@@ -87,9 +80,17 @@ impl Raft {
             election_deadline,
             first_split_vote: None,
             random,
-            may_bootstrap: true,
+            may_bootstrap: !is_joining,
+            connected: Endpoints::new(),
             faults: Faults::default(),
         };
+        // A node that is still copying the log may have reached only the sets from before it joined.
+        if let Some(set) = node.latest_voters().filter(|set| !set.voters.is_dynamic() && node.is_admitted())
+            && node.voters() != node.config.voters
+        {
+            let configured = ids(&mut node.config.voters.iter().copied());
+            return Err(ConfigError::OtherVoters { configured, founded: ids(&mut set.voters.ids()) });
+        }
         Ok(Raft { node, role: Role::Unattached, reported_role, halted: false })
     }
 
@@ -104,6 +105,7 @@ impl Raft {
             out.push(Effect::Halt(broken));
             return out;
         }
+        self.step_down_if_removed(now, &mut out);
         let current = (self.role_name(), self.term(), self.leader());
         if current != self.reported_role {
             self.reported_role = current;
@@ -137,6 +139,10 @@ impl Raft {
                 leader.propose(node, now, log, ticket, payloads, out)?;
             }
             (Input::Propose { ticket, .. }, _) => out.push(Effect::Refused { ticket, why: not_leader }),
+
+            (Input::ChangeVoters(change), Role::Leader(leader)) => {
+                leader.change_voters(node, now, log, &change, out)?;
+            }
 
             (Input::Persisted { end, last_term }, _) => self.handle_persisted(end, last_term, out),
 
@@ -181,6 +187,7 @@ impl Raft {
                 | Input::PeerOpened(_)
                 | Input::TransferLeadership { .. }
                 | Input::TakeOver
+                | Input::ChangeVoters(_)
                 | Input::SnapshotInstalled(_)
                 | Input::SnapshotRejected(_),
                 _,
@@ -197,7 +204,7 @@ impl Raft {
         message: Message,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        if !self.node.config.voters.contains(&from) || from == self.node.config.id {
+        if from == self.node.config.id {
             return Ok(());
         }
         match message {
@@ -371,6 +378,27 @@ impl Raft {
         let why = StepDown::NoMajority { reachable, needed };
         out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why }));
         self.become_unattached(now);
+    }
+
+    /// A leader that has committed its own removal starts its successor's election, so that no timeout is needed.
+    fn step_down_if_removed(&mut self, now: Mono, out: &mut Vec<Effect>) {
+        if let Role::Leader(leader) = &mut self.role
+            && !self.node.is_admitted()
+            && leader.leave(&self.node, now, out)
+        {
+            out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why: StepDown::Removed }));
+            self.become_unattached(now);
+        }
+    }
+
+    /// Sets the controllers that the transport reaches. A leader also replicates to those that are not voters.
+    pub fn set_connected(&mut self, now: Mono, connected: &Endpoints) {
+        if self.node.connected != *connected {
+            self.node.connected.clone_from(connected);
+            if let Role::Leader(leader) = &mut self.role {
+                leader.update_followers(&self.node, now);
+            }
+        }
     }
 
     /// Keeps this node out of the first election of a cluster. For a node whose log is empty because it was

@@ -35,6 +35,14 @@ pub enum SeededBug {
     SkipsPreVote,
     /// No entry is written at the start of a term.
     NoEntryAtStart,
+    /// A voter change starts before the last one is committed.
+    OverlappingVoterChanges,
+    /// A leader changes the voters before it has committed an entry of its term.
+    VoterChangeBeforeOwnCommit,
+    /// A voter stops campaigning before its removal is committed.
+    LeavingVoterNeverCampaigns,
+    /// A node votes only if its own log has it and the candidate as voters.
+    VotesOnlyAmongKnownVoters,
 }
 
 impl SeededBug {
@@ -54,6 +62,10 @@ impl SeededBug {
         SeededBug::SnapshotDropsEntries,
         SeededBug::SkipsPreVote,
         SeededBug::NoEntryAtStart,
+        SeededBug::OverlappingVoterChanges,
+        SeededBug::VoterChangeBeforeOwnCommit,
+        SeededBug::LeavingVoterNeverCampaigns,
+        SeededBug::VotesOnlyAmongKnownVoters,
     ];
 }
 

@@ -27,7 +27,7 @@ impl Leader {
     ) -> Result<(), Broken> {
         let (term, chunk_bytes) = (node.term(), node.config.limits.snapshot_chunk_bytes);
         let resend = node.config.timers.heartbeat * RESEND_HEARTBEATS;
-        let progress = self.progress.get_mut(&to).expect("snapshots go to other voters");
+        let progress = self.progress.get_mut(&to).expect("snapshots go to followers");
         progress.last_sent = now;
         if let Some(sending) = &progress.snapshot
             && sending.sent != Mono(0)
@@ -73,7 +73,8 @@ impl Leader {
         response: &SnapshotResponse,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        let progress = self.progress.get_mut(&from).expect("only other voters' messages are handled");
+        // It may have been removed since the request.
+        let Some(progress) = self.progress.get_mut(&from) else { return Ok(()) };
         progress.set_directory(response.directory, now);
         progress.record_response(response.sequence, response.sent_at);
         let Some(sending) = progress.snapshot.as_mut().filter(|it| it.info.end == response.end) else {

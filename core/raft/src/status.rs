@@ -53,6 +53,8 @@ pub struct Status {
     pub durable: MetadataOffset,
     /// One for each voter. The numbers are known only to the leader (and everyone's own to itself).
     pub voters: Vec<VoterStatus>,
+    /// On the leader: the controllers that copy the log without a vote.
+    pub observers: Vec<VoterStatus>,
     /// Why there is no leader yet, or why this node takes no part.
     pub waiting: Option<Waiting>,
     /// The target of a leadership transfer in progress.
@@ -98,6 +100,8 @@ pub enum Waiting {
         /// Voters that did not respond to the last election attempt or rejected it.
         missing: Vec<ControllerId>,
     },
+    /// This node is not a voter, and waits for a leader to connect.
+    Observer,
 }
 
 impl fmt::Display for Waiting {
@@ -112,6 +116,10 @@ impl fmt::Display for Waiting {
                 f,
                 "the directory of this voter is {own}, the quorum knows {known}: waiting until the leader \
                  has admitted the new one"
+            ),
+            Waiting::Observer => f.write_str(
+                "not a voter, and no active controller has connected; a new cluster needs \
+                 controller.quorum.voters, and a running one needs kraft.version=1",
             ),
             Waiting::Majority { missing } => {
                 write!(f, "no leader; waiting for a majority, no response from {}", names(missing))

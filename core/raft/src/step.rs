@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use minikafka_model::{ControllerId, MetadataOffset, Term, Ticket};
 
-use crate::{Entry, HardState, Message, RaftEvent, RoleName, SnapshotInfo};
+use crate::{Entry, HardState, Message, RaftEvent, RoleName, SnapshotInfo, VoterChange};
 
 /// An input to a Raft node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub enum Input {
         /// One entry each.
         payloads: Vec<Bytes>,
     },
+    /// Appends a new voter set, unless [`Raft::check_voter_change`](crate::Raft::check_voter_change) fails.
+    ChangeVoters(VoterChange),
     /// Everything before `end` is durable in the log.
     Persisted {
         /// The log's end when the sync began.

@@ -156,8 +156,9 @@ impl View {
         Some(self.spans.get(at + 1).map_or(self.end, |(first, _)| *first))
     }
 
-    pub(crate) fn first_voters(&self) -> Option<&VotersAt> {
-        self.voters.front()
+    /// The set before the last, or the only one.
+    pub(crate) fn previous_voters(&self) -> Option<&VotersAt> {
+        self.voters.get(self.voters.len().saturating_sub(2))
     }
 
     pub(crate) fn last_voters(&self) -> Option<&VotersAt> {

@@ -14,7 +14,7 @@ use crate::messages::share::{
     share_fetch, share_group_describe, share_group_heartbeat,
 };
 use crate::messages::{
-    add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
+    add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
     consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
     describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
@@ -22,7 +22,8 @@ use crate::messages::{
     end_txn, fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
     leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
     list_transactions, metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
-    produce, sync_group, txn_offset_commit, unregister_broker, update_features, write_txn_markers,
+    produce, remove_raft_voter, sync_group, txn_offset_commit, unregister_broker, update_features,
+    write_txn_markers,
 };
 use crate::table::Table;
 
@@ -252,6 +253,10 @@ apis! {
         share_fetch::ShareFetchRequest => ShareFetchResponse;
     ShareAcknowledge = 79, 1-2, flexible(0+), served,
         share_acknowledge::ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    AddRaftVoter = 80, 0-1, flexible(0+), served,
+        add_raft_voter::AddRaftVoterRequest => AddRaftVoterResponse;
+    RemoveRaftVoter = 81, 0-0, flexible(0+), served,
+        remove_raft_voter::RemoveRaftVoterRequest => RemoveRaftVoterResponse;
     DescribeShareGroupOffsets = 90, 0-1, flexible(0+), served,
         describe_share_group_offsets::DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
     AlterShareGroupOffsets = 91, 0-0, flexible(0+), served,

@@ -50,7 +50,7 @@ pub use messages::share::{
     share_fetch, share_group_describe, share_group_heartbeat,
 };
 pub use messages::{
-    add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
+    add_offsets_to_txn, add_partitions_to_txn, add_raft_voter, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
     consumer_group_heartbeat, consumer_offsets, consumer_protocol, create_partitions, create_topics,
     delete_groups, delete_records, delete_topics, describe_client_quotas, describe_cluster, describe_configs,
@@ -58,8 +58,8 @@ pub use messages::{
     describe_transactions, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
     incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
     list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, sync_group, transaction_state, txn_offset_commit,
-    unregister_broker, update_features, write_txn_markers,
+    offset_fetch, offset_for_leader_epoch, produce, remove_raft_voter, sync_group, transaction_state,
+    txn_offset_commit, unregister_broker, update_features, write_txn_markers,
 };
 pub use reader::{MEMORY_FLOOR, MEMORY_PER_BYTE, Reader};
 pub use records::Records;

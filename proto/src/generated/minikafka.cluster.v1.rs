@@ -106,6 +106,9 @@ pub struct HeartbeatRequest {
     pub cannot_append: bool,
     #[prost(message, repeated, tag = "8")]
     pub hung_replicas: ::prost::alloc::vec::Vec<HungReplica>,
+    /// the static configuration sets cordoned.log.dirs
+    #[prost(bool, tag = "9")]
+    pub statically_cordoned: bool,
 }
 /// A replica that waits for a disk operation which does not return.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -214,7 +217,7 @@ pub struct AdminRequest {
     pub client: ::core::option::Option<QuotaClient>,
     #[prost(
         oneof = "admin_request::Command",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub command: ::core::option::Option<admin_request::Command>,
 }
@@ -252,6 +255,8 @@ pub mod admin_request {
         AlterScramCredentials(super::AlterScramCredentials),
         #[prost(message, tag = "24")]
         AlterClientQuotas(super::AlterClientQuotas),
+        #[prost(message, tag = "25")]
+        ChangeVoters(super::ChangeVoters),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -715,14 +720,14 @@ pub struct ConfirmMetadataResponse {
     pub status: ::core::option::Option<Status>,
 }
 /// One committed entry (all of its records apply together), or a piece of a snapshot.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MetadataChunk {
-    #[prost(oneof = "metadata_chunk::Body", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "metadata_chunk::Body", tags = "1, 2, 3, 4, 5")]
     pub body: ::core::option::Option<metadata_chunk::Body>,
 }
 /// Nested message and enum types in `MetadataChunk`.
 pub mod metadata_chunk {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Body {
         #[prost(message, tag = "1")]
         Entry(super::MetadataEntry),
@@ -732,7 +737,15 @@ pub mod metadata_chunk {
         Progress(super::Progress),
         #[prost(message, tag = "4")]
         Refused(super::Status),
+        /// from kraft.version 1 on, at the start and after each change
+        #[prost(message, tag = "5")]
+        Voters(super::Voters),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Voters {
+    #[prost(map = "int32, string", tag = "1")]
+    pub endpoints: ::std::collections::HashMap<i32, ::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MetadataEntry {
@@ -769,6 +782,18 @@ pub struct Progress {
     pub active_controller: ::core::option::Option<i32>,
     #[prost(int32, tag = "3")]
     pub term: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeVoters {
+    #[prost(int32, tag = "1")]
+    pub voter_id: i32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub directory_id: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "3")]
+    pub remove: bool,
+    /// an earlier attempt may have made the change
+    #[prost(bool, tag = "4")]
+    pub resent: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeQuorum {}

@@ -15,6 +15,12 @@ pub struct Hello {
     /// the highest minikafka.version that it supports
     #[prost(uint32, tag = "6")]
     pub max_feature_level: u32,
+    /// host:port of its controller listener
+    #[prost(string, tag = "7")]
+    pub endpoint: ::prost::alloc::string::String,
+    /// its voters come from the log, and not from its configuration
+    #[prost(bool, tag = "8")]
+    pub dynamic_voters: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {

@@ -180,6 +180,7 @@ impl Broker {
                         want_shut_down: it.want_shut_down,
                         offline_log_dirs: Vec::new(),
                         cannot_append: self.rt.logs.shortage().is_some(),
+                        statically_cordoned: false,
                         hung_replicas: self.hung_replicas.clone(),
                         max_level: minikafka_metadata::MAX_LEVEL,
                     };

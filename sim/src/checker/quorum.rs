@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_metadata::{Delta, Image, Position, decode_records};
 use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Term};
-use minikafka_raft::{Entry, Payload};
+use minikafka_raft::{Entry, Payload, Raft, VoterSet, VotersAt};
 
 use crate::context::{Checked, Context};
 use crate::controller::Controller;
@@ -23,6 +23,10 @@ struct Voter {
 pub(crate) struct QuorumChecker {
     /// The newest committed metadata.
     pub(crate) image: Image,
+    /// The newest committed voter set.
+    pub(crate) voter_set: VoterSet,
+    /// The latest voter set of each term's leader.
+    leaders_voters: BTreeMap<Term, VotersAt>,
     /// Every committed entry, with the image that it results in.
     log: Vec<(Entry, Image)>,
     leaders: BTreeMap<Term, ControllerId>,
@@ -35,6 +39,8 @@ impl QuorumChecker {
     pub(super) fn new() -> QuorumChecker {
         QuorumChecker {
             image: Image::empty(cluster_id()),
+            voter_set: VoterSet::default(),
+            leaders_voters: BTreeMap::new(),
             log: Vec::new(),
             leaders: BTreeMap::new(),
             voters: BTreeMap::new(),
@@ -58,6 +64,9 @@ impl QuorumChecker {
             Payload::Command(bytes) => decode_records(bytes).map_err(|error| error.to_string())?,
             Payload::NoOp | Payload::Voters(_) => Vec::new(),
         };
+        if let Payload::Voters(set) = &entry.payload {
+            self.voter_set = set.clone();
+        }
         let delta = self.image.apply(Position { offset, term: entry.term }, &records);
         self.log.push((entry, self.image.clone()));
         delta.map_err(|error| format!("committed metadata entry {offset} does not apply: {error}"))
@@ -71,6 +80,25 @@ impl QuorumChecker {
         Ok(())
     }
 
+    /// A leader changes one voter of a committed set, and only after a commit in its own term.
+    fn check_voter_change(&mut self, cx: &Context, id: ControllerId, leader: &Raft) -> Checked {
+        let Some(latest) = leader.latest_voters() else { return Ok(()) };
+        let Some(before) = self.leaders_voters.insert(leader.term(), latest.clone()) else { return Ok(()) };
+        let after = leader.voters();
+        let changed = after.symmetric_difference(&before.voters.ids().collect()).count();
+        if changed == 0 {
+            return Ok(());
+        }
+        ensure!(leader.is_caught_up(), "it changed the voters before a commit in its term");
+        ensure!(changed == 1 && before.offset < leader.committed(), "two changes of the voters overlap");
+        cx.count(match after.len() > before.voters.ids().len() {
+            true => Event::VoterAdded,
+            false if after.contains(&id) => Event::VoterRemoved,
+            false => Event::ActiveVoterRemoved,
+        });
+        Ok(())
+    }
+
     pub(crate) fn inspect(&mut self, cx: &Context, id: ControllerId, controller: &Controller) -> Checked {
         let (engine, status) = (&controller.engine, controller.engine.raft().status());
         if engine.raft().leads() {
@@ -78,6 +106,7 @@ impl QuorumChecker {
                 Some(other) => ensure!(other == id, "controller {other} also leads term {}", status.term),
                 None => cx.count(Event::QuorumElection),
             }
+            self.check_voter_change(cx, id, engine.raft())?;
         }
         if engine.stats().stalled {
             cx.count(Event::ControllerStalled);

@@ -239,8 +239,8 @@ impl Injector {
     }
 
     pub(super) fn impair_controller(&mut self, fault: Fault) -> Checked<bool> {
-        let id = self.cx.pick(&self.cluster.voters);
-        let (node, sole) = (Node::Controller(id), self.cluster.voters.len() == 1);
+        let id = self.cx.pick(&self.cluster.controller_ids);
+        let (node, sole) = (Node::Controller(id), self.cluster.controller_ids.len() == 1);
         let is_combined = self.cx.workload.is_combined;
         if is_combined && fault == Fault::ControllerPowerLoss {
             // The broker would lose data too, which is `BrokerPowerLoss`.
@@ -249,13 +249,16 @@ impl Injector {
         if !self.is_undisturbed(node) || !self.may_become_unreliable(node) {
             return Ok(false);
         }
+        let can_be_spared = self.cluster.checker.quorum.voter_set.ids().len() >= 3;
+        let can_recover = can_be_spared || (sole && fault != Fault::ControllerWipe);
         let mut injected = true;
         if fault == Fault::ControllerPowerLoss {
             self.lose_power(node);
-        } else if self.cluster.quorum_is_healthy().is_err() || (sole && fault == Fault::ControllerWipe) {
+        } else if self.cluster.quorum_is_healthy().is_err() || !can_recover {
             return Ok(false);
         } else {
             self.take_down(node)?;
+            self.has_impaired_controller = true;
             self.cluster.checker.quorum.damaged.insert(id);
             let machine = self.cluster.machine(node);
             machine.backup = sole.then(|| machine.disk.copy());

@@ -34,7 +34,7 @@ impl Injector {
         if !self.cx.workload.is_combined && self.cx.chance(40) {
             self.wait(ms(300))?;
             self.within("the replicas learn who leads", |it| Ok(it.cluster.replicas_know(at)))?;
-            for id in self.cluster.voters.clone() {
+            for id in self.cluster.controller_ids.clone() {
                 self.pause(Node::Controller(id), ms(8000));
             }
             self.wait(ms(2200))?;

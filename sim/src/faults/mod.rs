@@ -4,7 +4,8 @@
 //!
 //! - One broker at a time loses power, or is damaged, wiped or replaced. [`Power`] says what else may happen
 //!   until it has recovered. Damage and wipes start from a healthy cluster.
-//! - One controller at a time is damaged or wiped, starting from a healthy quorum.
+//! - One controller at a time is damaged or wiped, starting from a healthy quorum that can spare it. The voters
+//!   then stay the same until it has recovered.
 //!
 //! The faults in `beyond_budget` ignore it, and have checks of their own.
 
@@ -15,6 +16,7 @@ mod operator;
 mod scenarios;
 mod transactions;
 mod transient;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -54,6 +56,7 @@ pub(crate) struct Injector {
     unreliable: BTreeSet<BrokerId>,
     /// The impaired broker may have undetected damage until its scrub has completed this many passes.
     scrub_passes_needed: u64,
+    has_impaired_controller: bool,
     /// When a node was last down, or the budget last applied.
     disturbed_at: Mono,
 }
@@ -66,6 +69,7 @@ impl Injector {
             pending: BTreeMap::new(),
             unreliable: BTreeSet::new(),
             scrub_passes_needed: 0,
+            has_impaired_controller: false,
             disturbed_at: cx.now(),
         }
     }
@@ -137,6 +141,12 @@ impl Injector {
                     true => (40, 3),
                     false => continue,
                 },
+                Fault::VoterChange | Fault::VoterChangeDuringElection => {
+                    match self.cx.workload.changes_voters {
+                        true => (100, 10),
+                        false => continue,
+                    }
+                }
                 _ => (15, 2),
             };
             if self.cx.chance(percent) {
@@ -165,6 +175,8 @@ impl Injector {
             Fault::ClusterPowerLoss | Fault::FaultDuringRepair | Fault::OverlappingDamage => {
                 self.exceed_budget(fault)
             }
+            Fault::VoterChange => self.change_voters(),
+            Fault::VoterChangeDuringElection => self.change_voters_during_election(),
             Fault::ConfigChange => self.change_config(),
             Fault::TopicDeletion => self.cluster.submit(admin::delete_topic(EVENTS)),
             Fault::Reassignment => self.reassign(),
@@ -214,10 +226,10 @@ impl Injector {
     }
 
     fn pick_node(&self) -> Node {
-        if self.cx.chance(75) {
+        if self.cx.chance(if self.cx.workload.changes_voters { 40 } else { 75 }) {
             Node::Broker(self.pick_broker())
         } else {
-            Node::Controller(self.cx.pick(&self.cluster.voters))
+            Node::Controller(self.cx.pick(&self.cluster.controller_ids))
         }
     }
 
@@ -311,9 +323,13 @@ impl Injector {
                 self.cluster.submit(admin::create_topic(&self.cx, name))?;
             }
         }
+        if self.cx.workload.changes_voters && !self.cluster.image().voter_changes_enabled() {
+            self.cluster.submit(admin::enable_voter_changes())?;
+        }
         if self.has_recovered().is_ok() {
             self.cluster.checker.impaired = None;
             self.unreliable.clear();
+            self.has_impaired_controller = false;
         }
         self.accept_data_loss()
     }

@@ -94,7 +94,7 @@ fn observe(injector: &mut Injector, probes: &mut Probes, broker: BrokerId, hidde
     let cx = Rc::clone(&injector.cluster.cx);
     let has_quorum = cx.chance(80);
     if !has_quorum {
-        for id in injector.cluster.voters.clone() {
+        for id in injector.cluster.controller_ids.clone() {
             injector.cluster.pause(Node::Controller(id));
         }
     }

@@ -16,7 +16,7 @@ pub(super) fn collect(cluster: &Cluster, at: TopicPartition) -> Vec<NodeReport> 
         let broker = cluster.broker(*id).map(|it| it.diagnostics(at, partition(&it.image, at)));
         (Node::Broker(*id), explain::Node::Broker(*id), NodeDiagnostics { broker, controller: None })
     });
-    let controllers = cluster.voters.iter().map(|id| {
+    let controllers = cluster.controller_ids.iter().map(|id| {
         let state = NodeDiagnostics { broker: None, controller: controller(cluster, *id, at) };
         (Node::Controller(*id), explain::Node::Controller(id.to_string()), state)
     });
@@ -61,10 +61,11 @@ fn controller(cluster: &Cluster, id: ControllerId, at: TopicPartition) -> Option
         id,
         active: engine.is_active(),
         term: engine.status().term,
-        voters: cluster.voters.len(),
+        voters: cluster.controller_ids.len(),
         metadata_offset: engine.image().offset(),
         partition: partition(engine.image(), at),
         brokers: brokers.collect(),
         shortage: engine.shortage(),
+        quorum: None,
     })
 }

@@ -166,3 +166,24 @@ fn share_group_bugs_are_caught() {
         assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
     }
 }
+
+#[test]
+fn voter_change_bugs_are_caught() {
+    use minikafka_raft::SeededBug::{OverlappingVoterChanges, VoterChangeBeforeOwnCommit};
+
+    for (bug, violation) in
+        [(OverlappingVoterChanges, "overlap"), (VoterChangeBeforeOwnCommit, "before a commit in its term")]
+    {
+        let mut setups = (0..MAX_SEEDS).map(|n| Setup::of_seed(Setup::FIRST_VOTER_SEED + n));
+        let shows = |setup: &Setup| {
+            World::new(setup)
+                .with_bug(Bug::Raft(bug))
+                .simulate()
+                .0
+                .broken
+                .is_some_and(|it| it.contains(violation))
+        };
+        let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} was not caught"));
+        assert_eq!(World::run(&setup).broken, None, "seed {} fails without the bug too", setup.seed);
+    }
+}

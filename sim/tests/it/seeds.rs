@@ -5,6 +5,7 @@ use minikafka_sim::{Coverage, Event, Fault, Outcome, Power, Setup, World, simula
 const SEEDS: u64 = 200;
 const TRANSACTIONAL_SEEDS: u64 = 30;
 const SHARE_SEEDS: u64 = 20;
+const VOTER_SEEDS: u64 = 40;
 
 fn assert_passed(outcome: &Outcome) {
     assert_eq!(outcome.broken, None, "seed {0}: cargo run -p minikafka-sim -- --seed {0}", outcome.seed);
@@ -29,6 +30,7 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (1, SEEDS),
         (Setup::FIRST_TRANSACTIONAL_SEED, TRANSACTIONAL_SEEDS),
         (Setup::FIRST_SHARE_SEED, SHARE_SEEDS),
+        (Setup::FIRST_VOTER_SEED, VOTER_SEEDS),
     ] {
         let setup = |index| Setup::of_seed(first + index);
         simulate_all(count, setup, |outcome, coverage| {
@@ -52,7 +54,9 @@ fn a_run_depends_only_on_its_seed() {
         let (outcome, coverage) = run(&Setup { trace, ..Setup::of_seed(seed) });
         (outcome.hash, outcome.steps, coverage)
     };
-    for seed in (1..=6).chain([Setup::FIRST_TRANSACTIONAL_SEED, Setup::FIRST_SHARE_SEED]) {
+    for seed in
+        (1..=6).chain([Setup::FIRST_TRANSACTIONAL_SEED, Setup::FIRST_SHARE_SEED, Setup::FIRST_VOTER_SEED])
+    {
         assert_eq!(summary(seed, false), summary(seed, true), "seed {seed}");
     }
     assert_ne!(summary(1, false).0, summary(3, false).0);

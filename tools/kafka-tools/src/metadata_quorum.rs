@@ -3,10 +3,11 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use minikafka_client::{Admin, QuorumDescription, QuorumReplica};
-use minikafka_model::Uuid;
+use minikafka_model::{BrokerId, Uuid};
 
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
 use crate::java::{Exception, uuid};
+use crate::new_controller::NewController;
 use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, justified, switch};
 use crate::tool::{Stop, err, out, out_lines, print_exception, print_table};
 
@@ -26,7 +27,7 @@ const PARSER: Parser = Parser {
         Subcommand {
             name: "add-controller",
             options: &[switch(&["--dry-run"], "Do nothing.")],
-            help: "Not supported: the voter set is static.",
+            help: "Makes the controller whose file is --command-config a voter.",
         },
         Subcommand {
             name: "remove-controller",
@@ -44,9 +45,9 @@ const PARSER: Parser = Parser {
                     help: "Id of its directory.",
                 },
                 switch(&["--dry-run"], "Do nothing."),
-                switch(&["--unregister"], "Also unregister the controller."),
+                switch(&["--unregister"], "No effect: controllers are not registered."),
             ],
-            help: "Not supported: the voter set is static.",
+            help: "Removes a voter.",
         },
     ],
 };
@@ -105,17 +106,6 @@ fn run(parsed: &Parsed) -> Result<(), Stop> {
             _ => {}
         }
     }
-    if let Some(directory) = parsed.value("--controller-directory-id") {
-        uuid(directory).map_err(|wrong| {
-            Stop::Terse(format!("Failed to parse --controller-directory-id: {}", wrong.message()))
-        })?;
-    }
-    if let (true, Some(id), Some(directory)) =
-        (parsed.has("--dry-run"), parsed.value("--controller-id"), parsed.value("--controller-directory-id"))
-    {
-        out(format_args!("DRY RUN of removing KRaft controller {id} with directory id {directory}"));
-        return Ok(());
-    }
     if parsed.subcommand == "add-controller" && !parsed.has("--command-config") {
         return terse(
             "You must supply the configuration file of the controller you are adding when using \
@@ -135,20 +125,45 @@ fn run(parsed: &Parsed) -> Result<(), Stop> {
     let own = vec![("client.id".to_owned(), "adminclient-1".to_owned())];
     let settings = Settings { own, servers, file };
     block_on(async {
-        let admin = settings.admin_client()?.admin();
         match parsed.subcommand {
-            "describe" if status => print_status(&admin).await,
-            "describe" => print_replication(&admin, parsed.has("--human-readable")).await,
-            change => {
-                // Changing voters requires kraft.version 1 (KIP-853), which is not supported.
-                let verb = if change == "add-controller" { "adding" } else { "removing" };
-                let text =
-                    format!("Cluster doesn't support {verb} voter because the kraft.version feature is 0");
-                Err(Exception::kafka("UnsupportedVersionException", text).in_a_future())
-            }
+            "add-controller" => add_controller(parsed, &settings).await,
+            "remove-controller" => remove_controller(parsed, &settings).await,
+            _ if status => print_status(&settings.admin_client()?.admin()).await.map_err(Stop::Thrown),
+            _ => print_replication(&settings.admin_client()?.admin(), parsed.has("--human-readable"))
+                .await
+                .map_err(Stop::Thrown),
         }
-        .map_err(Stop::Thrown)
     })
+}
+
+async fn add_controller(parsed: &Parsed, settings: &Settings) -> Result<(), Stop> {
+    let controller = NewController::read(&settings.file).map_err(Stop::Terse)?;
+    if parsed.has("--dry-run") {
+        out(format_args!("DRY RUN of adding {controller}"));
+        return Ok(());
+    }
+    let admin = settings.admin_client()?.admin();
+    let added = admin.add_raft_voter(controller.id, controller.directory, &controller.endpoints).await;
+    added.map_err(|error| Stop::Thrown(Exception::of_call("addRaftVoter", &error).in_a_future()))?;
+    out(format_args!("Added {controller}"));
+    Ok(())
+}
+
+async fn remove_controller(parsed: &Parsed, settings: &Settings) -> Result<(), Stop> {
+    let directory = uuid(parsed.value("--controller-directory-id").unwrap_or_default()).map_err(|wrong| {
+        Stop::Terse(format!("Failed to parse --controller-directory-id: {}", wrong.message()))
+    })?;
+    let id =
+        parsed.value("--controller-id").and_then(|id| id.parse().ok()).filter(|id| *id >= 0).map(BrokerId);
+    let Some(id) = id else { return terse("--controller-id must be a node id, from 0 to 2147483647") };
+    if parsed.has("--dry-run") {
+        out(format_args!("DRY RUN of removing KRaft controller {id} with directory id {directory}"));
+        return Ok(());
+    }
+    let removed = settings.admin_client()?.admin().remove_raft_voter(id, directory).await;
+    removed.map_err(|error| Stop::Thrown(Exception::of_call("removeRaftVoter", &error).in_a_future()))?;
+    out(format_args!("Removed KRaft controller {id} with directory id {directory}"));
+    Ok(())
 }
 
 async fn describe_quorum(admin: &Admin) -> Result<QuorumDescription, Exception> {

@@ -6,12 +6,12 @@ use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read};
 use minikafka_model::acl::{CLUSTER_NAME, ResourceType};
 use minikafka_wire::{
-    alter_client_quotas, alter_partition_reassignments, alter_replica_log_dirs, alter_user_scram_credentials,
-    api_versions, create_acls, create_delegation_token, delete_acls, describe_acls, describe_client_quotas,
-    describe_cluster, describe_delegation_token, describe_log_dirs, describe_quorum,
-    describe_user_scram_credentials, diagnostics, elect_leaders, expire_delegation_token,
-    list_config_resources, list_partition_reassignments, renew_delegation_token, sasl_authenticate,
-    sasl_handshake, unregister_broker, update_features,
+    add_raft_voter, alter_client_quotas, alter_partition_reassignments, alter_replica_log_dirs,
+    alter_user_scram_credentials, api_versions, create_acls, create_delegation_token, delete_acls,
+    describe_acls, describe_client_quotas, describe_cluster, describe_delegation_token, describe_log_dirs,
+    describe_quorum, describe_user_scram_credentials, diagnostics, elect_leaders, expire_delegation_token,
+    list_config_resources, list_partition_reassignments, remove_raft_voter, renew_delegation_token,
+    sasl_authenticate, sasl_handshake, unregister_broker, update_features,
 };
 
 use super::access::Access;
@@ -32,11 +32,13 @@ macro_rules! on_cluster {
 }
 
 on_cluster! {
+    add_raft_voter::AddRaftVoterRequest: Alter with error_message;
     describe_acls::DescribeAclsRequest: Describe with error_message;
     describe_log_dirs::DescribeLogDirsRequest: Describe;
     describe_quorum::DescribeQuorumRequest: Describe with error_message;
     list_config_resources::ListConfigResourcesRequest: DescribeConfigs;
     list_partition_reassignments::ListPartitionReassignmentsRequest: Describe with error_message;
+    remove_raft_voter::RemoveRaftVoterRequest: Alter with error_message;
     unregister_broker::UnregisterBrokerRequest: Alter with error_message;
     update_features::UpdateFeaturesRequest: Alter with error_message;
 }

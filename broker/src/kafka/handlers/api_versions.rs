@@ -1,7 +1,8 @@
 //! ApiVersions: lists the supported APIs and features.
 
 use minikafka_metadata::{
-    ELIGIBLE_LEADER_REPLICAS, Image, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION, TRANSACTION_VERSION,
+    ELIGIBLE_LEADER_REPLICAS, Image, KRAFT_VERSION, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION,
+    TRANSACTION_VERSION,
 };
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::api::advertised;
@@ -14,6 +15,7 @@ use crate::kafka::client::Client;
 /// The supported features, with their minimum and maximum levels.
 const FEATURES: &[(&str, i16, i16)] = &[
     (ELIGIBLE_LEADER_REPLICAS, 0, 1),
+    (KRAFT_VERSION, 0, 1),
     (METADATA_VERSION, 7, 33),
     (MINIKAFKA_VERSION, 0, MAX_LEVEL.cast_signed()),
     (TRANSACTION_VERSION, 0, 2),

@@ -16,6 +16,7 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// the name of the controller listener.
 pub(crate) async fn handle(
     request: DescribeQuorumRequest,
+    has_dynamic_voters: bool,
     listener: String,
     forwarder: Forwarder,
 ) -> DescribeQuorumResponse {
@@ -34,7 +35,7 @@ pub(crate) async fn handle(
             nodes: quorum.voters.iter().filter_map(|voter| node(voter, &listener)).collect(),
             topics: vec![TopicState {
                 topic_name: METADATA_TOPIC.to_owned(),
-                partitions: vec![state(&quorum)],
+                partitions: vec![state(&quorum, has_dynamic_voters)],
             }],
             ..DescribeQuorumResponse::default()
         },
@@ -68,15 +69,19 @@ fn unknown_topic(topic: QuorumTopic) -> TopicState {
     }
 }
 
-fn state(quorum: &QuorumState) -> PartitionState {
+fn state(quorum: &QuorumState, has_dynamic_voters: bool) -> PartitionState {
     // Static voters are identified by node id only. Their directory ids are internal to Raft.
-    let voter = |it: &QuorumReplica| ReplicaState { replica_directory_id: Uuid::ZERO, ..replica(it) };
+    let static_voter = |it: &QuorumReplica| ReplicaState { replica_directory_id: Uuid::ZERO, ..replica(it) };
     PartitionState {
         error_message: Some(String::new()),
         leader_id: quorum.leader,
         leader_epoch: quorum.term,
         high_watermark: quorum.high_watermark,
-        current_voters: quorum.voters.iter().map(voter).collect(),
+        current_voters: quorum
+            .voters
+            .iter()
+            .map(if has_dynamic_voters { replica } else { static_voter })
+            .collect(),
         observers: quorum.observers.iter().map(replica).collect(),
         ..PartitionState::default()
     }

@@ -34,6 +34,7 @@ pub(crate) mod metadata;
 pub(crate) mod offset_for_leader_epoch;
 mod outcome;
 pub(crate) mod produce;
+pub(crate) mod raft_voters;
 pub(crate) mod reassignments;
 pub(crate) mod sasl;
 pub(crate) mod scram_credentials;

@@ -209,6 +209,21 @@ impl Resolved {
         if dirs.is_empty() { self.get(keys::LOG_DIR) } else { dirs }
     }
 
+    /// Checks the entries of `cordoned.log.dirs`.
+    ///
+    /// # Errors
+    /// They are neither `*` alone nor log directories of this node.
+    pub fn check_cordoned_dirs(&self, cordoned: &[&str]) -> Result<(), String> {
+        let dirs = self.log_dirs();
+        match cordoned.iter().find(|dir| !dirs.contains(dir)) {
+            Some(dir) if cordoned != ["*"] => Err(format!(
+                "cordoned.log.dirs: {dir} is not in log.dirs; use either * alone or {}",
+                dirs.join(",")
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// `metadata.log.dir`, else the first of the log directories.
     pub fn metadata_log_dir(&self) -> &str {
         self.get(keys::METADATA_LOG_DIR).or_else(|| self.log_dirs().first().copied()).unwrap_or_default()
@@ -232,6 +247,9 @@ impl Resolved {
         }
         if self.get(keys::LOG_DIRS).len() > 1 {
             found.push("log.dirs: only one directory is supported".to_owned());
+        }
+        if roles.broker {
+            found.extend(self.check_cordoned_dirs(&self.get(keys::CORDONED_LOG_DIRS)).err());
         }
         let checks = [
             self.listeners().map(|_| ()),
@@ -351,10 +369,11 @@ impl Resolved {
         let own = self.node_id().map(ControllerId);
         let is_voter = own.is_some_and(|own| ids.contains(&own));
         let shown = own.map_or_else(String::new, |own| own.to_string());
-        if roles.controller && !is_voter {
+        if roles.controller && !is_voter && !voters.is_empty() {
             found.push(format!(
                 "controller.quorum.voters does not name this controller, node.id {shown}; list every \
-                 controller there as id@host:port"
+                 controller there as id@host:port, or join a running quorum with \
+                 controller.quorum.bootstrap.servers instead"
             ));
         }
         if roles.broker && !roles.controller && is_voter {
@@ -430,6 +449,7 @@ mod tests {
             (("controller.quorum.voters", "h:1"), "id@host:port"),
             (("broker.heartbeat.interval.ms", "9001"), "broker.session.timeout.ms"),
             (("log.dirs", "/a,/b"), "one directory"),
+            (("cordoned.log.dirs", "/a"), "/a is not in log.dirs"),
             (("listeners", "PLAINTEXT://h:1,controller://h:2"), "is a controller listener"),
             (("listeners", "PLAINTEXT://h:1,INSIDE://h:2"), "add INSIDE:PLAINTEXT"),
             (("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"), "add CONTROLLER:PLAINTEXT"),
@@ -504,7 +524,7 @@ mod tests {
                 ("controller.quorum.bootstrap.servers", servers),
             ]);
             assert_eq!(resolved.text("controller.quorum.voters"), expected);
-            assert_eq!(problems.is_empty(), expected.is_some(), "{servers}: {problems:?}");
+            assert!(problems.is_empty(), "{servers}: {problems:?}");
         }
     }
 }

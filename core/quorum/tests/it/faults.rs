@@ -150,6 +150,7 @@ fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
         want_shut_down: false,
         offline_log_dirs: Vec::new(),
         cannot_append: false,
+        statically_cordoned: false,
         hung_replicas: Vec::new(),
         max_level: minikafka_metadata::MAX_LEVEL,
     });

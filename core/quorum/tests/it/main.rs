@@ -6,3 +6,4 @@ mod faults;
 mod feed;
 mod full_disk;
 mod restored;
+mod trimming;

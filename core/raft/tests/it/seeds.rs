@@ -9,9 +9,10 @@ use std::{panic, thread};
 
 use crate::world::World;
 use minikafka_model::ControllerId;
-use minikafka_raft::{Input, Payload, Raft, Waiting};
+use minikafka_raft::{Input, Payload, Raft, VoterChange, Waiting};
 
 const SEEDS: u64 = 300;
+const SEEDS_WITH_VOTER_CHANGES: u64 = 150;
 
 fn disturb(world: &mut World) {
     let size = world.nodes.len() as u64;
@@ -23,7 +24,10 @@ fn disturb(world: &mut World) {
         2 => world.crash(id, true),
         3..=5 if !running => world.start(id),
         // The fault budget allows one wiped voter at a time, with all others available to restore it.
-        3 if world.all_admitted() && world.nodes.values().all(|n| n.raft.is_some()) => {
+        3 if world.founders.len() == world.nodes.len()
+            && world.all_admitted()
+            && world.nodes.values().all(|n| n.raft.is_some()) =>
+        {
             world.crash(id, false);
             world.wipe(id);
         }
@@ -38,11 +42,31 @@ fn disturb(world: &mut World) {
     }
 }
 
+/// Asks every node, because one that is cut off may still take itself for the leader.
+fn change_voters(world: &mut World) {
+    for leader in world.ids() {
+        let id = ControllerId(1 + world.rng.below(world.nodes.len() as u64) as i32);
+        world.change_voters(leader, VoterChange::Add { id, directory: None });
+        world.change_voters(leader, VoterChange::Remove { id, directory: None });
+    }
+}
+
 fn campaign(size: i32, seed: u64) -> World {
     let mut world = World::new(size, seed, None);
+    let is_dynamic = seed > SEEDS;
+    if is_dynamic {
+        world.founders.pop_last();
+    }
     world.start_all();
     world.run_until("a first leader", Duration::from_secs(20), |w| w.leader().is_some());
+    if is_dynamic {
+        world.run_until("a first commit", Duration::from_secs(5), World::agreed);
+        world.make_dynamic(world.leader().expect("leads"));
+    }
     for _ in 0..100 {
+        if is_dynamic {
+            change_voters(&mut world);
+        }
         disturb(&mut world);
         let span = Duration::from_micros(1_000 + world.rng.below(300_000));
         world.run_for(span);
@@ -68,7 +92,7 @@ fn campaign(size: i32, seed: u64) -> World {
 #[test]
 fn many_seeds() {
     // A failure names the seed: run it alone by narrowing the range.
-    let seeds = Vec::from_iter(1..=SEEDS);
+    let seeds = Vec::from_iter(1..=SEEDS + SEEDS_WITH_VOTER_CHANGES);
     let run = |&seed: &u64| {
         let size = if seed % 4 == 0 { 5 } else { 3 };
         panic::catch_unwind(|| campaign(size, seed).seen).unwrap_or_else(|_| panic!("seed {seed} failed"))
@@ -86,7 +110,7 @@ fn many_seeds() {
     });
     println!("{seen:?}");
     // A run in which too little happened shows nothing.
-    for what in ["elected", "truncated", "installed", "wiped"] {
+    for what in ["elected", "truncated", "installed", "wiped", "voters changed"] {
         assert!(seen.get(what).copied().unwrap_or(0) > 50, "too little happened: {seen:?}");
     }
 }

@@ -10,9 +10,9 @@ mod topics;
 mod transactions;
 
 pub use cluster::{
-    alter_client_quotas, alter_configs, alter_replica_log_dirs, api_versions, describe_client_quotas,
-    describe_cluster, describe_configs, describe_log_dirs, describe_quorum, incremental_alter_configs,
-    list_config_resources, unregister_broker, update_features,
+    add_raft_voter, alter_client_quotas, alter_configs, alter_replica_log_dirs, api_versions,
+    describe_client_quotas, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
+    incremental_alter_configs, list_config_resources, remove_raft_voter, unregister_broker, update_features,
 };
 pub use data::{delete_records, fetch, init_producer_id, list_offsets, offset_for_leader_epoch, produce};
 pub use groups::{

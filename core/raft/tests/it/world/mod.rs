@@ -17,7 +17,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Mono, Term, Ticket, Uuid};
 use minikafka_raft::{
-    Effect, Entry, Input, Limits, Message, Raft, RaftConfig, RoleName, SeededBug, SnapshotInfo, Timers,
+    Effect, Endpoints, Entry, Input, Limits, Message, Raft, RaftConfig, RoleName, SeededBug, SnapshotInfo,
+    Timers, VoterChange,
 };
 
 use disk::Disk;
@@ -62,6 +63,8 @@ pub struct World {
     pub rng: Rng,
     pub now: u64,
     pub nodes: BTreeMap<ControllerId, Node>,
+    /// The configured voters. The other nodes start as observers.
+    pub founders: BTreeSet<ControllerId>,
     wire: Vec<InFlight>,
     pub cut: BTreeSet<(ControllerId, ControllerId)>,
     pub lossy: bool,
@@ -88,6 +91,10 @@ fn directory(id: ControllerId, wipes: u128) -> DirectoryId {
     DirectoryId(Uuid(u128::from(id.0.unsigned_abs()) | (wipes << 64)))
 }
 
+fn endpoints(ids: impl IntoIterator<Item = ControllerId>) -> Endpoints {
+    ids.into_iter().map(|id| (id, format!("h{id}"))).collect()
+}
+
 impl World {
     pub fn new(size: i32, seed: u64, bug: Option<SeededBug>) -> World {
         let nodes = (1..=size).map(ControllerId).map(|id| {
@@ -100,6 +107,7 @@ impl World {
             rng: Rng::new(seed),
             now: 1_000_000,
             nodes: nodes.collect(),
+            founders: (1..=size).map(ControllerId).collect(),
             wire: Vec::new(),
             cut: BTreeSet::new(),
             lossy: false,
@@ -150,13 +158,15 @@ impl World {
     }
 
     pub fn start(&mut self, id: ControllerId) {
-        let (now, voters, seed, bug) = (Mono(self.now), self.ids(), self.seed, self.bug);
+        let (now, seed, bug) = (Mono(self.now), self.seed, self.bug);
+        let voters = if self.founders.contains(&id) { self.founders.clone() } else { BTreeSet::new() };
+        let connected = endpoints(self.ids());
         let node = self.node(id);
         node.starts += 1;
         let config = RaftConfig {
             id,
             directory: node.directory,
-            voters: voters.into_iter().collect(),
+            voters,
             timers: Timers::default(),
             limits: Limits {
                 append_bytes: 200,
@@ -167,7 +177,8 @@ impl World {
             seed: seed.wrapping_add(node.starts * 1000).wrapping_add(u64::from(id.0.unsigned_abs())),
         };
         node.disk.synced = node.disk.entries.len();
-        let raft = Raft::new(config, node.disk.hard.clone(), &node.disk, now).expect("starts");
+        let mut raft = Raft::new(config, node.disk.hard.clone(), &node.disk, now).expect("starts");
+        raft.set_connected(now, &connected);
         node.raft = Some(plant(raft, bug));
         (node.persist_at, node.pending_snapshot) = (None, None);
     }
@@ -360,6 +371,19 @@ impl World {
         self.tickets += 1;
         let payloads = vec![Bytes::copy_from_slice(text.as_bytes())];
         self.input(leader, Input::Propose { ticket: Ticket(self.tickets), payloads });
+    }
+
+    pub fn make_dynamic(&mut self, leader: ControllerId) {
+        self.change_voters(leader, VoterChange::SetEndpoints(endpoints(self.founders.clone())));
+    }
+
+    pub fn change_voters(&mut self, leader: ControllerId, change: VoterChange) {
+        let Some(raft) = &self.nodes[&leader].raft else { return };
+        match raft.check_voter_change(Mono(self.now), &change) {
+            Ok(()) => self.saw("voters changed"),
+            Err(error) => self.record(|| format!("  {leader} refuses: {error}")),
+        }
+        self.input(leader, Input::ChangeVoters(change));
     }
 
     pub fn propose(&mut self) {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use minikafka_model::ControllerId;
-use minikafka_raft::{Input, Message, Payload, Raft, SeededBug};
+use minikafka_raft::{Input, Message, Payload, Raft, SeededBug, VoterChange};
 
 use super::World;
 
@@ -40,6 +40,10 @@ fn perform(mut world: World, command: &str) -> World {
             world = World::new(size.0, 1, world.bug);
             world.transcript = Some(Vec::new());
         }
+        ("founders", all) => world.founders = all.iter().copied().collect(),
+        ("make-dynamic", [leader]) => world.make_dynamic(*leader),
+        ("add", &[leader, id]) => world.change_voters(leader, VoterChange::Add { id, directory: None }),
+        ("remove", &[leader, id]) => world.change_voters(leader, VoterChange::Remove { id, directory: None }),
         ("start", all) => all.iter().for_each(|id| world.start(*id)),
         ("crash", all) => all.iter().for_each(|id| world.crash(*id, false)),
         ("power-off", all) => all.iter().for_each(|id| world.crash(*id, true)),

@@ -78,6 +78,8 @@ macro_rules! each_api {
             ShareGroupDescribe share_group_describe ShareGroupDescribeRequest ShareGroupDescribeResponse,
             ShareFetch share_fetch ShareFetchRequest ShareFetchResponse,
             ShareAcknowledge share_acknowledge ShareAcknowledgeRequest ShareAcknowledgeResponse,
+            AddRaftVoter add_raft_voter AddRaftVoterRequest AddRaftVoterResponse,
+            RemoveRaftVoter remove_raft_voter RemoveRaftVoterRequest RemoveRaftVoterResponse,
             DescribeShareGroupOffsets describe_share_group_offsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
             AlterShareGroupOffsets alter_share_group_offsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
             DeleteShareGroupOffsets delete_share_group_offsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,

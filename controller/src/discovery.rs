@@ -1,0 +1,107 @@
+//! Finds the active controller through `controller.quorum.bootstrap.servers`. A new controller knows no other, and
+//! one that was down may know only voters that have left since.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use minikafka_explain::Node;
+use minikafka_metadata::MAX_LEVEL;
+use minikafka_model::ControllerId;
+use minikafka_node::{Transport, WarningLimiter};
+use minikafka_proto::cluster::cluster_client::ClusterClient;
+use minikafka_proto::cluster::{AdminRequest, Caller, DescribeQuorum, Status};
+use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, Target};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::shared::Shared;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// For connecting, and again for the response.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(crate) struct Discovery {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) transport: Transport,
+    pub(crate) bootstrap_servers: Vec<String>,
+}
+
+impl Discovery {
+    pub(crate) async fn run(self) {
+        let warnings = WarningLimiter::new(1, 1);
+        loop {
+            let picture = self.shared.picture.load_full();
+            if picture.quorum.leader.is_some() {
+                // It stays a peer for as long as it is connected.
+                self.shared.addresses.set_discovered_leader(None);
+            } else if self.shared.addresses.is_dynamic()
+                && let Err(reasons) = self.find_leader().await
+                && let Some(waiting) = &picture.quorum.waiting
+            {
+                let id = self.shared.id;
+                warnings.warn("", format_args!("[RaftManager id={id}] {waiting} ({})", reasons.join("; ")));
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Fails with what each server has said.
+    async fn find_leader(&self) -> Result<(), Vec<String>> {
+        let addresses = &self.shared.addresses;
+        let mut servers: BTreeSet<String> = addresses.voters().into_values().collect();
+        servers.extend(self.bootstrap_servers.iter().cloned());
+        let mut queries = JoinSet::new();
+        for server in servers {
+            let discovery = self.clone();
+            queries.spawn(async move { (discovery.query(&server).await, server) });
+        }
+        let mut reasons = Vec::new();
+        while let Some(Ok((response, server))) = queries.join_next().await {
+            match response {
+                Ok(Status { active_controller: Some(id), active_endpoint, error_code, .. }) => {
+                    let is_leader = error_code == 0;
+                    addresses.record_discovered(
+                        ControllerId(id),
+                        if is_leader { server } else { active_endpoint },
+                    );
+                    addresses.set_discovered_leader(Some(ControllerId(id)));
+                    return Ok(());
+                }
+                Ok(_) => reasons.push(format!("{server} knows no leader")),
+                Err(why) => reasons.push(format!("{server}: {why}")),
+            }
+        }
+        Err(reasons)
+    }
+
+    async fn query(&self, server: &str) -> Result<Status, String> {
+        let shared = &self.shared;
+        let node = Node::Controller(server.to_owned());
+        let target = Target::new(node, server, &shared.cluster, &self.transport, TIMEOUT).or_any_controller();
+        let reached =
+            target.channel(|endpoint| endpoint, |stream| stream).await.map_err(|it| it.to_string())?;
+        // After all voters have moved, this is how they find each other.
+        if let Some(Node::Controller(id)) = reached.node
+            && let Ok(id) = id.parse()
+        {
+            shared.addresses.record_discovered(ControllerId(id), server.to_owned());
+        }
+        let caller = Caller {
+            cluster_id: shared.cluster.0.clone(),
+            node_id: shared.id.0,
+            directory_id: shared.picture.load().directory.0.to_bytes().to_vec().into(),
+            protocol_level: PROTOCOL_LEVEL,
+            max_feature_level: MAX_LEVEL.into(),
+            trace_parent: String::new(),
+        };
+        let command = Some(DescribeQuorum {}.wrap());
+        let request = AdminRequest { caller: Some(caller), command, ..AdminRequest::default() };
+        match timeout(TIMEOUT, ClusterClient::new(reached.connection).administer(request)).await {
+            Ok(Ok(response)) => Ok(response.into_inner().status.unwrap_or_default()),
+            Ok(Err(status)) => Err(status.message().to_owned()),
+            Err(_) => Err(format!("no response within {TIMEOUT:?}")),
+        }
+    }
+}

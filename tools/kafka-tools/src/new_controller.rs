@@ -1,0 +1,65 @@
+//! The controller that `kafka-metadata-quorum.sh add-controller` finds in `--command-config`.
+
+use std::fmt;
+
+use minikafka_client::VoterEndpoint;
+use minikafka_model::config::{Given, Resolved, Source, resolve};
+use minikafka_model::{BrokerId, Uuid};
+
+use crate::connect::properties;
+use crate::java::uuid;
+
+pub(crate) struct NewController {
+    pub(crate) id: BrokerId,
+    pub(crate) directory: Uuid,
+    pub(crate) endpoints: Vec<VoterEndpoint>,
+}
+
+impl NewController {
+    /// Reads a controller's settings, and the `meta.properties` that they lead to.
+    pub(crate) fn read(file: &[(String, String)]) -> Result<NewController, String> {
+        let given =
+            file.iter().cloned().map(|(key, value)| Given { key, value, source: Source::CommandLine });
+        let config = resolve(given).resolved;
+        let id = config.node_id().filter(|_| config.roles().controller).map(BrokerId).ok_or(
+            "--command-config must be the new controller's file, with its node.id and with controller in process.roles",
+        )?;
+        let path = format!("{}/meta.properties", config.metadata_log_dir());
+        let meta = properties(&path)
+            .map_err(|error| format!("{error}; start the controller, and run this on its host"))?;
+        let (_, directory) = meta
+            .iter()
+            .find(|(key, _)| key == "directory.id")
+            .ok_or_else(|| format!("{path} has no directory.id"))?;
+        let directory = uuid(directory).map_err(|error| format!("{path}: {}", error.message()))?;
+        Ok(NewController { id, directory, endpoints: endpoints(&config, id)? })
+    }
+}
+
+fn endpoints(config: &Resolved, id: BrokerId) -> Result<Vec<VoterEndpoint>, String> {
+    let listeners = [config.advertised_listeners()?, config.listeners()?].concat();
+    let endpoint = |name: String| {
+        let found =
+            listeners.iter().find(|it| it.name == name).ok_or_else(|| format!("listeners lacks {name}"))?;
+        let host = if found.host.is_empty() { "localhost" } else { &found.host };
+        Ok(VoterEndpoint { id, listener: name, host: host.to_owned(), port: found.port })
+    };
+    config.controller_listeners().into_iter().map(endpoint).collect()
+}
+
+impl fmt::Display for NewController {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = |VoterEndpoint { listener, host, port, .. }: &VoterEndpoint| match host.contains(':') {
+            true => format!("{listener}://[{host}]:{port}"),
+            false => format!("{listener}://{host}:{port}"),
+        };
+        let endpoints: Vec<String> = self.endpoints.iter().map(text).collect();
+        write!(
+            f,
+            "controller {} with directory id {} and endpoints: {}",
+            self.id,
+            self.directory,
+            endpoints.join(", ")
+        )
+    }
+}
