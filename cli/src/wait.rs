@@ -1,5 +1,7 @@
 //! `minikafka wait`: polls the cluster until a condition holds.
 
+mod safe_to_stop;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,6 +22,11 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one attempt's requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const CLIENT_SETTINGS: [(&str, &str); 3] = [
+    ("client.id", LAB_CLIENT_ID),
+    ("isolation.level", "read_committed"),
+    ("allow.auto.create.topics", "false"),
+];
 
 /// What holds, or what does not hold yet.
 type Progress = Result<String, String>;
@@ -41,6 +48,9 @@ pub(crate) fn run(args: &Wait) -> Outcome {
         let started = Instant::now();
         let text = match &args.condition {
             WaitFor::Healthy(brokers) => poll_cluster(brokers, healthy).await,
+            WaitFor::SafeToStop { node, accept_permanent, at, brokers } => {
+                return Box::pin(safe_to_stop::run(*node, at.as_deref(), *accept_permanent, brokers)).await;
+            }
             WaitFor::Stable { group, members, brokers } => {
                 poll_cluster(brokers, async |client, _| stable(client, group, *members).await).await
             }
@@ -80,25 +90,24 @@ async fn poll(
 }
 
 /// The cluster may still be starting, so only wrong settings and missing permissions end the wait early.
+fn is_final(failure: &Failure) -> bool {
+    matches!(failure.kind(), Kind::Usage | Kind::Error)
+}
+
 async fn poll_cluster(
     args: &Brokers,
     check: impl AsyncFn(&Client, &Connection) -> Outcome<Progress>,
 ) -> Outcome<String> {
     let (flags, mut client) = (connection(args)?, None);
-    let settings = [
-        ("client.id", LAB_CLIENT_ID),
-        ("isolation.level", "read_committed"),
-        ("allow.auto.create.topics", "false"),
-    ];
     let mut attempt = async || {
         let client = match &client {
             Some(client) => client,
-            None => client.insert(connect(&flags, &settings).await?),
+            None => client.insert(connect(&flags, &CLIENT_SETTINGS).await?),
         };
         check(client, &flags).await
     };
     poll(args.connection.timeout, async || match attempt().await {
-        Err(failure) if matches!(failure.kind(), Kind::Usage | Kind::Error) => Err(failure),
+        Err(failure) if is_final(&failure) => Err(failure),
         Err(failure) => Ok(Err(failure.message().to_owned())),
         progress => progress,
     })

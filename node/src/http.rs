@@ -1,5 +1,6 @@
-//! A node's HTTP server: `/health/live`, `/health/ready`, `/metrics`, `/v1/state`, `/v1/events`,
-//! `/v1/config`, `/v1/explain`, `/v1/trace`, `/v1/clients`, `/v1/watch` and, if enabled, `/v1/faults`.
+//! A node's HTTP server: `/health/live`, `/health/ready`, `/health/safe-to-stop`, `/metrics`, `/v1/state`,
+//! `/v1/events`, `/v1/config`, `/v1/explain`, `/v1/trace`, `/v1/clients`, `/v1/watch` and, if enabled,
+//! `/v1/faults`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,6 +33,8 @@ pub enum DiagnosticQuery {
     Trace,
     /// `/v1/clients`: the clients of all brokers.
     Clients,
+    /// `/health/safe-to-stop`: what stopping a node would lose. The result has the flags `safe` and `permanent`.
+    SafeToStop,
 }
 
 /// The future result of an [`DiagnosticQuery`]. An error describes an invalid query.
@@ -73,6 +76,8 @@ pub struct HttpServer {
 }
 
 const MAX_EVENTS: usize = 1000;
+/// Each check of `/health/safe-to-stop` connects to every node.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long shutdown waits for requests in progress.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -143,7 +148,7 @@ impl HttpServer {
         Ok(HttpServer { listener, access: HttpAccess::default() })
     }
 
-    /// Restricts every route except the health checks.
+    /// Restricts every route except liveness and readiness.
     #[must_use]
     pub fn with_access(self, access: HttpAccess) -> HttpServer {
         HttpServer { access, ..self }
@@ -168,6 +173,7 @@ impl HttpServer {
         let routes = Router::new()
             .route("/health/live", get(async || "ok\n"))
             .route("/health/ready", get(ready))
+            .route("/health/safe-to-stop", get(safe_to_stop))
             .route("/metrics", get(metrics))
             .route("/v1/state", get(async |State(s): State<Shared>| Json(s.handler.state())))
             .route("/v1/config", get(async |State(s): State<Shared>| Json(s.handler.config())))
@@ -217,6 +223,29 @@ async fn ready(State(shared): State<Shared>) -> (StatusCode, Json<Value>) {
     let reasons = shared.handler.not_ready_because();
     let status = if reasons.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(json!({"ready": reasons.is_empty(), "because": reasons})))
+}
+
+async fn safe_to_stop(
+    State(shared): State<Shared>,
+    Query(mut params): Query<BTreeMap<String, String>>,
+) -> Result<(StatusCode, Json<Value>), (StatusCode, Json<Value>)> {
+    let invalid = |error: String| (StatusCode::BAD_REQUEST, Json(json!({"error": error})));
+    let wait_ms = params.remove("wait_ms").map_or(Ok(0), |text| {
+        text.parse().map_err(|_| invalid(format!("wait_ms must be a number of milliseconds, not '{text}'")))
+    })?;
+    let started = Instant::now();
+    loop {
+        let verdict =
+            shared.handler.ask(DiagnosticQuery::SafeToStop, params.clone()).await.map_err(invalid)?;
+        if verdict["safe"] == true {
+            return Ok((StatusCode::OK, Json(verdict)));
+        }
+        let left = Duration::from_millis(wait_ms).saturating_sub(started.elapsed());
+        if verdict["permanent"] == true || left.is_zero() {
+            return Ok((StatusCode::SERVICE_UNAVAILABLE, Json(verdict)));
+        }
+        tokio::time::sleep(left.min(STOP_CHECK_INTERVAL)).await;
+    }
 }
 
 async fn metrics(State(shared): State<Shared>) -> ([(HeaderName, &'static str); 1], String) {

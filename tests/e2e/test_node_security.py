@@ -48,6 +48,7 @@ GRPC = {
 NODE_ROUTES = {
     "/health/live": {"GET": 200},
     "/health/ready": {"GET": 200},
+    "/health/safe-to-stop": {"GET": 400},
     "/metrics": {"GET": 200},
     "/v1/state": {"GET": 200},
     "/v1/config": {"GET": 200},
@@ -239,9 +240,11 @@ def test_http_routes_need_the_credential(c, server):
     for path, methods in routes.items():
         served = request(address, "TRACE", path, token, tls=tls).getheader("allow")
         assert set(served.split(",")) - {"HEAD"} == set(methods), path
+        # The status of a valid request would depend on the state of the cluster.
+        target = f"{path}?node=x" if path == "/health/safe-to-stop" else path
         for method, allowed in methods.items():
             credentials = [None, "", token[:-1], c.password, token]
-            found = [request(address, method, path, it, tls=tls).status for it in credentials]
+            found = [request(address, method, target, it, tls=tls).status for it in credentials]
             assert found == [allowed if path in PUBLIC else 401] * 4 + [allowed], (method, path)
     assert request(address, "GET", "/added/later", tls=tls).status == 401
 
@@ -278,6 +281,8 @@ def test_commands_work_with_credentials_and_fail_without(c):
             return report["problems"] == []
 
         eventually(f"explain {flags} finds no problem", reaches_all_nodes, 30)
+        run("wait", "safe-to-stop", 1, "--accept-permanent", *flags, KAFKA_MINIKAFKA_HTTP_TOKEN=c.token)
+    assert "MINIKAFKA_HTTP_TOKEN" in run("wait", "safe-to-stop", "--at", at, succeeds=False)
     assert "MINIKAFKA_HTTP_TOKEN" in run("explain", "orders", "--at", at, succeeds=False)
     assert "key is missing" in run("lab", "status", "--ui", f"http://{c.ui}", succeeds=False)
 

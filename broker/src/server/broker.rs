@@ -113,7 +113,8 @@ impl Broker {
 
         let (forwarder, forwards) = Forwarder::pair(settings.request_timeout);
         let producer_ids = Arc::clone(&components.producer_ids);
-        let (stop_network, stop_background, stopping) = (Shutdown::new(), Shutdown::new(), Shutdown::new());
+        let (stop_network, stop_background) = (Shutdown::new(), Shutdown::new());
+        let stopping = components.stopping.clone();
         let dispatch = Arc::new(components.kafka_apis(forwarder, Arc::clone(&producer_ids)));
         let (caught_up, metadata_ready) = watch::channel(false);
         let NetworkThread { thread: network, listeners, listener_state } =
@@ -134,7 +135,7 @@ impl Broker {
             caught_up,
             listener_state: listener_state.clone(),
         })?;
-        let http_handler = Arc::new(components.http_handler(link.unfenced.clone(), stopping.clone()));
+        let http_handler = Arc::new(components.http_handler(link.unfenced.clone()));
         let http = start_http(&settings, security.http, Arc::clone(&http_handler), &stop_background)?;
         let maintenance = components.log_maintenance();
         let task = maintenance.clone().run(stop_background.clone());

@@ -50,6 +50,7 @@ pub(super) struct Components {
     pub(super) gate: Arc<ResponseGate>,
     pub(super) fetchers: Arc<ReplicaFetcherManager>,
     pub(super) sessions: Arc<FetchSessions>,
+    pub(super) stopping: Shutdown,
 }
 
 impl Components {
@@ -114,6 +115,7 @@ impl Components {
             gate: Arc::new(ResponseGate::new(clock)),
             fetchers,
             sessions,
+            stopping: Shutdown::new(),
         }
     }
 
@@ -226,6 +228,8 @@ impl Components {
 
     pub(super) fn explainer(&self) -> Explainer {
         Explainer {
+            registered: Arc::clone(&self.epoch),
+            stopping: self.stopping.clone(),
             hangs: Arc::clone(&self.replicas.hangs),
             transactions: Arc::clone(&self.transactions),
             security: self.security.clone(),
@@ -241,7 +245,7 @@ impl Components {
         }
     }
 
-    pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>, stopping: Shutdown) -> BrokerHttp {
+    pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>) -> BrokerHttp {
         let gauges = Gauges {
             shares: Arc::clone(&self.shares),
             max_transaction_ms: self.settings.config.get(keys::TRANSACTION_MAX_TIMEOUT_MS),
@@ -274,7 +278,7 @@ impl Components {
             explainer: self.explainer(),
             registered: Arc::clone(&self.epoch),
             unfenced,
-            stopping,
+            stopping: self.stopping.clone(),
         }
     }
 }

@@ -8,12 +8,13 @@ use minikafka_command::{Connection, Output, duration};
 
 use super::LabAddress;
 
-/// Wait for a healthy cluster, a stable group, zero lag or the hits of a rule (exit code 5 after a timeout)
+/// Wait for a healthy cluster, a safe stop, a stable group, zero lag or a rule's hits (exit code 5 after a timeout)
 #[derive(Debug, Args)]
 #[command(after_help = "The default --timeout is 60s.
 
 Examples:
   minikafka wait healthy
+  minikafka wait safe-to-stop 2 --timeout 10m
   minikafka wait stable billing --members 2
   minikafka wait lag billing --topic orders --timeout 2m
   minikafka wait hits 1 --count 3")]
@@ -26,6 +27,23 @@ pub(crate) struct Wait {
 pub(crate) enum WaitFor {
     /// All nodes respond, and every replica is in sync
     Healthy(Brokers),
+    /// Stopping a node would not lose the controller quorum, a leader or a minimum ISR
+    #[command(mut_arg("timeout", |arg| {
+        arg.value_parser(duration_or_zero).help("How long to wait; 0s checks once [default: 60s]")
+    }))]
+    SafeToStop {
+        /// The id of a broker, a controller or a combined node [default with --at: that node]
+        #[arg(value_name = "NODE_ID", required_unless_present = "at")]
+        node: Option<i32>,
+        /// Accept what waiting cannot cure: one replica, a minimum ISR of all replicas, or one or two voters
+        #[arg(long)]
+        accept_permanent: bool,
+        /// Query the HTTP port of a local node instead of a broker; a secured one needs MINIKAFKA_HTTP_TOKEN
+        #[arg(long, value_name = "PORT")]
+        at: Option<String>,
+        #[command(flatten)]
+        brokers: Brokers,
+    },
     /// A consumer group has members, and each has its assignment
     Stable {
         /// Group id
@@ -73,12 +91,17 @@ pub(crate) struct Brokers {
     pub(crate) connection: Connection,
 }
 
+fn duration_or_zero(text: &str) -> Result<Duration, String> {
+    if matches!(text, "0" | "0ms" | "0s" | "0m" | "0h") { Ok(Duration::ZERO) } else { duration(text) }
+}
+
 impl Wait {
     pub(crate) fn output(&self) -> Output {
         match &self.condition {
-            WaitFor::Healthy(brokers) | WaitFor::Stable { brokers, .. } | WaitFor::Lag { brokers, .. } => {
-                brokers.connection.output
-            }
+            WaitFor::Healthy(brokers)
+            | WaitFor::SafeToStop { brokers, .. }
+            | WaitFor::Stable { brokers, .. }
+            | WaitFor::Lag { brokers, .. } => brokers.connection.output,
             WaitFor::Hits { output, .. } => *output,
         }
     }

@@ -1,6 +1,7 @@
 //! `minikafka health`: checks the liveness or readiness of a local node or a cluster. Container health checks use it.
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use minikafka_cluster::{Health as Status, Http};
@@ -13,9 +14,16 @@ use crate::args::{CONTAINER_HTTP, Health};
 /// The retry interval of `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+impl Health {
+    /// The address of a local node's health routes, from the value of `--at`.
+    pub(crate) fn address(at: Option<&str>) -> Outcome<SocketAddr> {
+        diagnostics::http_address(at.unwrap_or(CONTAINER_HTTP))
+    }
+}
+
 /// Checks the node over loopback, without name resolution. A failure includes the node's reasons.
 pub(crate) fn health(args: &Health) -> Outcome {
-    let address = diagnostics::http_address(args.at.as_deref().unwrap_or(CONTAINER_HTTP))?;
+    let address = Health::address(args.at.as_deref())?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let end = Instant::now() + args.wait.unwrap_or_default();

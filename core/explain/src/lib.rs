@@ -40,8 +40,8 @@ pub use problems::{diagnose_cluster, problems};
 pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{
     AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Fetching, FollowerDiagnostics,
-    HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, Recent,
-    ReplicaDiagnostics, Role, StreamDiagnostics, StreamPace,
+    HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, QuorumDiagnostics,
+    Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StreamDiagnostics, StreamPace,
 };
 pub use risks::{quorum_risk, setting_risk};
 pub use stability::{
@@ -50,7 +50,7 @@ pub use stability::{
 };
 pub use stream_times::StreamTimes;
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
-pub use view::SLOW_APPEND_MS;
+pub use view::{SLOW_APPEND_MS, some_names};
 pub use worst_partition::{representative_partitions, severity, troubled_partitions};
 
 pub use deprecated::*;

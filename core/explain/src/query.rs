@@ -97,6 +97,11 @@ impl PartitionQuery {
         PartitionQuery::new("", 0)
     }
 
+    /// Also asks brokers for their [`ServiceDiagnostics`](crate::ServiceDiagnostics), which locks each replica.
+    pub fn all_replicas() -> PartitionQuery {
+        PartitionQuery::new("", -1)
+    }
+
     /// Parses query parameters. Only `topic` is required.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The state that each node reports. Durations are in milliseconds, relative to the time of the report.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
@@ -8,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::addresses::AddressFault;
 use crate::client_activity::{FailedWrites, ThrottledClient};
 use crate::time::Elapsed;
+
+/// The active controller reports progress every 500 ms, so a longer silence means that metadata is stale.
+const STALE_METADATA_MS: u64 = 2000;
 
 /// The result of querying one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,6 +113,28 @@ pub struct BrokerDiagnostics {
     /// Set while a disk operation hangs.
     #[serde(default)]
     pub hung_disk: Option<HungDisk>,
+    /// Filled only in a query of all replicas, and never by 0.2.0.
+    #[serde(default)]
+    pub service: ServiceDiagnostics,
+}
+
+impl BrokerDiagnostics {
+    /// Whether the active controller's reports of its progress are overdue.
+    pub fn has_stale_metadata(&self) -> bool {
+        self.controller_silence_ms.is_some_and(|ms| ms > STALE_METADATA_MS)
+    }
+}
+
+/// What the metadata does not show about a broker's ability to take over from another.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ServiceDiagnostics {
+    /// This process is not registered yet, although an earlier one may still be.
+    pub registering: bool,
+    pub stopping: bool,
+    /// By `topic:index`: this broker if its replica is offline or, on a leader, the ISR members that lag.
+    pub failing_replicas: BTreeMap<String, Vec<i32>>,
+    /// The `min.insync.replicas` that it applies to each of its topics.
+    pub min_isr: BTreeMap<String, usize>,
 }
 
 /// A disk operation that does not return.
@@ -295,6 +321,23 @@ pub struct ControllerDiagnostics {
     /// What it lacks, if its disk is full or a write waits for file descriptors.
     #[serde(default)]
     pub shortage: Option<String>,
+    /// Absent from 0.2.0, where every controller is a voter.
+    #[serde(default)]
+    pub quorum: Option<QuorumDiagnostics>,
+}
+
+/// The quorum as one controller sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct QuorumDiagnostics {
+    pub voters: Vec<ControllerId>,
+    /// The voters that keep up with the leader, and whose votes count. A follower knows this only of itself.
+    pub in_sync: Vec<ControllerId>,
+    /// On the leader: the controllers that copy the log without a vote.
+    pub observers: Vec<ControllerId>,
+    /// Whether a change of the voters is not committed yet.
+    pub changing: bool,
+    /// Whether this controller is shutting down.
+    pub stopping: bool,
 }
 
 /// A broker as the controllers see it.

@@ -3,18 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use minikafka_model::BrokerId;
+use minikafka_model::{BrokerId, ControllerId};
 
 use crate::query::PartitionQuery;
 use crate::report::{
     BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, IsrChange, Node, NodeReport,
-    PartitionDiagnostics, ReplicaDiagnostics, Role,
+    PartitionDiagnostics, QuorumDiagnostics, ReplicaDiagnostics, Role,
 };
 
 /// An append that takes this many milliseconds or more indicates a slow disk.
 pub const SLOW_APPEND_MS: u64 = 100;
-/// The active controller reports progress every 500 ms, so a longer silence means that metadata is stale.
-const STALE_METADATA_MS: u64 = 2000;
 /// A working controller decides an ISR change well within this time.
 const STUCK_ISR_CHANGE_MS: u64 = 1000;
 
@@ -24,8 +22,9 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) brokers: BTreeMap<BrokerId, &'a BrokerDiagnostics>,
     pub(crate) reports: &'a [NodeReport],
     pub(crate) controllers: Vec<&'a ControllerDiagnostics>,
-    /// The number of controllers queried, which is all voters.
+    /// The number of voters that were queried.
     voters: usize,
+    responding_voters: usize,
     /// The partition according to the newest metadata.
     pub(crate) partition: Option<&'a PartitionDiagnostics>,
 }
@@ -42,13 +41,21 @@ pub(crate) fn names<T: Display>(list: &[T]) -> String {
     }
 }
 
-/// Like [`names`], but only counts the items after the first five.
-pub(crate) fn some_names<T: Display>(list: &[T]) -> String {
+/// Formats a list as `1, 2 and 3`, but only counts the items after the first five.
+pub fn some_names<T: Display>(list: &[T]) -> String {
     let mut listed: Vec<String> = list.iter().take(5).map(ToString::to_string).collect();
     if list.len() > listed.len() {
         listed.push(format!("{} more", list.len() - listed.len()));
     }
     names(&listed)
+}
+
+/// Whether the report is of a controller that is not known to be an observer.
+fn may_be_voter(report: &NodeReport, quorum: Option<&QuorumDiagnostics>) -> bool {
+    let Node::Controller(name) = &report.node else { return false };
+    let reported = report.said.as_ref().ok().and_then(|it| Some(it.controller.as_ref()?.id));
+    let id = reported.or_else(|| name.parse().ok().map(ControllerId));
+    quorum.zip(id).is_none_or(|(quorum, id)| quorum.voters.contains(&id))
 }
 
 impl<'a> ClusterView<'a> {
@@ -61,23 +68,29 @@ impl<'a> ClusterView<'a> {
         let by_controllers = controllers.iter().map(|it| (it.metadata_offset, it.partition.as_ref()));
         // The newest metadata wins, even if the partition was deleted in it.
         let newest = by_brokers.chain(by_controllers).max_by_key(|(offset, _)| *offset);
+        let best_informed = controllers.iter().max_by_key(|it| (it.term, it.active, it.metadata_offset));
+        let quorum = best_informed.and_then(|it| it.quorum.as_ref()).filter(|it| !it.voters.is_empty());
+        let voters = || reports.iter().filter(|it| may_be_voter(it, quorum));
         ClusterView {
             query,
             reports,
             partition: newest.and_then(|(_, partition)| partition),
-            voters: reports.iter().filter(|it| matches!(it.node, Node::Controller(_))).count(),
+            voters: voters().count(),
+            responding_voters: voters()
+                .filter(|it| it.said.as_ref().is_ok_and(|it| it.controller.is_some()))
+                .count(),
             brokers,
             controllers,
         }
     }
 
-    /// Whether a majority of the controllers responded, so that metadata changes can commit.
+    /// Whether a majority of the voters responded, so that metadata changes can commit.
     pub(crate) fn has_quorum(&self) -> bool {
-        self.controllers.len() * 2 > self.voters
+        self.responding_voters * 2 > self.voters
     }
 
     pub(crate) fn quorum(&self) -> String {
-        format!("{} of {} controllers are reachable", self.controllers.len(), self.voters)
+        format!("{} of {} controllers are reachable", self.responding_voters, self.voters)
     }
 
     pub(crate) fn active(&self) -> Option<&'a ControllerDiagnostics> {
@@ -114,8 +127,8 @@ impl<'a> ClusterView<'a> {
 
     /// Returns how long the broker has received no metadata, if a controller is there to send it.
     pub(crate) fn stale_metadata_ms(&self, broker: BrokerId) -> Option<u64> {
-        let silence = self.brokers.get(&broker)?.controller_silence_ms?;
-        (silence > STALE_METADATA_MS && self.has_quorum() && self.active().is_some()).then_some(silence)
+        let silence = self.brokers.get(&broker).filter(|it| it.has_stale_metadata())?.controller_silence_ms?;
+        (self.has_quorum() && self.active().is_some()).then_some(silence)
     }
 
     /// Returns the leader's ISR change if it is overdue although the controllers could decide it.

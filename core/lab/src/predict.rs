@@ -224,10 +224,8 @@ impl Model<'_> {
         if next.leader.is_some_and(|id| next.isr.contains(&id)) {
             return Some(());
         }
-        let stays = |id: &i32| !self.view.nodes[id].fenced && !self.departures.contains_key(id);
-        let first_of = |set: &[i32]| next.replicas.iter().copied().filter(stays).find(|id| set.contains(id));
-        let leader =
-            first_of(&next.isr).or(first_of(&next.elr)).or(first_of(&next.replicas).filter(|_| next.unclean));
+        let stays = |id| !self.view.nodes[&id].fenced && !self.departures.contains_key(&id);
+        let leader = next.successor(stays);
         if leader.is_none() && next.replicas.iter().any(|id| self.arrivals.contains_key(id)) {
             // A crash removes a broker from the ELR, because it may have lost records.
             let is_clean =
@@ -260,7 +258,7 @@ impl Model<'_> {
         if 2 * disk_delay(&self.after[&leader]) > interval {
             return false;
         }
-        let accepts = |it: &ProducerConfig| it.acks == Acks::Leader || row.state.isr.len() >= next.min_isr;
+        let accepts = |it: &ProducerConfig| it.acks == Acks::Leader || row.state.has_min_isr();
         let same_leader = next.leader == row.state.leader;
         let falls_behind = !same_leader || self.producer.map_or(row.growing, accepts);
         let mut certain = true;
@@ -292,7 +290,7 @@ impl Model<'_> {
         let (producer, leader, id) = (self.producer?, before.leader?, self.action.node?);
         let id = self.action.peer.filter(|_| id == leader).unwrap_or(id);
         let awaited = match producer.acks {
-            Acks::All => before.isr.contains(&id) && before.isr.len() >= before.min_isr,
+            Acks::All => before.isr.contains(&id) && before.has_min_isr(),
             Acks::Leader => id == leader,
         };
         if !awaited || !is_up(&self.after[&leader]) {
@@ -323,7 +321,7 @@ impl Model<'_> {
             _ if members().any(|it| it.state == State::Stopping) => return,
             None => Write::NO_RESPONSE,
             _ if producer.acks == Acks::Leader => Write::OK,
-            _ if next.isr.len() < next.min_isr => Write::NOT_ENOUGH_REPLICAS,
+            _ if !next.has_min_isr() => Write::NOT_ENOUGH_REPLICAS,
             Some(leader)
                 if members()
                     .any(|it| it.id != leader && !(serves(it) && fetches(it, &self.after[&leader]))) =>

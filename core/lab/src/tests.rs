@@ -232,3 +232,15 @@ fn a_view_keeps_its_rows_only_until_a_report_or_a_node_changes() {
     let fourth = without(observed, 1).view_after(&mut third, 0, &[]);
     assert_eq!(fourth.partitions["lab:0"].status, Severity::LeaderSilent);
 }
+
+#[test]
+fn an_observer_is_no_part_of_the_quorum() {
+    let mut observed = cluster(SEPARATE);
+    let raft = Raft { active: true, ..Raft::default() };
+    let report = ControllerReport { raft, voters: 2, voter_ids: vec![101, 102], ..Default::default() };
+    let roles = Roles { broker: None, controller: Some(report) };
+    observed.update(0, 101, None, Ok(Report { roles, ..Report::default() }));
+    let view = observed.view(0, &[]);
+    assert_eq!((Vec::from_iter(view.voters()), view.cluster.quorum.responding), (vec![101, 102], 2));
+    assert_eq!(without(observed, 102).view(0, &[]).health.status, Severity::NoQuorum);
+}

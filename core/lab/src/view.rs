@@ -15,6 +15,8 @@ pub struct View {
     pub cluster: Cluster,
     pub health: Health,
     pub nodes: BTreeMap<i32, Node>,
+    /// The controllers without a vote.
+    pub observers: Vec<i32>,
     /// All partitions, by `topic:index`.
     pub partitions: BTreeMap<String, PartitionRow>,
     /// The watched partitions.
@@ -37,7 +39,10 @@ impl View {
     }
 
     pub fn voters(&self) -> impl Iterator<Item = i32> {
-        self.nodes.values().filter(|node| node.role != Role::Broker).map(|node| node.id)
+        self.nodes
+            .values()
+            .filter(|node| node.role != Role::Broker && !self.observers.contains(&node.id))
+            .map(|node| node.id)
     }
 
     pub fn brokers(&self) -> impl Iterator<Item = &Node> {

@@ -2,8 +2,12 @@
 //!
 //! A response contains only what the request selects, so polling stays cheap with many partitions. Maps of
 //! partitions are keyed by [`partition_key`]. The format is internal and may change between releases.
+//!
+//! [`safe_to_stop`] predicts from the same [`Metadata`] what stopping a node would lose.
 
+mod failover;
 mod log_page;
+mod stop;
 
 use std::collections::BTreeMap;
 
@@ -14,7 +18,9 @@ use minikafka_model::group::GroupSummary;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+pub use failover::majority;
 pub use log_page::{LogPage, LogRange, TransactionOutcome};
+pub use stop::{Risk, RiskKind, StopError, StopQuery, StopVerdict, safe_to_stop};
 
 /// The maximum number of partitions that are watched in detail.
 pub const MAX_WATCHED: usize = 16;
@@ -174,6 +180,9 @@ pub struct ControllerReport {
     pub id: Option<i32>,
     pub raft: Raft,
     pub voters: usize,
+    /// Empty from 0.2.0, where every controller is a voter.
+    #[serde(default)]
+    pub voter_ids: Vec<i32>,
     pub session_ms: u64,
     /// The time that voters may take to replace a failed leader, including one split vote.
     pub election_ms: u64,
@@ -200,6 +209,9 @@ pub struct Metadata {
     pub cluster_id: String,
     pub offset: Option<i64>,
     pub unfenced: Vec<i32>,
+    /// The unfenced brokers that are in a controlled shutdown.
+    #[serde(default)]
+    pub shutting_down: Vec<i32>,
     pub partitions: Vec<Partition>,
 }
 
@@ -253,6 +265,12 @@ impl Metadata {
             }));
         }
         let unfenced = image.brokers().values().filter(|it| !it.fenced).map(|it| it.id.0).collect();
-        Some(Self { cluster_id: image.cluster().0.clone(), offset, unfenced, partitions })
+        let shutting_down = image
+            .brokers()
+            .values()
+            .filter(|it| !it.fenced && it.in_controlled_shutdown)
+            .map(|it| it.id.0)
+            .collect();
+        Some(Self { cluster_id: image.cluster().0.clone(), offset, unfenced, shutting_down, partitions })
     }
 }

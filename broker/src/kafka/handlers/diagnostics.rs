@@ -27,6 +27,7 @@ pub(crate) async fn handle(request: DiagnosticRequest, explainer: Explainer) -> 
         "explain" => Some(DiagnosticQuery::Explain),
         "trace" => Some(DiagnosticQuery::Trace),
         "clients" => Some(DiagnosticQuery::Clients),
+        "safe-to-stop" => Some(DiagnosticQuery::SafeToStop),
         _ => None,
     };
     let result = match of_cluster {
@@ -59,7 +60,8 @@ fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result
         "offsets" => Ok((json(log_queries::offsets(broker, params)?), Bytes::new())),
         "log" => log_queries::read(broker, params).map(|(page, records)| (json(page), records)),
         other => Err(format!(
-            "unknown route '{other}'; expected explain, trace, clients, versions, group, offsets or log"
+            "unknown route '{other}'; expected explain, trace, clients, safe-to-stop, versions, group, \
+             offsets or log"
         )),
     }
 }

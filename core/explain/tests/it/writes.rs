@@ -246,3 +246,11 @@ fn parses_query_parameters() {
         has(&ask(words).expect_err("it does not fit"), &[wrong]);
     }
 }
+
+#[test]
+fn an_observer_is_no_part_of_the_quorum() {
+    let mut cluster = Cluster::healthy();
+    let voters = vec![cluster.controllers[0].id, cluster.controllers.remove(1).id];
+    cluster.controllers[0].quorum.get_or_insert_default().voters = voters;
+    has(&cluster.diagnose().text, &["1 of 2 controllers are reachable"]);
+}

@@ -6,7 +6,7 @@ mod node;
 use std::collections::BTreeMap;
 
 use minikafka_explain::PartitionQuery;
-use minikafka_watch::{Metadata, Partition, Report, partition_key};
+use minikafka_watch::{ControllerReport, Metadata, Partition, Report, majority, partition_key};
 
 use crate::view::{
     Cluster, Fault, Health, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window,
@@ -52,7 +52,7 @@ impl Observed {
 
     /// Like [`Observed::view`]. If only watched partitions can have changed, it takes the rows out of `previous`.
     pub fn view_after(&self, previous: &mut View, now: u64, watched: &[PartitionQuery]) -> View {
-        let mut view = View { cluster: self.cluster(now), ..View::default() };
+        let mut view = View { cluster: self.cluster(now), observers: self.observers(now), ..View::default() };
         view.nodes = self.nodes.keys().map(|&id| (id, self.node(now, id, &view.cluster))).collect();
         view.basis = (self.version, view.nodes.keys().copied().filter(|id| view.responds(*id)).collect());
         if view.basis == previous.basis && !previous.partitions.is_empty() {
@@ -73,9 +73,22 @@ impl Observed {
         view
     }
 
+    /// The report with the most recent knowledge of the voters.
+    fn best_informed_controller(&self, now: u64) -> Option<&ControllerReport> {
+        let reports =
+            self.nodes.values().rev().filter_map(|node| Some((node.controller()?, node.responds(now))));
+        reports.max_by_key(|(it, responds)| (it.raft.term, *responds, it.raft.active)).map(|(it, _)| it)
+    }
+
+    fn observers(&self, now: u64) -> Vec<i32> {
+        let voters = self.best_informed_controller(now).map(|it| &it.voter_ids).filter(|it| !it.is_empty());
+        let controllers = self.nodes.iter().filter(|(_, node)| node.role != Role::Broker).map(|(id, _)| *id);
+        controllers.filter(|id| voters.is_some_and(|it| !it.contains(id))).collect()
+    }
+
     fn cluster(&self, now: u64) -> Cluster {
         let broker = self.nodes.values().find_map(ObservedNode::broker);
-        let controller = self.nodes.values().find_map(ObservedNode::controller);
+        let controller = self.best_informed_controller(now);
         let (heartbeat_ms, lag_ms) = broker.map_or((0, 0), |it| (it.heartbeat_ms, it.lag_ms));
         let (session_ms, election_ms) = controller.map_or((0, 0), |it| (it.session_ms, it.election_ms));
         let known_voters = self.nodes.values().filter(|node| node.role != Role::Broker).count();
@@ -83,7 +96,9 @@ impl Observed {
         let responding = self.nodes.iter().filter(|(_, node)| node.responds(now));
         let rafts: Vec<_> =
             responding.filter_map(|(id, node)| Some((*id, &node.controller()?.raft))).collect();
-        let (responding, needed) = (rafts.len(), voters / 2 + 1);
+        let observers = self.observers(now);
+        let responding = rafts.iter().filter(|(id, _)| !observers.contains(id)).count();
+        let needed = majority(voters);
         let term = rafts.iter().map(|(_, raft)| raft.term).max().unwrap_or(0);
         let active = rafts.iter().find(|(_, raft)| raft.active && raft.term == term && responding >= needed);
         Cluster {
@@ -143,7 +158,7 @@ impl Observed {
         let status = match state.leader {
             None => Severity::NoLeader,
             Some(leader) if !view.responds(leader) => Severity::LeaderSilent,
-            _ if state.isr.len() < state.min_isr => Severity::BelowMinIsr,
+            _ if !state.has_min_isr() => Severity::BelowMinIsr,
             _ if !waiting_for.is_empty() => Severity::Waiting,
             _ if state.isr.len() < state.replicas.len() => Severity::UnderReplicated,
             _ => Severity::Healthy,

@@ -1,0 +1,137 @@
+//! `minikafka wait safe-to-stop`: polls a node for its verdict.
+
+use std::time::Duration;
+
+use minikafka_cluster::{Http, HttpError};
+use minikafka_command::{Connection, Failure, Kind, Outcome, Output, connect, print_line, printable};
+use minikafka_watch::StopVerdict;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{CLIENT_SETTINGS, DEFAULT_TIMEOUT, connection, healthy, is_final};
+use crate::args::{Brokers, Health};
+use crate::ui::http_token;
+
+const ROUTE: &str = "safe-to-stop";
+/// Each attempt connects to every node.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Serialize)]
+struct Done<'a> {
+    #[serde(flatten)]
+    verdict: &'a StopVerdict,
+    waited_ms: u128,
+}
+
+pub(super) async fn run(
+    node: Option<i32>,
+    at: Option<&str>,
+    accept_permanent: bool,
+    args: &Brokers,
+) -> Outcome {
+    let mut params = vec![("accept_permanent", accept_permanent.to_string())];
+    params.extend(node.map(|id| ("node", id.to_string())));
+    let flags = connection(args)?;
+    let query = async |attempt| match at {
+        Some(at) => query_local_node(at, &params).await,
+        None => Box::pin(query_brokers(&flags, &params, attempt)).await,
+    };
+    let started = Instant::now();
+    let timeout = args.connection.timeout.unwrap_or(DEFAULT_TIMEOUT);
+    let mut last = query(0).await;
+    for attempt in 1.. {
+        if last.as_ref().map_or_else(is_final, |it| it.safe || it.permanent) {
+            break;
+        }
+        let next = async {
+            sleep(POLL_INTERVAL).await;
+            query(attempt).await
+        };
+        let Ok(result) = timeout_at(started + timeout, next).await else { break };
+        last = result;
+    }
+    let timed_out = |text: &str| {
+        let waited = if timeout.is_zero() { String::new() } else { format!("timed out after {timeout:?}: ") };
+        Failure::of(Kind::TimedOut, format!("{waited}{}", printable(text)))
+    };
+    let verdict = last.map_err(|it| if is_final(&it) { it } else { timed_out(it.message()) })?;
+    if flags.output == Output::Json {
+        let done = Done { verdict: &verdict, waited_ms: started.elapsed().as_millis() };
+        print_line(&serde_json::to_string(&done).map_err(Failure::error)?)?;
+    } else if verdict.safe {
+        print_line(&printable(&verdict.text))?;
+    }
+    match (verdict.safe, verdict.permanent) {
+        (true, _) => Ok(()),
+        (false, true) => Err(Failure::of(Kind::Refused, printable(&verdict.text))
+            .hint("waiting cannot change that; add replicas or voters, or pass --accept-permanent")),
+        (false, false) => Err(timed_out(&verdict.text)),
+    }
+}
+
+async fn query_local_node(at: &str, params: &[(&str, String)]) -> Outcome<StopVerdict> {
+    #[derive(Deserialize)]
+    struct Rejection {
+        error: String,
+    }
+    let params: Vec<_> = params.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let http = Http::at(Health::address(Some(at))?).with_token(http_token().as_deref());
+    http.get(&format!("/health/{ROUTE}?{}", params.join("&"))).await.or_else(|error| match &error {
+        HttpError::Status { status: 503, body, .. } => {
+            serde_json::from_str(body).map_err(|_| Failure::error(&error))
+        }
+        HttpError::Status { status: 400, body, .. } => Err(Failure::usage(
+            serde_json::from_str(body).map_or_else(|_| error.to_string(), |it: Rejection| it.error),
+        )),
+        HttpError::Status { status: 401, .. } => {
+            Err(Failure::error(&error)
+                .hint("set MINIKAFKA_HTTP_TOKEN, or query a broker with --command-config"))
+        }
+        HttpError::Status { status: 404, .. } => {
+            Err(Failure::error(&error)
+                .hint("release 0.2.0 lacks this check; query an upgraded broker with -b"))
+        }
+        HttpError::NoResponse { .. } => Err(Failure::of(Kind::CannotConnect, &error)),
+        _ => Err(Failure::error(&error)),
+    })
+}
+
+/// Each attempt starts with another bootstrap server, because one that is cut off knows nothing.
+async fn query_brokers(
+    flags: &Connection,
+    params: &[(&str, String)],
+    attempt: usize,
+) -> Outcome<StopVerdict> {
+    let servers = flags.servers();
+    let mut servers: Vec<_> = servers.split(',').collect();
+    let first = attempt % servers.len();
+    servers.rotate_left(first);
+    match flags.brokers()?.at(&servers.join(",")).query_async(ROUTE, params).await {
+        Err(failure) if is_from_old_broker(&failure) => query_upgraded_broker(flags, params).await,
+        result => result,
+    }
+}
+
+fn is_from_old_broker(failure: &Failure) -> bool {
+    failure.message().starts_with("unknown route")
+}
+
+async fn query_upgraded_broker(flags: &Connection, params: &[(&str, String)]) -> Outcome<StopVerdict> {
+    const TOO_OLD: &str = "no running broker is new enough to check whether a node is safe to stop";
+    let client = connect(flags, &CLIENT_SETTINGS).await?;
+    // The only upgraded broker may be restarting. If the cluster is healthy, the list below includes it.
+    let health = healthy(&client, flags).await?;
+    for node in client.admin().describe_cluster().await?.nodes.values() {
+        match flags.brokers()?.at(&node.broker.address.to_string()).query_async(ROUTE, params).await {
+            Err(failure) if is_from_old_broker(&failure) || !is_final(&failure) => {}
+            result => return result,
+        }
+    }
+    Err(match health {
+        Ok(_) => Failure::error(format!("{TOO_OLD}, but all nodes respond and every replica is in sync")).hint(
+            "one node can stop if there are three or more voters, and each topic has more replicas than its \
+             min.insync.replicas; use `minikafka wait healthy` until one broker is upgraded",
+        ),
+        Err(problem) => Failure::of(Kind::Unhealthy, format!("{TOO_OLD}, and the cluster is not healthy: {problem}")),
+    })
+}

@@ -1,0 +1,80 @@
+//! Predicts whether stopping a node would lose the quorum, a leader or a minimum ISR.
+//!
+//! Every node in doubt is assumed to leave together with that node.
+
+mod nodes;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_explain::NodeReport;
+
+use crate::{Metadata, Partition, majority};
+use nodes::Nodes;
+pub use verdict::{Risk, RiskKind, StopError, StopQuery, StopVerdict};
+
+/// `reports` are the responses to `PartitionQuery::all_replicas`. Read `metadata` after them, because it must be at
+/// least as new as the active controller's.
+pub fn safe_to_stop(
+    query: StopQuery,
+    reports: &[NodeReport],
+    metadata: &Metadata,
+) -> Result<StopVerdict, StopError> {
+    let unknown = |because: &str| Ok(StopVerdict::new(query, vec![Risk::unknown(because)]));
+    let Some(nodes) = Nodes::of(reports, &metadata.shutting_down) else {
+        return unknown("no active controller responds");
+    };
+    if nodes.voters.len() != nodes.active.voters {
+        return unknown("not all voters are known");
+    }
+    if nodes.active.quorum.as_ref().is_some_and(|it| it.changing) {
+        return unknown("a change of the voters is not committed");
+    }
+    if query.node != query.local_node && !nodes.ids().contains(&query.node) {
+        return Err(StopError::UnknownNode(query.node, Vec::from_iter(nodes.ids())));
+    }
+    let is_broker = nodes.active.brokers.iter().any(|it| it.id.0 == query.node);
+    if is_broker && metadata.offset < nodes.active.metadata_offset.map(|it| it.0) {
+        return unknown(&format!("the metadata of node {} is behind", query.local_node));
+    }
+    let mut risks = Vec::from_iter(quorum_risk(query.node, &nodes));
+    risks.extend(partition_risks(query.node, &nodes, &metadata.partitions));
+    Ok(StopVerdict::new(query, risks))
+}
+
+/// A broker needs the quorum too, to hand over its partitions. And a controller without a majority may have been
+/// replaced, so that its report is stale.
+fn quorum_risk(node: i32, nodes: &Nodes<'_>) -> Option<Risk> {
+    let others = || nodes.voters.iter().copied().filter(|id| *id != node);
+    let doubts: BTreeSet<_> =
+        others().filter_map(|id| Some(format!("controller {id} {}", nodes.voter_doubt(id)?))).collect();
+    let remaining = others().count() - doubts.len();
+    let kind = if nodes.voters.contains(&node) { RiskKind::Quorum } else { RiskKind::Unknown };
+    (remaining < majority(nodes.voters.len())).then(|| Risk::new(kind, Vec::new(), doubts))
+}
+
+/// Returns one risk of each kind for what waiting may cure, and one for what it cannot.
+fn partition_risks(node: i32, nodes: &Nodes<'_>, partitions: &[Partition]) -> Vec<Risk> {
+    let mut groups: BTreeMap<_, (Vec<String>, BTreeSet<String>)> = BTreeMap::new();
+    // Without ELR, the last leader of an offline partition stays in its ISR.
+    for partition in partitions.iter().filter(|it| it.leader.is_some() && it.isr.contains(&node)) {
+        let others = partition.replicas.iter().copied().filter(|id| *id != node);
+        let doubts: BTreeMap<_, _> =
+            others.filter_map(|id| Some((id, nodes.replica_doubt(partition, id)?))).collect();
+        // An unclean election loses records, so it is no remedy.
+        let mut next = Partition { unclean: false, min_isr: nodes.min_isr(partition), ..partition.clone() };
+        next.isr.retain(|id| *id != node && !doubts.contains_key(id));
+        let kind = match next.successor(|id| nodes.broker_doubt(id).is_none()) {
+            None => RiskKind::Leader,
+            Some(_) if !next.has_min_isr() => RiskKind::MinIsr,
+            Some(_) => continue,
+        };
+        let is_permanent = doubts.is_empty();
+        let (names, because) = groups.entry((is_permanent, kind)).or_default();
+        names.push(format!("{}-{}", partition.topic, partition.partition));
+        because.extend(doubts.iter().map(|(id, doubt)| format!("broker {id} {doubt}")));
+    }
+    groups.into_iter().map(|((_, kind), (names, because))| Risk::new(kind, names, because)).collect()
+}

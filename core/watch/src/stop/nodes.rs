@@ -1,0 +1,117 @@
+//! Decides which of the other nodes can be relied on.
+//!
+//! The metadata is not enough: a killed broker stays in the ISRs until its session expires. So a node counts only
+//! if it has just responded, and the active controller hears from it too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_explain::{BrokerDiagnostics, ControllerDiagnostics, Node, NodeReport};
+
+use crate::{Partition, partition_key};
+
+/// Why a node cannot be relied on, as the predicate of a sentence.
+pub(super) type Doubt = &'static str;
+
+const SILENT: Doubt = "does not respond";
+const STOPPING: Doubt = "is shutting down";
+const NO_STORAGE: Doubt = "is short of storage";
+const OUT_OF_SYNC: Doubt = "is not in sync";
+
+pub(super) struct Nodes<'a> {
+    pub(super) active: &'a ControllerDiagnostics,
+    pub(super) voters: BTreeSet<i32>,
+    controllers: BTreeMap<i32, &'a ControllerDiagnostics>,
+    brokers: BTreeMap<i32, &'a BrokerDiagnostics>,
+    shutting_down: &'a [i32],
+}
+
+impl<'a> Nodes<'a> {
+    /// Returns `None` unless a controller is active in the newest term.
+    pub(super) fn of(reports: &'a [NodeReport], shutting_down: &'a [i32]) -> Option<Self> {
+        let responses = || reports.iter().filter_map(|it| it.said.as_ref().ok());
+        let brokers = responses().filter_map(|it| it.broker.as_ref()).map(|it| (it.id.0, it)).collect();
+        let controllers: BTreeMap<_, _> =
+            responses().filter_map(|it| it.controller.as_ref()).map(|it| (it.id.0, it)).collect();
+        let active =
+            controllers.values().copied().max_by_key(|it| (it.term, it.active)).filter(|it| it.active)?;
+        let queried = reports.iter().filter_map(|it| match &it.node {
+            Node::Controller(name) => name.parse().ok(),
+            Node::Broker(_) => None,
+        });
+        let voters = match &active.quorum {
+            Some(quorum) => quorum.voters.iter().map(|id| id.0).collect(),
+            // Release 0.2.0 has no observers.
+            None => queried.chain(controllers.keys().copied()).collect(),
+        };
+        Some(Self { active, voters, controllers, brokers, shutting_down })
+    }
+
+    pub(super) fn ids(&self) -> BTreeSet<i32> {
+        let observers = self.active.quorum.iter().flat_map(|it| &it.observers).map(|id| id.0);
+        self.active
+            .brokers
+            .iter()
+            .map(|it| it.id.0)
+            .chain(self.voters.iter().copied())
+            .chain(observers)
+            .collect()
+    }
+
+    fn is_broker_stopping(&self, id: i32) -> bool {
+        self.shutting_down.contains(&id) || self.brokers.get(&id).is_some_and(|it| it.service.stopping)
+    }
+
+    pub(super) fn voter_doubt(&self, id: i32) -> Option<Doubt> {
+        let Some(voter) = self.controllers.get(&id) else { return Some(SILENT) };
+        // The active controller may not have noticed yet that a voter has restarted, perhaps with an empty disk.
+        let is_in_sync_for = |reporter: &ControllerDiagnostics| match &reporter.quorum {
+            Some(quorum) => quorum.in_sync.contains(&voter.id),
+            None => voter.metadata_offset >= self.active.metadata_offset,
+        };
+        let is_in_sync =
+            voter.term == self.active.term && is_in_sync_for(self.active) && is_in_sync_for(voter);
+        first([
+            // A combined node stops its broker first.
+            (self.is_broker_stopping(id) || voter.quorum.as_ref().is_some_and(|it| it.stopping), STOPPING),
+            (voter.shortage.is_some(), NO_STORAGE),
+            (!is_in_sync, OUT_OF_SYNC),
+        ])
+    }
+
+    pub(super) fn broker_doubt(&self, id: i32) -> Option<Doubt> {
+        let Some(broker) = self.brokers.get(&id) else { return Some(SILENT) };
+        let session = self.active.brokers.iter().find(|it| it.id == broker.id);
+        let heartbeat = session.and_then(|it| it.heard_ms_ago.zip(it.session_left_ms));
+        first([
+            (self.is_broker_stopping(id), STOPPING),
+            (broker.service.registering, "is starting"),
+            (broker.fenced || session.is_none_or(|it| it.fenced), "is fenced"),
+            (heartbeat.is_none_or(|(ago, left)| ago > left), "has sent no recent heartbeat"),
+            (broker.has_stale_metadata(), "receives no metadata"),
+            (broker.shortage.is_some(), NO_STORAGE),
+            (broker.hung_disk.is_some(), "has a hung disk"),
+        ])
+    }
+
+    pub(super) fn replica_doubt(&self, partition: &Partition, id: i32) -> Option<Doubt> {
+        let key = partition_key(&partition.topic, partition.partition);
+        let mut failing = self.hosts(partition).filter_map(|it| it.service.failing_replicas.get(&key));
+        let is_in_sync = partition.isr.contains(&id) && !failing.any(|ids| ids.contains(&id));
+        self.broker_doubt(id).or((!is_in_sync).then_some(OUT_OF_SYNC))
+    }
+
+    /// Without ELR, each broker may have its own `min.insync.replicas`, and any of them may become the leader.
+    pub(super) fn min_isr(&self, partition: &Partition) -> usize {
+        let configured =
+            self.hosts(partition).filter_map(|it| it.service.min_isr.get(&partition.topic).copied());
+        configured.fold(partition.min_isr, usize::max).min(partition.replicas.len())
+    }
+
+    fn hosts(&self, partition: &Partition) -> impl Iterator<Item = &'a BrokerDiagnostics> {
+        partition.replicas.iter().filter_map(|id| self.brokers.get(id).copied())
+    }
+}
+
+fn first<const N: usize>(checks: [(bool, Doubt); N]) -> Option<Doubt> {
+    checks.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt))
+}

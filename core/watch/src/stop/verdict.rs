@@ -1,0 +1,127 @@
+//! The request and the response of `/health/safe-to-stop`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_explain::some_names;
+use serde::{Deserialize, Serialize};
+
+/// The most partitions that one risk lists.
+const MAX_PARTITIONS: usize = 100;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StopError {
+    #[error("{name} must be {expected}, not '{value}'")]
+    InvalidValue { name: String, expected: &'static str, value: String },
+    #[error("unknown parameter '{0}'; expected wait_ms, accept_permanent or node")]
+    UnknownParameter(String),
+    #[error("the cluster has no node {0}; its nodes are {1:?}")]
+    UnknownNode(i32, Vec<i32>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StopQuery {
+    /// The node to stop, in all of its roles.
+    pub node: i32,
+    /// The node that handles the query. It may not have joined the cluster yet.
+    pub local_node: i32,
+    pub accept_permanent: bool,
+}
+
+impl StopQuery {
+    pub fn parse(local_node: i32, params: &BTreeMap<String, String>) -> Result<Self, StopError> {
+        let mut query = Self { node: local_node, local_node, accept_permanent: false };
+        for (name, value) in params {
+            let invalid =
+                |expected| StopError::InvalidValue { name: name.clone(), expected, value: value.clone() };
+            match name.as_str() {
+                "node" => query.node = value.parse().map_err(|_| invalid("a node id"))?,
+                "accept_permanent" => {
+                    query.accept_permanent = value.parse().map_err(|_| invalid("true or false"))?
+                }
+                _ => return Err(StopError::UnknownParameter(name.clone())),
+            }
+        }
+        Ok(query)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StopVerdict {
+    pub node: i32,
+    /// There are no risks, or only accepted ones.
+    pub safe: bool,
+    /// There are risks and all are permanent, so waiting is useless.
+    pub permanent: bool,
+    pub text: String,
+    pub risks: Vec<Risk>,
+}
+
+impl StopVerdict {
+    pub(super) fn new(query: StopQuery, risks: Vec<Risk>) -> Self {
+        let node = query.node;
+        let permanent = !risks.is_empty() && risks.iter().all(|it| it.permanent);
+        let safe = risks.is_empty() || (permanent && query.accept_permanent);
+        let listed = risks.iter().map(|it| it.text.as_str()).collect::<Vec<_>>().join("; ");
+        let text = match (safe, permanent) {
+            (true, false) => format!("node {node} is safe to stop"),
+            (true, true) => format!("node {node} is safe to stop, accepting that {listed}"),
+            (false, _) => format!("node {node} is not safe to stop: {listed}"),
+        };
+        Self { node, safe, permanent, text, risks }
+    }
+}
+
+/// What stopping the node would lose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RiskKind {
+    Quorum,
+    /// No replica with all committed records could lead.
+    Leader,
+    MinIsr,
+    /// The state of the cluster is missing or stale.
+    #[serde(other)]
+    Unknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Risk {
+    pub kind: RiskKind,
+    /// Every other replica or voter is in sync, and they are still too few.
+    pub permanent: bool,
+    /// The number of partitions at risk.
+    pub count: usize,
+    /// The first of them, as `topic-partition`.
+    pub partitions: Vec<String>,
+    /// What to wait for. Empty if the risk is permanent.
+    pub because: Vec<String>,
+    pub text: String,
+}
+
+impl Risk {
+    pub(super) fn new(kind: RiskKind, mut partitions: Vec<String>, because: BTreeSet<String>) -> Self {
+        let names = some_names(&partitions);
+        let effect = match kind {
+            RiskKind::Unknown => "the effect is unknown".to_owned(),
+            RiskKind::Quorum => "the controller quorum would lose its majority".to_owned(),
+            RiskKind::Leader => format!("{names} would have no in-sync leader"),
+            RiskKind::MinIsr => format!("{names} would be below min.insync.replicas"),
+        };
+        let because = Vec::from_iter(because);
+        let permanent = because.is_empty();
+        let cause = match kind {
+            RiskKind::Quorum if permanent => "there are fewer than three voters",
+            RiskKind::Leader if permanent => "the replication factor is 1",
+            RiskKind::MinIsr if permanent => "the minimum needs every replica",
+            _ => &some_names(&because),
+        };
+        let text = format!("{effect} ({cause})");
+        let count = partitions.len();
+        partitions.truncate(MAX_PARTITIONS);
+        Self { kind, permanent, count, partitions, because, text }
+    }
+
+    pub(super) fn unknown(because: &str) -> Self {
+        Self::new(RiskKind::Unknown, Vec::new(), [because.to_owned()].into())
+    }
+}

@@ -1,0 +1,112 @@
+"""`minikafka wait safe-to-stop` and `/health/safe-to-stop`. The rules have table tests in core/watch."""
+
+import json
+import subprocess
+import urllib.error
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import previous_release
+import pytest
+from clients import produce_all
+from cluster import BINARY, Cluster, Node, eventually
+
+# A killed or lagging broker stays in the ISR for the whole test.
+TIMERS = {
+    "broker.heartbeat.interval.ms": 300,
+    "broker.session.timeout.ms": 600_000,
+    "replica.lag.time.max.ms": 600_000,
+    "minikafka.fast.failover.enable": "false",
+}
+FAULTS = {"minikafka.lab.faults.enable": "true"}
+USAGE, TIMED_OUT, REFUSED = 2, 5, 6
+
+
+def wait(c: Cluster, *words: object, code: int = 0) -> subprocess.CompletedProcess[str]:
+    command = [str(it) for it in (BINARY, "wait", "safe-to-stop", "-b", c.bootstrap, *words)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+    assert done.returncode == code, done
+    return done
+
+
+def route(node: Node, query: str = "") -> tuple[int, Any]:
+    try:
+        return 200, node.get(f"/health/safe-to-stop?{query}", timeout=90)
+    except urllib.error.HTTPError as error:
+        return error.code, json.load(error)
+
+
+def await_risks(c: Cluster, node: int, **expected: str) -> None:
+    """Never accepts "safe". A busy machine may add doubts for a while, so this waits for the exact ones."""
+
+    def has_them() -> bool:
+        try:
+            verdict = json.loads(wait(c, node, "--timeout=0s", "-o=json", code=TIMED_OUT).stdout)
+        except AssertionError as error:
+            pytest.fail(str(error))
+        assert {it["kind"]: ", ".join(it["because"]) for it in verdict["risks"]} == expected
+        return True
+
+    eventually(f"the risks of node {node}", has_them, 30)
+
+
+def test_a_killed_node_does_not_count_while_the_metadata_still_lists_it() -> None:
+    with Cluster("--combined", timers=TIMERS) as c:
+        c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
+        assert wait(c, 1).stdout == "node 1 is safe to stop\n"
+        c.brokers[3].kill()
+        await_risks(c, 1, quorum="controller 3 does not respond", min_isr="broker 3 does not respond")
+        assert c.partition("orders")["isr"] == [1, 2, 3]
+        assert route(c.brokers[2], "wait_ms=300&accept_permanent=true")[0] == 503
+        wait(c, 3)
+        c.brokers[2].kill()
+        await_risks(c, 1, unknown="no active controller responds")
+
+
+def test_permanent_risks_and_bad_input_end_the_wait() -> None:
+    with Cluster("--brokers=1", "--controllers=1", timers=TIMERS) as c:
+        c.create("orders", [[1]])
+        controller = c.controllers[101]
+        assert "orders-0 would have no in-sync leader" in wait(c, 1, "--timeout=1h", code=REFUSED).stderr
+        status, verdict = route(controller, "wait_ms=3600000")
+        assert (status, verdict["permanent"], verdict["risks"][0]["kind"]) == (503, True, "quorum")
+        assert "node 101 is safe" in wait(c, "--at", controller.http, "--accept-permanent").stdout
+        assert "has no node 7" in wait(c, 7, code=USAGE).stderr
+        assert "has no node 7" in wait(c, 7, "--at", controller.http, code=USAGE).stderr
+        for query in ["wait_ms=-1", "node=x", "accept_permanent=1", "wait=1"]:
+            status, body = route(c.brokers[1], query)
+            assert status == 400 and query.split("=")[0] in body["error"]
+
+
+@pytest.mark.slow
+def test_it_waits_for_a_follower_that_lags_or_has_restarted() -> None:
+    with Cluster(timers=TIMERS, config=FAULTS) as c, ThreadPoolExecutor() as pool:
+        c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
+        cut = {"kind": "replication", "peer": "3", "action": "drop", "for_ms": 600_000}
+        c.brokers[1].post("/v1/faults", cut)
+        produce_all(c.bootstrap, "orders", [b"x"], 0, acks=1)
+        eventually("the lag", lambda: "broker 3 is not in sync" in route(c.brokers[2])[1]["text"], 30)
+        assert c.partition("orders")["isr"] == [1, 2, 3]
+        c.brokers[3].stop()
+        c.brokers[3].start()
+        c.brokers[3].ready()
+        command = pool.submit(wait, c, 2)
+        request = pool.submit(route, c.brokers[2], "wait_ms=60000")
+        await_risks(c, 2, min_isr="broker 3 is not in sync")
+        assert not command.done() and not request.done()
+        c.brokers[1].post("/v1/faults", {}, "DELETE")
+        assert (command.result().returncode, request.result()[0]) == (0, 200)
+
+
+@pytest.mark.slow
+def test_one_upgraded_broker_is_enough() -> None:
+    if not previous_release.BINARY.exists():
+        pytest.skip("needs MINIKAFKA_TEST_PREVIOUS_BIN, or `tests/run programs` with the full Git history")
+    with Cluster("--combined", timers=TIMERS, binary=previous_release.BINARY) as c:
+        c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
+        assert "minikafka wait healthy" in wait(c, 3, code=1).stderr
+        c.brokers[3].stop()
+        c.brokers[3].start()
+        wait(c, 2)
+        c.brokers[2].kill()
+        await_risks(c, 1, quorum="controller 2 does not respond", min_isr="broker 2 does not respond")
