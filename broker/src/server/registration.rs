@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use minikafka_log_manager::DirectoryIdentity;
+use minikafka_model::config::keys;
 use minikafka_model::{IncarnationId, Uuid};
 use minikafka_node::platform;
 use minikafka_proto::cluster::Listener;
@@ -21,6 +22,7 @@ pub(super) fn registration(
         listeners: advertised(settings, bound),
         rack: settings.rack.clone(),
         directory: identity.directory,
+        statically_cordoned: !settings.config.get(keys::CORDONED_LOG_DIRS).is_empty(),
         previous_epoch: identity.previous_epoch,
     }
 }

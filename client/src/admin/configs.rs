@@ -207,6 +207,23 @@ impl Admin {
         self.alter(&Target::group(group), changes, validate_only).await
     }
 
+    /// Keeps new replicas off a broker by setting `cordoned.log.dirs=*` (KIP-1066). With minikafka, the broker
+    /// may be down. Unset the config to lift the cordon.
+    ///
+    /// # Errors
+    /// As [`Admin::alter_configs`].
+    pub async fn cordon_broker(&self, id: BrokerId) -> Result<(), Error> {
+        let resource = ConfigResource::Broker(id);
+        let changes = [("cordoned.log.dirs".to_owned(), ConfigChange::Set("*".to_owned()))];
+        match self.alter(&Target { owner: None, ..Target::of(&resource) }, &changes, false).await {
+            // In Apache Kafka, only the broker itself accepts the change.
+            Err(error) if error.kafka_code() == Some(ErrorCode::InvalidRequest) => {
+                self.alter_configs(&resource, &changes, false).await
+            }
+            result => result,
+        }
+    }
+
     async fn alter(
         &self,
         target: &Target,

@@ -110,6 +110,8 @@ pub struct Heartbeat {
     pub cannot_append: bool,
     /// Its replicas that wait for a disk operation which does not return.
     pub hung_replicas: Vec<TopicPartition>,
+    /// Its static configuration sets `cordoned.log.dirs`.
+    pub statically_cordoned: bool,
     /// The highest level of `minikafka.version` that it supports.
     pub max_level: u16,
 }

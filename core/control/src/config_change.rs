@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record};
+use minikafka_metadata::{ConfigResource, PartitionChange, PartitionState, Record, STATIC_CORDON};
 use minikafka_model::config::{EACH_ONCE, GroupKey, check_changed_keys, check_compaction_lags, redacted};
 use minikafka_model::{ErrorCode, TopicId};
 
@@ -43,7 +43,7 @@ impl Draft<'_> {
         };
         self.alter_each(it.resources, it.validate_only, keys, |_, _, now, values| {
             // Keys that the request omits lose their overrides. Group configs are resources of their own.
-            let own = now.keys().filter(|key| GroupKey::group_of(key).is_none());
+            let own = now.keys().filter(|key| GroupKey::group_of(key).is_none() && *key != STATIC_CORDON);
             let mut changes: Changes = own.map(|key| (key.clone(), None)).collect();
             changes.extend(values);
             Ok(changes)

@@ -68,6 +68,7 @@ impl Draft<'_> {
             // End the session now, so that the next incarnation need not wait for it to expire.
             sessions.end(broker);
         }
+        self.set_static_cordon(broker, it.statically_cordoned);
         self.take_dirs_offline(broker, &it.offline_log_dirs);
         self.handle_hung_replicas(sessions, broker, &it.hung_replicas);
         if it.cannot_append && next == State::Unfenced {

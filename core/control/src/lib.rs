@@ -17,6 +17,7 @@ mod config;
 mod config_change;
 mod config_rules;
 mod control;
+mod cordon;
 mod create_partitions;
 mod deprecated;
 mod draft;

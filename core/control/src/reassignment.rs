@@ -46,6 +46,8 @@ impl Draft<'_> {
     fn reassign(&mut self, at: &PartitionName, target: &[BrokerId], any_size: bool) -> Result<(), Refusal> {
         let (id, state) = self.reassigned_state(at)?;
         self.check_assignment(target, None)?;
+        // Kafka also rejects replicas that stay, so one cordoned broker would block the drain of another.
+        self.check_not_cordoned(&without(target, &state.replicas))?;
         // Start from the original replicas, because a new reassignment replaces an ongoing one.
         let settled: Vec<BrokerId> = without(&state.replicas, &state.adding);
         if !any_size {

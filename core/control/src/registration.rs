@@ -168,11 +168,13 @@ impl Draft<'_> {
     }
 
     /// Removes a broker from every ISR and ELR and deletes its registration. Its replicas stay assigned.
+    /// As in Kafka, this is never refused: it is the only way to give up a broker that took records with it.
     pub(crate) fn unregister_broker(&mut self, sessions: &mut Sessions, broker: BrokerId) -> Response {
         let Some(known) = self.image.broker(broker).cloned() else {
             return Response::Refused(not_registered(broker));
         };
         self.remove_unclean(broker, Reason::Unregistered);
+        self.remove_cordon(broker);
         self.put(Record::UnregisterBroker { broker, epoch: known.epoch });
         self.emit(ControlEvent::Unregistration { broker, broker_epoch: known.epoch });
         sessions.end(broker);

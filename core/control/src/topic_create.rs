@@ -234,7 +234,7 @@ impl Draft<'_> {
             .image
             .brokers()
             .values()
-            .filter(|broker| !broker.in_controlled_shutdown)
+            .filter(|broker| !broker.in_controlled_shutdown && !self.image.is_cordoned(broker.id))
             .map(|broker| Candidate { broker: broker.id, rack: broker.rack.clone(), fenced: broker.fenced })
             .collect();
         let refused = |text: String| {
@@ -294,6 +294,7 @@ impl Draft<'_> {
         replication_factor: Option<usize>,
     ) -> Result<PartitionState, Refusal> {
         self.check_assignment(brokers, replication_factor)?;
+        self.check_not_cordoned(brokers)?;
         let state = self.new_partition(brokers.to_vec());
         if state.isr.is_empty() {
             return Err(Refusal::new(

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource as Overridden, Image};
-use minikafka_model::ErrorCode;
+use minikafka_model::config::keys::CORDONED_LOG_DIRS;
 use minikafka_model::config::{Dynamic, EACH_ONCE, broker_key, check_changed_keys, is_store_key};
+use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_proto::AdminCommand;
 use minikafka_proto::cluster::config_resource::Of;
 use minikafka_proto::cluster::{
@@ -54,7 +55,10 @@ pub(crate) async fn incremental(
             let changes = changes.ok_or((ErrorCode::UnknownServerError, None))?;
             return Err(log_level::change(&it.resource_name, &changes, request.validate_only, settings.id));
         }
-        let resource = broker.resource(it.resource_type, &it.resource_name)?;
+        let resource = match broker.cordoned_by(it) {
+            Some(id) => Target::Broker(Of::Broker(id.0)),
+            None => broker.resource(it.resource_type, &it.resource_name)?,
+        };
         let Some(changes) = changes else {
             return match resource {
                 Target::Broker(_) => Err((ErrorCode::UnknownServerError, None)),
@@ -67,6 +71,7 @@ pub(crate) async fn incremental(
                 check_lists(&changes, |key| broker_key(key).is_some())?;
                 broker.check_security(&changes)?;
                 broker.check_reachable(&changes)?;
+                broker.check_cordon(&changes)?;
                 of
             }
             Target::Group => {
@@ -137,6 +142,7 @@ pub(crate) async fn replace(
                 let changes = as_changes(&it.configs);
                 broker.check_security(&changes)?;
                 broker.check_reachable(&changes)?;
+                broker.check_cordon(&changes)?;
                 of
             }
             Target::Group => {
@@ -317,6 +323,29 @@ impl Broker<'_> {
             CLIENT_METRICS => Ok(Target::ClientMetrics),
             _ => Err(invalid(format!("Unknown resource type {kind}"))),
         }
+    }
+
+    /// Returns the registered broker for which a change only sets `cordoned.log.dirs=*`. Any broker accepts
+    /// that, so that one which is down can be cordoned.
+    fn cordoned_by(&self, resource: &wire::ConfigResource) -> Option<BrokerId> {
+        let [only] = resource.configs.as_slice() else { return None };
+        let cordons = resource.resource_type == BROKER
+            && only.name == CORDONED_LOG_DIRS.name()
+            && only.config_operation == ConfigOperation::Set as i8
+            && only.value.as_deref() == Some("*");
+        let id = BrokerId(resource.resource_name.parse().ok()?);
+        (cordons && self.image.broker(id).is_some()).then_some(id)
+    }
+
+    /// Rejects cordoned directories that this broker does not have. The controller does not know their paths.
+    fn check_cordon(&self, changes: &[ConfigChange]) -> Result<(), ApiError> {
+        let adds = |it: &&ConfigChange| {
+            it.key == CORDONED_LOG_DIRS.name()
+                && matches!(it.operation(), ConfigOperation::Set | ConfigOperation::Append)
+        };
+        let dirs = changes.iter().filter(adds).flat_map(|it| it.value().split(',')).map(str::trim);
+        let dirs: Vec<_> = dirs.filter(|dir| !dir.is_empty()).collect();
+        self.settings.config.check_cordoned_dirs(&dirs).map_err(invalid)
     }
 
     /// Parses a broker id, which must be this broker's.

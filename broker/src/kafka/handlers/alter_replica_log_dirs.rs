@@ -16,6 +16,7 @@ pub(crate) fn handle(
     request: &AlterReplicaLogDirsRequest,
     view: &ClusterView<'_>,
     directory: &Path,
+    is_cordoned: bool,
     logs: &Logs,
     partitions: &Partitions,
 ) -> AlterReplicaLogDirsResponse {
@@ -28,6 +29,7 @@ pub(crate) fn handle(
                 let code = match view.partition(&key, *index) {
                     _ if !is_known => ErrorCode::LogDirNotFound,
                     _ if logs.has_failed() => ErrorCode::KafkaStorageError,
+                    _ if is_cordoned => ErrorCode::InvalidReplicaAssignment,
                     Err(code) => code,
                     Ok(at) if partitions.get(at).is_none() => ErrorCode::ReplicaNotAvailable,
                     Ok(_) => ErrorCode::None,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_metadata::{ConfigResource, Image};
+use minikafka_metadata::{ConfigResource, Image, STATIC_CORDON};
 use minikafka_model::ErrorCode;
 use minikafka_model::config::{
     ConfigSource, Dynamic, GroupKey, KeyDef, Resolved, Synonym, TopicValue, Update, broker_key, is_store_key,
@@ -166,7 +166,7 @@ fn of_broker(
     let described = config.entries().filter(|(key, _)| key.is_described() || is_set(key.name));
     let known = described.map(|(key, _)| of_broker_key(key, config, dynamic, extras));
     let set = dynamic.broker.into_iter().flat_map(|values| values.iter());
-    let unknown = set.filter(|(key, _)| broker_key(key).is_none());
+    let unknown = set.filter(|(key, _)| broker_key(key).is_none() && *key != STATIC_CORDON);
     let unknown = unknown.map(|(key, value)| set_live(key, value, ConfigSource::DynamicBroker, extras));
     let per_listener =
         config.listener_entries().filter(|(name, ..)| !is_set(name)).map(|(name, key, value)| ConfigEntry {

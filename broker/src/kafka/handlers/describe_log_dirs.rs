@@ -16,6 +16,7 @@ use crate::partition::{Logs, Partition, Partitions};
 pub(crate) fn handle(
     request: DescribeLogDirsRequest,
     directory: &std::path::Path,
+    is_cordoned: bool,
     logs: &Logs,
     partitions: &Partitions,
 ) -> DescribeLogDirsResponse {
@@ -45,7 +46,7 @@ pub(crate) fn handle(
                 .collect(),
             total_bytes: bytes(|space| space.total),
             usable_bytes: bytes(|space| space.usable),
-            ..LogDirResult::default()
+            is_cordoned,
         }],
         ..DescribeLogDirsResponse::default()
     }

@@ -45,7 +45,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "Whether a broker transfers leadership of its partitions before it stops."),
     ("controller.listener.names", "The names of the listeners that controllers use."),
     ("controller.quorum.bootstrap.servers",
-     "Controller addresses, each host:port, that a broker uses to find the active controller."),
+     "Controller addresses, each host:port, that a broker or a joining controller uses to find the active controller."),
     ("controller.quorum.election.backoff.max.ms",
      "The longest random delay before an election at start, after a first split vote, or after the leader \
       disconnects. If unset, it is shorter than Kafka's."),
@@ -57,9 +57,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("controller.quorum.request.timeout.ms",
      "How long the quorum leader waits for a leadership transfer. Unlike in Kafka, it limits no other \
       request."),
-    ("controller.quorum.voters", "The controllers, id@host:port each; the same on every node."),
+    ("controller.quorum.voters", "The controllers of a new or static quorum, id@host:port each; the same on every node."),
     ("controller.quota.window.num", "A client may use this many windows of its controller_mutation_rate at once."),
     ("controller.quota.window.size.seconds", "The length of a window of controller_mutation_rate."),
+    ("cordoned.log.dirs",
+     "* or the data directory keeps new replicas off this broker (KIP-1066). Its replicas stay."),
     ("default.replication.factor",
      "The replication factor of a topic created without one. Set it on the controllers; a broker's value \
       applies only to the topics that it auto-creates."),

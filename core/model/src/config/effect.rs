@@ -34,6 +34,7 @@ const IMPLEMENTED: &[&str] = &[
     "controller.quorum.voters",
     "controller.quota.window.num",
     "controller.quota.window.size.seconds",
+    "cordoned.log.dirs",
     "default.replication.factor",
     "delete.topic.enable",
     "fetch.max.bytes",

@@ -32,6 +32,7 @@ keys! {
     CONTROLLER_QUORUM_VOTERS: List = "controller.quorum.voters";
     CONTROLLER_QUOTA_WINDOW_NUM: i64 = "controller.quota.window.num";
     CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS: Duration = "controller.quota.window.size.seconds";
+    CORDONED_LOG_DIRS: List = "cordoned.log.dirs";
     DEFAULT_REPLICATION_FACTOR: i64 = "default.replication.factor";
     DELETE_TOPIC_ENABLE: bool = "delete.topic.enable";
     FETCH_MAX_BYTES: usize = "fetch.max.bytes";

@@ -182,6 +182,7 @@ impl World {
             want_shut_down: false,
             offline_log_dirs: Vec::new(),
             cannot_append: self.full.contains(&broker),
+            statically_cordoned: false,
             hung_replicas: self
                 .leaders
                 .keys()

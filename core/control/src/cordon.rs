@@ -1,0 +1,38 @@
+//! Keeps new replicas off cordoned brokers (KIP-1066).
+
+use minikafka_metadata::{ConfigResource, Record, STATIC_CORDON};
+use minikafka_model::config::keys;
+use minikafka_model::{BrokerId, ErrorCode};
+
+use crate::draft::Draft;
+use crate::response::Refusal;
+
+impl Draft<'_> {
+    /// Stores what a heartbeat reports, so that it holds while the broker is down and after a failover.
+    pub(crate) fn set_static_cordon(&mut self, broker: BrokerId, cordoned: bool) {
+        self.set_broker_config(broker, STATIC_CORDON, cordoned.then_some("true"));
+    }
+
+    /// A later broker with the id of an unregistered one must not inherit its cordon.
+    pub(crate) fn remove_cordon(&mut self, broker: BrokerId) {
+        self.set_static_cordon(broker, false);
+        self.set_broker_config(broker, keys::CORDONED_LOG_DIRS.name(), None);
+    }
+
+    /// Checks the brokers that a manual assignment gives a new replica.
+    pub(crate) fn check_not_cordoned(&self, brokers: &[BrokerId]) -> Result<(), Refusal> {
+        brokers.iter().filter(|id| self.image.is_cordoned(**id)).min().map_or(Ok(()), |id| {
+            let text = format!(
+                "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
+            );
+            Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
+        })
+    }
+
+    fn set_broker_config(&mut self, broker: BrokerId, key: &str, value: Option<&str>) {
+        let resource = ConfigResource::Broker(broker);
+        if self.image.config(resource, key) != value {
+            self.put(Record::Config { resource, key: key.to_owned(), value: value.map(str::to_owned) });
+        }
+    }
+}

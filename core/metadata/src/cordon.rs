@@ -1,0 +1,25 @@
+//! Cordoned brokers (KIP-1066), which keep their replicas but get no new ones.
+//!
+//! A broker has one log directory, so any entry in `cordoned.log.dirs` cordons all of it. The state lives in
+//! config records, which every release reads.
+
+use minikafka_model::BrokerId;
+use minikafka_model::config::keys;
+
+use crate::image::Image;
+use crate::record::ConfigResource;
+
+/// The hidden broker config in which the controller notes that the broker's static configuration cordons it.
+pub const STATIC_CORDON: &str = "minikafka.statically.cordoned";
+
+impl Image {
+    /// Whether a broker is cordoned. A dynamic value overrides the static one, even if it is empty.
+    pub fn is_cordoned(&self, broker: BrokerId) -> bool {
+        self.configs(ConfigResource::Broker(broker)).is_some_and(|configs| {
+            match configs.get(keys::CORDONED_LOG_DIRS.name()) {
+                Some(dirs) => dirs.split(',').any(|dir| !dir.trim().is_empty()),
+                None => configs.contains_key(STATIC_CORDON),
+            }
+        })
+    }
+}
