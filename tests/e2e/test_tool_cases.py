@@ -145,7 +145,7 @@ def cluster_a(play, folder):
         settled(c)
         play.turn(place, 87)
         play.side(place, (88, 107))
-        for spans in [(300, 322)], [(350, 363)], [(420, 430)], [(760, 764)], [(700, 712)]:
+        for spans in [(300, 322)], [(350, 363)], [(420, 430)], [(760, 764)], [(700, 712)], [(720, 727)]:
             play.side(place, *spans)
         transactions(play, place, c)
 
@@ -236,7 +236,7 @@ def failures(play, place, c, topics, configs):
     play.begin(place, play.pick([416, 417], "b3-dead"))  # 60 s for a partition without a leader
     # Case 525 appends to orders, whose end offsets case 416 prints.
     eventually("case 416 has looked up its five partitions with a leader", lambda: lookups() >= before + 5, 30)
-    play.side(place, 433, 434, 765, 278, 364, 523, 525, 569, state="b3-dead", jobs=12)
+    play.side(place, 433, 434, 765, 278, 364, 523, 525, 569, 729, 730, state="b3-dead", jobs=12)
     delete_records(c, {("strict", 0): 1})  # solo has no leader
     play.turn(place, (323, 328))
     b2.kill()
@@ -261,7 +261,7 @@ def failures(play, place, c, topics, configs):
     b1.stop()
     gone(c, b1)
     play.side(place, (159, 169))
-    play.turn(place, 170, 171)
+    play.turn(place, 732, 731, 170, 171)  # the recorded 731 no longer lists the broker that 732 unregisters
     b1.start()
     settled(c)
 
@@ -278,10 +278,10 @@ def no_quorum(play, place, c):
     leader = next(n for n in c.controllers.values() if n.get("/v1/state")["raft"]["role"] == "leader")
     others = [n for n in c.controllers.values() if n is not leader]
     others[0].kill()
-    play.side(place, 367, 368, 370)
+    play.side(place, 367, 368, 370, 733)
     leader.kill()
     eventually("the last voter has no leader", lambda: others[1].get("/v1/state")["raft"]["leader"] is None, 30)
-    play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 671, 713, state="no-quorum", jobs=16)
+    play.side(place, (172, 178), 283, 284, (344, 346), (372, 374), 419, 528, 671, 713, 734, state="no-quorum", jobs=16)
 
 
 def test_the_cases_of_a_healthy_cluster_agree(tmp_path):

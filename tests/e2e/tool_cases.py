@@ -8,7 +8,7 @@ CASES = ROOT / "tests" / "oracle" / "cli"
 # The tools that the binary is, by the number ranges of their cases.
 TOOLS = ["kafka-topics.sh", "kafka-configs.sh", "kafka-leader-election.sh", "kafka-metadata-quorum.sh", "kafka-get-offsets.sh", "kafka-log-dirs.sh",
          "kafka-dump-log.sh", "kafka-console-producer.sh", "kafka-console-consumer.sh", "kafka-features.sh", "kafka-broker-api-versions.sh",
-         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh", "kafka-transactions.sh"]
+         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh", "kafka-transactions.sh", "kafka-cluster.sh"]
 
 
 @dataclasses.dataclass
@@ -107,6 +107,8 @@ class Place:
         text = re.sub(r"\b\d{13}\b", time, text)
         for recorded, address in sorted(self.names.items(), key=lambda pair: -len(pair[1])):
             text = text.replace(address, recorded)
+            # kafka-cluster.sh prints the host and the port in columns.
+            text = text.replace(*(it.replace(":", " ").ljust(20) for it in (address, recorded)))
         return text if text.endswith("\n") or not text else text + "\n[no line end]\n"
 
 
@@ -114,6 +116,7 @@ class Place:
 VARIES = [
     (r"(log.dirs=)[^ },]+", r"\1DATA"),
     (r'"(?:DATA/n|/[^"]*/broker-?)(\d)(?:/data)?"(?=[],])', r'"DATA\1"'),
+    (r"Cluster ID: \S{22}", "Cluster ID: ID"),
     (r"TopicId: \S{22}", "TopicId: ID"),
     (r"Local controller \d+", "Local controller N"),
     (r"deadlineMs=\d+, tries=\d+, nextAllowedTryMs=\d+\) timed out at \d+ after \d+ attempt", "TIMES) timed out after N attempt"),

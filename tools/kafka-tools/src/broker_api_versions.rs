@@ -1,6 +1,6 @@
 //! `kafka-broker-api-versions.sh`.
 
-use minikafka_client::OfferedVersions;
+use minikafka_client::{Broker, Error, OfferedVersions};
 use minikafka_command::ClientKind;
 use minikafka_wire::Versions;
 
@@ -110,7 +110,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
         block_on(async {
             let client = settings.client(ClientKind::Admin)?;
             let offers = client.admin().api_versions().await;
-            if let Err(error @ minikafka_client::Error::Authentication { .. }) = &offers {
+            if let Err(error @ Error::Authentication { .. }) = &offers {
                 return Err(Exception::of_call("metadata", error).into());
             }
             let Ok(offers) = offers else {
@@ -122,20 +122,24 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
                 let text = format!("Request METADATA failed on brokers [{}]", servers.join(", "));
                 return Err(Exception::new("java.lang.RuntimeException", text).into());
             };
-            for (broker, offered) in offers {
-                let rack = broker.rack.as_deref().unwrap_or("null");
-                let node = format!("{} (id: {} rack: {rack} isFenced: false)", broker.address, broker.id);
-                match offered {
-                    Ok(offered) => out_lines(format_args!("{node} -> (\n{}\n)", lines(&offered))),
-                    Err(error) => {
-                        let exception = Exception::of_call("getApiVersions", &error);
-                        out(format_args!("{node} -> ERROR: {exception}"));
-                    }
-                }
-            }
+            print_versions(offers);
             Ok(())
         })
     })
+}
+
+pub(crate) fn print_versions(offers: Vec<(Broker, Result<OfferedVersions, Error>)>) {
+    for (broker, offered) in offers {
+        let rack = broker.rack.as_deref().unwrap_or("null");
+        let node = format!("{} (id: {} rack: {rack} isFenced: false)", broker.address, broker.id);
+        match offered {
+            Ok(offered) => out_lines(format_args!("{node} -> (\n{}\n)", lines(&offered))),
+            Err(error) => {
+                let exception = Exception::of_call("getApiVersions", &error);
+                out(format_args!("{node} -> ERROR: {exception}"));
+            }
+        }
+    }
 }
 
 /// Returns the name that Kafka 4.4 gives to an API key.

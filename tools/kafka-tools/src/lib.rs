@@ -9,6 +9,7 @@
 mod acls;
 mod broker_api_versions;
 mod cause;
+mod cluster;
 mod configs;
 mod connect;
 mod console_consumer;
@@ -23,6 +24,7 @@ mod kafka_cli;
 mod leader_election;
 mod log_dirs;
 mod metadata_quorum;
+mod new_controller;
 mod options;
 mod quota_configs;
 mod reassign_partitions;
@@ -51,6 +53,7 @@ const TOOLS: &[(&str, &str, Main)] = &[
     ("kafka-acls", "AclCommand", acls::main),
     ("kafka-broker-api-versions", "BrokerApiVersionsCommand", broker_api_versions::main),
     ("kafka-cli", "KafkaCli", kafka_cli::main),
+    ("kafka-cluster", "ClusterTool", cluster::main),
     ("kafka-configs", "ConfigCommand", configs::main),
     ("kafka-console-consumer", "ConsoleConsumer", console_consumer::main),
     ("kafka-console-producer", "ConsoleProducer", console_producer::main),

@@ -36,7 +36,7 @@ pub(crate) const fn option(names: &'static [&'static str], value: &'static str, 
     Arg { names, value: Some(value), required: false, help }
 }
 
-/// Options before the subcommand, the same in all these tools.
+/// Options before the subcommand, the same in all tools that have any.
 const COMMON: &[Arg] = &[
     option(&["--bootstrap-server"], "BOOTSTRAP_SERVER", "Brokers to connect to."),
     option(&["--bootstrap-controller"], "BOOTSTRAP_CONTROLLER", "Not supported; use --bootstrap-server."),
@@ -130,7 +130,7 @@ impl Parser {
             }
             let (name, inline) =
                 word.split_once('=').map_or((word.as_str(), None), |(name, value)| (name, Some(value)));
-            let options = subcommand.map_or(COMMON, |subcommand| subcommand.options);
+            let options = subcommand.map_or(self.common(), |subcommand| subcommand.options);
             let Some(option) = find(options, name) else {
                 return wrong(format!("unrecognized arguments: '{word}'"));
             };
@@ -162,6 +162,12 @@ impl Parser {
         }
     }
 
+    /// The options before the subcommand. There are none if the subcommands take the connection options.
+    fn common(&self) -> &'static [Arg] {
+        let is_own = self.subcommands.iter().any(|it| find(it.options, "--bootstrap-server").is_some());
+        if is_own { &[] } else { COMMON }
+    }
+
     fn subcommand(&self, word: &str) -> Result<&'static Subcommand, ParseError> {
         // A unique prefix is accepted.
         let mut matching = self.subcommands.iter().filter(|it| !word.is_empty() && it.name.starts_with(word));
@@ -179,11 +185,11 @@ impl Parser {
     /// The first line of every help text.
     pub(crate) fn usage(&self) -> String {
         let names: Vec<&str> = self.subcommands.iter().map(|subcommand| subcommand.name).collect();
-        format!(
-            "usage: {} [-h] [--command-config COMMAND_CONFIG] --bootstrap-server BOOTSTRAP_SERVER {{{}}} ...",
-            self.program,
-            names.join(",")
-        )
+        let common = match self.common() {
+            [] => "",
+            _ => " [--command-config COMMAND_CONFIG] --bootstrap-server BOOTSTRAP_SERVER",
+        };
+        format!("usage: {} [-h]{common} {{{}}} ...", self.program, names.join(","))
     }
 
     /// Returns the full help text.
@@ -193,7 +199,7 @@ impl Parser {
             format!("    {}{value}: {}", option.names.join(", "), option.help)
         };
         let mut lines = vec![self.usage(), String::new(), self.about.to_owned(), String::new()];
-        lines.extend(COMMON.iter().map(option));
+        lines.extend(self.common().iter().map(option));
         for subcommand in self.subcommands {
             lines.push(format!("\n  {}: {}", subcommand.name, subcommand.help));
             lines.extend(subcommand.options.iter().map(option));

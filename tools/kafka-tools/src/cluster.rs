@@ -1,0 +1,154 @@
+//! `kafka-cluster.sh`.
+
+use minikafka_client::{ClusterDescription, Error};
+use minikafka_model::BrokerId;
+
+use crate::broker_api_versions::print_versions;
+use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
+use crate::java::Exception;
+use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, justified, option, switch};
+use crate::tool::{Stop, err, out, out_lines, print_exception};
+
+const SERVER: Arg = option(&["--bootstrap-server", "-b"], "BOOTSTRAP_SERVER", "Brokers to connect to.");
+const CONTROLLER: Arg = option(
+    &["--bootstrap-controller", "-C"],
+    "BOOTSTRAP_CONTROLLER",
+    "Not supported; use --bootstrap-server.",
+);
+const CONFIG: Arg = option(&["--command-config", "-c"], "COMMAND_CONFIG", "Client configuration file.");
+const OLD_CONFIG: Arg = option(&["--config"], "CONFIG", "Deprecated; use --command-config.");
+const ID: Arg = Arg { names: &["--id", "-i"], value: Some("ID"), required: true, help: "The node's id." };
+const FENCED: Arg = switch(&["--include-fenced-brokers"], "Also list the brokers that are down.");
+
+const PARSER: Parser = Parser {
+    program: "kafka-cluster",
+    about: "The Kafka cluster tool.",
+    subcommands: &[
+        Subcommand {
+            name: "cluster-id",
+            options: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG],
+            help: "Shows the cluster id.",
+        },
+        Subcommand {
+            name: "unregister",
+            options: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG, ID],
+            help: "Unregisters a broker, even one with replicas. `minikafka cluster remove` moves them first.",
+        },
+        Subcommand {
+            name: "unregister-controller",
+            options: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG, ID],
+            help: "Not supported; use `minikafka quorum remove`.",
+        },
+        Subcommand {
+            name: "list-endpoints",
+            options: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG, FENCED],
+            help: "Lists the brokers.",
+        },
+        Subcommand {
+            name: "api-versions",
+            options: &[SERVER, CONTROLLER, OLD_CONFIG, CONFIG],
+            help: "Lists the API versions of each broker.",
+        },
+    ],
+};
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    match parse(arguments).map(|(parsed, id)| run(&parsed, id)) {
+        Ok(Ok(())) => return 0,
+        Ok(Err(Stop::Exit(code))) => return code,
+        Ok(Err(Stop::Terse(line) | Stop::Usage(line))) => err(line),
+        Ok(Err(Stop::Thrown(exception))) => print_exception(&exception, None),
+        Ok(Err(Stop::Caused(exception, cause))) => print_exception(&exception, Some(&cause)),
+        Err(ParseError::Help) => out_lines(PARSER.help()),
+        Err(ParseError::Invalid(text)) => {
+            err(PARSER.usage());
+            err(justified(&format!("{}: error: {text}", PARSER.program)));
+        }
+    }
+    1
+}
+
+fn parse(arguments: &[String]) -> Result<(Parsed, Option<BrokerId>), ParseError> {
+    let parsed = PARSER.read(arguments)?;
+    if !parsed.has("--bootstrap-server") && !parsed.has("--bootstrap-controller") {
+        let text = "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required";
+        return Err(ParseError::Invalid(text.to_owned()));
+    }
+    let id = parsed.number(ID.names)?.map(BrokerId);
+    Ok((parsed, id))
+}
+
+fn settings(parsed: &Parsed) -> Result<Settings, Stop> {
+    let path = match (parsed.value("--config"), parsed.value("--command-config")) {
+        (Some(_), Some(_)) => {
+            return Err(Stop::Terse(
+                "--config and --command-config cannot be specified together.".to_owned(),
+            ));
+        }
+        (Some(path), None) => {
+            out("Option --config has been deprecated and will be removed in a future version. Use \
+                 --command-config instead.");
+            Some(path)
+        }
+        (None, path) => path,
+    };
+    let servers =
+        parsed.value("--bootstrap-server").ok_or_else(|| Stop::Terse(NO_KAFKA_CONTROLLER.to_owned()))?;
+    Ok(Settings {
+        own: vec![("client.id".to_owned(), "adminclient-1".to_owned())],
+        servers: servers.to_owned(),
+        file: path.map(properties).transpose()?.unwrap_or_default(),
+    })
+}
+
+fn run(parsed: &Parsed, id: Option<BrokerId>) -> Result<(), Stop> {
+    let settings = settings(parsed)?;
+    block_on(async {
+        let admin = settings.admin_client()?.admin();
+        match (parsed.subcommand, id) {
+            ("cluster-id", _) => {
+                let cluster = admin.describe_cluster().await.map_err(failed("listNodes"))?;
+                out(format_args!("Cluster ID: {}", cluster.cluster_id.as_deref().unwrap_or("null")));
+            }
+            ("unregister", Some(id)) => {
+                admin.unregister_broker(id).await.map_err(failed("unregisterBroker"))?;
+                out(format_args!("Broker {id} is no longer registered."));
+            }
+            ("list-endpoints", _) => {
+                let mut cluster = admin.describe_cluster().await.map_err(failed("listNodes"))?;
+                cluster.nodes.retain(|_, it| it.fenced != Some(true) || parsed.has(FENCED.names[0]));
+                print_endpoints(&cluster);
+            }
+            ("api-versions", _) => print_versions(admin.api_versions().await.map_err(failed("listNodes"))?),
+            _ => {
+                let text = "minikafka's controllers do not register; use `minikafka quorum remove ID`";
+                return Err(Stop::Terse(text.to_owned()));
+            }
+        }
+        Ok(())
+    })
+}
+
+fn failed(call: &'static str) -> impl Fn(Error) -> Stop {
+    move |error| {
+        let cause = Exception::of_call(call, &error);
+        Stop::Caused(cause.clone().in_a_future(), cause)
+    }
+}
+
+fn print_endpoints(cluster: &ClusterDescription) {
+    let brokers = cluster.nodes.values().map(|it| &it.broker);
+    let hosts = brokers.clone().map(|it| it.address.host.len()).max().unwrap_or(0);
+    let racks = brokers.filter_map(|it| it.rack.as_ref()).map(String::len).max().unwrap_or(10);
+    let row = |[id, host, port, rack, state, kind]: [&str; 6]| {
+        out(format_args!("{id:<10} {host:<hosts$} {port:<10} {rack:<racks$} {state:<10} {kind:<15}"));
+    };
+    row(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]);
+    for (id, node) in &cluster.nodes {
+        let address = &node.broker.address;
+        let rack = node.broker.rack.as_deref().unwrap_or("null");
+        let state = if node.fenced == Some(true) { "fenced" } else { "unfenced" };
+        row([&id.to_string(), &address.host, &address.port.to_string(), rack, state, "broker"]);
+    }
+}
