@@ -43,4 +43,6 @@ pub use event::{BrokerEvent, NodeEvent};
 pub use request_faults::{RequestFaults, RuleHits};
 pub use run::{RunError, run};
 pub use server::{Broker, BrokerAddresses, BrokerEnd, StartError};
-pub use settings::{BrokerSettings, ControllerAddress, ListenerSettings, SettingsError, Spread};
+pub use settings::{
+    BrokerSettings, ControllerAddress, ListenerSettings, SettingsError, Spread, THROTTLE_MARKER_PREFIX,
+};

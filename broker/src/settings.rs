@@ -12,6 +12,9 @@ use minikafka_replication::BatchCacheBudget;
 
 use crate::request_faults::RequestFaults;
 
+/// The prefix of the dynamic broker configs with which `minikafka cluster` marks the throttles that it sets.
+pub const THROTTLE_MARKER_PREFIX: &str = "minikafka.temporary.";
+
 /// The longest that a controlled shutdown may take (a constant in Kafka too).
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Stands for "no limit" without overflowing any clock.

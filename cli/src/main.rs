@@ -14,6 +14,7 @@ mod commands;
 mod container;
 mod lab;
 mod permissions;
+mod rebalance;
 mod role;
 mod suggestions;
 mod table;
@@ -149,6 +150,9 @@ fn run(command: &Command) -> Outcome {
         }
         Command::Group(args) => commands::group(args),
         Command::Cluster(Cluster::Info(args)) => commands::info(args),
+        Command::Cluster(Cluster::Balance(args)) => rebalance::balance(args),
+        Command::Cluster(Cluster::Drain(args)) => rebalance::drain(args),
+        Command::Cluster(Cluster::Remove(args)) => rebalance::remove(args),
         Command::ApiVersions(args) => commands::api_versions(args),
         Command::Log(Log::Dump(args)) => commands::log_dump(args),
         Command::Completions { shell } => commands::completions(*shell),

@@ -6,7 +6,7 @@ use minikafka_model::acl::Operation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
 
-use crate::args::{Command, ConfigEntity, Configs, Group, Leader, Partition, Topic};
+use crate::args::{Cluster, Command, ConfigEntity, Configs, Group, Leader, Partition, Quorum, Topic};
 
 const UNKNOWN: [&str; 0] = [];
 
@@ -37,7 +37,14 @@ pub(crate) fn needed_by(command: &Command) -> Vec<Permission> {
             [Create, Write].map(|it| Permission::topics(it, [args.topic()])).to_vec()
         }
         Command::Bench(Bench::Consume(args)) => vec![Permission::topics(Read, [args.topic()])],
+        Command::Quorum(Quorum::Add(_) | Quorum::Remove(_)) => vec![Permission::cluster(Alter)],
         Command::Quorum(_) => vec![Permission::cluster(Describe)],
+        Command::Cluster(Cluster::Balance(_) | Cluster::Drain(_) | Cluster::Remove(_)) => vec![
+            Permission::cluster(Alter),
+            Permission::cluster(AlterConfigs),
+            Permission::topics(Describe, UNKNOWN),
+            Permission::topics(AlterConfigs, UNKNOWN),
+        ],
         Command::Features(_) => vec![Permission::cluster(Alter)],
         _ => Vec::new(),
     }

@@ -27,6 +27,7 @@ from cluster import ROOT
 SCRUB = "test_repair.py::test_the_scrub_finds_damage_that_nobody_reads"
 # The keys whose tests are in other files. The rest are declared with @covers.
 ELSEWHERE = {
+    "cordoned.log.dirs": "test_rebalance.py::test_a_cordoned_broker_gets_no_new_replicas",
     "max.connections": "test_network.py::test_max_connections_follows_dynamic_config",
     "minikafka.auto.finalize.enable": (
         "test_rolling_upgrade.py::test_finalizing_needs_every_node_and_cannot_be_undone"

@@ -82,7 +82,7 @@ impl InternalTopic {
         if actual < wanted && !std::mem::replace(&mut state.warned, true) {
             tracing::warn!(
                 "{} has replication factor {actual} in a cluster of {} brokers; raise it to {wanted} with a \
-                 partition reassignment",
+                 partition reassignment, or with `minikafka cluster balance --replication-factor {wanted}`",
                 self.name,
                 image.brokers().len()
             );

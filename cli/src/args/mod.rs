@@ -3,6 +3,7 @@
 mod admin;
 mod chaos;
 mod check;
+mod cluster;
 mod explain;
 mod group;
 mod lab;
@@ -21,10 +22,11 @@ use minikafka_command::{Connection, Output, duration, key_and_value};
 
 pub(crate) use admin::{
     ConfigEntity, Configs, ConfigsDescribe, Election, Features, Leader, LeaderElect, LeaderHistory, LogDirs,
-    Offsets, Quorum, TopicAlter, TopicWatch,
+    Offsets, Quorum, TopicAlter, TopicWatch, VoterArgs,
 };
 pub(crate) use chaos::Chaos;
 pub(crate) use check::{Check, Guarantee};
+pub(crate) use cluster::{Cluster, ClusterBalance, ClusterDrain, ClusterInfo, ClusterRemove, MoveOptions};
 pub(crate) use explain::{Clients, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{
@@ -96,7 +98,7 @@ pub(crate) enum Command {
     /// Show and change topic and broker configs
     #[command(subcommand)]
     Configs(Configs),
-    /// Inspect the controller quorum
+    /// Inspect the controller quorum, and add or remove voters
     #[command(subcommand)]
     Quorum(Quorum),
     /// Show the start and end offsets of partitions (all topics by default)
@@ -104,7 +106,7 @@ pub(crate) enum Command {
     /// Show the disk usage of each broker, or of each replica of the given topics
     LogDirs(LogDirs),
     Features(Features),
-    /// Inspect the cluster
+    /// Inspect the cluster, or balance, drain and remove brokers
     #[command(subcommand)]
     Cluster(Cluster),
     /// List the Kafka API versions that each broker supports
@@ -428,18 +430,6 @@ pub(crate) struct Consume {
     pub(crate) connection: Connection,
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum Cluster {
-    /// Show the cluster id, the brokers and each node's version
-    Info(ClusterInfo),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ClusterInfo {
-    #[command(flatten)]
-    pub(crate) connection: Connection,
-}
-
 #[derive(Debug, Args)]
 pub(crate) struct ApiVersions {
     #[command(flatten)]
@@ -519,13 +509,14 @@ impl Command {
             Command::Configs(Configs::Set(args)) => &args.connection,
             Command::Configs(Configs::Unset(args)) => &args.connection,
             Command::Quorum(Quorum::Status(args) | Quorum::Replication(args)) => &args.connection,
+            Command::Quorum(Quorum::Add(args) | Quorum::Remove(args)) => &args.connection,
             Command::Offsets(args) => &args.connection,
             Command::LogDirs(args) => &args.connection,
             Command::Features(args) => &args.connection,
             Command::Produce(args) => &args.connection,
             Command::Consume(args) => &args.connection,
             Command::Group(args) => args.connection(),
-            Command::Cluster(Cluster::Info(args)) => &args.connection,
+            Command::Cluster(args) => args.connection(),
             Command::ApiVersions(args) => &args.connection,
         };
         Some(connection)

@@ -82,7 +82,10 @@ async fn reassign(args: &PartitionReassign) -> Outcome {
     if args.cancel {
         return print(output, &[], &format!("Cancelled {changed} reassignment(s)."));
     }
-    verify(admin, &targets).await?;
+    if let Some(key) = missed_targets(admin, &targets).await?.first() {
+        let why = "another client cancelled or replaced the reassignment, or deleted the topic";
+        return Err(Failure::error(format!("{} did not move: {why}", name(key))));
+    }
     print(output, &[], &format!("Reassigned {changed} partition(s)."))
 }
 
@@ -126,36 +129,37 @@ async fn targets(admin: &Admin, args: &PartitionReassign) -> Outcome<Assignment>
     }
 }
 
-/// Checks that the reassignments ended by reaching their targets.
-async fn verify(admin: &Admin, targets: &Assignment) -> Outcome {
+/// Returns the partitions whose reassignments ended without reaching their targets.
+pub(crate) async fn missed_targets(admin: &Admin, targets: &Assignment) -> Outcome<Vec<Partition>> {
     let deadline = Instant::now() + METADATA_DELAY;
     loop {
         let current = current_assignment(admin, &topics(targets)).await?;
-        let Some((key, _)) = targets.iter().find(|(key, ids)| current.get(key) != Some(ids)) else {
-            return Ok(());
-        };
-        if Instant::now() >= deadline {
-            let why = "another client cancelled or replaced the reassignment, or deleted the topic";
-            return Err(Failure::error(format!("{} did not move: {why}", name(key))));
+        let missed =
+            Vec::from_iter(targets.keys().filter(|key| current.get(key) != targets.get(key)).cloned());
+        if missed.is_empty() || Instant::now() >= deadline {
+            return Ok(missed);
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
 #[derive(PartialEq, Serialize)]
-struct Move {
+pub(crate) struct Move {
     topic: String,
     partition: PartitionIndex,
     /// The target replicas.
     replicas: Vec<BrokerId>,
     /// The target replicas whose brokers do not respond.
-    unavailable: Vec<BrokerId>,
-    copied_bytes: i64,
-    total_bytes: i64,
+    pub(crate) unavailable: Vec<BrokerId>,
+    pub(crate) copied_bytes: i64,
+    pub(crate) total_bytes: i64,
 }
 
 /// Compares the size of each new replica with that of the largest one.
-async fn progress(admin: &Admin, ongoing: BTreeMap<Partition, Reassignment>) -> Outcome<Vec<Move>> {
+pub(crate) async fn progress(
+    admin: &Admin,
+    ongoing: BTreeMap<Partition, Reassignment>,
+) -> Outcome<Vec<Move>> {
     let mut sizes = BTreeMap::<BrokerId, BTreeMap<Partition, i64>>::new();
     let mut brokers = Vec::from_iter(live_brokers(admin).await?.into_keys());
     brokers.retain(|id| ongoing.values().any(|it| it.replicas.contains(id)));

@@ -1,4 +1,4 @@
-//! Reassignment plans and their throttles, for `minikafka partition` and `kafka-reassign-partitions.sh`.
+//! Reassignment plans and their throttles, for the commands that move partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::connect::describe_permitted;
 
-const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-const REPLICA_KEYS: [&str; 2] =
+/// The broker configs that limit sending and fetching.
+pub const RATE_KEYS: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+/// The topic configs that list the replicas to which [`RATE_KEYS`] apply.
+pub const REPLICA_KEYS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// A topic name and partition index.
@@ -119,13 +121,24 @@ pub async fn live_brokers(admin: &Admin) -> Result<BTreeMap<BrokerId, Option<Str
     Ok(nodes.filter(|(_, node)| node.fenced != Some(true)).map(|(id, node)| (id, node.broker.rack)).collect())
 }
 
-/// Throttles the moves to `targets` and those in progress: old replicas as leaders and new ones as followers.
-/// Brokers that are down are skipped.
+/// The replicas that a throttle applies to.
+#[derive(Debug)]
+pub struct ThrottledReplicas {
+    /// Each topic's `partition:broker` entries for the two [`REPLICA_KEYS`].
+    pub lists: BTreeMap<String, [Vec<String>; 2]>,
+    /// The brokers in those entries.
+    pub brokers: BTreeSet<BrokerId>,
+}
+
+/// Lists the old replicas as leaders and the new ones as followers, for `targets` and the `moves` in progress.
 ///
 /// # Errors
-/// A request fails. Some throttles may have been set.
-pub async fn set_throttles(admin: &Admin, targets: &Assignment, bytes_per_second: u64) -> Result<(), Error> {
-    let mut moves = admin.list_reassignments(None).await?;
+/// The request fails.
+pub async fn throttled_replicas(
+    admin: &Admin,
+    targets: &Assignment,
+    mut moves: BTreeMap<Partition, Reassignment>,
+) -> Result<ThrottledReplicas, Error> {
     for (key, replicas) in current_assignment(admin, &topics(targets)).await? {
         if targets.contains_key(&key) {
             moves.entry(key).or_insert(Reassignment { replicas, ..Reassignment::default() });
@@ -135,15 +148,25 @@ pub async fn set_throttles(admin: &Admin, targets: &Assignment, bytes_per_second
     for (key, Reassignment { replicas, adding, .. }) in &moves {
         let old: Vec<_> = replicas.iter().filter(|id| !adding.contains(id)).collect();
         let new: Vec<_> = targets.get(key).unwrap_or(adding).iter().filter(|id| !old.contains(id)).collect();
-        for (list, ids) in lists.entry(&key.0).or_default().iter_mut().zip([old, new]) {
+        for (list, ids) in lists.entry(key.0.clone()).or_default().iter_mut().zip([old, new]) {
             list.extend(ids.iter().map(|id| format!("{}:{id}", key.1)));
             brokers.extend(ids.into_iter().copied());
         }
     }
+    Ok(ThrottledReplicas { lists, brokers })
+}
+
+/// Throttles the moves to `targets` and those in progress. Brokers that are down are skipped.
+///
+/// # Errors
+/// A request fails. Some throttles may have been set.
+pub async fn set_throttles(admin: &Admin, targets: &Assignment, bytes_per_second: u64) -> Result<(), Error> {
+    let moves = admin.list_reassignments(None).await?;
+    let ThrottledReplicas { lists, brokers } = throttled_replicas(admin, targets, moves).await?;
     for (topic, lists) in lists {
         let values = lists.map(|list| ConfigChange::Set(join(list)));
         let changes: Vec<_> = REPLICA_KEYS.map(String::from).into_iter().zip(values).collect();
-        admin.alter_configs(&ConfigResource::Topic(topic.clone()), &changes, false).await?;
+        admin.alter_configs(&ConfigResource::Topic(topic), &changes, false).await?;
     }
     let rates = RATE_KEYS.map(|key| (key.to_owned(), ConfigChange::Set(bytes_per_second.to_string())));
     for id in live_brokers(admin).await?.into_keys().filter(|id| brokers.contains(id)) {

@@ -6,6 +6,7 @@ use minikafka_metadata::Image;
 use minikafka_model::config::{Scope, setting_warning};
 
 use super::describe_configs::{BROKER, TOPIC};
+use crate::settings::THROTTLE_MARKER_PREFIX;
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
@@ -26,7 +27,7 @@ pub(super) fn warn_for_resource(image: &Image, resource_type: i8, name: &str, ke
             return warn_for_topic(name, partition.map(|it| it.replicas.len()), key, value);
         }
         BROKER if name.is_empty() => (Scope::ClusterDefault, "all brokers"),
-        BROKER => (Scope::Broker, "broker "),
+        BROKER if !key.starts_with(THROTTLE_MARKER_PREFIX) => (Scope::Broker, "broker "),
         _ => return,
     };
     if let Some(warning) = setting_warning(scope, key, value).or_else(|| setting_risk(key, value, None)) {

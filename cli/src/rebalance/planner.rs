@@ -1,0 +1,112 @@
+//! Decides which replicas move, and which replica is each partition's preferred leader. It does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_command::reassignment::{Assignment, Partition};
+use minikafka_model::BrokerId;
+
+use super::spread::{Demand, spread};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Broker {
+    /// Brokers without a rack share one.
+    pub(super) rack: Option<String>,
+    /// It runs and is not cordoned. Any other broker keeps what it has, unless it is drained.
+    pub(super) accepts_replicas: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Goal {
+    /// Moves the replicas of these brokers, and no others.
+    Drain(BTreeSet<BrokerId>),
+    /// Evens out replicas and preferred leaders, and adds replicas to partitions that have fewer than this.
+    Balance { min_replicas: usize },
+}
+
+impl Goal {
+    pub(super) fn drains(&self, broker: BrokerId) -> bool {
+        matches!(self, Goal::Drain(brokers) if brokers.contains(&broker))
+    }
+
+    /// Whether a partition with these replicas may have to move.
+    pub(super) fn concerns(&self, replicas: &[BrokerId]) -> bool {
+        matches!(self, Goal::Balance { .. }) || replicas.iter().any(|id| self.drains(*id))
+    }
+}
+
+/// A partition has more replicas than there are brokers for it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct TooFewBrokers {
+    pub(super) partition: Partition,
+    pub(super) needed: usize,
+    pub(super) available: usize,
+}
+
+/// Returns the new replicas of the partitions that change.
+pub(super) fn plan(
+    brokers: &BTreeMap<BrokerId, Broker>,
+    current: &Assignment,
+    goal: &Goal,
+) -> Result<Assignment, TooFewBrokers> {
+    let ids = distinct(brokers.keys().chain(current.values().flatten()).copied());
+    let rack = |id: &BrokerId| brokers.get(id).and_then(|it| it.rack.as_deref());
+    let rack_names = distinct(ids.iter().map(rack));
+    let racks: Vec<_> = ids.iter().map(|id| index(&rack_names, &rack(id))).collect();
+    let topics = distinct(current.keys().map(|(topic, _)| topic));
+    let before: Vec<Vec<_>> =
+        current.values().map(|replicas| replicas.iter().map(|id| index(&ids, id)).collect()).collect();
+
+    let is_open =
+        |at: &usize| !goal.drains(ids[*at]) && brokers.get(&ids[*at]).is_some_and(|it| it.accepts_replicas);
+    let is_fixed = |at: &usize| match goal {
+        Goal::Drain(drained) => !drained.contains(&ids[*at]),
+        Goal::Balance { .. } => !is_open(at),
+    };
+    let open: Vec<_> = (0..ids.len()).filter(is_open).collect();
+    let mut demands = Vec::new();
+    for (partition, replicas) in current.keys().zip(&before) {
+        let fixed: Vec<_> = replicas.iter().copied().filter(is_fixed).collect();
+        let count = match goal {
+            Goal::Drain(_) => replicas.len(),
+            Goal::Balance { min_replicas } => replicas.len().max(*min_replicas),
+        };
+        let available = open.len() + fixed.iter().filter(|at| !is_open(at)).count();
+        if available < count {
+            return Err(TooFewBrokers { partition: partition.clone(), needed: count, available });
+        }
+        let topic = index(&topics, &&partition.0);
+        demands.push(Demand { topic, fixed, count, candidates: &open, current: replicas });
+    }
+    let after = spread(&racks, &demands);
+
+    let electable: Vec<Vec<_>> =
+        after.iter().map(|it| it.iter().copied().filter(is_open).collect()).collect();
+    for (demand, candidates) in demands.iter_mut().zip(&electable) {
+        let current = demand.current.get(..1).unwrap_or_default();
+        let fixed = current.iter().copied().filter(is_fixed).collect();
+        *demand = Demand { topic: demand.topic, fixed, count: current.len(), candidates, current };
+    }
+    let leaders = spread(&vec![0; ids.len()], &demands);
+
+    let mut changes = Assignment::new();
+    for (n, (partition, mut replicas)) in current.keys().zip(after).enumerate() {
+        let old_position = |at: &usize| before[n].iter().position(|it| it == at).unwrap_or(usize::MAX);
+        replicas.sort_by_key(|at| (!leaders[n].contains(at), old_position(at)));
+        if replicas != before[n] {
+            changes.insert(partition.clone(), replicas.into_iter().map(|at| ids[at]).collect());
+        }
+    }
+    Ok(changes)
+}
+
+fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    BTreeSet::from_iter(items).into_iter().collect()
+}
+
+fn index<T: Ord>(sorted: &[T], item: &T) -> usize {
+    sorted.partition_point(|it| it < item)
+}
+
+#[cfg(test)]
+#[path = "planner_tests.rs"]
+mod tests;

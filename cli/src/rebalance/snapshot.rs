@@ -1,0 +1,134 @@
+//! Reads the state that a plan starts from, and refuses goals that it does not allow.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_client::{Admin, ConfigResource, Error, Reassignment};
+use minikafka_command::reassignment::{Assignment, Partition, name};
+use minikafka_command::{Failure, Kind, Outcome, call_each, describe_permitted};
+use minikafka_model::BrokerId;
+use minikafka_model::config::keys;
+
+use super::planner::{Broker, Goal, TooFewBrokers, plan};
+
+/// How many partitions a message names.
+const NAMED_PARTITIONS: usize = 5;
+
+#[derive(Default)]
+pub(super) struct Snapshot {
+    /// The registered brokers.
+    pub(super) brokers: BTreeMap<BrokerId, Broker>,
+    pub(super) running: BTreeSet<BrokerId>,
+    /// The replicas once the moves in progress are complete.
+    pub(super) assignment: Assignment,
+    pub(super) leaders: BTreeMap<Partition, BrokerId>,
+    ongoing: BTreeMap<Partition, Reassignment>,
+}
+
+impl Snapshot {
+    pub(super) async fn read(admin: &Admin, goal: &Goal) -> Outcome<Snapshot> {
+        let mut snapshot = Snapshot::default();
+        for (id, node) in admin.describe_cluster().await?.nodes {
+            snapshot.brokers.insert(id, Broker { rack: node.broker.rack, accepts_replicas: false });
+            snapshot.running.extend((node.fenced != Some(true)).then_some(id));
+        }
+        let staying = snapshot.running.iter().copied().filter(|id| !goal.drains(*id));
+        for (id, cordoned) in staying.clone().zip(call_each(staying, |id| is_cordoned(admin, id)).await) {
+            snapshot.brokers.entry(id).or_default().accepts_replicas = !cordoned?;
+        }
+        // A moving partition lists its old and new replicas together, and a move may start or end meanwhile.
+        snapshot.ongoing = admin.list_reassignments(None).await?;
+        let topics = describe_permitted(admin, &admin.list_topics().await?).await?;
+        snapshot.ongoing.extend(admin.list_reassignments(None).await?);
+        for topic in topics {
+            for (index, partition) in topic.partitions {
+                let key = (topic.name.clone(), index);
+                let replicas = snapshot.ongoing.get(&key).map_or(partition.replicas, target);
+                snapshot.leaders.extend(partition.leader.map(|id| (key.clone(), id)));
+                snapshot.assignment.insert(key, replicas);
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// Each partition with all brokers that have a replica now.
+    fn hosts(&self) -> impl Iterator<Item = (&Partition, &Vec<BrokerId>)> {
+        self.assignment.iter().map(|(key, ids)| (key, self.ongoing.get(key).map_or(ids, |it| &it.replicas)))
+    }
+
+    /// Whether a broker is registered or has a replica.
+    pub(super) fn knows(&self, id: BrokerId) -> bool {
+        self.brokers.contains_key(&id) || self.hosts().any(|(_, ids)| ids.contains(&id))
+    }
+
+    /// The targets of the moves that must end before the plan starts. A move to a drained broker that is down
+    /// would never end, so the plan redirects it.
+    pub(super) fn awaited(&self, goal: &Goal) -> Assignment {
+        let is_gone = |id: &BrokerId| goal.drains(*id) && !self.running.contains(id);
+        let concerned = self.ongoing.iter().filter(|(_, it)| goal.concerns(&it.replicas));
+        let awaited = concerned.filter(|(_, it)| !it.adding.iter().any(is_gone));
+        awaited.map(|(key, it)| (key.clone(), target(it))).collect()
+    }
+
+    /// Returns the new replicas of the partitions that must change.
+    pub(super) fn plan(&self, goal: &Goal) -> Outcome<Assignment> {
+        self.check_sources(goal)?;
+        self.check_other_brokers(goal)?;
+        plan(&self.brokers, &self.assignment, goal).map_err(
+            |TooFewBrokers { partition, needed, available }| {
+                let text = format!(
+                    "{} needs {needed} broker(s) for its replicas, but only {available} would be available",
+                    name(&partition)
+                );
+                Failure::of(Kind::Refused, text).hint(
+                "add, start or uncordon a broker, or lower the replication factor with `minikafka partition \
+                 reassign`",
+            )
+            },
+        )
+    }
+
+    /// New replicas copy from the leader.
+    fn check_sources(&self, goal: &Goal) -> Outcome {
+        let offline = self.hosts().filter(|(key, ids)| goal.concerns(ids) && !self.leaders.contains_key(key));
+        let offline: Vec<_> = offline.map(|(key, _)| name(key)).collect();
+        let names = match offline.len() {
+            0 => return Ok(()),
+            1..=NAMED_PARTITIONS => offline.join(", "),
+            all => format!("{} and {} more", offline[..NAMED_PARTITIONS].join(", "), all - NAMED_PARTITIONS),
+        };
+        Err(Failure::of(Kind::Refused, format!("there is no leader to copy the records of {names} from"))
+            .hint(
+                "start the broker that has them; if it is lost, elect an unclean leader or delete the topic",
+            ))
+    }
+
+    /// The controller rejects a target with an unregistered broker, and a balance without a stopped broker
+    /// would have to be undone when it returns.
+    fn check_other_brokers(&self, goal: &Goal) -> Outcome {
+        let concerned = self.assignment.iter().filter(|(_, ids)| goal.concerns(ids));
+        for (key, id) in concerned.flat_map(|(key, ids)| ids.iter().map(move |id| (key, id))) {
+            let (state, hint) = match goal {
+                Goal::Drain(drained) if !drained.contains(id) && !self.brokers.contains_key(id) => {
+                    ("not registered", "start it, or name both brokers in `minikafka cluster drain`")
+                }
+                Goal::Balance { .. } if !self.running.contains(id) => {
+                    ("down", "start it, or remove it with `minikafka cluster remove`")
+                }
+                _ => continue,
+            };
+            let text = format!("broker {id} is {state} and has a replica of {}", name(key));
+            return Err(Failure::of(Kind::Refused, text).hint(hint));
+        }
+        Ok(())
+    }
+}
+
+fn target(ongoing: &Reassignment) -> Vec<BrokerId> {
+    ongoing.replicas.iter().copied().filter(|id| !ongoing.removing.contains(id)).collect()
+}
+
+async fn is_cordoned(admin: &Admin, id: BrokerId) -> Result<bool, Error> {
+    let key = [keys::CORDONED_LOG_DIRS.name().to_owned()];
+    let entries = admin.describe_configs(&ConfigResource::Broker(id), Some(&key)).await?;
+    Ok(entries.into_iter().filter_map(|it| it.value).any(|dirs| !dirs.trim().is_empty()))
+}
