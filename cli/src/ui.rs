@@ -129,7 +129,9 @@ fn node_client(url: &str, settings: &[(String, String)]) -> Outcome<Http> {
 /// The nodes' `minikafka.http.token`. There is no flag for it, because other users can see a command line.
 pub(crate) fn http_token() -> Option<String> {
     let variables = ["MINIKAFKA_HTTP_TOKEN", "KAFKA_MINIKAFKA_HTTP_TOKEN"];
-    variables.into_iter().find_map(|name| std::env::var(name).ok().filter(|token| !token.is_empty()))
+    // Nodes trim it too. A token from a file often ends in a newline.
+    let values = variables.into_iter().filter_map(|name| std::env::var(name).ok());
+    values.map(|token| token.trim().to_owned()).find(|token| !token.is_empty())
 }
 
 pub(crate) fn listen(address: &str) -> Outcome<Listener> {

@@ -136,6 +136,18 @@ pub(crate) enum Quorum {
     Status(QuorumArgs),
     /// Show the lag and the last fetch time of each member
     Replication(QuorumArgs),
+    /// Make a running controller a voter, once it has caught up
+    Add(VoterArgs),
+    /// Remove a voter, unless the quorum needs it
+    Remove(VoterArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VoterArgs {
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+    /// The controller's node.id
+    pub(crate) id: i32,
 }
 
 #[derive(Debug, Args)]

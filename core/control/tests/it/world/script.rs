@@ -447,6 +447,7 @@ fn response(response: &Response) -> Vec<String> {
             })
             .collect(),
         Response::AlteredConfigs(results) => results.iter().map(|r| outcome("configs", &r.outcome)).collect(),
+        Response::ChangedVoters => unreachable!("only the quorum changes voters"),
         Response::Unregistered => vec!["unregistered".to_owned()],
         Response::UpdatedFeatures(results) => {
             results.iter().map(|it| format!("{} is at {}", it.name, it.level)).collect()
