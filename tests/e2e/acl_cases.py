@@ -221,6 +221,10 @@ def rows(ids):
     row("DescribeLogDirs", [4], "Describe Cluster", Topics=[])
     row("DescribeQuorum", [2], "Describe Cluster", Topics=[{"TopicName": "a", "Partitions": first}])
     row("UnregisterBroker", [0], "Alter Cluster", BrokerId=7)
+    voter = {"ClusterId": None, "VoterId": 7, "VoterDirectoryId": uuid.UUID(int=7)}
+    row("AddRaftVoter", [0, 1], "Alter Cluster", **voter, **wait,
+        Listeners=[{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": 1}])
+    row("RemoveRaftVoter", [0], "Alter Cluster", **voter)
     row("UpdateFeatures", [1, 2], "Alter Cluster", FeatureUpdates=[{"Feature": "x", "MaxVersionLevel": 1}])
     row("ListConfigResources", [1], "DescribeConfigs Cluster", ResourceTypes=[4])
     for resource, kind, names in [("Topic", 2, TOPICS), ("Group", 32, GROUPS), ("Cluster", 4, ["1"]),
