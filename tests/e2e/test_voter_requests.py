@@ -52,8 +52,8 @@ class Admin:
         return self.call("UpdateFeatures", 2, {"FeatureUpdates": [update]})
 
     def tool(self, *args: str) -> str:
-        command = [BINARY, "kafka-metadata-quorum.sh", "--bootstrap-server", self.cluster.bootstrap, *args]
-        return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=120, check=False).stdout
+        words = [str(BINARY), "kafka-metadata-quorum.sh", "--bootstrap-server", self.cluster.bootstrap, *args]
+        return subprocess.run(words, stdout=subprocess.PIPE, text=True, timeout=120, check=False).stdout
 
 
 def test_voter_changes_respond_as_kafkas_do() -> None:
