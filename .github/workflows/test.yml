@@ -40,6 +40,10 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - if: inputs.full
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: rustup component add clippy rustfmt
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
