@@ -29,17 +29,21 @@ struct State {
     stored: Endpoints,
     /// A voter whose removal is not committed may still be needed.
     committed_voters: BTreeSet<ControllerId>,
-    /// What the bootstrap servers have said.
+    /// Which controller has responded at each bootstrap server.
     discovered: Endpoints,
-    discovered_leader: Option<ControllerId>,
+    /// The leader that they have named, if one is needed.
+    discovered_leader: Endpoints,
     /// These two last as long as their streams.
     incoming: BTreeMap<ControllerId, Weak<Handshake>>,
     outgoing: BTreeMap<ControllerId, Weak<str>>,
 }
 
 impl State {
-    fn voters(&self) -> &Endpoints {
-        if self.stored.is_empty() { &self.configured } else { &self.stored }
+    /// The endpoint of a static voter that is neither configured nor discovered is empty.
+    fn voters(&self) -> Endpoints {
+        let discovered = |id: &ControllerId| (*id, self.discovered.get(id).cloned().unwrap_or_default());
+        let complete = [&self.stored, &self.configured].into_iter().find(|it| !it.is_empty());
+        complete.cloned().unwrap_or_else(|| self.committed_voters.iter().map(discovered).collect())
     }
 
     fn is_dynamic(&self) -> bool {
@@ -65,7 +69,7 @@ impl AddressBook {
     }
 
     pub(crate) fn voters(&self) -> Endpoints {
-        self.0.lock().voters().clone()
+        self.0.lock().voters()
     }
 
     /// Whether a voter was added or removed by an entry that is not committed.
@@ -86,7 +90,11 @@ impl AddressBook {
 
     /// The endpoint that brokers are given for a controller. It is empty if none is known.
     pub(crate) fn endpoint(&self, id: ControllerId) -> String {
-        self.voters().remove(&id).or_else(|| self.connected().remove(&id)).unwrap_or_default()
+        self.voters()
+            .remove(&id)
+            .filter(|it| !it.is_empty())
+            .or_else(|| self.connected().remove(&id))
+            .unwrap_or_default()
     }
 
     /// The controllers to connect to. A response travels on the responder's own stream, so they include all that
@@ -94,8 +102,21 @@ impl AddressBook {
     pub(crate) fn peers(&self) -> BTreeSet<ControllerId> {
         let state = self.0.lock();
         let callers = state.incoming.keys().filter(|id| state.handshake(**id).is_some());
-        let voters = state.voters().keys().chain(&state.committed_voters);
-        voters.chain(callers).chain(&state.discovered_leader).copied().collect()
+        state
+            .voters()
+            .keys()
+            .chain(&state.committed_voters)
+            .chain(callers)
+            .chain(state.discovered_leader.keys())
+            .copied()
+            .collect()
+    }
+
+    /// Whether a controller has connected to this one, but cannot be reached in return.
+    pub(crate) fn has_unreached_caller(&self) -> bool {
+        let state = self.0.lock();
+        let is_reached = |id| state.outgoing.get(id).is_some_and(|it| it.strong_count() > 0);
+        state.incoming.iter().any(|(id, it)| it.strong_count() > 0 && !is_reached(id))
     }
 
     /// The endpoints at which a controller may be, the most likely first.
@@ -103,7 +124,7 @@ impl AddressBook {
         let state = self.0.lock();
         let handshake = state.handshake(id).filter(|it| it.dynamic_voters || state.is_dynamic());
         let mut candidates = Vec::from_iter(handshake.map(|it| it.endpoint.clone()));
-        for source in [&state.stored, &state.configured, &state.discovered] {
+        for source in [&state.stored, &state.configured, &state.discovered, &state.discovered_leader] {
             candidates.extend(source.get(&id).filter(|it| !candidates.contains(it)).cloned());
         }
         candidates
@@ -113,8 +134,8 @@ impl AddressBook {
         self.0.lock().discovered.insert(id, endpoint);
     }
 
-    pub(crate) fn set_discovered_leader(&self, leader: Option<ControllerId>) {
-        self.0.lock().discovered_leader = leader;
+    pub(crate) fn set_discovered_leader(&self, leader: Option<(ControllerId, String)>) {
+        self.0.lock().discovered_leader = leader.into_iter().collect();
     }
 
     pub(crate) fn handshake(&self, id: ControllerId) -> Option<Arc<Handshake>> {

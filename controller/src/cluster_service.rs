@@ -285,7 +285,9 @@ impl ClusterService {
             endpoint: String::new(),
         };
         let contacts = self.shared.contacts.lock();
-        let brokers = contacts.iter().filter(|(id, _)| quorum.observers.iter().all(|it| it.id.0 != id.0));
+        let brokers = contacts.iter().filter(|(id, _)| {
+            picture.image.broker(**id).is_some() && quorum.observers.iter().all(|it| it.id.0 != id.0)
+        });
         Ok(wire::QuorumState {
             leader: quorum.id.0,
             term: quorum.term.0,

@@ -33,7 +33,7 @@ impl Discovery {
         let warnings = WarningLimiter::new(1, 1);
         loop {
             let picture = self.shared.picture.load_full();
-            if picture.quorum.leader.is_some() {
+            if picture.quorum.leader.is_some() && !self.shared.addresses.has_unreached_caller() {
                 // It stays a peer for as long as it is connected.
                 self.shared.addresses.set_discovered_leader(None);
             } else if self.shared.addresses.is_dynamic()
@@ -50,7 +50,7 @@ impl Discovery {
     /// Fails with what each server has said.
     async fn find_leader(&self) -> Result<(), Vec<String>> {
         let addresses = &self.shared.addresses;
-        let mut servers: BTreeSet<String> = addresses.voters().into_values().collect();
+        let mut servers: BTreeSet<String> = addresses.stored_voters().into_values().collect();
         servers.extend(self.bootstrap_servers.iter().cloned());
         let mut queries = JoinSet::new();
         for server in servers {
@@ -58,22 +58,18 @@ impl Discovery {
             queries.spawn(async move { (discovery.query(&server).await, server) });
         }
         let mut reasons = Vec::new();
+        let mut has_found = false;
         while let Some(Ok((response, server))) = queries.join_next().await {
             match response {
-                Ok(Status { active_controller: Some(id), active_endpoint, error_code, .. }) => {
-                    let is_leader = error_code == 0;
-                    addresses.record_discovered(
-                        ControllerId(id),
-                        if is_leader { server } else { active_endpoint },
-                    );
-                    addresses.set_discovered_leader(Some(ControllerId(id)));
-                    return Ok(());
+                Ok(Status { active_controller: Some(id), active_endpoint, .. }) => {
+                    addresses.set_discovered_leader(Some((ControllerId(id), active_endpoint)));
+                    has_found = true;
                 }
                 Ok(_) => reasons.push(format!("{server} knows no leader")),
                 Err(why) => reasons.push(format!("{server}: {why}")),
             }
         }
-        Err(reasons)
+        if has_found { Ok(()) } else { Err(reasons) }
     }
 
     async fn query(&self, server: &str) -> Result<Status, String> {

@@ -232,7 +232,8 @@ impl RaftService {
         let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
         if let Some(other) = other_process.filter(|_| addresses.is_dynamic()) {
             return Err(format!(
-                "controller {peer} is already connected from {:?}; stop that process, or choose another node.id",
+                "controller {peer} is already connected from {:?}; stop that process, or choose another node.id. If \
+                 its host has died, that connection ends within a minute",
                 other.endpoint
             ));
         }

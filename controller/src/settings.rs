@@ -33,6 +33,8 @@ pub struct ControllerSettings {
     pub bootstrap_servers: Vec<String>,
     /// The controller listener's entry in `advertised.listeners`, as `host:port`.
     pub advertised: Option<String>,
+    /// The hosts in `advertised.listeners`, one of which may also name the controller.
+    pub broker_hosts: Vec<String>,
     /// The names of the controller listeners after the first.
     pub unbound_listeners: Vec<String>,
     /// Where the controller listener binds, `host:port`.
@@ -104,6 +106,7 @@ impl ControllerSettings {
                 .map(|(host, port)| host_port(host, *port))
                 .collect(),
             advertised: advertised.filter(|it| !it.host.is_empty()).map(|it| host_port(&it.host, it.port)),
+            broker_hosts: config.advertised_listeners()?.into_iter().map(|it| it.host).collect(),
             unbound_listeners: listeners.map(|it| it.name).collect(),
             listen: host_port(&listener.host, listener.port),
             directory: PathBuf::from(directory),
@@ -132,8 +135,12 @@ impl ControllerSettings {
         let Some(("" | "0.0.0.0" | "::", port)) = split_host_port(&self.listen) else {
             return self.listen.clone();
         };
-        let known = stored.get(&self.id).and_then(|it| split_host_port(it)).map(|(host, _)| host.to_owned());
-        host_port(known.or_else(platform::canonical_host_name).as_deref().unwrap_or("localhost"), port)
+        let canonical = platform::canonical_host_name().unwrap_or_else(|| "localhost".to_owned());
+        let names = self.broker_hosts.iter().chain([&canonical]).map(|host| host_port(host, port));
+        // The stored name is outdated if the directory has moved to another host.
+        let listed =
+            names.chain(stored.get(&self.id).cloned()).find(|it| self.bootstrap_servers.contains(it));
+        listed.unwrap_or_else(|| host_port(&canonical, port))
     }
 
     /// The settings that do not do what they seem to. `stored` are the voters in the log.

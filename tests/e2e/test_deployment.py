@@ -3,7 +3,8 @@
 import shutil
 
 import pytest
-from clients import produce_all, read_all
+from clients import ask, produce_all, read_all
+from cluster import eventually
 from deployment import Deployment
 from test_rolling_upgrade import stock_clients
 
@@ -62,8 +63,28 @@ def test_a_backup_is_restored_on_other_hosts():
         for node in old:
             node.stop()
             shutil.copytree(node.data, c.data / f"host-{node.id + 3}")
-        for id in (1, 2, 3):
-            c.add("node", id, c.servers(4, 5, 6), host=id + 3)
+        # The hosts have other names, which the controller listeners do not give.
+        servers = c.servers(4, 5, 6).replace("127.0.0.1", "127.0.0.2")
+        for host in (4, 5, 6):
+            settings = [
+                servers,
+                f"listeners=PLAINTEXT://:{c.base + host},CONTROLLER://:{c.base + 100 + host}",
+                f"advertised.listeners=PLAINTEXT://127.0.0.2:{c.base + host}",
+            ]
+            c.add("node", host - 3, "\n".join(settings), host=host)
+        state = c.brokers[1].data / "quorum-state"
+        eventually("the new names are stored", lambda: state.read_text().count("127.0.0.2") == 3, 60)
         c.run("wait healthy")
         produce_all(c.bootstrap, "kept", [b"after"])
         assert read_all(c.bootstrap, "kept") == [(0, b"before"), (1, b"after")]
+
+
+def test_a_drained_broker_does_not_hold_up_the_first_group():
+    with Deployment() as c:
+        first = c.add("node", 1, c.static(1))
+        for node in [first, c.add("broker", 2, c.static(1)), c.add("broker", 3, c.static(1))]:
+            node.ready()
+        c.run("cluster drain 3")
+        eventually(
+            "a coordinator", lambda: ask(first, "FindCoordinator", 3, {"Key": "g"})["ErrorCode"] == 0, 60
+        )

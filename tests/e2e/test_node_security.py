@@ -281,7 +281,9 @@ def test_commands_work_with_credentials_and_fail_without(c):
             return report["problems"] == []
 
         eventually(f"explain {flags} finds no problem", reaches_all_nodes, 30)
-        run("wait", "safe-to-stop", 1, "--accept-permanent", *flags, KAFKA_MINIKAFKA_HTTP_TOKEN=c.token)
+        run(
+            "wait", "safe-to-stop", 1, "--accept-permanent", *flags, KAFKA_MINIKAFKA_HTTP_TOKEN=c.token + "\n"
+        )
     assert "MINIKAFKA_HTTP_TOKEN" in run("wait", "safe-to-stop", "--at", at, succeeds=False)
     assert "MINIKAFKA_HTTP_TOKEN" in run("explain", "orders", "--at", at, succeeds=False)
     assert "key is missing" in run("lab", "status", "--ui", f"http://{c.ui}", succeeds=False)

@@ -114,7 +114,8 @@ def test_a_cordoned_broker_gets_no_new_replicas(c: Cluster) -> None:
     for override, expected in (("", False), (None, True)):
         assert configure(c.brokers[4], BROKER, "4", cordoned_log_dirs=override)[0] == 0
         assert is_cordoned(c, 4) == expected
-    restart(c.brokers[4], {})
+    restart(c.brokers[4], {"cordoned.log.dirs": "/elsewhere"})
+    assert "/elsewhere is not in log.dirs" in c.brokers[4].log()
     run(c, f"{create} wide --replication-factor 4")
 
 

@@ -91,13 +91,14 @@ def test_a_voter_moves_to_another_host(c, keeps_disk):
     assert stored_voters(moved)["endpoints"]["3"] == c.endpoint(4)
 
 
-def test_an_outdated_list_of_voters_decides_neither_repair_nor_recovery(c):
+@pytest.mark.parametrize("file", ["quorum-checkpoint", "quorum-state"])
+def test_an_outdated_list_of_voters_decides_neither_repair_nor_recovery(c, file):
     controllers = grow_to_three(c)
     c.create("kept", [[9]])
     first = controllers[1]
     c.run("wait safe-to-stop 2")
     first.stop()
-    (first.data / "quorum-checkpoint").write_text("damaged")
+    (first.data / file).write_text("damaged")
     first.start()
     await_log(first, "took the new directory id")
     c.run("wait safe-to-stop 2")
@@ -116,6 +117,50 @@ def test_an_outdated_list_of_voters_decides_neither_repair_nor_recovery(c):
     await_log(first, "forced recovery kept")
     eventually("the voters are dynamic again", lambda: "endpoints" in stored_voters(first), 30)
     assert "(1 topics)" in first.log()
+
+
+def test_an_observer_exits_if_a_forced_recovery_has_lost_what_it_committed(c):
+    voter = c.add("node", 1, c.static(1))
+    voter.ready()
+    c.run(ADOPT)
+    voter.stop()
+    backup = shutil.copytree(voter.data, c.data / "backup")
+    voter.start()
+    voter.ready()
+    c.create("lost", [[1]])
+    end = voter.get("/v1/state")["raft"]["log_end"]
+    observer = c.add("controller", 2, c.servers(1))
+    eventually("it has copied the log", lambda: observer.get("/v1/state")["raft"]["log_end"] >= end, 30)
+    voter.stop()
+    shutil.rmtree(voter.data)
+    backup.rename(voter.data)
+    (voter.data / "force-recovery").touch()
+    voter.start()
+    observer.gone(30)
+    assert "start it with an empty one" in observer.log()
+
+
+@pytest.mark.parametrize("is_adopted", [True, False], ids=["missed the change", "still static"])
+def test_a_static_voter_starts_with_bootstrap_servers(c, is_adopted):
+    *_, last = [c.add("node", id, c.static(1, 2, 3)) for id in (1, 2, 3)]
+    c.run("wait safe-to-stop 3")
+    last.stop()
+    if is_adopted:
+        c.run(ADOPT)
+    c.configure(last, c.servers(1, 2, 3))
+    last.start()
+    c.run("wait safe-to-stop 1")
+
+
+def test_a_voter_that_has_started_a_cluster_of_its_own_is_not_healthy(c):
+    stray = grow_to_three(c)[3]
+    stray.kill()
+    shutil.rmtree(stray.data)
+    c.add("controller", 3, c.static(3)).ready()
+    eventually(
+        "the diagnosis", lambda: "both active" in c.run("wait healthy --timeout 2s", succeeds=False), 30
+    )
+    assert "several controllers are active" in c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)
 
 
 def test_stored_dynamic_voters_open_on_other_hosts(tmp_path):

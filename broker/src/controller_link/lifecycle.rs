@@ -198,6 +198,12 @@ impl LifecycleManager {
             }
             LifecycleEffect::HeartbeatRefused { code } => {
                 self.diagnostics.emit(NodeEvent::HeartbeatRefused { reason: code.to_string() });
+                if code == ErrorCode::BrokerIdNotRegistered {
+                    tracing::warn!(
+                        "broker {} was unregistered: stop it, or restart it to join again",
+                        self.me
+                    );
+                }
             }
             LifecycleEffect::Unfenced => {
                 self.diagnostics.emit(NodeEvent::Unfenced);
@@ -268,8 +274,7 @@ impl LifecycleManager {
     }
 
     async fn send_heartbeat(self: Rc<Self>, heartbeat: Heartbeat) {
-        // Long enough to find another controller, and short enough to retry within the session.
-        let within = (self.session_timeout / 2).max(Duration::from_millis(200));
+        let within = self.core.borrow().heartbeat_timeout();
         let request = HeartbeatRequest {
             caller: self.controllers.caller(),
             broker_epoch: heartbeat.broker_epoch.0,

@@ -144,7 +144,7 @@ impl GroupCoordinator {
         let Some(at) = self.partition_of(group_id) else {
             let image = self.runtime.metadata.load();
             let (replication_factor, brokers) =
-                (self.topic.replication_factor(&image), image.brokers().len());
+                (self.topic.replication_factor(&image), image.uncordoned_brokers());
             let state = CoordinatorState::NoTopic { replication_factor, brokers };
             return CoordinatorStatus { partition: None, state, group: None };
         };

@@ -51,7 +51,7 @@ impl InternalTopic {
     }
 
     /// An explicit replication factor is used as it is. The default is lowered to the size of the cluster,
-    /// which includes stopped brokers and those that the configuration implies.
+    /// which includes stopped brokers and those that the configuration implies, but no cordoned ones.
     pub(super) fn replication_factor(&self, image: &Image) -> usize {
         let (config, key) = (&self.config, self.key("replication.factor"));
         let voters = config
@@ -64,11 +64,10 @@ impl InternalTopic {
             return config.size(&key);
         }
         let size = image
-            .brokers()
-            .len()
+            .uncordoned_brokers()
             .max(combined_nodes)
             .max(usize::try_from(config.get(keys::DEFAULT_REPLICATION_FACTOR)).unwrap_or(0));
-        config.size(&key).min(size)
+        config.size(&key).min(size.max(1))
     }
 
     /// Warns once if the cluster has outgrown the topic's replication factor.
@@ -114,11 +113,11 @@ impl InternalTopic {
 
     fn create(&self, image: &Image, forwarder: &Forwarder) {
         let (name, factor, key) = (self.name, self.replication_factor(image), self.key("replication.factor"));
-        let brokers = image.brokers().len();
+        let brokers = image.uncordoned_brokers();
         if brokers < factor {
             return tracing::warn!(
                 "Cannot create {name} yet: it needs {factor} brokers and has {brokers}; start more, or \
-                 set {key}"
+                 set {key}. Cordoned brokers do not count"
             );
         }
         let segment_bytes = self.config.int(&self.key("segment.bytes")).max(MIN_SEGMENT_BYTES).to_string();

@@ -22,9 +22,16 @@ pub(super) fn registration(
         listeners: advertised(settings, bound),
         rack: settings.rack.clone(),
         directory: identity.directory,
-        statically_cordoned: !settings.config.get(keys::CORDONED_LOG_DIRS).is_empty(),
+        statically_cordoned: is_statically_cordoned(settings),
         previous_epoch: identity.previous_epoch,
     }
+}
+
+/// A wrong value only gets a warning, because earlier releases started with it.
+fn is_statically_cordoned(settings: &BrokerSettings) -> bool {
+    let dirs = settings.config.get(keys::CORDONED_LOG_DIRS);
+    let checked = settings.config.check_cordoned_dirs(&dirs);
+    checked.inspect_err(|why| tracing::warn!("{why}; the setting is ignored")).is_ok() && !dirs.is_empty()
 }
 
 fn incarnation() -> IncarnationId {

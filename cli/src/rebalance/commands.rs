@@ -132,7 +132,7 @@ pub(crate) fn remove(ClusterRemove { broker, options }: &ClusterRemove) -> Outco
     }))
 }
 
-/// A running broker would register again.
+/// A running broker would keep its clients, and register again at its next start.
 async fn check_stopped(admin: &Admin, id: BrokerId) -> Outcome {
     if !live_brokers(admin).await?.contains_key(&id) {
         return Ok(());

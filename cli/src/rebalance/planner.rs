@@ -77,6 +77,7 @@ pub(super) fn plan(
         let topic = index(&topics, &&partition.0);
         demands.push(Demand { topic, fixed, count, candidates: &open, current: replicas });
     }
+    settle_growing_topics(&racks, &topics, &mut demands);
     let after = spread(&racks, &demands);
 
     let electable: Vec<Vec<_>> =
@@ -97,6 +98,19 @@ pub(super) fn plan(
         }
     }
     Ok(changes)
+}
+
+/// Spreads the users' topics by themselves if they gain replicas. The fewest moves would otherwise give them only
+/// the brokers that the many small partitions of the internal topics have not filled.
+fn settle_growing_topics(racks: &[usize], topics: &[&String], demands: &mut [Demand<'_>]) {
+    let is_of_user = |it: &Demand<'_>| !topics[it.topic].starts_with("__");
+    let of_users: Vec<_> = demands.iter().filter(|it| is_of_user(it)).cloned().collect();
+    if of_users.iter().any(|it| it.count > it.current.len()) {
+        for (demand, brokers) in demands.iter_mut().filter(|it| is_of_user(it)).zip(spread(racks, &of_users))
+        {
+            demand.fixed = brokers;
+        }
+    }
 }
 
 fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {

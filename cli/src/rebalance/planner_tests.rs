@@ -153,3 +153,13 @@ fn doubling_a_large_cluster_moves_half_of_its_replicas() {
     assert_eq!(counts(after.values().flatten()), [300; 30]);
     assert_eq!(counts(after.values().map(|it| it[0])), [100; 30]);
 }
+
+#[test]
+fn internal_topics_keep_no_broker_from_its_share_of_new_replicas() {
+    let (brokers, mut before) = striped(6, 3, &[("__consumer_offsets", 50)]);
+    before.extend((0..12).map(|n| (("orders".to_owned(), PartitionIndex(n)), vec![BrokerId(0)])));
+    let after = applied(&brokers, &before, &Goal::Balance { min_replicas: 3 }).unwrap();
+    let orders = after.iter().filter(|((topic, _), _)| topic == "orders");
+    assert_eq!(counts(orders.flat_map(|(_, replicas)| replicas)), [6; 6]);
+    assert_eq!(plan(&brokers, &after, &BALANCE), Ok(Assignment::new()));
+}

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What one partition needs.
+#[derive(Clone)]
 pub(super) struct Demand<'a> {
     pub(super) topic: usize,
     /// The brokers that it keeps in any case.

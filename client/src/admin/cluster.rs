@@ -77,7 +77,7 @@ impl Admin {
         .await
     }
 
-    /// Removes the registration of a decommissioned broker. A running broker registers again.
+    /// Removes the registration of a decommissioned broker. It registers again if it is restarted.
     ///
     /// # Errors
     /// The request fails or is rejected, with `BROKER_ID_NOT_REGISTERED` for an unknown broker.

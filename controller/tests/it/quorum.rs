@@ -52,6 +52,7 @@ async fn follow(quorum: &Quorum, from: i32, mut image: Image) -> (Image, bool) {
                 assert_eq!(at.offset.0, image.offset().map_or(0, |at| at.0 + 1), "no gap");
                 image.apply(at, &decode_records(&entry.records).expect("records")).expect("applies");
             }
+            Body::Voters(_) => panic!("an older broker could not read this"),
             Body::Snapshot(piece) => {
                 assert_eq!(piece.position, pieces.len() as u64);
                 pieces.extend_from_slice(&piece.chunk);

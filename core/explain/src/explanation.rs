@@ -53,7 +53,7 @@ pub enum Cause {
     NoQuorum,
     /// A broker is down, paused or unreachable.
     BrokerSilent,
-    /// A controller is down, paused or unreachable.
+    /// A controller is down, paused or unreachable, or takes no part in the quorum.
     ControllerSilent,
     /// The offsets topic has not been created.
     OffsetsTopicMissing,

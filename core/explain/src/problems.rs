@@ -17,6 +17,7 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
     let query = PartitionQuery::without_partition();
     let view = ClusterView::of(&query, reports);
     let mut problems = view.problems();
+    problems.extend(view.voter_problems());
     for (id, broker) in view.brokers.iter().filter(|(_, broker)| !broker.blocked_repairs.is_empty()) {
         let text = format!(
             "Broker {id} has the only eligible replica of {}, which is damaged or incomplete (see \"A damaged \
@@ -83,6 +84,32 @@ impl ClusterView<'_> {
             self.quorum()
         );
         Some(Problem { cause: Cause::NoQuorum, node: None, text })
+    }
+
+    /// Controllers that respond, but do not take part in the active one's quorum.
+    fn voter_problems(&self) -> Vec<Problem> {
+        let Some(active) = self.active() else { return Vec::new() };
+        let mut problems = Vec::new();
+        for controller in &self.controllers {
+            let id = controller.id;
+            let claims_to_follow = controller.quorum.as_ref().is_none_or(|it| it.in_sync.contains(&id));
+            let text = if controller.rivals(active) {
+                format!(
+                    "Controllers {id} and {} are both active, with different voters. If one started empty and lists only \
+                     itself, stop it and see \"Replacing a host\" in docs/deployment.md.",
+                    active.id
+                )
+            } else if active.doubts(id) && !claims_to_follow {
+                format!(
+                    "Controller {id} has not caught up with the quorum; its log and /health/ready say why."
+                )
+            } else {
+                continue;
+            };
+            let node = Some(Node::Controller(id.to_string()).to_string());
+            problems.push(Problem { cause: Cause::ControllerSilent, node, text });
+        }
+        problems
     }
 
     fn node_problems(&self, report: &NodeReport) -> Vec<Problem> {

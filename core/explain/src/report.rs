@@ -340,6 +340,19 @@ pub struct QuorumDiagnostics {
     pub stopping: bool,
 }
 
+impl ControllerDiagnostics {
+    /// Whether both are active, each with its own voters.
+    pub fn rivals(&self, other: &ControllerDiagnostics) -> bool {
+        let quorums = self.quorum.as_ref().zip(other.quorum.as_ref());
+        self.active && other.active && quorums.is_some_and(|(own, others)| own.voters != others.voters)
+    }
+
+    /// Whether it reports that this controller is a voter which is behind, or whose vote does not count.
+    pub(crate) fn doubts(&self, voter: ControllerId) -> bool {
+        self.quorum.as_ref().is_some_and(|it| it.voters.contains(&voter) && !it.in_sync.contains(&voter))
+    }
+}
+
 /// A broker as the controllers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerLiveness {

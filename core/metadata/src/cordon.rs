@@ -13,6 +13,11 @@ use crate::record::ConfigResource;
 pub const STATIC_CORDON: &str = "minikafka.statically.cordoned";
 
 impl Image {
+    /// The number of brokers that may get new replicas.
+    pub fn uncordoned_brokers(&self) -> usize {
+        self.brokers().keys().filter(|id| !self.is_cordoned(**id)).count()
+    }
+
     /// Whether a broker is cordoned. A dynamic value overrides the static one, even if it is empty.
     pub fn is_cordoned(&self, broker: BrokerId) -> bool {
         self.configs(ConfigResource::Broker(broker)).is_some_and(|configs| {

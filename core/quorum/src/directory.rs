@@ -89,17 +89,26 @@ impl Directory {
         Ok((store, vote.state))
     }
 
-    /// The voters as far as they are known before the log is verified. The configured ones may be outdated.
+    /// The voters according to whatever is intact. The configured ones may be outdated.
     fn known_voters(&self) -> Result<BTreeSet<ControllerId>, MetadataLogError> {
-        let stored = catch_damage(self.vote_file().load())?.unwrap_or_default().voters;
-        let dynamic = stored.filter(|set| set.voters.is_dynamic());
+        let scan = Scan::salvage(&*self.disk, &self.config.directory)?;
+        let mut sets = Vec::from_iter(scan.last_voters());
+        for directory in scan.dir.parent().into_iter().chain([&*self.config.directory]) {
+            sets.extend(
+                catch_damage(VoteFile::new(&self.disk, directory).load())?.unwrap_or_default().voters,
+            );
+        }
+        let dynamic = sets.into_iter().max_by_key(|set| set.offset).filter(|set| set.voters.is_dynamic());
         Ok(dynamic.map_or_else(|| self.config.voters.clone(), |set| set.voters.ids().collect()))
     }
 
     /// A forced recovery waits for the configured voters. Any others could still be running as a quorum.
     fn check_recovery_voters(&self) -> Result<(), QuorumError> {
+        if !self.recovery_requested()? {
+            return Ok(());
+        }
         let known = self.known_voters()?;
-        if self.recovery_requested()? && (known.is_empty() || known != self.config.voters) {
+        if known.is_empty() || known != self.config.voters {
             return Err(QuorumError::RecoveryNeedsVoters { known: known.iter().map(|id| id.0).collect() });
         }
         Ok(())

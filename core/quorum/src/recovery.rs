@@ -6,7 +6,6 @@
 //! and an ordinary election follows. The set is static until the new leader has stored the endpoints again.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use minikafka_metadata::{
     ConfigResource, Image, PartitionState, Position, Record, SKIPPED_EPOCHS, SKIPPED_PRODUCER_IDS,
@@ -17,13 +16,12 @@ use minikafka_model::{
     WallMs,
 };
 use minikafka_raft::{HardState, LogEnd, Message, VoteRequest, VoterSet, VotersAt};
-use minikafka_storage::Disk;
 
 use crate::committed::apply_entry;
 use crate::directory::Directory;
-use crate::error::{MetadataLogError, QuorumError, catch_damage};
+use crate::error::QuorumError;
 use crate::event::QuorumEvent;
-use crate::files::{self, FORCE_RECOVERY_FILE, LOG_DIR};
+use crate::files::{self, FORCE_RECOVERY_FILE};
 use crate::scan::Scan;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
@@ -71,13 +69,7 @@ impl Recovery {
         now: WallMs,
     ) -> Result<QuorumEvent, QuorumError> {
         let (disk, config) = (&*directory.disk, &directory.config);
-        let mut best = salvage(disk, &config.directory)?;
-        for number in files::damaged_dirs(disk, &config.directory)? {
-            let scan = salvage(disk, &files::damaged_dir(&config.directory, number))?;
-            if (scan.last_term(), scan.end()) > (best.last_term(), best.end()) {
-                best = scan;
-            }
-        }
+        let best = Scan::salvage(disk, &config.directory)?;
         let checkpoint = store.checkpoint.get();
         let mut image = match &best.snapshot {
             Some(snapshot) => decode_snapshot(&snapshot.image)?,
@@ -107,12 +99,6 @@ impl Recovery {
         );
         Ok(QuorumEvent::storage(config.id, "forced-recovery", text))
     }
-}
-
-/// The intact part of the log in a directory. A log that starts at zero makes up for a damaged snapshot.
-fn salvage(disk: &dyn Disk, directory: &Path) -> Result<Scan, MetadataLogError> {
-    let dir = directory.join(LOG_DIR);
-    Scan::after(disk, &dir, catch_damage(Snapshot::newest(disk, &dir))?.unwrap_or_default())
 }
 
 /// Records that raise all epochs and the next producer id. A change record adds only one to an epoch, so

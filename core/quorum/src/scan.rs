@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use minikafka_model::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use minikafka_model::{MetadataOffset, Term};
-use minikafka_raft::{Entry, Payload};
+use minikafka_raft::{Entry, Payload, VotersAt};
 use minikafka_storage::{Disk, DiskOp, LEADER_EPOCH_CHECKPOINT, OpenMode};
 
 use crate::entry::{self, EntryError};
-use crate::error::{At, MetadataLogError};
+use crate::error::{At, MetadataLogError, catch_damage};
 use crate::event::QuorumEvent;
 use crate::files;
 use crate::snapshot::Snapshot;
@@ -44,6 +44,31 @@ pub(crate) struct Scan {
 impl Scan {
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Scan, MetadataLogError> {
         Scan::after(disk, dir, Snapshot::newest(disk, dir)?)
+    }
+
+    /// The newest intact part of the log in a metadata directory, or of one that was moved aside there. A log that
+    /// starts at zero makes up for a damaged snapshot.
+    pub(crate) fn salvage(disk: &dyn Disk, root: &Path) -> Result<Scan, MetadataLogError> {
+        let read = |parent: &Path| {
+            let dir = parent.join(files::LOG_DIR);
+            Scan::after(disk, &dir, catch_damage(Snapshot::newest(disk, &dir))?.unwrap_or_default())
+        };
+        let mut best = read(root)?;
+        for number in files::damaged_dirs(disk, root)? {
+            let scan = read(&files::damaged_dir(root, number))?;
+            if (scan.last_term(), scan.end()) > (best.last_term(), best.end()) {
+                best = scan;
+            }
+        }
+        Ok(best)
+    }
+
+    pub(crate) fn last_voters(&self) -> Option<VotersAt> {
+        let in_entries = self.entries.iter().rev().find_map(|entry| match &entry.payload {
+            Payload::Voters(voters) => Some(VotersAt { offset: entry.offset, voters: voters.clone() }),
+            Payload::NoOp | Payload::Command(_) => None,
+        });
+        in_entries.or_else(|| Some(self.snapshot.as_ref()?.info.voters.clone()))
     }
 
     /// Reads the entries that follow a snapshot.

@@ -86,6 +86,7 @@ impl Raft {
         };
         // A node that is still copying the log may have reached only the sets from before it joined.
         if let Some(set) = node.latest_voters().filter(|set| !set.voters.is_dynamic() && node.is_admitted())
+            && !is_joining
             && node.voters() != node.config.voters
         {
             let configured = ids(&mut node.config.voters.iter().copied());
@@ -211,7 +212,7 @@ impl Raft {
             Message::VoteRequest(request) => self.handle_vote_request(now, from, &request, out),
             Message::VoteResponse(response) => self.handle_vote_response(now, log, from, &response, out)?,
             Message::AppendRequest(request) => self.handle_append_request(now, from, request, out)?,
-            Message::SnapshotRequest(request) => self.handle_snapshot_request(now, from, &request, out),
+            Message::SnapshotRequest(request) => self.handle_snapshot_request(now, from, &request, out)?,
             Message::AppendResponse(response) => {
                 if let Some((leader, node)) = self.leader_of_term(now, response.term, from, out) {
                     leader.handle_append_response(node, now, log, from, &response, out)?;
@@ -259,9 +260,15 @@ impl Raft {
         from: ControllerId,
         request: &SnapshotRequest,
         out: &mut Vec<Effect>,
-    ) {
+    ) -> Result<(), Broken> {
         if self.leads() && request.term <= self.term() {
-            return;
+            return Ok(());
+        }
+        let committed = self.node.committed;
+        if request.info.end <= committed
+            && Some(request.info.last_term) > self.node.view.term_before(committed)
+        {
+            return Err(Broken::Diverged { leader: from, end: request.info.end });
         }
         let (next_position, done) = match self.follow(now, from, request.term, out) {
             Some((follower, node)) => follower.receive_snapshot(node, request, out),
@@ -275,6 +282,7 @@ impl Raft {
             request.sent_at,
         );
         out.push(Effect::Send { to: from, message });
+        Ok(())
     }
 
     /// A report from before a truncation is recognised by its term, and ignored.

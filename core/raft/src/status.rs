@@ -118,8 +118,8 @@ impl fmt::Display for Waiting {
                  has admitted the new one"
             ),
             Waiting::Observer => f.write_str(
-                "not a voter, and no active controller has connected; a new cluster needs \
-                 controller.quorum.voters, and a running one needs kraft.version=1",
+                "not a voter, and no active controller has connected (its log names any refusal); a new cluster \
+                 needs controller.quorum.voters",
             ),
             Waiting::Majority { missing } => {
                 write!(f, "no leader; waiting for a majority, no response from {}", names(missing))

@@ -154,6 +154,12 @@ pub enum Broken {
         /// The offset of the committed entry.
         offset: MetadataOffset,
     },
+    /// A snapshot has a later term than the committed entries after it.
+    #[error(
+        "the snapshot of leader {leader} up to offset {end} contradicts what this controller has committed, as after \
+         a forced recovery without it; keep a copy of its metadata directory, and start it with an empty one"
+    )]
+    Diverged { leader: ControllerId, end: MetadataOffset },
     /// Two leaders in one term.
     #[error("controller {other} acts as leader of term {term}, which this node leads")]
     TwoLeaders { other: ControllerId, term: Term },

@@ -42,9 +42,8 @@ pub enum VoterChangeError {
     #[error("controller {id} has the directory id {found}, not {requested}")]
     OtherDirectory { id: ControllerId, found: DirectoryId, requested: DirectoryId },
     #[error(
-        "the active controller has no connection to controller {0}; start it with \
-         controller.quorum.bootstrap.servers instead of controller.quorum.voters, and with a controller listener \
-         that the others can reach"
+        "the active controller has no connection to controller {0}, and the logs of both may say why; it needs the \
+         controller role, this cluster's id, controller.quorum.bootstrap.servers and a listener that others can reach"
     )]
     NotConnected(ControllerId),
     #[error("controller {0} has not caught up with the metadata log; try again")]

@@ -35,6 +35,7 @@ impl Default for LifecycleConfig {
 const SHUTDOWN_HEARTBEAT: Duration = Duration::from_millis(50);
 /// The backoff after a heartbeat that reached no active controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A broker heartbeat request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -200,6 +201,15 @@ impl BrokerLifecycle {
     /// The wait ends with the next heartbeat, also if that fails: a leader serves without controllers.
     pub fn responds_until(&self) -> Mono {
         self.responds_until
+    }
+
+    /// How long the heartbeat in flight may take: long enough to find another controller, and short enough to retry
+    /// within the session, and to fail before responses have to wait for it.
+    pub fn heartbeat_timeout(&self) -> Duration {
+        let usual = self.config.session_timeout / 2;
+        let left = self.responds_until.since(self.last_heartbeat);
+        let timeout = if left.is_zero() { usual } else { usual.min(left * 3 / 4) };
+        timeout.max(MIN_HEARTBEAT_TIMEOUT)
     }
 
     fn keep_responding(&mut self, awake_at: Mono) {
@@ -408,6 +418,13 @@ impl BrokerLifecycle {
                         return;
                     }
                     self.next = self.next.min(now.after(SHUTDOWN_HEARTBEAT));
+                }
+            }
+            // The operator has unregistered it, so a quick retry cannot help.
+            Err(Some(code @ ErrorCode::BrokerIdNotRegistered)) => {
+                out.push(LifecycleEffect::HeartbeatRefused { code });
+                if !std::mem::replace(&mut self.fenced, true) {
+                    out.push(LifecycleEffect::Fenced);
                 }
             }
             Err(code) => {

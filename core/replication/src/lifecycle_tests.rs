@@ -192,3 +192,25 @@ fn responses_do_not_wait_while_the_controllers_are_down() {
         it.lifecycle.handle_heartbeat_response(at(sent + 4500), Err(None), &mut it.out);
     }
 }
+
+#[test]
+fn a_late_heartbeat_times_out_before_responses_wait() {
+    for sent in [2030, 4530, 8000].map(at) {
+        let mut it = Fixture::unfenced();
+        it.lifecycle.tick(sent, &mut it.out);
+        assert!(sent.after(it.lifecycle.heartbeat_timeout()) < it.lifecycle.responds_until());
+    }
+}
+
+#[test]
+fn an_unregistered_broker_is_fenced_and_retries_slowly() {
+    let mut it = Fixture::unfenced();
+    it.lifecycle.tick(at(3000), &mut it.out);
+    it.lifecycle.handle_heartbeat_response(
+        at(3001),
+        Err(Some(ErrorCode::BrokerIdNotRegistered)),
+        &mut it.out,
+    );
+    assert_eq!(it.took().last(), Some(&LifecycleEffect::Fenced));
+    assert_eq!(it.lifecycle.next_wake(), Some(at(5000)));
+}

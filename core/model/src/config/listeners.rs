@@ -248,9 +248,6 @@ impl Resolved {
         if self.get(keys::LOG_DIRS).len() > 1 {
             found.push("log.dirs: only one directory is supported".to_owned());
         }
-        if roles.broker {
-            found.extend(self.check_cordoned_dirs(&self.get(keys::CORDONED_LOG_DIRS)).err());
-        }
         let checks = [
             self.listeners().map(|_| ()),
             self.advertised_listeners().map(|_| ()),
@@ -449,7 +446,6 @@ mod tests {
             (("controller.quorum.voters", "h:1"), "id@host:port"),
             (("broker.heartbeat.interval.ms", "9001"), "broker.session.timeout.ms"),
             (("log.dirs", "/a,/b"), "one directory"),
-            (("cordoned.log.dirs", "/a"), "/a is not in log.dirs"),
             (("listeners", "PLAINTEXT://h:1,controller://h:2"), "is a controller listener"),
             (("listeners", "PLAINTEXT://h:1,INSIDE://h:2"), "add INSIDE:PLAINTEXT"),
             (("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"), "add CONTROLLER:PLAINTEXT"),

@@ -26,6 +26,9 @@ pub fn safe_to_stop(
     let Some(nodes) = Nodes::of(reports, &metadata.shutting_down) else {
         return unknown("no active controller responds");
     };
+    if nodes.has_rival() {
+        return unknown("several controllers are active; see `minikafka explain --cluster`");
+    }
     if nodes.voters.len() != nodes.active.voters {
         return unknown("not all voters are known");
     }

@@ -46,6 +46,10 @@ impl<'a> Nodes<'a> {
         Some(Self { active, voters, controllers, brokers, shutting_down })
     }
 
+    pub(super) fn has_rival(&self) -> bool {
+        self.controllers.values().any(|it| it.rivals(self.active))
+    }
+
     pub(super) fn ids(&self) -> BTreeSet<i32> {
         let observers = self.active.quorum.iter().flat_map(|it| &it.observers).map(|id| id.0);
         self.active

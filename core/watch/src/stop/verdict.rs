@@ -36,7 +36,7 @@ impl StopQuery {
             match name.as_str() {
                 "node" => query.node = value.parse().map_err(|_| invalid("a node id"))?,
                 "accept_permanent" => {
-                    query.accept_permanent = value.parse().map_err(|_| invalid("true or false"))?
+                    query.accept_permanent = value.parse().map_err(|_| invalid("true or false"))?;
                 }
                 _ => return Err(StopError::UnknownParameter(name.clone())),
             }
