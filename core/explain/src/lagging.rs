@@ -56,7 +56,7 @@ impl ClusterView<'_> {
         let lags = member.log_end < leader.log_end;
         let late = lags && member.caught_up_ms_ago.is_none_or(|ms| ms >= STOPPED_MS);
         let fetch_ms = stream.map_or(0, |it| it.turn_ms).max(append);
-        let acknowledges_ms = acknowledges_ms(member, fetch_ms);
+        let acknowledges_ms = acknowledges_ms(member, fetch_ms).max(backlog_ms(member));
         let unable = self.unable_to_fetch(member.id);
         let is_quick = stream.is_some() && append < SLOW_APPEND_MS && acknowledges_ms < SLOW_MS;
         let is_fetching = unable.is_none() && fetching.is_some_and(|it| !it.stopped);
@@ -120,6 +120,14 @@ impl ClusterView<'_> {
         }
         if let Some(why) = self.shortage(broker) {
             return Some((Cause::DiskFull, format!("cannot append: {why}")));
+        }
+        // The leader rejects fetches of another epoch, and no controller can bring the two together.
+        if self.responding_voters == 0
+            && let Some(own) = replica.and_then(|it| it.leader_epoch)
+            && let Some(leaders) = self.leader().and_then(|it| it.leader_epoch).filter(|it| *it != own)
+        {
+            let text = format!("cannot fetch: it is in leader epoch {own}, and the leader in {leaders}");
+            return Some((Cause::MetadataStale, text));
         }
         let ms = self.stale_metadata_ms(broker)?;
         (replica.and_then(|it| it.leader_epoch) < Some(self.partition?.leader_epoch)).then(|| {
@@ -188,6 +196,14 @@ fn acknowledges_ms(follower: &FollowerDiagnostics, fetch_ms: u64) -> u64 {
         fetches => fetches.saturating_mul(pace.mean_fetch_us.max(fetch_ms * 1000)) / 1000,
     };
     (earlier_ms + fetch_ms).saturating_mul(1 + pace.queued_responses)
+}
+
+/// The time for a backlog if each fetch takes as long as the current one already has. The stream's pace hides a
+/// slow partition among quick ones.
+fn backlog_ms(follower: &FollowerDiagnostics) -> u64 {
+    // A report from before the backlog is old only because the partition was idle.
+    let current_ms = follower.reported_ms_ago.filter(|ms| Some(*ms) < follower.caught_up_ms_ago).unwrap_or(0);
+    follower.fetches_behind.saturating_sub(1).saturating_mul(current_ms) / follower.pace.max_in_flight.max(1)
 }
 
 /// Whether a follower that is behind has missed its turns on a stream that works, as under a throttle.

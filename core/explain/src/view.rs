@@ -24,7 +24,7 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) controllers: Vec<&'a ControllerDiagnostics>,
     /// The number of voters that were queried.
     voters: usize,
-    responding_voters: usize,
+    pub(crate) responding_voters: usize,
     /// The partition according to the newest metadata.
     pub(crate) partition: Option<&'a PartitionDiagnostics>,
 }

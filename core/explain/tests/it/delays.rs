@@ -41,6 +41,25 @@ fn a_follower_without_the_replica_is_not_quick_although_its_stream_is() {
 }
 
 #[test]
+fn a_quick_stream_does_not_hide_a_slow_partition() {
+    let mut cluster = with_backlog(11);
+    cluster.fetching().append_ms = 0;
+    cluster.third().caught_up_ms_ago = Some(500);
+    cluster.third().reported_ms_ago = Some(150);
+    assert_eq!(cluster.diagnose().outcome, after(1500));
+}
+
+#[test]
+fn a_follower_stays_in_another_epoch_without_controllers() {
+    let mut cluster = Cluster::healthy();
+    cluster.controllers.clear();
+    assert_eq!(cluster.diagnose().outcome, Outcome::Accepted { after_ms: None });
+    cluster.brokers[2].replica.as_mut().unwrap().leader_epoch.as_mut().unwrap().0 += 1;
+    assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut);
+    has(&cluster.diagnose().text, &["Broker 3 is in the ISR but cannot fetch: it is in leader epoch"]);
+}
+
+#[test]
 fn many_quick_fetches_add_up() {
     let mut cluster = with_backlog(4000);
     cluster.fetching().append_ms = 0;
