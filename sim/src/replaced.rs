@@ -89,6 +89,7 @@ impl Cluster {
         let node = Node::Broker(old.broker.id);
         self.cx.log(format_args!("replaced {node:?} <- {input:?}"));
         old.broker.step(input);
+        self.checker.inspect_replaced_broker(&old.broker)?;
         let outputs = self.cx.outputs.take();
         for observation in self.cx.observations.take() {
             match observation {

@@ -105,6 +105,16 @@ impl Durability {
         self.check_conflicts()
     }
 
+    /// Takes the records that a replica has committed, without counting its log as a copy.
+    pub(super) fn adopt_commits(&mut self, broker: BrokerId, replica: &Replica) -> Checked {
+        match replica.bounds().filter(|it| it.high_watermark > self.end()) {
+            Some(it) => {
+                self.compare_committed(broker, replica, self.end().max(it.log_start), it.high_watermark)
+            }
+            None => Ok(()),
+        }
+    }
+
     fn compare_committed(
         &mut self,
         broker: BrokerId,

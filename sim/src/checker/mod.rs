@@ -278,6 +278,25 @@ impl Checker {
         Ok(())
     }
 
+    /// A replaced leader may still commit, on fetches that arrived while it was frozen. Today's ISR must have
+    /// those records.
+    pub(crate) fn inspect_replaced_broker(&mut self, broker: &Broker) -> Checked {
+        for (at, hosted) in broker.rt.replicas.borrow().iter() {
+            let partition = self.partitions.get_mut(at).expect("brokers host only committed partitions");
+            partition.check(|it| {
+                let end = it.end();
+                it.adopt_commits(broker.id, &hosted.replica.borrow())?;
+                match self.quorum.image.partition(*at) {
+                    Some(state) if it.end() > end && self.suspension.is_none() => {
+                        it.check_members(&state.isr, self.impaired)
+                    }
+                    _ => Ok(()),
+                }
+            })?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn broker_event(
         &mut self,
         broker: &Broker,

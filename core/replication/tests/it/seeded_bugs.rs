@@ -41,7 +41,9 @@ fn every_seeded_bug_changes_a_transcript() {
         SeededBug::LeadershipContinuesOverGap,
         SeededBug::NewReplicaCreditedWithPast,
     ];
-    for bug in SeededBug::ALL.iter().chain(&others) {
+    // Transcripts have no fetch sessions. The simulator's `replication_bugs_are_caught` must catch this one.
+    let in_replicas = SeededBug::ALL.iter().filter(|bug| **bug != SeededBug::SentCountsAsAcknowledged);
+    for bug in in_replicas.chain(&others) {
         let changed: Vec<&str> = TRANSCRIPTS
             .iter()
             .filter(|(_, transcript)| {
