@@ -121,7 +121,7 @@ fn connection(args: &Brokers) -> Outcome<Connection> {
         Some(directory) => Some(LocalCluster::in_directory(directory).ok_or_else(|| {
             Failure::of(Kind::NotFound, format!("{} contains no cluster", directory.display()))
         })?),
-        None => LocalCluster::running_here(),
+        None => LocalCluster::preferred_here(),
     };
     Ok(cluster.map(|cluster| cluster.apply(&flags)).unwrap_or(flags))
 }

@@ -41,7 +41,13 @@ impl CertificateAuthority {
 
     /// Returns a new private key and a certificate for a node on loopback, valid as server and as client.
     pub fn issue_loopback(&self) -> Result<(String, String), CertificateError> {
-        let mut params = params("minikafka-node", &["localhost", "127.0.0.1", "::1"], NODE_DAYS)?;
+        self.issue_local(None)
+    }
+
+    /// Like [`Self::issue_loopback`], and also valid for another name or address of this machine.
+    pub fn issue_local(&self, host: Option<&str>) -> Result<(String, String), CertificateError> {
+        let hosts: Vec<_> = ["localhost", "127.0.0.1", "::1"].into_iter().chain(host).collect();
+        let mut params = params("minikafka-node", &hosts, NODE_DAYS)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -9,6 +9,8 @@ use std::time::Duration;
 use minikafka_cluster::{Error, HOST, Node, OAUTH_CLIENT_FILES, Shape, ui_address_file};
 use serde::Serialize;
 
+use super::shell::quoted;
+
 /// Replaces standard output once the supervisor has detached.
 static LOG: OnceLock<File> = OnceLock::new();
 
@@ -59,6 +61,9 @@ pub(crate) enum Event<'a> {
     Ready {
         ready_ms: u64,
         bootstrap: &'a str,
+        /// The bootstrap servers at the host of `--advertise`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        external_bootstrap: Option<&'a str>,
         data: &'a Path,
         processes: &'a [Process],
         ui: &'a str,
@@ -81,6 +86,8 @@ pub(crate) enum Event<'a> {
         /// Whether the lab ended it.
         requested: bool,
     },
+    /// The process of the web UI exited, or could not start.
+    UiEnded { how: &'a str, log: &'a [String] },
     /// Processes were asked to stop.
     Stopping { role: &'static str, ids: &'a [i32] },
     /// A process is killed: it did not stop in time, or the user asked twice.
@@ -115,18 +122,27 @@ impl Event<'_> {
 
 fn to_text(event: &Event<'_>) -> String {
     match event {
-        Event::Starting { cluster_id, shape, data, processes } => {
-            let mut text = format!("minikafka cluster {cluster_id}: {shape}\ndata in {}\n", data.display());
-            for process in *processes {
-                text.push_str(&line(process));
-            }
-            text.push_str("waiting for the nodes to become ready ...");
-            text
-        }
+        Event::Starting { cluster_id, shape, data, .. } => format!(
+            "minikafka cluster {cluster_id}: {shape}\ndata in {}\nwaiting for the nodes to become ready ...",
+            data.display()
+        ),
         Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
-        Event::Ready { ready_ms, bootstrap, ui, detached, data, security, token_endpoint, .. } => {
-            let stop =
-                if *detached { format!("`minikafka down --data-dir {data:?}`") } else { "Ctrl-C".to_owned() };
+        Event::Ready {
+            ready_ms,
+            bootstrap,
+            ui,
+            detached,
+            data,
+            security,
+            token_endpoint,
+            external_bootstrap,
+            processes,
+        } => {
+            let stop = if *detached {
+                format!("`minikafka down --data-dir {}`", quoted(data))
+            } else {
+                "Ctrl-C".to_owned()
+            };
             let seconds = Duration::from_millis(*ready_ms).as_secs_f64();
             let copies = bootstrap.split(',').count().min(3);
             // The default bootstrap address need not be typed.
@@ -139,8 +155,8 @@ fn to_text(event: &Event<'_>) -> String {
                 None => ((*ui).to_owned(), format!("-b {bootstrap}"), flag),
                 Some(directory) => (
                     format!("{ui} (open the address with its key, from {:?})", ui_address_file(data)),
-                    format!("-F {:?}", directory.join("librdkafka.properties")),
-                    format!(" --command-config {:?}", directory.join("client.properties")),
+                    format!("-F {}", quoted(&directory.join("librdkafka.properties"))),
+                    format!(" --command-config {}", quoted(&directory.join("client.properties"))),
                 ),
             };
             let oauth = security.zip(*token_endpoint).map(|(directory, url)| {
@@ -150,10 +166,14 @@ fn to_text(event: &Event<'_>) -> String {
                 )
             });
             let oauth = oauth.unwrap_or_default();
+            let external = external_bootstrap.map(|it| format!("from containers and other machines: {it}\n"));
+            let external = external.unwrap_or_default();
+            let nodes: String = processes.iter().map(line).collect();
             format!(
-                "ready after {seconds:.2} s; bootstrap servers {bootstrap}\n\
-                 web UI: {ui}\n\
-                 {oauth}\
+                "web UI: {ui}\n\
+                 {nodes}\
+                 ready after {seconds:.2} s; bootstrap servers {bootstrap}\n\
+                 {external}{oauth}\
                  try:  kcat {kcat} -L\n      \
                  minikafka topic create orders --partitions 3 --replication-factor {copies}{flag}\n      \
                  echo hello | minikafka produce orders{flag}\n      \
@@ -172,6 +192,12 @@ fn to_text(event: &Event<'_>) -> String {
             text.push_str("start it again with:  ");
             text.push_str(restart);
             text
+        }
+        Event::UiEnded { how, log } => {
+            let text = format!(
+                "the web UI failed ({how}); the cluster keeps running, and the next request restarts the UI"
+            );
+            log.iter().fold(text, |text, line| format!("{text}\n  | {line}"))
         }
         Event::Stopping { role, ids } => {
             let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
@@ -211,6 +237,7 @@ mod tests {
         let event = Event::Ready {
             ready_ms: 812,
             bootstrap: "127.0.0.1:9092",
+            external_bootstrap: None,
             data: Path::new("/d"),
             processes: &processes,
             ui: "http://127.0.0.1:9442/",
@@ -231,6 +258,7 @@ mod tests {
         let event = Event::Ready {
             ready_ms: 812,
             bootstrap: "127.0.0.1:19092,127.0.0.1:19094",
+            external_bootstrap: None,
             data: Path::new("/d"),
             processes: &[],
             ui: "http://127.0.0.1:19442/",
@@ -239,7 +267,7 @@ mod tests {
             detached: false,
         };
         let text = to_text(&event);
-        assert!(text.starts_with("ready after 0.81 s"), "{text}");
+        assert!(text.starts_with("web UI: http://127.0.0.1:19442/\nready after 0.81 s"), "{text}");
         assert!(text.contains("produce orders -b 127.0.0.1:19092,127.0.0.1:19094"), "{text}");
     }
 }

@@ -2,13 +2,16 @@
 
 mod detach;
 mod events;
+mod shell;
 mod supervise;
 mod topics;
 mod web;
 
 use std::time::Instant;
 
-use minikafka_cluster::{Environment, FAST_TIMERS, Launch, Ports, Security, Shape, recorded_shape};
+use minikafka_cluster::{
+    Environment, ExternalHost, FAST_TIMERS, Launch, NodeSettings, Ports, Security, Shape, recorded_shape,
+};
 use minikafka_command::{Failure, Outcome, errln};
 
 use crate::args::Up;
@@ -24,6 +27,16 @@ pub(crate) fn run(args: &Up) -> Outcome {
     let timers =
         FAST_TIMERS.iter().filter(|_| args.fast).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
     let shape = resolved_shape(args)?;
+    // The web UI reads the schemas later, when a mistake in them could no longer fail the command.
+    args.schemas.codec()?;
+    let mut settings: Vec<_> = timers.chain(faults).collect();
+    let mut node_settings = NodeSettings::new();
+    for (key, value) in &args.set {
+        match key.split_once(':').and_then(|(id, key)| Some((id.trim().parse().ok()?, key.trim()))) {
+            Some((id, key)) => node_settings.entry(id).or_default().push((key.to_owned(), value.clone())),
+            None => settings.push((key.clone(), value.clone())),
+        }
+    }
     let launch = Launch {
         program: std::env::current_exe().map_err(Failure::error)?,
         shape,
@@ -35,13 +48,22 @@ pub(crate) fn run(args: &Up) -> Outcome {
         },
         data_dir: args.data_dir.clone(),
         fresh: args.fresh,
-        settings: timers.chain(faults).chain(args.set.clone()).collect(),
+        settings,
+        node_settings,
+        external_host: args.advertise.clone(),
         environment: Environment::ClusterWide,
     };
     if args.secure || args.oauth.is_some() {
         minikafka_node::keep_files_private();
     }
     let cluster = launch.create(|warning| errln!("note: {warning}"))?;
+    if let Some(host) = args.advertise.as_ref().filter(|_| cluster.security_dir().is_none()) {
+        let reach = match host {
+            ExternalHost::Address(address) => address.to_string(),
+            ExternalHost::Name(_) => "this machine".to_owned(),
+        };
+        errln!("warning: whoever can reach {reach} can read and change the cluster; --secure prevents that");
+    }
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     runtime.block_on(supervise::run(&cluster, args, started))

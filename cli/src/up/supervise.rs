@@ -8,6 +8,7 @@ use minikafka_cluster::{Error, LaunchedCluster, Node, Role, Signal, StopSignals,
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
+use super::shell::quoted;
 use super::{detach, topics, web};
 use crate::args::Up;
 
@@ -86,6 +87,7 @@ impl Supervisor<'_> {
         Event::Ready {
             ready_ms,
             bootstrap: &cluster.bootstrap(),
+            external_bootstrap: cluster.external_bootstrap().as_deref(),
             data,
             processes,
             ui,
@@ -114,16 +116,16 @@ impl Supervisor<'_> {
     }
 
     async fn report_exits(&self, lab: bool) -> Outcome {
-        let program = self.cluster.spec().program.display();
+        let program = quoted(&self.cluster.spec().program);
         let mut reported = BTreeMap::new();
         loop {
             let is_new = |node: &Node| self.cluster.latest_pid(node) != reported.get(&node.id).copied();
             let exit = self.cluster.wait_for_exit(is_new).await?;
             let (role, id) = (exit.node.role.name(), exit.node.id);
             let restart = &if lab {
-                format!("{program} lab start {id} --data-dir {:?}", self.cluster.data_dir())
+                format!("{program} lab start {id} --data-dir {}", quoted(self.cluster.data_dir()))
             } else {
-                format!("{program} {role} --config {}", exit.node.config.display())
+                format!("{program} {role} --config {}", quoted(&exit.node.config))
             };
             let (pid, requested) = (exit.pid, exit.requested);
             Event::Ended { role, id, pid, how: &exit.how(), log: &exit.last_lines, restart, requested }

@@ -24,7 +24,9 @@ pub use native::{
     cpu_ticks, end_with_parent, evict_from_page_cache, is_tmpfs, listening_process, machine, preallocate,
     process_usage, processes_with_variable, thread_cpu,
 };
-pub use posix::{canonical_host_name, host_name, open_file_limit, process_exists, raise_open_file_limit};
+pub use posix::{
+    canonical_host_name, host_name, ignores_hangup, open_file_limit, process_exists, raise_open_file_limit,
+};
 pub use stats::{CpuTicks, Machine, ProcessUsage};
 
 /// Whether `SO_REUSEADDR` lets two sockets bind the same address while at most one of them listens.

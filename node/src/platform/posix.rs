@@ -30,6 +30,16 @@ pub fn process_exists(pid: u32) -> bool {
     pid.is_some_and(|pid| test_kill_process(pid) != Err(Errno::SRCH))
 }
 
+/// Whether SIGHUP is ignored, as under `nohup`.
+#[allow(unsafe_code)]
+pub fn ignores_hangup() -> bool {
+    // SAFETY: all zeros is a valid `sigaction`, and without a new action the call only reads the current one.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, ptr::null(), &mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
 pub(super) fn check_parent(parent: u32) -> io::Result<()> {
     if std::os::unix::process::parent_id() == parent {
         return Ok(());

@@ -19,6 +19,7 @@ use crate::credentials::Credentials;
 use crate::data_dir::{DataDir, SECURITY, bootstrap_file, is_secured};
 use crate::environment::Environment;
 use crate::error::Error;
+use crate::external::ExternalHost;
 use crate::http::{Health, Http};
 use crate::layout::{self, HOST, Node, Shape};
 use crate::ports;
@@ -30,6 +31,9 @@ pub(crate) const READY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval grows to this fraction of the time waited, which keeps a benchmark's start times precise.
 const READY_POLL_DIVISOR: u32 = 300;
+
+/// Configuration for single nodes, by their ids.
+pub type NodeSettings = BTreeMap<i32, Vec<(String, String)>>;
 
 /// Describes the cluster to create.
 #[derive(Debug, Clone)]
@@ -46,11 +50,19 @@ pub struct Spec {
     pub fresh: bool,
     /// Configuration for all nodes. The last value of a key wins.
     pub settings: Vec<(String, String)>,
+    /// Overrides `settings`.
+    pub node_settings: NodeSettings,
+    /// Where brokers also listen.
+    pub external_host: Option<ExternalHost>,
     /// Which configuration variables the nodes inherit.
     pub environment: Environment,
 }
 
 impl Spec {
+    fn settings_of(&self, node: &Node) -> Vec<(String, String)> {
+        self.settings.iter().chain(self.node_settings.get(&node.id).into_iter().flatten()).cloned().collect()
+    }
+
     /// Validates the configuration of every node, and passes each distinct warning to `warn`.
     fn validate(&self, secure: bool, oauth: bool, warn: impl FnMut(String)) -> Result<(), Error> {
         let nodes = layout::nodes(self.shape, self.base_port, &self.data_dir);
@@ -66,11 +78,22 @@ impl Spec {
             warnings
                 .insert(format!("{} describe one node and have no effect on a cluster", hidden.join(", ")));
         }
+        let ids: Vec<i32> = nodes.iter().map(|node| node.id).collect();
+        for id in self.node_settings.keys().filter(|id| !ids.contains(id)) {
+            problems.insert(format!("a setting is for node {id}, but the cluster's nodes are {ids:?}"));
+        }
         for node in &nodes {
-            let text = layout::properties(node, &nodes, &placeholder, &security.node, &[]);
+            let text = layout::properties(
+                node,
+                &nodes,
+                &placeholder,
+                self.external_host.as_ref(),
+                &security.node,
+                &[],
+            );
             let name = format!("{node}, as generated");
             let variables = minikafka_node::environment().filter(|(name, _)| !hidden.contains(name));
-            match minikafka_node::load_config_text(&name, &text, variables, &self.settings) {
+            match minikafka_node::load_config_text(&name, &text, variables, &self.settings_of(node)) {
                 Ok(loaded) => warnings.extend(loaded.notes.iter().map(ToString::to_string)),
                 Err(ConfigProblems(found)) => problems.extend(found),
             }
@@ -128,6 +151,10 @@ impl Cluster {
         let data = DataDir::lock(&spec.data_dir)?;
         let nodes = layout::nodes(spec.shape, spec.base_port, data.path());
         ports::check_free(&nodes)?;
+        let external_host = spec.external_host.as_ref();
+        if let Some(host) = external_host {
+            ports::check_external(&nodes, host)?;
+        }
         let token_port = token_endpoint::port(spec.base_port);
         if token_lifetime.is_some() {
             TcpListener::bind((HOST, token_port))
@@ -137,8 +164,9 @@ impl Cluster {
             data.clear()?;
         }
         let id = data.initialize(spec.shape)?;
+        data.hide_from_git()?;
         let mut credentials = if secure {
-            Credentials::write(&data.secure()?, &bootstrap(&nodes))?
+            Credentials::write(&data.secure()?, &bootstrap(&nodes), external_host)?
         } else {
             Credentials::default()
         };
@@ -146,7 +174,9 @@ impl Cluster {
             credentials.write_oauth(&data.path().join(SECURITY), &bootstrap(&nodes), token_port, lifetime)?;
         }
         for node in &nodes {
-            data.add_node(node, &layout::properties(node, &nodes, &id, &credentials.node, &spec.settings))?;
+            let settings = spec.settings_of(node);
+            let text = layout::properties(node, &nodes, &id, external_host, &credentials.node, &settings);
+            data.add_node(node, &text)?;
         }
         let path = bootstrap_file(data.path());
         std::fs::write(&path, bootstrap(&nodes) + "\n").map_err(Error::at(&path))?;
@@ -177,6 +207,11 @@ impl Cluster {
     /// Whether the nodes' HTTP routes need a token.
     pub fn has_http_token(&self) -> bool {
         self.http_token.is_some()
+    }
+
+    /// The token that the nodes' HTTP routes need.
+    pub fn http_token(&self) -> Option<&Secret> {
+        self.http_token.as_ref()
     }
 
     /// An authorized client of a node's HTTP server.
@@ -212,6 +247,13 @@ impl Cluster {
     /// The value of `bootstrap.servers` for clients.
     pub fn bootstrap(&self) -> String {
         bootstrap(&self.nodes)
+    }
+
+    /// The value of `bootstrap.servers` for clients that use [`Spec::external_host`].
+    pub fn external_bootstrap(&self) -> Option<String> {
+        let host = self.spec.external_host.as_ref()?;
+        let ports = self.nodes.iter().filter_map(Node::external_port);
+        Some(ports.map(|port| host.advertised(port)).collect::<Vec<_>>().join(","))
     }
 
     /// Starts a node with `overrides` on top of its configuration, after killing its previous process.

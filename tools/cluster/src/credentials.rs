@@ -16,6 +16,7 @@ use minikafka_security::{Secret, random_token};
 
 use crate::data_dir::write_atomically;
 use crate::error::Error;
+use crate::external::ExternalHost;
 use crate::layout::properties_text;
 use crate::token_endpoint::{self, AUDIENCE, TokenEndpoint};
 
@@ -85,7 +86,11 @@ impl Credentials {
     }
 
     /// Creates or refreshes the files in `directory`, which only this user can read.
-    pub(crate) fn write(directory: &Path, bootstrap: &str) -> Result<Self, Error> {
+    pub(crate) fn write(
+        directory: &Path,
+        bootstrap: &str,
+        host: Option<&ExternalHost>,
+    ) -> Result<Self, Error> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(Error::at(directory))?;
         let write = |name: &str, text: &str| write_atomically(&directory.join(name), text);
         let key_file = directory.join("ca.key");
@@ -93,7 +98,8 @@ impl Credentials {
         let key = read_or_create(&key_file, CertificateAuthority::generate().map_err(invalid)?.key())?;
         let authority = CertificateAuthority::from_key(&key).map_err(invalid)?;
         write("ca.pem", &authority.certificate().map_err(invalid)?)?;
-        let (key, certificate) = authority.issue_loopback().map_err(invalid)?;
+        let (key, certificate) =
+            authority.issue_local(host.map(ToString::to_string).as_deref()).map_err(invalid)?;
         write("node.pem", &(key + &certificate))?;
 
         let password = read_or_create(&directory.join("admin-password"), random_token())?;

@@ -18,6 +18,7 @@ use crate::layout::{Node, Role, Shape};
 
 const MANIFEST: &str = "minikafka-up.json";
 const LOCK: &str = "minikafka-up.lock";
+const GITIGNORE: &str = ".gitignore";
 const CONFIG: &str = "config";
 pub(crate) const SECURITY: &str = "security";
 /// The newest manifest format that this build reads.
@@ -96,7 +97,7 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, Error> {
         names => names.map_err(Error::at(directory))?,
     };
     if !names.iter().any(|name| name == MANIFEST) {
-        return match names.into_iter().find(|name| name != LOCK) {
+        return match names.into_iter().find(|name| name != LOCK && name != GITIGNORE) {
             None => Ok(None),
             Some(entry) => Err(Error::ForeignDirectory { path: directory.to_owned(), entry }),
         };
@@ -148,7 +149,7 @@ impl DataDir {
     pub(crate) fn clear(&self) -> Result<(), Error> {
         let failed = Error::at(&self.path);
         let mut names = entry_names(&self.path).map_err(failed)?;
-        names.retain(|name| name != LOCK && name != MANIFEST);
+        names.retain(|name| ![LOCK, MANIFEST, GITIGNORE].contains(&name.as_str()));
         let secure = is_secured(&self.path)?;
         let is_ours = |name: &str| name == CONFIG || is_node_directory(name) || (secure && name == SECURITY);
         if let Some(foreign) = names.iter().find(|name| !is_ours(name)) {
@@ -197,6 +198,12 @@ impl DataDir {
         let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.finalized) else { return Ok(false) };
         self.write_manifest(&Manifest { finalized: true, ..manifest })?;
         Ok(true)
+    }
+
+    /// Keeps sparse gigabytes and credentials out of the user's repository. An existing file stays.
+    pub(crate) fn hide_from_git(&self) -> Result<(), Error> {
+        let path = self.path.join(GITIGNORE);
+        if path.exists() { Ok(()) } else { fs::write(&path, "*\n").map_err(Error::at(&path)) }
     }
 
     fn write_manifest(&self, manifest: &Manifest) -> Result<(), Error> {

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 
-use crate::cluster::{Cluster, READY_POLL_INTERVAL, Spec};
+use crate::cluster::{Cluster, NodeSettings, READY_POLL_INTERVAL, Spec};
 use crate::environment::Environment;
 use crate::error::Error;
+use crate::external::ExternalHost;
 use crate::http::HttpError;
 use crate::layout::{Node, Shape};
 use crate::ports::PortRange;
@@ -49,6 +50,8 @@ pub struct Launch {
     pub data_dir: PathBuf,
     pub fresh: bool,
     pub settings: Vec<(String, String)>,
+    pub node_settings: NodeSettings,
+    pub external_host: Option<ExternalHost>,
     pub environment: Environment,
     pub ports: Ports,
     pub security: Security,
@@ -63,6 +66,8 @@ impl Launch {
             data_dir,
             fresh: false,
             settings: Vec::new(),
+            node_settings: NodeSettings::new(),
+            external_host: None,
             environment: Environment::Isolated,
             ports: Ports::Free,
             security: Security::AsRecorded,
@@ -77,13 +82,34 @@ impl Launch {
 
     /// Prepares the ports and the data directory, and passes warnings to `warn`. It starts no process.
     pub fn create(self, warn: impl FnMut(String)) -> Result<LaunchedCluster, Error> {
-        let Self { program, shape, data_dir, fresh, settings, environment, ports, security } = self;
+        let Self {
+            program,
+            shape,
+            data_dir,
+            fresh,
+            settings,
+            node_settings,
+            external_host,
+            environment,
+            ports,
+            security,
+        } = self;
         let (base_port, reserved) = match ports {
             Ports::Free => PortRange::reserve(shape).map(|range| (range.base(), Some(range)))?,
             Ports::Fixed(port @ 1..=MAX_BASE_PORT) => (port, None),
             Ports::Fixed(port) => return Err(Error::BasePort { port, max: MAX_BASE_PORT }),
         };
-        let spec = Spec { program, shape, base_port, data_dir, fresh, settings, environment };
+        let spec = Spec {
+            program,
+            shape,
+            base_port,
+            data_dir,
+            fresh,
+            settings,
+            node_settings,
+            external_host,
+            environment,
+        };
         let cluster = match security {
             Security::AsRecorded => Cluster::create(spec, warn),
             Security::Passwords => Cluster::create_secure(spec, warn),

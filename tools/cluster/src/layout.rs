@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use minikafka_model::ClusterId;
 use serde::{Deserialize, Serialize};
 
+use crate::external::{self, ExternalHost};
+
 /// The address on which all nodes listen.
 pub const HOST: &str = "127.0.0.1";
 /// The id of the first dedicated controller. Broker ids start at 1.
@@ -13,6 +15,7 @@ const FIRST_CONTROLLER: u16 = 101;
 /// Offsets of the port ranges from the base port.
 const CONTROLLERS_AT: u16 = 100;
 const BROKERS_HTTP_AT: u16 = 200;
+const EXTERNAL_AT: u16 = 250;
 const CONTROLLERS_HTTP_AT: u16 = 300;
 
 /// The roles that a process runs.
@@ -95,6 +98,11 @@ impl Node {
         self.data.join("server.log")
     }
 
+    /// The port that a broker has for an [`ExternalHost`].
+    pub(crate) fn external_port(&self) -> Option<u16> {
+        self.kafka.map(|_| self.http - BROKERS_HTTP_AT + EXTERNAL_AT)
+    }
+
     /// Each port with the name of its listener.
     pub(crate) fn ports(&self) -> impl Iterator<Item = (u16, &'static str)> {
         let kafka = self.kafka.map(|port| (port, "Kafka"));
@@ -140,6 +148,7 @@ pub(crate) fn properties(
     node: &Node,
     nodes: &[Node],
     cluster: &ClusterId,
+    external_host: Option<&ExternalHost>,
     security: &[(String, String)],
     set: &[(String, String)],
 ) -> String {
@@ -153,9 +162,21 @@ pub(crate) fn properties(
         ("minikafka.http.listen".to_owned(), format!("{HOST}:{}", node.http)),
     ];
     let mut listeners = Vec::new();
+    let mut protocols = format!("{kafka}:{kafka},CONTROLLER:{controller}");
     if let Some(port) = node.kafka {
         listeners.push(format!("{kafka}://{HOST}:{port}"));
-        lines.push(("advertised.listeners".to_owned(), format!("{kafka}://{HOST}:{port}")));
+        let mut advertised = listeners.clone();
+        if let Some((host, port)) = external_host.zip(node.external_port()) {
+            let name = external::LISTENER_NAME;
+            listeners.push(format!("{name}://{}", host.bound(port)));
+            advertised.push(format!("{name}://{}", host.advertised(port)));
+            protocols.push_str(&format!(",{name}:{kafka}"));
+            lines.extend(security.iter().chain(set).filter_map(|(key, value)| {
+                let key = key.strip_prefix("listener.name.sasl_ssl.")?;
+                Some((format!("listener.name.{}.{key}", name.to_lowercase()), value.clone()))
+            }));
+        }
+        lines.push(("advertised.listeners".to_owned(), advertised.join(",")));
     }
     if node.kafka.is_some() || !security.is_empty() {
         lines.push(("inter.broker.listener.name".to_owned(), kafka.to_owned()));
@@ -169,10 +190,7 @@ pub(crate) fn properties(
         .collect();
     lines.push(("listeners".to_owned(), listeners.join(",")));
     lines.push(("controller.listener.names".to_owned(), "CONTROLLER".to_owned()));
-    lines.push((
-        "listener.security.protocol.map".to_owned(),
-        format!("{kafka}:{kafka},CONTROLLER:{controller}"),
-    ));
+    lines.push(("listener.security.protocol.map".to_owned(), protocols));
     lines.push(("controller.quorum.voters".to_owned(), voters.join(",")));
     let brokers = nodes.iter().filter(|node| node.kafka.is_some()).count();
     if brokers < 3 {
@@ -184,7 +202,7 @@ pub(crate) fn properties(
         lines.push((key.clone(), value.clone()));
     }
     let text = properties_text(&lines);
-    format!("# {node}. Overwritten at every start. Use `-X key=value` to set a key for all nodes.\n{text}")
+    format!("# {node}. Overwritten at every start. Set a key with `up -X {}:key=value`.\n{text}", node.id)
 }
 
 /// Formats settings in ASCII, because Java reads `.properties` files as Latin-1.
@@ -242,7 +260,7 @@ mod tests {
     fn a_setting_replaces_the_generated_line() {
         let nodes = nodes(SEPARATE, 9092, Path::new("/d"));
         let set = [("minikafka.http.listen".to_owned(), "127.0.0.1:1".to_owned())];
-        let text = properties(&nodes[3], &nodes, &ClusterId("c".to_owned()), &[], &set);
+        let text = properties(&nodes[3], &nodes, &ClusterId("c".to_owned()), None, &[], &set);
         assert_eq!(text.matches("minikafka.http.listen=").count(), 1);
         assert!(text.contains("minikafka.http.listen=127.0.0.1:1\n"));
         assert!(
@@ -256,7 +274,7 @@ mod tests {
     fn a_combined_node_has_both_roles() {
         let shape = Shape { brokers: 3, controllers: 3, combined: true };
         let nodes = nodes(shape, 9092, Path::new("/d"));
-        let text = properties(&nodes[0], &nodes, &ClusterId("c".to_owned()), &[], &[]);
+        let text = properties(&nodes[0], &nodes, &ClusterId("c".to_owned()), None, &[], &[]);
         assert!(text.contains("process.roles=broker,controller\n"));
         assert!(text.contains("listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9192\n"));
         assert!(text.contains("controller.quorum.voters=1@127.0.0.1:9192,2@"));

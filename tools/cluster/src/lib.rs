@@ -13,6 +13,7 @@ mod credentials;
 mod data_dir;
 mod environment;
 mod error;
+mod external;
 mod health;
 mod http;
 mod launch;
@@ -24,13 +25,14 @@ pub mod state;
 mod timers;
 mod token_endpoint;
 
-pub use cluster::{Cluster, Spec};
+pub use cluster::{Cluster, NodeSettings, Spec};
 pub use credentials::OAUTH_CLIENT_FILES;
 pub use data_dir::{
     bootstrap_file, has_lock_open, recorded_shape, supervisor_log_file, supervisor_pid, ui_address_file,
 };
 pub use environment::Environment;
 pub use error::Error;
+pub use external::{ExternalHost, InvalidHost};
 pub use health::{ClusterHealth, PartitionHealth, Unhealthy};
 pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};
 pub use launch::{Launch, LaunchedCluster, Ports, Security};

@@ -6,6 +6,7 @@ use std::path::Path;
 use rand::seq::SliceRandom;
 
 use crate::error::Error;
+use crate::external::ExternalHost;
 use crate::layout::{self, HOST, Node, Shape};
 
 /// A block of 400 ports has room for several small clusters, side by side in slots of ten ports.
@@ -54,6 +55,20 @@ pub(crate) fn check_free(nodes: &[Node]) -> Result<(), Error> {
                 source,
             })?;
         }
+    }
+    Ok(())
+}
+
+/// Also finds an address that belongs to another machine.
+pub(crate) fn check_external(nodes: &[Node], host: &ExternalHost) -> Result<(), Error> {
+    for node in nodes {
+        let Some(port) = node.external_port() else { continue };
+        minikafka_node::net::bind(&host.bound(port)).map_err(|source| match source.kind() {
+            std::io::ErrorKind::AddrNotAvailable => Error::Config(vec![format!(
+                "{host} is not an address of this machine; advertise one that is, or a host name"
+            )]),
+            _ => Error::Port { port, listener: "external", node: node.to_string(), source },
+        })?;
     }
     Ok(())
 }

@@ -1,29 +1,44 @@
 //! The signals that ask a supervisor to stop.
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use futures::future::OptionFuture;
+use minikafka_node::platform::ignores_hangup;
+use rustix::process::Signal;
+use tokio::signal::unix::{self, SignalKind};
 
 use crate::error::Error;
 
 /// Receives SIGINT, SIGTERM and SIGHUP, which then no longer terminate the process.
 #[derive(Debug)]
-pub struct StopSignals([Signal; 3]);
+pub struct StopSignals {
+    interrupt: unix::Signal,
+    terminate: unix::Signal,
+    /// `None` under `nohup`, where it stays ignored.
+    hangup: Option<unix::Signal>,
+}
 
 impl StopSignals {
     /// Installs the handlers. Must be called inside a tokio runtime.
     pub fn install() -> Result<Self, Error> {
-        let [interrupt, terminate, hangup] =
-            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()]
-                .map(|kind| signal(kind).map_err(Error::SignalHandler));
-        Ok(Self([interrupt?, terminate?, hangup?]))
+        let handle = |kind| unix::signal(kind).map_err(Error::SignalHandler);
+        Ok(Self {
+            interrupt: handle(SignalKind::interrupt())?,
+            terminate: handle(SignalKind::terminate())?,
+            hangup: if ignores_hangup() { None } else { Some(handle(SignalKind::hangup())?) },
+        })
     }
 
     /// Waits for the next signal. Cancel safe.
     pub async fn recv(&mut self) {
-        let [interrupt, terminate, hangup] = &mut self.0;
+        self.next_signal().await;
+    }
+
+    /// Like [`Self::recv`], and returns the signal.
+    pub async fn next_signal(&mut self) -> Signal {
+        let hangup = OptionFuture::from(self.hangup.as_mut().map(unix::Signal::recv));
         tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
+            _ = self.interrupt.recv() => Signal::INT,
+            _ = self.terminate.recv() => Signal::TERM,
+            Some(_) = hangup => Signal::HUP,
         }
     }
 }

@@ -1,15 +1,17 @@
 //! Finds the cluster that `minikafka up` runs in a data directory.
 
 use std::borrow::Cow;
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, IsTerminal, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{LazyLock, Once};
 use std::time::Duration;
 
 use minikafka_cluster::{bootstrap_file, supervisor_pid};
 
 use crate::errln;
+use crate::failure::{Failure, Outcome};
 use crate::flags::{BOOTSTRAP, Connection};
 use crate::input::read_text;
 
@@ -39,6 +41,30 @@ impl LocalCluster {
         supervisor_pid(directory).ok().flatten().and_then(|_| Self::in_directory(directory))
     }
 
+    /// Like [`Self::running_here`], for commands that prefer it to the default addresses. Says so if that matters.
+    pub fn preferred_here() -> Option<Self> {
+        static NOTE: Once = Once::new();
+        let cluster = Self::running_here()?;
+        NOTE.call_once(|| {
+            if let Some(address) = cluster.other_at_default_address() {
+                errln!("note: using the cluster in ./{DATA_DIR}, not the one at {address}");
+            }
+        });
+        Some(cluster)
+    }
+
+    fn has_address(&self, address: &str) -> bool {
+        self.bootstrap.split(',').any(|own| own == address)
+    }
+
+    fn has_default_address(&self) -> bool {
+        BOOTSTRAP.split(',').any(|address| self.has_address(address))
+    }
+
+    fn other_at_default_address(&self) -> Option<&'static str> {
+        BOOTSTRAP.split(',').take_while(|address| !self.has_address(address)).find(|address| listens(address))
+    }
+
     /// Returns the flags with this cluster's addresses and credentials.
     pub fn apply(&self, flags: &Connection) -> Connection {
         Connection {
@@ -66,23 +92,62 @@ impl Connection {
             || self.set.iter().any(|(key, _)| key == "bootstrap.servers")
     }
 
-    /// Falls back to the cluster of this directory if none is named and nothing listens at the default addresses.
-    pub(crate) fn resolved(&self) -> Cow<'_, Connection> {
+    fn choice(&self) -> Option<&'static Choice> {
         // It is decided once, so that all connections of a command go to the same cluster.
-        static FALLBACK: LazyLock<Option<LocalCluster>> = LazyLock::new(|| {
-            let cluster = LocalCluster::running_here().filter(|_| !default_broker_listens())?;
-            errln!("note: using the cluster in ./{DATA_DIR}");
-            Some(cluster)
-        });
+        static CHOICE: LazyLock<Option<Choice>> = LazyLock::new(|| LocalCluster::running_here().map(choose));
         let is_allowed = MAY_FALL_BACK.load(Ordering::Relaxed) && !self.names_cluster();
-        match is_allowed.then(|| FALLBACK.as_ref()).flatten() {
-            Some(cluster) => Cow::Owned(cluster.apply(self)),
-            None => Cow::Borrowed(self),
+        if is_allowed { CHOICE.as_ref() } else { None }
+    }
+
+    /// Uses the cluster of this directory if none is named and no other listens at the default addresses.
+    pub(crate) fn resolved(&self) -> Cow<'_, Connection> {
+        let Some(Choice::Local(cluster)) = self.choice() else { return Cow::Borrowed(self) };
+        // Someone who logs in with `-X` must not become the admin.
+        let has_own_login = self.set.iter().any(|(key, _)| key == "security.protocol");
+        if has_own_login && cluster.has_default_address() {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(cluster.apply(self))
+    }
+
+    /// At a terminal, asks before `action` is done to a cluster that the user may not have meant.
+    pub fn confirm_cluster(&self, action: &str) -> Outcome {
+        let Some(Choice::Other { address }) = self.choice() else { return Ok(()) };
+        if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return Ok(());
+        }
+        write!(io::stderr(), "{action} in the cluster at {address}? [y/N] ").map_err(Failure::error)?;
+        let mut response = String::new();
+        io::stdin().read_line(&mut response).map_err(Failure::error)?;
+        match response.trim().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(Failure::error("nothing was changed").hint("name the cluster with -b")),
         }
     }
 }
 
-fn default_broker_listens() -> bool {
-    let mut addresses = BOOTSTRAP.split(',').filter_map(|address| address.parse::<SocketAddr>().ok());
-    addresses.any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
+/// The cluster of a command that names none, in a directory that runs one.
+enum Choice {
+    Local(LocalCluster),
+    /// The default address has precedence, because scripts rely on it.
+    Other {
+        address: &'static str,
+    },
+}
+
+fn choose(local: LocalCluster) -> Choice {
+    if let Some(address) = local.other_at_default_address() {
+        let mut flags = format!("-b {}", local.bootstrap);
+        flags.extend(local.command_config.map(|file| format!(" --command-config {}", file.display())));
+        errln!("note: using the cluster at {address}; for the one in ./{DATA_DIR}, pass {flags}");
+        return Choice::Other { address };
+    }
+    if !local.has_default_address() {
+        errln!("note: using the cluster in ./{DATA_DIR}");
+    }
+    Choice::Local(local)
+}
+
+fn listens(address: &str) -> bool {
+    address.parse().is_ok_and(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok())
 }

@@ -1,0 +1,140 @@
+"""`up` beside containers, terminals, repositories and other clusters."""
+
+import json
+import os
+import pty
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+
+import pytest
+from cluster import BINARY, ROOT
+from confluent_kafka.admin import AdminClient
+from isolation import require_own_network
+
+SMALL = "--brokers 1 --controllers 1"
+
+
+def run(directory, words, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE):
+    command = [BINARY, *words.split()]
+    return subprocess.run(
+        command, cwd=directory, stdin=stdin, stdout=subprocess.PIPE, stderr=stderr, text=True, check=False
+    )
+
+
+@pytest.fixture
+def up(tmp_path):
+    def up(words):
+        result = run(tmp_path, f"up --detach --base-port 0 {words}")
+        assert result.returncode == 0, result
+        return result
+
+    yield up
+    run(tmp_path, "down")
+
+
+@pytest.mark.parametrize(("host", "secure"), [("127.0.0.7", True), ("localhost", False)])
+def test_clients_of_the_advertised_host_are_never_sent_to_loopback(up, tmp_path, host, secure):
+    require_own_network()
+    result = up(f"--json --brokers 2 --controllers 1 --advertise {host} {'--secure' * secure}")
+    assert ("whoever can reach" in result.stderr) != secure
+    ready = json.loads(result.stdout.splitlines()[-1])
+    login = tmp_path / "minikafka-data/security/librdkafka.properties"
+    config = dict(it.split("=", 1) for it in login.read_text().splitlines()[1:]) if secure else {}
+    for field, expected in [("external_bootstrap", host), ("bootstrap", "127.0.0.1")]:
+        admin = AdminClient({**config, "bootstrap.servers": ready[field]})
+        assert [it.host for it in admin.list_topics(timeout=30).brokers.values()] == [expected] * 2
+
+
+def test_a_node_takes_its_own_settings(up, tmp_path):
+    result = up("--json --brokers 2 --controllers 1 -X 2:broker.rack=b -X broker.rack=a")
+    admin = AdminClient({"bootstrap.servers": json.loads(result.stdout.splitlines()[-1])["bootstrap"]})
+    assert {it.id: it.rack for it in admin.describe_cluster().result(30).nodes} == {1: "a", 2: "b"}
+    for setting, text in [("7:broker.rack=b", "node 7"), ("2:num.partitions=many", "num.partitions")]:
+        refused = run(tmp_path, f"up -d --data-dir other -X {setting}")
+        assert refused.returncode == 2 and text in refused.stderr and not (tmp_path / "other").exists()
+
+
+def test_the_ui_comes_first_and_git_ignores_the_data(up, tmp_path):
+    for _ in range(2):
+        lines = up(f"{SMALL} --fresh").stdout.splitlines()
+        assert next(it for it in lines if "127.0.0.1" in it).startswith("web UI: ")
+        assert (tmp_path / "minikafka-data/.gitignore").read_text() == "*\n"
+        run(tmp_path, "down")
+
+
+def test_nohup_works_and_the_restart_command_can_be_pasted(tmp_path):
+    directory = tmp_path / "it's $HOME"
+    directory.mkdir()
+    program = shutil.copy(BINARY, directory)
+    command = ["nohup", program, "up", "--json", "--base-port=0", *SMALL.split()]
+    with subprocess.Popen(
+        command, cwd=directory, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE
+    ) as process:
+        try:
+            events = map(json.loads, process.stdout)
+            ready = next(it for it in events if it["event"] == "ready")
+            process.send_signal(signal.SIGHUP)
+            assert run(directory, f"topic create t -b {ready['bootstrap']}").returncode == 0
+            broker = ready["processes"][-1]
+            os.kill(broker["pid"], signal.SIGKILL)
+            assert shlex.split(next(events)["restart"]) == [program, "broker", "--config", broker["config"]]
+        finally:
+            process.terminate()
+            os.unlink(program)
+
+
+def in_new_network(directory, script, **streams):
+    """Other tests rely on free default ports. The namespace's processes end with the script."""
+    require_own_network()
+    start = 'ip link set lo up; minikafka() { "$0" "$@"; }\n'
+    command = ["unshare", "-rnpf", "--kill-child", "sh", "-ec", start + script, BINARY]
+    streams = {"stdin": subprocess.DEVNULL, "stderr": subprocess.STDOUT, **streams}
+    result = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, check=False, **streams)
+    assert result.returncode == 0, result.stdout
+    return result.stdout
+
+
+def test_beside_another_cluster_commands_name_theirs_and_a_terminal_is_asked(tmp_path):
+    script = f"""
+        minikafka up -d {SMALL} --data-dir other --topic declined --topic confirmed --topic scripted >/dev/null
+        minikafka up -d {SMALL} --base-port 18500 >/dev/null
+        minikafka topic delete scripted </dev/null
+        minikafka topic delete declined || echo refused
+        minikafka topic delete confirmed
+        minikafka wait healthy
+        minikafka topic list
+    """
+    terminal, device = pty.openpty()
+    os.write(terminal, b"\ny\n")
+    output = in_new_network(tmp_path, script, stdin=device, stderr=device)
+    screen = os.read(terminal, 4096).decode()
+    os.close(device)
+    os.close(terminal)
+    assert re.search("scripted.*refused.*confirmed.*declined", output, re.DOTALL), output
+    assert screen.count("Delete in the cluster at 127.0.0.1:9092? [y/N]") == 2
+    assert "at 127.0.0.1:9092; for the one in ./minikafka-data, pass -b 127.0.0.1:18500" in screen
+    assert "using the cluster in ./minikafka-data, not the one at 127.0.0.1:9092" in screen
+
+
+def test_the_credentials_of_this_directory_apply_at_the_default_address(tmp_path):
+    script = f"minikafka up -d {SMALL} --oauth --topic orders >/dev/null 2>&1; minikafka topic list"
+    assert in_new_network(tmp_path, script) == "orders\n"
+
+
+def test_heal_stops_the_producer_of_a_scenario(up, tmp_path):
+    require_own_network()
+    up("--lab --fast --controllers 1")
+    failed = run(tmp_path, "lab scenario follower-reads")
+    assert failed.returncode == 1 and "-X 3:broker.rack=c" in failed.stderr
+    assert "producer writes to lab-follower-reads" in run(tmp_path, "lab status").stdout
+    assert run(tmp_path, "lab heal").returncode == 0
+    assert "producer" not in run(tmp_path, "lab status").stdout
+
+
+def test_the_guide_never_inherits_a_layout():
+    pages = [*ROOT.glob("docs/guide/**/*.md"), *ROOT.glob("docs/lesson.*.md")]
+    commands = [it for page in pages for it in re.findall("minikafka up --lab[^`]*", page.read_text())]
+    assert commands and all("--fresh" in it for it in commands)
