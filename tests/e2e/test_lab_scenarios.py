@@ -10,6 +10,7 @@ IN_THE_GATE = {
     "eligible-leader": [],
     "epoch-truncation": ["combined"],
     "fetcher-threads": [],
+    "follower-reads": ["separate"],
     "high-watermark": [],
     "kill-leader": ["separate"],
     "min-isr": [],
@@ -38,6 +39,9 @@ def test_scenario(name, layout):
         "min-isr": 7 if flags else 19,
         "quorum-loss": 7,
     }
+    if name == "follower-reads":
+        flags += [f"-X{broker}:broker.rack=rack-{broker}" for broker in (1, 2, 3)]
+        flags += ["-Xreplica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"]
     with Cluster("--lab", *flags, timers=TIMERS) as cluster:
         lab = Lab.of(cluster)
         assert {it["name"] for it in lab.call("GET", "/v1/lab/scenarios")["scenarios"]} == set(IN_THE_GATE)

@@ -32,6 +32,14 @@ struct Tables {
     actions: BTreeMap<String, Value>,
 }
 
+impl Tables {
+    /// The topic that the lab's producer writes to, if it runs.
+    fn producer_topic(&self) -> Option<&str> {
+        let producer = &self.meta["producer"];
+        producer["topic"].as_str().filter(|_| producer["running"] == true)
+    }
+}
+
 #[derive(Serialize)]
 struct Status<'a> {
     ui: &'a str,
@@ -39,6 +47,7 @@ struct Status<'a> {
     cluster: &'a Value,
     nodes: Vec<&'a Value>,
     partitions: Vec<&'a Value>,
+    producing_to: Option<&'a str>,
 }
 
 pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
@@ -78,7 +87,14 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
 }
 
 async fn heal(server: &LabServer, args: &Lab) -> Outcome {
-    match server.post_and_wait::<Value>("/v1/lab/heal", &Heal { wait: true }).await {
+    let healed = server.post_and_wait::<Value>("/v1/lab/heal", &Heal { wait: true }).await;
+    // A producer that the user has started keeps running.
+    if let Ok(tables) = tables(server).await
+        && tables.producer_topic().is_some_and(|topic| tables.meta["scenario"]["topic"] == topic)
+    {
+        server.stop_producer().await?;
+    }
+    match healed {
         Ok(record) if args.output == Output::Json => print_line(&record.to_string()),
         Ok(_) => print_line("heal: all nodes\n  the cluster is healthy, and has its preferred leaders"),
         // The faults are gone, which is all that `heal` promises without --wait.
@@ -171,7 +187,7 @@ fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
     let (health, cluster) = (&tables.meta["health"], &tables.meta["cluster"]);
     if output == Output::Json {
         let (nodes, partitions) = (tables.nodes.values().collect(), tables.partitions.values().collect());
-        let status = Status { ui, health, cluster, nodes, partitions };
+        let status = Status { ui, health, cluster, nodes, partitions, producing_to: tables.producer_topic() };
         return print_line(&serde_json::to_string(&status).map_err(Failure::error)?);
     }
     let mut table = Table::new(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
@@ -181,7 +197,12 @@ fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
         table.add_row(cells.into_iter().chain([faults.join(", ")]));
     }
     let (status, active) = (cell(&health["status"]), cell(&cluster["quorum"]["active"]));
-    print_line(&format!("status: {status}\nactive controller: {active}\nweb UI: {ui}\n{}", table.render()))
+    let producer = tables.producer_topic().map(|topic| format!("the lab's producer writes to {topic}\n"));
+    let producer = producer.unwrap_or_default();
+    print_line(&format!(
+        "status: {status}\nactive controller: {active}\nweb UI: {ui}\n{producer}{}",
+        table.render()
+    ))
 }
 
 fn describe(record: &Value) -> String {

@@ -60,6 +60,10 @@ impl LabServer {
         self.http.delete_with_key("/v1/lab/scenarios", &self.key).await.map_err(failure)
     }
 
+    pub(super) async fn stop_producer(&self) -> Outcome<Value> {
+        self.http.delete_with_key("/v1/lab/producer", &self.key).await.map_err(failure)
+    }
+
     pub(super) async fn clear(&self, rule: Option<u64>) -> Outcome<Rules> {
         let path = rule.map_or_else(|| "/v1/lab/rules".to_owned(), |id| format!("/v1/lab/rules/{id}"));
         self.http.delete_with_key(&path, &self.key).await.map_err(failure)

@@ -9,11 +9,12 @@ use minikafka_lab_engine::Lab;
 use tempfile::TempDir;
 
 /// Shorter timers than Kafka's, which give the same events in the same order.
-const SETTINGS: [(&str, &str); 4] = [
+const SETTINGS: [(&str, &str); 5] = [
     ("broker.heartbeat.interval.ms", "300"),
     ("broker.session.timeout.ms", "4000"),
     ("replica.lag.time.max.ms", "6000"),
     ("minikafka.lab.faults.enable", "true"),
+    ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector"),
 ];
 
 /// Dropping it kills the nodes and deletes their data.
@@ -30,8 +31,11 @@ impl TemporaryCluster {
         let directory = TempDir::with_prefix("minikafka-scenario-")
             .map_err(|error| Failure::error(format!("cannot create a temporary directory: {error}")))?;
         let program = std::env::current_exe().map_err(Failure::error)?;
-        let cluster =
-            Launch::new(program, shape, directory.path().join("cluster")).set(&SETTINGS).create(drop)?;
+        let mut launch = Launch::new(program, shape, directory.path().join("cluster")).set(&SETTINGS);
+        for (broker, rack) in [(1, "a"), (2, "b"), (3, "c")] {
+            launch.node_settings.insert(broker, vec![("broker.rack".to_owned(), rack.to_owned())]);
+        }
+        let cluster = launch.create(drop)?;
         cluster.start_all().await?;
         Ok(Self {
             lab: Lab::of_cluster(&cluster, Client::builder()),

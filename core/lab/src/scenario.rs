@@ -46,6 +46,11 @@ pub enum Operation {
     ExpectLoss(bool),
     /// Times writes to many partitions before and after this broker's fetcher threads are quadrupled.
     CompareFetchers(i32),
+    /// Starts a consumer in the rack of one broker, and checks which broker serves it.
+    ReadInRack {
+        rack_of: i32,
+        served_by: i32,
+    },
 }
 
 const SUCCEEDS: Operation = Await(Condition::Write { outcome: Write::OK });
@@ -69,6 +74,7 @@ pub fn scenarios(voters: &[i32]) -> Vec<Scenario> {
         one_write(),
         high_watermark(),
         eligible_leader(),
+        follower_reads(),
     ]
 }
 
@@ -207,8 +213,8 @@ fn min_isr(voters: &[i32]) -> Scenario {
             step(text!("The ISR shrinks and writes are rejected", "ISR 收缩，写入被拒绝"), &[IS_REJECTED]),
             text!(
                 "The controllers could shrink the ISR, so the error is NOT_ENOUGH_REPLICAS. Compare with \
-                 `minikafka up --lab --combined`.",
-                "控制器仍能收缩 ISR，所以错误是 NOT_ENOUGH_REPLICAS。可对比 `minikafka up --lab --combined`。"
+                 `minikafka up --lab --combined --fresh`.",
+                "控制器仍能收缩 ISR，所以错误是 NOT_ENOUGH_REPLICAS。可对比 `minikafka up --lab --combined --fresh`。"
             ),
         )
     } else {
@@ -497,6 +503,41 @@ fn eligible_leader() -> Scenario {
             "Nothing was committed while the ISR was below the minimum, so broker 2 still had every committed \
              record.",
             "ISR 低于下限期间没有任何记录被提交，所以 broker 2 仍然拥有全部已提交的记录。"
+        ),
+    }
+}
+
+fn follower_reads() -> Scenario {
+    let reads_from = |served_by| Operation::ReadInRack { rack_of: 3, served_by };
+    Scenario {
+        name: "follower-reads",
+        title: text!("Reading from a follower", "从 follower 读取"),
+        summary: text!(
+            "Which broker serves a consumer in another rack?",
+            "另一个机架上的消费者由哪个 broker 服务？"
+        ),
+        steps: vec![
+            prepare(3, 2, Acks::All),
+            step(
+                text!(
+                    "Start a consumer in the rack of broker 3. The leader sends it there",
+                    "在 broker 3 的机架上启动消费者，leader 让它去那里读取"
+                ),
+                &[reads_from(3)],
+            ),
+            step(
+                text!(
+                    "Stop the fetchers of broker 3 until it is removed, and start another consumer",
+                    "停止 broker 3 的拉取，直到它被移出 ISR，再启动一个消费者"
+                ),
+                &[Act(StopFetching.on(3)), leaves(3), SUCCEEDS, reads_from(1)],
+            ),
+            step(text!("Let it catch up", "让它追平"), &[Act(Heal.on(3)), joins(3)]),
+        ],
+        conclusion: text!(
+            "The leader sends a consumer to the follower in its client.rack only while that follower is in the \
+             ISR. A follower serves the records below its own high watermark.",
+            "只有当 client.rack 中的 follower 仍在 ISR 中时，leader 才让消费者去那里读取。follower 只提供自己高水位以下的记录。"
         ),
     }
 }

@@ -2,6 +2,7 @@
 
 mod actions;
 mod fetchers;
+mod follower_reads;
 mod groups;
 mod producer;
 mod read_back;
@@ -36,6 +37,15 @@ use rules::Rules;
 use scenarios::Runner;
 pub use scenarios::{Progress, Status};
 pub use topics::all_accepted;
+
+/// The role of a local cluster's node.
+pub fn role_of(node: &minikafka_cluster::Node) -> Role {
+    match node.role {
+        minikafka_cluster::Role::Broker => Role::Broker,
+        minikafka_cluster::Role::Controller => Role::Controller,
+        minikafka_cluster::Role::Node => Role::Combined,
+    }
+}
 
 /// Breaks and heals a cluster. Its tasks run until [`Lab::stop`] or [`Lab::abort`].
 pub struct Lab {
@@ -77,13 +87,8 @@ impl Lab {
     /// because it calls [`Cluster::start`].
     pub fn add_cluster(&self, cluster: &Arc<Cluster>) {
         for node in cluster.nodes() {
-            let role = match node.role {
-                minikafka_cluster::Role::Broker => Role::Broker,
-                minikafka_cluster::Role::Controller => Role::Controller,
-                minikafka_cluster::Role::Node => Role::Combined,
-            };
             let child = Arc::new(Child { cluster: Arc::clone(cluster), node: node.clone() });
-            self.add_node(node.id, role, Agent::new(cluster.http(node), Some(child)));
+            self.add_node(node.id, role_of(node), Agent::new(cluster.http(node), Some(child)));
         }
     }
 
@@ -207,6 +212,11 @@ impl Lab {
     /// Makes another in-sync replica the leader of a partition, and returns its id.
     pub async fn move_leader(&self, topic: &str, partition: i32) -> Result<i32, Error> {
         groups::move_leader(&self.hub, topic, partition, None).await
+    }
+
+    /// The owner under which brokers know this lab's rules.
+    pub fn rule_owner(&self) -> u64 {
+        self.rules.owner
     }
 
     /// Adds a rule. It is in force on all running brokers when this returns.

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::actions::Actions;
 use super::producer::LabProducer;
 use super::rules::Rules;
-use super::{fetchers, topics};
+use super::{fetchers, follower_reads, topics};
 use crate::agent::POLL_TIMEOUT;
 use crate::error::Error;
 use crate::hub::{self, Hub, INTERVAL};
@@ -189,6 +189,11 @@ impl Runner {
                 topics::all_accepted(admin.elect_leaders(ElectionType::Unclean, Some(&partitions)).await?)
             }
             Operation::ExpectLoss(expected) => self.expect_loss(expected).await,
+            Operation::ReadInRack { rack_of, served_by } => {
+                let note = follower_reads::read(&self.hub, &topic, rack_of, served_by).await?;
+                self.update(|it| it.notes.push(note));
+                Ok(())
+            }
             Operation::CompareFetchers(broker) => {
                 // In its own task, the measurement restores the setting even if the scenario is cancelled.
                 let task = tokio::spawn(fetchers::compare(Arc::clone(&self.hub), topic, broker));
