@@ -16,9 +16,11 @@ mod lab;
 mod permissions;
 mod rebalance;
 mod role;
+mod run;
 mod suggestions;
 mod table;
 mod ui;
+mod ui_process;
 mod up;
 mod wait;
 
@@ -61,6 +63,9 @@ fn main() -> ExitCode {
     if let Command::Container(args) = &arguments.command {
         return container::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
+    if let Command::Run(args) = &arguments.command {
+        return ExitCode::from(run::run(args));
+    }
     if let Command::Check(args) = &arguments.command {
         return check::run(args).map_or_else(|failure| failure.report(output), ExitCode::from);
     }
@@ -94,6 +99,7 @@ fn has_bootstrap(matches: &ArgMatches) -> bool {
 }
 
 /// Makes a panic in any thread exit with Rust's usual code. A release build would otherwise end with SIGABRT.
+/// The web UI of `up` has its own process, so a panic there does not end the cluster.
 fn exit_on_panic() {
     let print_message = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -122,14 +128,18 @@ fn log_config_warnings() {
 }
 
 fn run(command: &Command) -> Outcome {
+    if let Some((action, connection)) = command.irreversible_action().zip(command.connection()) {
+        connection.confirm_cluster(action)?;
+    }
     match command {
+        Command::Run(_) => unreachable!("`main` returns the exit code of its command"),
         Command::Up(args) => up::run(args),
         Command::Down(args) => up::down(args),
         Command::Lab(args) => lab::run(args),
         Command::Check(args) => check::run(args).map(drop),
         Command::Wait(args) => wait::run(args),
         Command::Clients(args) => commands::clients(args),
-        Command::Ui(args) => ui::run(args),
+        Command::Ui(args) => args.supervisor.map_or_else(|| ui::run(args), ui_process::run),
         Command::Broker(args) => role::broker(args),
         Command::Controller(args) => role::controller(args),
         Command::Node(args) => role::node(args),

@@ -8,6 +8,8 @@ mod explain;
 mod group;
 mod lab;
 mod partition;
+mod run;
+mod schemas;
 mod values;
 mod wait;
 
@@ -18,6 +20,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use clap_complete::Shell;
 use minikafka_bench::Bench;
+use minikafka_cluster::ExternalHost;
 use minikafka_command::{Connection, Output, duration, key_and_value};
 
 pub(crate) use admin::{
@@ -34,6 +37,9 @@ pub(crate) use lab::{
     Target, Ui,
 };
 pub(crate) use partition::{Partition, PartitionReassign};
+pub(crate) use run::Run;
+use schemas::RecordFormats;
+pub(crate) use schemas::SchemaSources;
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position, topic_and_partitions};
 pub(crate) use wait::{Brokers, Wait, WaitFor};
@@ -63,6 +69,7 @@ pub(crate) enum Command {
     /// Run a local cluster until Ctrl-C
     Up(Up),
     Down(Down),
+    Run(Run),
     Check(Box<Check>),
     Lab(Box<Lab>),
     Wait(Wait),
@@ -145,6 +152,8 @@ pub(crate) enum Command {
   minikafka up --secure --oauth 30s
   minikafka up --brokers 1 --controllers 1 --fresh
   minikafka up --combined -X min.insync.replicas=2
+  minikafka up -X 1:broker.rack=a -X 2:broker.rack=b -X 3:broker.rack=c
+  minikafka up --advertise host.docker.internal
   minikafka up --base-port 19092 --data-dir /srv/minikafka --json")]
 pub(crate) struct Up {
     /// Number of brokers, with ids from 1 [default: as in the data directory, or 3]
@@ -170,7 +179,10 @@ pub(crate) struct Up {
     /// Delete the previous cluster in the data directory before starting
     #[arg(long)]
     pub(crate) fresh: bool,
-    /// Set a config on all nodes
+    /// Also serve containers or other machines, which know this one as HOST, on ports from P+250
+    #[arg(long, value_name = "HOST")]
+    pub(crate) advertise: Option<ExternalHost>,
+    /// Set a config on all nodes, or with ID:KEY=VALUE on one
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
     /// Require TLS, SASL and ACLs, and write credentials to DIR/security [default: as in the data directory]
@@ -203,6 +215,8 @@ pub(crate) struct Up {
     /// Serve the web UI's files from this directory, for development
     #[arg(long, value_name = "DIR")]
     pub(crate) ui_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) schemas: SchemaSources,
     /// Print events as one JSON object per line
     #[arg(long)]
     pub(crate) json: bool,
@@ -351,6 +365,7 @@ pub(crate) struct TopicDelete {
   echo hello | minikafka produce orders
   minikafka produce orders -K : --acks all --timeout 5s < lines.txt
   echo hello | minikafka produce orders --trace
+  minikafka produce orders --value-format subject --schema-registry http://localhost:8081 < orders.jsonl
   minikafka produce orders -X linger.ms=20 -X compression.type=zstd < lines.txt")]
 pub(crate) struct Produce {
     #[command(flatten)]
@@ -358,6 +373,9 @@ pub(crate) struct Produce {
     /// Write to this partition regardless of the key
     #[arg(short, long, value_name = "N")]
     pub(crate) partition: Option<i32>,
+    /// What each line holds
+    #[arg(long, value_enum, default_value_t = Input::Text)]
+    pub(crate) input: Input,
     /// Separator between key and value; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
@@ -376,11 +394,21 @@ pub(crate) struct Produce {
     /// Trace the records across all nodes and print each step, even if the write fails
     #[arg(long)]
     pub(crate) trace: bool,
+    #[command(flatten)]
+    pub(crate) formats: RecordFormats,
     /// Read the trace from the HTTP address of a local node instead of the bootstrap servers
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) at: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Input {
+    /// A value, or with -K a key and a value
+    Text,
+    /// An object as `consume -o json` prints it, for any bytes, tombstones and headers
+    Json,
 }
 
 #[derive(Debug, Args)]
@@ -392,6 +420,7 @@ Examples:
   minikafka consume orders --from beginning --exit-eof
   minikafka consume orders --group billing --from beginning
   minikafka consume orders -p 0 --from 100 --to 200 -f '%p:%o %k=%s\\n'
+  minikafka consume orders --schema-registry http://localhost:8081
   minikafka consume orders --from @1793612345000 -o json --max 10")]
 pub(crate) struct Consume {
     #[command(flatten)]
@@ -426,6 +455,8 @@ pub(crate) struct Consume {
     /// Output template for each record
     #[arg(short, long, value_name = "TEMPLATE", default_value = "%s\\n")]
     pub(crate) format: String,
+    #[command(flatten)]
+    pub(crate) formats: RecordFormats,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -475,11 +506,24 @@ impl Command {
         if json { Output::Json } else { Output::Table }
     }
 
+    /// What the command does, if that cannot be undone.
+    pub(crate) fn irreversible_action(&self) -> Option<&'static str> {
+        match self {
+            Command::Topic(Topic::Delete(_)) | Command::Group(Group::Delete(_)) => Some("Delete"),
+            Command::Group(Group::Reset(args)) if !args.dry_run => Some("Reset the offsets"),
+            Command::Cluster(Cluster::Remove(_)) | Command::Quorum(Quorum::Remove(_)) => {
+                Some("Remove the node")
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the connection flags of a client command.
     pub(crate) fn connection(&self) -> Option<&Connection> {
         let connection = match self {
             Command::Up(_)
             | Command::Down(_)
+            | Command::Run(_)
             | Command::Ui(_)
             | Command::Broker(_)
             | Command::Controller(_)

@@ -28,7 +28,7 @@ pub(crate) fn health(args: &Health) -> Outcome {
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let end = Instant::now() + args.wait.unwrap_or_default();
     loop {
-        let node = args.bootstrap.is_none().then(|| runtime.block_on(Http::at(address).health()));
+        let node = bootstrap(args).is_none().then(|| runtime.block_on(Http::at(address).health()));
         let status = match (node, cluster(args)) {
             (None | Some(Status::Unreachable), Some(cluster)) => {
                 runtime.block_on(cluster_status(&cluster))?
@@ -56,19 +56,26 @@ pub(crate) fn health(args: &Health) -> Outcome {
     }
 }
 
+/// The variable counts only under `minikafka run`. In a container it is set too, and the node is meant.
+fn bootstrap(args: &Health) -> Option<String> {
+    let is_for_run = args.at.is_none() && crate::run::is_inside();
+    args.bootstrap.clone().or_else(|| std::env::var("MINIKAFKA_BOOTSTRAP").ok().filter(|_| is_for_run))
+}
+
 /// The cluster that `-b` names, or that of this directory unless the user has named a node or a cluster.
 fn cluster(args: &Health) -> Option<Connection> {
+    let bootstrap = bootstrap(args);
     let flags = Connection {
-        bootstrap: args.bootstrap.as_deref().unwrap_or(BOOTSTRAP).to_owned(),
+        bootstrap: bootstrap.as_deref().unwrap_or(BOOTSTRAP).to_owned(),
         timeout: None,
         set: Vec::new(),
         command_config: args.command_config.clone(),
         output: Output::Table,
     };
-    match args.bootstrap {
+    match bootstrap {
         Some(_) => Some(flags),
         None if args.at.is_none() && std::env::var_os("MINIKAFKA_BOOTSTRAP").is_none() => {
-            Some(LocalCluster::running_here()?.apply(&flags))
+            Some(LocalCluster::preferred_here()?.apply(&flags))
         }
         None => None,
     }

@@ -1,0 +1,103 @@
+//! What the command of `minikafka run` is told about its cluster.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use minikafka_node::platform::processes_with_variable;
+use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
+use tokio::process::Command;
+
+/// Each run has a variable of its own with this prefix, so that runs can be nested.
+pub(super) const MARKER_PREFIX: &str = "MINIKAFKA_RUN_";
+/// A process that waits for a disk does not die at once.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The fields of the `ready` event of `minikafka up --json` that clients need.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Ready {
+    bootstrap: String,
+    external_bootstrap: Option<String>,
+    security: Option<PathBuf>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Environment {
+    pub(super) cluster: Ready,
+    /// With the lab's key.
+    pub(super) ui: String,
+    /// Contains the cluster's data, and a link named `minikafka` to this program.
+    pub(super) directory: PathBuf,
+    pub(super) marker: Marker,
+}
+
+impl Environment {
+    pub(super) fn command(&self, words: &[OsString]) -> Command {
+        let Ready { bootstrap, external_bootstrap, security } = &self.cluster;
+        let fill = |word: &OsString| {
+            word.to_str().map_or_else(|| word.clone(), |text| text.replace("{bootstrap}", bootstrap).into())
+        };
+        let mut command = Command::new(&words[0]);
+        command.args(words[1..].iter().map(fill));
+        let mut path = self.directory.clone().into_os_string();
+        path.push(":");
+        path.push(std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into()));
+        let credentials = |name: &str| security.as_ref().map(|it| it.join(name).into_os_string());
+        let variables = [
+            ("PATH", Some(path)),
+            ("KAFKA_BOOTSTRAP_SERVERS", Some(bootstrap.into())),
+            ("KAFKA_EXTERNAL_BOOTSTRAP_SERVERS", external_bootstrap.as_ref().map(Into::into)),
+            ("KAFKA_CLIENT_PROPERTIES", credentials("client.properties")),
+            ("KAFKA_LIBRDKAFKA_PROPERTIES", credentials("librdkafka.properties")),
+            ("MINIKAFKA_BOOTSTRAP", Some(bootstrap.into())),
+            ("MINIKAFKA_COMMAND_CONFIG", credentials("client.properties")),
+            ("MINIKAFKA_UI", Some(self.ui.as_str().into())),
+            ("MINIKAFKA_UI_FILE", None),
+        ];
+        for (name, value) in variables {
+            match value {
+                Some(value) => command.env(name, value),
+                // An inherited value would name another cluster.
+                None => command.env_remove(name),
+            };
+        }
+        self.marker.mark(&mut command);
+        command
+    }
+}
+
+/// A variable that all processes of a run inherit. On Linux it finds them, in whatever session they are.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Marker(String);
+
+impl Marker {
+    pub(super) fn new() -> Self {
+        Self(format!("{MARKER_PREFIX}{:016X}", rand::random::<u64>()))
+    }
+
+    pub(super) fn mark(&self, command: &mut Command) {
+        command.env(&self.0, "1");
+    }
+
+    /// Repeats until none is left, because they may still be starting others.
+    pub(super) async fn kill_all(&self) {
+        let started = Instant::now();
+        while started.elapsed() < KILL_TIMEOUT {
+            let marked = processes_with_variable(&format!("{}=1", self.0));
+            if marked.is_empty() {
+                return;
+            }
+            marked.into_iter().for_each(kill);
+            tokio::time::sleep(KILL_INTERVAL).await;
+        }
+    }
+}
+
+pub(super) fn kill(pid: u32) {
+    if let Some(pid) = Pid::from_raw(pid.cast_signed().max(0)) {
+        // It may have exited just now.
+        let _ = kill_process(pid, Signal::KILL);
+    }
+}

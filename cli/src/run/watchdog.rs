@@ -1,0 +1,171 @@
+//! The process that owns the cluster of `minikafka run`, and its parent's handle.
+//!
+//! It prints one line with the [`Environment`], and reads lines with the command's process id. When its input
+//! closes, which also happens if its parent is killed, it kills all processes and deletes their directory.
+
+use std::io;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use minikafka_cluster::{StopSignals, ui_address_file};
+use minikafka_command::{Failure, Outcome, errln, print_line, read_text};
+use serde::Deserialize;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, ChildStdout, Command};
+
+use super::environment::{Environment, MARKER_PREFIX, Marker, Ready, kill};
+use crate::args::Run;
+
+const DATA_DIR: &str = "cluster";
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct Watchdog {
+    child: Child,
+    environment: Option<Environment>,
+}
+
+impl Watchdog {
+    pub(super) fn spawn() -> io::Result<Self> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["run", "--watchdog"]).args(std::env::args_os().skip(2));
+        // An application's settings are not for the nodes, and an enclosing run must not interrupt the clean-up.
+        for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+            if name.starts_with("KAFKA_") || name.starts_with(MARKER_PREFIX) {
+                command.env_remove(name);
+            }
+        }
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
+        Ok(Self { child, environment: None })
+    }
+
+    /// Returns `None` if the cluster did not start. The reason has been printed then.
+    pub(super) async fn ready(&mut self) -> io::Result<Option<&Environment>> {
+        let stdout = self.child.stdout.take().expect("it is piped");
+        let line = BufReader::new(stdout).lines().next_line().await?;
+        self.environment = line.as_deref().map(serde_json::from_str).transpose()?;
+        Ok(self.environment.as_ref())
+    }
+
+    /// Names the command, which may drop the marker. Pass `None` once its id can be reused.
+    pub(super) async fn watch(&mut self, pid: Option<u32>) {
+        let line = pid.map(|pid| pid.to_string()).unwrap_or_default() + "\n";
+        // `clean_up` deals with a watchdog that is gone.
+        let _ = self.child.stdin.as_mut().expect("it is piped").write_all(line.as_bytes()).await;
+    }
+
+    pub(super) async fn clean_up(mut self) {
+        // Waiting closes its input.
+        let was_killed = !self.child.wait().await.is_ok_and(|status| status.code().is_some());
+        if was_killed && let Some(Environment { marker, directory, .. }) = self.environment {
+            errln!("warning: the cluster was killed while the command ran");
+            marker.kill_all().await;
+            if let Err(error) = std::fs::remove_dir_all(&directory) {
+                errln!("warning: cannot delete {}: {error}", directory.display());
+            }
+        }
+    }
+}
+
+/// The events of `minikafka up --json`.
+#[derive(Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+enum Event {
+    Waiting {
+        id: i32,
+        because: Vec<String>,
+    },
+    Ready(Ready),
+    Ended {
+        id: i32,
+        how: String,
+        log: Vec<String>,
+        requested: bool,
+    },
+    #[serde(other)]
+    Other,
+}
+
+/// The watchdog's main function.
+pub(super) async fn serve(args: &Run) -> Outcome {
+    // A signal to all processes must not prevent the clean-up.
+    let _signals = StopSignals::install()?;
+    let directory = TempDir::with_prefix("minikafka-run-").map_err(|error| {
+        Failure::error(format!("cannot create a temporary directory: {error}")).hint("set TMPDIR to another")
+    })?;
+    let marker = Marker::new();
+    let mut up = spawn_up(args, directory.path(), &marker)
+        .map_err(|error| Failure::error(format!("cannot start the cluster: {error}")))?;
+    let events = up.stdout.take().expect("it is piped");
+    let outcome = tokio::select! {
+        command = end_of_input() => {
+            command.into_iter().for_each(kill);
+            Ok(())
+        }
+        Err(failure) = follow(events, directory.path(), &marker) => Err(failure),
+    };
+    // Waiting closes its input, at which it kills and reaps the nodes.
+    let _ = tokio::time::timeout(EXIT_TIMEOUT, up.wait()).await;
+    marker.kill_all().await;
+    let deleted = directory.close();
+    outcome.and(deleted.map_err(|error| Failure::error(format!("cannot delete the cluster's data: {error}"))))
+}
+
+fn spawn_up(args: &Run, directory: &Path, marker: &Marker) -> io::Result<Child> {
+    let program = std::env::current_exe()?;
+    std::os::unix::fs::symlink(&program, directory.join("minikafka"))?;
+    let mut command = Command::new(program);
+    command
+        .args(["up", "--lab", "--fast", "--json", "--until-eof", "--base-port=0", "--data-dir"])
+        .arg(directory.join(DATA_DIR))
+        .args([format!("--brokers={}", args.brokers), format!("--controllers={}", args.controllers)])
+        // A topic that is created automatically should survive its leader too.
+        .arg(format!("-Xdefault.replication.factor={}", args.brokers.min(3)))
+        .args(args.set.iter().map(|(key, value)| format!("-X{key}={value}")))
+        .args(args.topic.iter().map(|(name, partitions)| format!("--topic={name}:{partitions}")))
+        .args(args.advertise.iter().map(|host| format!("--advertise={host}")))
+        .args(args.secure.then_some("--secure"));
+    marker.mark(&mut command);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
+}
+
+/// Returns the id of the command, if it still runs.
+async fn end_of_input() -> Option<u32> {
+    let (sender, last_line) = tokio::sync::oneshot::channel();
+    // The runtime would wait for a blocking task when it shuts down.
+    std::thread::spawn(move || sender.send(io::stdin().lines().map_while(Result::ok).last()));
+    last_line.await.ok()??.parse().ok()
+}
+
+/// Announces the cluster, and then reports crashes, whose logs are about to be deleted.
+async fn follow(events: ChildStdout, directory: &Path, marker: &Marker) -> Outcome {
+    let mut lines = BufReader::new(events).lines();
+    let mut next_event =
+        async || Some(serde_json::from_str(&lines.next_line().await.ok()??).unwrap_or(Event::Other));
+    let deadline = tokio::time::Instant::now() + START_TIMEOUT;
+    let mut too_slow = Failure::error(format!("the cluster was not ready after {START_TIMEOUT:?}"));
+    let cluster = loop {
+        match tokio::time::timeout_at(deadline, next_event()).await {
+            Ok(Some(Event::Ready(cluster))) => break cluster,
+            Ok(Some(Event::Waiting { id, because })) => {
+                too_slow = too_slow.hint(format!("node {id}: {}", because.join("; ")));
+            }
+            Ok(Some(_)) => {}
+            Ok(None) => return Err(Failure::error("the command was not run, because it has no cluster")),
+            Err(_) => return Err(too_slow),
+        }
+    };
+    let ui = read_text(ui_address_file(&directory.join(DATA_DIR))).map_err(Failure::error)?.trim().to_owned();
+    let environment = Environment { cluster, ui, directory: directory.to_owned(), marker: marker.clone() };
+    print_line(&serde_json::to_string(&environment).map_err(Failure::error)?)?;
+    while let Some(event) = next_event().await {
+        if let Event::Ended { id, how, log, requested: false } = event {
+            errln!("warning: minikafka node {id} {how}; its last lines:");
+            log.iter().for_each(|line| errln!("  | {line}"));
+        }
+    }
+    errln!("warning: the cluster stopped while the command ran");
+    Ok(())
+}
