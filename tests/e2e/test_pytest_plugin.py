@@ -6,6 +6,7 @@ import sys
 
 import pytest
 from cluster import BINARY, ROOT, eventually
+from confluent_kafka import Consumer, TopicPartition
 from minikafka import Cluster, CommandError
 
 EXAMPLES = ROOT / "examples" / "check" / "python"
@@ -55,6 +56,48 @@ def test_the_fixture_breaks_and_heals_its_cluster(kafka_cluster):
     assert [(it["client_id"], it["groups"], it["consumes_from"]) for it in cluster.clients()] == [
         ("app", ["g"], ["orders"])
     ]
+
+
+@pytest.mark.minikafka(secure=True)
+def test_bytes_tombstones_and_headers_reach_a_stock_client_after_a_failover(kafka_cluster):
+    values = [b"abc", None, b"", bytes(range(256)), "北京\r\n".encode()]
+    headers = [("a", b"\xff"), ("a", None), ("b", b"")]
+    kafka_cluster.produce("automatic", values, key=b"\x00\x80", headers=headers)
+    with pytest.raises(TypeError, match="not dict"):
+        kafka_cluster.produce("automatic", ["not written", {}])
+    with pytest.raises(ValueError, match="a list"):
+        kafka_cluster.produce("automatic", b"abc")
+    expected = [(b"\x00\x80", value, headers) for value in values]
+    records = kafka_cluster.consume("automatic")
+    assert [(it.key_bytes, it.value_bytes, list(it.headers)) for it in records] == expected
+    kafka_cluster.kill(leader_of="automatic:0")
+    consumer = Consumer({**kafka_cluster.client_config, "group.id": "g", "enable.auto.commit": False})
+    consumer.assign([TopicPartition("automatic", 0, 0)])
+    assert [(it.key(), it.value(), it.headers()) for it in consumer.consume(5, 60)] == expected
+    consumer.close()
+
+
+def test_the_session_cluster_keeps_its_data_and_loses_its_faults(tmp_path):
+    (tmp_path / "test_shared.py").write_text("""
+import pytest
+
+@pytest.fixture(scope="session")
+def kafka_session_options():
+    return {"topics": {"t": 2}, "brokers": 1}
+
+def test_first(kafka_session_cluster):
+    global application
+    application = kafka_session_cluster.spawn(["sleep", "600"])
+    kafka_session_cluster.produce("t", ["a"], partition=1, headers={"h": "v"})
+    kafka_session_cluster.kill(1)
+
+def test_second(kafka_session_cluster):
+    assert [it.headers for it in kafka_session_cluster.consume("t")] == [(("h", b"v"),)]
+    assert application._process.poll() is not None
+""")
+    words = [sys.executable, "-m", "pytest", "-p", "minikafka.pytest_plugin", "-q"]
+    result = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert result.returncode == 0 and "2 passed" in result.stdout, result.stdout
 
 
 def test_a_cluster_that_cannot_start_says_why():

@@ -2,42 +2,27 @@
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import json
 import os
 import subprocess
 import tempfile
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minikafka import command
 from minikafka.application import Application
 from minikafka.command import CommandError, flags
+from minikafka.record import Record, from_line, to_line
 
 if TYPE_CHECKING:
     from typing import Self
 
-# Separates the key from the value in a line of `minikafka produce`.
+# Deprecated: `produce` no longer needs a separator.
 KEY_SEPARATOR = "\x1f"
 
-
-@dataclass(frozen=True)
-class Record:
-    """A record with its key and value as text. `encode(errors="surrogateescape")` returns binary data."""
-
-    partition: int
-    offset: int
-    key: str | None
-    value: str | None
-
-
-def _text(record: Mapping[str, Any], field: str) -> str | None:
-    if field in record:
-        return None if record[field] is None else str(record[field])
-    return base64.b64decode(record[f"{field}_base64"]).decode(errors="surrogateescape")
+__all__ = ["KEY_SEPARATOR", "Cluster", "Record", "Rule"]
 
 
 class Rule:
@@ -82,8 +67,12 @@ class Cluster:
         brokers: int = 3,
         controllers: int = 1,
         config: Mapping[str, object] | None = None,
+        secure: bool = False,
     ) -> None:
-        """`topics` maps names to numbers of partitions, and `config` has broker settings."""
+        """`topics` maps names to numbers of partitions, and `config` has broker settings.
+
+        With `secure`, clients need TLS and the login in `client_config`.
+        """
         self._directory = tempfile.TemporaryDirectory(prefix="minikafka-")
         self.data_dir = Path(self._directory.name) / "cluster"
         self._replicas = min(brokers, 3)
@@ -91,6 +80,7 @@ class Cluster:
         self._rules: list[Rule] = []
         words = ["up", "--lab", "--fast", "--json", "--until-eof", "--base-port=0"]
         words += flags({"data_dir": self.data_dir, "brokers": brokers, "controllers": controllers})
+        words += [*flags({"secure": secure}), f"-Xdefault.replication.factor={self._replicas}"]
         words += [f"--topic={name}:{partitions}" for name, partitions in (topics or {}).items()]
         words += [f"-X{key}={value}" for key, value in (config or {}).items()]
         errors = Path(self._directory.name) / "errors"
@@ -113,7 +103,31 @@ class Cluster:
             self.close()
             raise error
         self.bootstrap_servers: str = ready["bootstrap"]
-        self.ui: str = ready["ui"]
+        self.ui: str = (self.data_dir / "config" / "ui-address").read_text().strip()
+        self._security = Path(ready["security"]) if secure else None
+
+    @property
+    def client_config(self) -> dict[str, str]:
+        """The settings with which confluent-kafka connects."""
+        if not self._security:
+            return {"bootstrap.servers": self.bootstrap_servers}
+        lines = (self._security / "librdkafka.properties").read_text(encoding="utf-8").splitlines()
+        return dict(line.split("=", 1) for line in lines if not line.startswith("#"))
+
+    @contextlib.contextmanager
+    def borrowed(self) -> Iterator[Self]:
+        """After the block, kills the applications that it has spawned and heals the cluster. The data stays."""
+        earlier = len(self._applications)
+        try:
+            yield self
+        finally:
+            spawned = self._applications[earlier:]
+            del self._applications[earlier:]
+            for application in spawned:
+                application.stop(timeout=0)
+            self.heal()
+            if spawned and not earlier:
+                self._expire_orphans()
 
     def close(self) -> None:
         """Kills the applications and the cluster, and deletes its data."""
@@ -135,6 +149,8 @@ class Cluster:
     def run(self, *words: object, stdin: str = "") -> str:
         """Runs any `minikafka` command against this cluster, and returns its output."""
         variables = {"MINIKAFKA_BOOTSTRAP": self.bootstrap_servers, "MINIKAFKA_UI": self.ui}
+        if self._security:
+            variables["MINIKAFKA_COMMAND_CONFIG"] = str(self._security / "client.properties")
         return command.run([str(word) for word in words], variables, stdin)
 
     def _json(self, *words: object, **options: object) -> Any:
@@ -152,27 +168,27 @@ class Cluster:
             )
 
     def produce(
-        self, topic: str, values: Iterable[str], *, key: str | None = None, partition: int | None = None
+        self,
+        topic: str,
+        values: Iterable[str | bytes | None],
+        *,
+        key: str | bytes | None = None,
+        partition: int | None = None,
+        headers: Mapping[str, str | bytes | None] | Iterable[tuple[str, str | bytes | None]] = (),
     ) -> None:
-        """Writes one record for each value. No rule applies to these writes."""
-        lines = [value if key is None else f"{key}{KEY_SEPARATOR}{value}" for value in values]
-        if isinstance(values, str) or any("\n" in line or line.endswith("\r") for line in lines):
-            raise ValueError(
-                "pass a list of values without line breaks; use a Kafka client for other records"
-            )
-        options = flags({"partition": partition, "key_separator": key is not None and KEY_SEPARATOR})
-        self.run(
-            "produce", topic, "-Xclient.id=minikafka-lab", *options, stdin="".join(f"{it}\n" for it in lines)
-        )
+        """Writes one record for each value. `None` is a tombstone. No rule applies to these writes."""
+        if isinstance(values, (str, bytes, bytearray, memoryview)):
+            raise ValueError("pass a list of values, also for one record")  # noqa: TRY004
+        pairs = list(headers.items() if isinstance(headers, Mapping) else headers)
+        lines = "".join(to_line(key, value, pairs) for value in values)
+        options = flags({"partition": partition, "input": "json"})
+        self.run("produce", topic, "-Xclient.id=minikafka-lab", *options, stdin=lines)
 
     def consume(self, topic: str) -> list[Record]:
         """Returns the committed records of a topic, by partition and offset."""
         words = ["--from=beginning", "--exit-eof", "--isolation-level=read_committed", "--output=json"]
         lines = self.run("consume", topic, "-Xclient.id=minikafka-lab", *words).split("\n")
-        records = [
-            Record(it["partition"], it["offset"], _text(it, "key"), _text(it, "value"))
-            for it in map(json.loads, filter(None, lines))
-        ]
+        records = [from_line(line) for line in lines if line]
         return sorted(records, key=lambda it: (it.partition, it.offset))
 
     def spawn(
@@ -183,7 +199,11 @@ class Cluster:
         While it is the only one, a restart expires all group members, so that it need not wait for its session.
         """
         arguments = [os.fspath(word).replace("{bootstrap}", self.bootstrap_servers) for word in words]
-        variables = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": self.bootstrap_servers, **(env or {})}
+        variables = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": self.bootstrap_servers}
+        if self._security:
+            variables["KAFKA_CLIENT_PROPERTIES"] = str(self._security / "client.properties")
+            variables["KAFKA_LIBRDKAFKA_PROPERTIES"] = str(self._security / "librdkafka.properties")
+        variables.update(env or {})
         self._applications.append(Application(arguments, variables, self._expire_orphans))
         return self._applications[-1]
 
