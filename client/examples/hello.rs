@@ -1,6 +1,8 @@
 //! Writes three records and reads them back:
 //!
 //!     cargo run -p minikafka-client --example hello -- 127.0.0.1:9092
+//!
+//! Variables such as `HELLO_LINGER_MS=0` change its settings.
 
 use futures::StreamExt;
 use minikafka_client::{Client, NewTopic, Record, Start};
@@ -8,7 +10,7 @@ use minikafka_client::{Client, NewTopic, Record, Start};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let servers = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:9092".to_owned());
-    let client = Client::builder().bootstrap(servers).build()?;
+    let client = Client::builder().bootstrap(servers).from_env("HELLO_")?.build()?;
     match client.admin().create_topics(&[NewTopic::new("hello").partitions(1)], false).await {
         Ok(responses) => {
             for (name, made) in responses {

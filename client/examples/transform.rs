@@ -35,11 +35,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     while let Some(first) = consumer.next().await {
         // Taken before the next poll, so that any later rebalance makes the transaction fail.
         let member = consumer.group().metadata();
-        let mut records = vec![first?];
-        while records.len() < MAX_RECORDS
-            && let Some(Some(record)) = consumer.next().now_or_never()
-        {
-            records.push(record?);
+        let ready = std::iter::from_fn(|| consumer.next().now_or_never().flatten());
+        let mut records = Vec::new();
+        for item in std::iter::once(first).chain(ready).take(MAX_RECORDS) {
+            match item {
+                Ok(record) => records.push(record),
+                // The consumer keeps trying during an outage.
+                Err(error) if error.is_retriable() => eprintln!("{error}"),
+                Err(error) => return Err(error.into()),
+            }
         }
         match copy(&mut producer, &records, &output, &member).await {
             Ok(()) => println!("committed {} records", records.len()),

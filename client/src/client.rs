@@ -8,10 +8,11 @@ use crate::admin::Admin;
 use crate::config::{ClientConfig, ConfigError, Settings};
 use crate::connection::Connector;
 use crate::consumer::ConsumerBuilder;
+use crate::custom_partitioner::CustomPartitioner;
 use crate::error::Error;
 use crate::group::GroupConsumerBuilder;
-use crate::metadata::ClusterView;
-use crate::producer::Producer;
+use crate::metadata::{ClusterView, TopicView};
+use crate::producer::{Producer, Record};
 use crate::share::ShareConsumerBuilder;
 use crate::shared::Shared;
 use crate::transaction::{TransactionError, TransactionalProducer};
@@ -40,6 +41,7 @@ pub struct Client {
 #[must_use]
 pub struct ClientBuilder {
     settings: Settings,
+    partitioner: Option<CustomPartitioner>,
     problem: Option<ConfigError>,
 }
 
@@ -55,7 +57,34 @@ impl ClientBuilder {
         self.set_deferred("client.id", id.as_ref())
     }
 
-    /// Sets a key by its Kafka name. A key that resembles no known key is ignored with a warning.
+    /// Sets a function that chooses the partition of each record that names none. If it returns `None`, the
+    /// key `partitioner` decides. It runs once per record inside `send`, so it must not block.
+    ///
+    /// A panic, or a partition that the topic lacks, fails that `send` with
+    /// [`EnqueueError::Partitioner`](crate::EnqueueError::Partitioner).
+    ///
+    /// ```
+    /// let builder = minikafka_client::Client::builder().partitioner(|record, topic| {
+    ///     let region = *record.key.as_ref()?.first()?;
+    ///     i32::try_from(usize::from(region) % topic.partitions.len()).ok()
+    /// });
+    /// ```
+    pub fn partitioner(
+        mut self,
+        choose: impl Fn(&Record, &TopicView) -> Option<i32> + Send + Sync + 'static,
+    ) -> ClientBuilder {
+        self.partitioner = Some(CustomPartitioner::new(choose));
+        self
+    }
+
+    /// Neither logs nor prints warnings about settings, for a program that handles [`Client::warnings`].
+    pub fn quiet(mut self) -> ClientBuilder {
+        self.settings.extras.warnings.quiet = true;
+        self
+    }
+
+    /// Sets a key by its name in the Java client or in librdkafka. A setting that cannot take effect is
+    /// reported in [`Client::warnings`].
     ///
     /// # Errors
     /// The key is misspelled or requests an unsupported feature, or the value is invalid.
@@ -94,6 +123,7 @@ impl ClientBuilder {
                 && !value.is_empty()
             {
                 let key = rest.to_ascii_lowercase().replace('_', ".");
+                self.settings.from_environment.insert(key.clone());
                 match self.settings.set(&key, &value) {
                     Ok(()) | Err(ConfigError::UnknownKey { nearest: None, .. }) => {}
                     Err(error) => return Err(ConfigError::Conflict(format!("{name}: {error}"))),
@@ -108,13 +138,14 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// Settings are missing, invalid or in conflict.
-    pub fn build(self) -> Result<Client, ConfigError> {
+    pub fn build(mut self) -> Result<Client, ConfigError> {
         if let Some(problem) = self.problem {
             return Err(problem);
         }
-        let connector = self.connector()?;
+        let connector = Connector(self.settings.load()?);
+        let extras = self.settings.extras.clone();
         let config = Arc::new(self.settings.finish()?);
-        Ok(Client { shared: Arc::new(Shared::start(config, connector)) })
+        Ok(Client { shared: Arc::new(Shared::start(config, extras, self.partitioner, connector)) })
     }
 
     /// Loads only the TLS and SASL settings.
@@ -122,7 +153,7 @@ impl ClientBuilder {
     /// # Errors
     /// They are incomplete, invalid or unsupported, or a store cannot be read.
     pub fn connector(&self) -> Result<Connector, ConfigError> {
-        self.settings.security().map(Connector)
+        self.settings.clone().load().map(Connector)
     }
 
     fn set_deferred(mut self, key: &str, value: &str) -> ClientBuilder {
@@ -142,6 +173,12 @@ impl Client {
     /// Returns the effective configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.shared.config
+    }
+
+    /// Returns the settings that have no effect, each with the reason. [`ClientBuilder::build`] has logged them
+    /// through `tracing`, or printed them to standard error if the program has no subscriber.
+    pub fn warnings(&self) -> &[String] {
+        &self.shared.extras.warnings.texts
     }
 
     /// Connects now, trying each bootstrap server once, to detect an unreachable cluster early.

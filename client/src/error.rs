@@ -45,6 +45,8 @@ impl fmt::Display for BrokerError {
     }
 }
 
+impl std::error::Error for BrokerError {}
+
 /// Why a call failed.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -181,6 +183,21 @@ pub enum Error {
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
+    /// A record's offset was neither stored nor committed, because its partition was revoked or moved back
+    /// since it was read. The partition's owner reads on from an earlier offset, so nothing is skipped.
+    #[error(
+        "{topic}-{partition}: offset {offset} was read before a rebalance, seek, truncation or close, \
+         and cannot be stored; expect the record again"
+    )]
+    #[non_exhaustive]
+    StaleRecord {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The record's offset.
+        offset: i64,
+    },
 }
 
 fn list(attempts: &[(Address, String)]) -> String {

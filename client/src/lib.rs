@@ -2,18 +2,25 @@
 //!
 //! A [`Client`] holds the configuration, connections and metadata, and creates each [`Producer`],
 //! [`Consumer`], [`GroupConsumer`], [`ShareConsumer`] and [`Admin`]. Configuration uses the Java client's
-//! [`KEYS`] and defaults.
+//! [`KEYS`] and defaults, and accepts librdkafka's names too.
 //! When a write fails, its [`ProduceError`] reports the attempts, the last broker error (even after a
 //! timeout) and whether the record may have been stored.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use minikafka_client::{Client, NewTopic, Record};
+//! use minikafka_client::{Client, ErrorCode, NewTopic, Record};
 //!
 //! let client = Client::builder().bootstrap("127.0.0.1:9092").build()?;
 //! let topic =
 //!     NewTopic::new("orders").partitions(3).replication_factor(3).config("min.insync.replicas", "2");
-//! client.admin().create_topics(&[topic], false).await?;
+//! // The request can succeed although a topic is refused, so each topic has its own result.
+//! for (_name, created) in client.admin().create_topics(&[topic], false).await? {
+//!     if let Err(error) = created
+//!         && error.code != ErrorCode::TopicAlreadyExists
+//!     {
+//!         return Err(error.into());
+//!     }
+//! }
 //!
 //! let producer = client.producer();
 //! match producer.send(Record::to("orders").value("hello")).await?.await {
@@ -33,10 +40,12 @@ mod config;
 mod connection;
 mod consumer;
 mod coordinator;
+mod custom_partitioner;
 mod error;
 mod group;
 mod metadata;
 mod producer;
+mod record;
 mod share;
 mod shared;
 mod transaction;
@@ -57,16 +66,16 @@ pub use admin::{
 pub use client::{Client, ClientBuilder};
 pub use config::{
     Acks, Address, ClientConfig, Compression, ConfigError, ConfigKey, GroupProtocol, IsolationLevel, KEYS,
-    OffsetReset,
+    OffsetReset, canonical_key,
 };
 pub use connection::{Connector, OfferedVersions};
 pub use consumer::{Consumer, ConsumerBuilder, ConsumerRecord, Positions, Start};
 pub use coordinator::{CommittedOffset, GroupMetadata, TopicPartition};
 pub use error::{BrokerError, Error};
-pub use group::{Group, GroupConsumer, GroupConsumerBuilder, Rebalance, RebalanceKind};
+pub use group::{Group, GroupConsumer, GroupConsumerBuilder, OffsetStore, Rebalance, RebalanceKind};
 pub use metadata::{Broker, ClusterView, PartitionView, TopicView};
 pub use minikafka_model::acl;
-pub use minikafka_model::batch::Header;
+pub use minikafka_model::batch::{Header, TimestampType};
 pub use minikafka_model::scram::ScramMechanism;
 pub use minikafka_model::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, WallMs,

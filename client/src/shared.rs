@@ -7,14 +7,17 @@ use std::time::Duration;
 use minikafka_model::{BrokerId, PartitionIndex};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::config::ClientConfig;
+use crate::config::{ClientConfig, Extras};
 use crate::connection::{Connection, Connector, Lane, Pool};
+use crate::custom_partitioner::CustomPartitioner;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{Broker, ClusterView, Interest, MetadataCache, PartitionView};
 
 /// The state shared by all handles of a client.
 pub(crate) struct Shared {
     pub(crate) config: Arc<ClientConfig>,
+    pub(crate) extras: Extras,
+    pub(crate) custom_partitioner: Option<CustomPartitioner>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
     /// The last known coordinator of each group and, separately, of each transactional id.
@@ -24,13 +27,26 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// Spawns the metadata task, which stops when the returned value is dropped.
-    pub(crate) fn start(config: Arc<ClientConfig>, connector: Connector) -> Shared {
+    pub(crate) fn start(
+        config: Arc<ClientConfig>,
+        extras: Extras,
+        custom_partitioner: Option<CustomPartitioner>,
+        connector: Connector,
+    ) -> Shared {
         let pool = Arc::new(Pool::new(config.clone(), connector));
         let metadata_cache = MetadataCache::new(config.clone(), pool.clone());
         let stop = CancellationToken::new();
         tokio::spawn(metadata_cache.clone().run(stop.clone()));
         let guard = stop.drop_guard();
-        Shared { config, pool, metadata_cache, coordinators: Default::default(), _stop_on_drop: guard }
+        Shared {
+            config,
+            extras,
+            custom_partitioner,
+            pool,
+            metadata_cache,
+            coordinators: Default::default(),
+            _stop_on_drop: guard,
+        }
     }
 
     /// Connects to a broker at its cached address.

@@ -1,10 +1,12 @@
 """The examples of the client library: against our cluster, librdkafka's mock cluster, and Apache Kafka where Java and Maven are."""
 import contextlib, subprocess, threading
+from pathlib import Path
 
 import confluent_kafka
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
+import check_apps
 import cluster as lab
 import kafka_cluster
 
@@ -80,6 +82,15 @@ def transform(bootstrap):
 
 def test_transform_copies_exactly_once(c):
     transform(c.bootstrap)
+
+
+@pytest.mark.slow
+@pytest.mark.cpu_bound
+def test_transform_passes_every_scenario_of_check(tmp_path: Path) -> None:
+    flags = (*check_apps.TOPICS, "--guarantee", "exactly-once", "--ordered")
+    code, report = check_apps.check(tmp_path, *flags, "--", EXAMPLES / "transform", "in", "out", "{bootstrap}")
+    others = [it for it in report["scenarios"] if it["status"] != "held" or it["warnings"]]
+    assert (code, report["verdict"], others) == (0, "held", [])
 
 
 def test_our_cluster(c):

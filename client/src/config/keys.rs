@@ -169,6 +169,7 @@ pub(super) const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("metrics.sample.window.ms", "there are no metrics yet"),
     ("partitioner.adaptive.partitioning.enable", "all partitions that have a leader are used equally"),
     ("partitioner.availability.timeout.ms", "all partitions that have a leader are used equally"),
+    ("partitioner.class", "there are no Java classes; use partitioner, or ClientBuilder::partitioner"),
     ("receive.buffer.bytes", "the kernel sizes its buffers"),
     ("send.buffer.bytes", "the kernel sizes its buffers"),
     ("socket.connection.setup.timeout.max.ms", "the setup timeout does not grow"),

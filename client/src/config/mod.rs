@@ -2,8 +2,10 @@
 
 mod address;
 mod keys;
+mod librdkafka;
 mod security;
 mod value;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +16,14 @@ use minikafka_security::config_provider::ConfigProviders;
 
 pub use address::Address;
 pub use keys::{ClientConfig, ConfigKey, KEYS};
+pub use librdkafka::canonical_key;
 pub use value::{Acks, Compression, GroupProtocol, IsolationLevel, OffsetReset};
 
 use keys::WITHOUT_EFFECT;
 use security::SecuritySettings;
 pub(crate) use security::{Login, Security};
-pub(crate) use value::Value;
+pub(crate) use value::{Partitioner, Value};
+use warnings::Warnings;
 
 /// An invalid configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +59,15 @@ fn did_you_mean(nearest: Option<&str>) -> String {
     nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"))
 }
 
+/// The configuration beyond [`ClientConfig`], which programs may construct and which therefore gains no fields.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Extras {
+    pub(crate) partitioner: Partitioner,
+    /// `enable.auto.offset.store=false`.
+    pub(crate) manual_offset_store: bool,
+    pub(crate) warnings: Warnings,
+}
+
 /// Collects settings, remembers which were given, and checks them together.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
@@ -64,6 +77,13 @@ pub(crate) struct Settings {
     providers: ConfigProviders,
     /// The values that may have placeholders. They wait until all providers are known.
     deferred: BTreeMap<String, Secret>,
+    /// The values of librdkafka's keys. They wait until all other settings are known.
+    librdkafka: BTreeMap<String, Secret>,
+    /// Whether the delivery timeout comes from `message.timeout.ms`, which may be shorter than a request.
+    has_message_timeout: bool,
+    /// The keys that came from variables, many of which are not meant for a client.
+    pub(crate) from_environment: BTreeSet<String>,
+    pub(crate) extras: Extras,
 }
 
 impl Settings {
@@ -81,10 +101,8 @@ impl Settings {
         }
     }
 
-    /// Returns the settings with their placeholders replaced.
-    fn resolved(&self) -> Result<Settings, ConfigError> {
-        let mut resolved = Settings { deferred: BTreeMap::new(), ..self.clone() };
-        for (key, written) in &self.deferred {
+    fn replace_placeholders(&mut self) -> Result<(), ConfigError> {
+        for (key, written) in &std::mem::take(&mut self.deferred) {
             let value = self.providers.resolve(written.expose(), &|name| std::env::var(name).ok());
             // An unused setting may refer to a secret that only its application has.
             let is_used = KEYS.iter().any(|it| it.name == key) || self.security.clone().set(key, "");
@@ -95,12 +113,12 @@ impl Settings {
                 value => value.unwrap_or_default(),
             };
             if is_used && value.is_empty() {
-                tracing::warn!(
+                self.extras.warnings.add(format!(
                     "{key}: {} is empty; put the value in that file or variable",
                     written.expose()
-                );
+                ));
             }
-            resolved.apply(key, &value).map_err(|error| match error {
+            self.apply(key, &value).map_err(|error| match error {
                 ConfigError::BadValue { key, problem, .. } => {
                     let problem = problem.replace(value.trim(), written.expose());
                     ConfigError::BadValue { key, value: written.expose().to_owned(), problem }
@@ -108,7 +126,7 @@ impl Settings {
                 other => other,
             })?;
         }
-        Ok(resolved)
+        Ok(())
     }
 
     fn apply(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
@@ -130,8 +148,18 @@ impl Settings {
         if self.security.set(key, value) {
             return Ok(());
         }
+        if librdkafka::supported().any(|known| known == key) {
+            self.librdkafka.insert(key.to_owned(), Secret::new(value));
+            return Ok(());
+        }
+        if let Some((_, actual, reason)) = librdkafka::UNSUPPORTED.iter().find(|(known, ..)| *known == key) {
+            if !actual.is_some_and(|actual| actual.eq_ignore_ascii_case(value)) {
+                self.extras.warnings.add(format!("{key} has no effect here: {reason}"));
+            }
+            return Ok(());
+        }
         if let Some((_, reason)) = WITHOUT_EFFECT.iter().find(|(known, _)| *known == key) {
-            tracing::warn!("{key} has no effect here: {reason}");
+            self.extras.warnings.add(format!("{key} has no effect here: {reason}"));
             return Ok(());
         }
         let known = KEYS.iter().map(|key| key.name).chain(WITHOUT_EFFECT.iter().map(|(name, _)| *name));
@@ -140,7 +168,10 @@ impl Settings {
             return Err(ConfigError::UnknownKey { key: key.to_owned(), nearest: nearest.map(str::to_owned) });
         }
         // It may belong to a serializer, a vendor or another Kafka version.
-        tracing::warn!("unknown key {key} (ignored)");
+        let nearest = misspelled_key(key, librdkafka::supported());
+        if nearest.is_some() || !self.from_environment.contains(key) {
+            self.extras.warnings.add(format!("unknown key {key} (ignored){}", did_you_mean(nearest)));
+        }
         Ok(())
     }
 
@@ -156,14 +187,23 @@ impl Settings {
         Ok(())
     }
 
-    /// Loads the TLS and SASL settings.
-    pub(crate) fn security(&self) -> Result<Security, ConfigError> {
-        self.resolved()?.security.load().map_err(|error| ConfigError::Conflict(error.to_string()))
+    /// Applies the settings that have waited, loads those of TLS and SASL, and reports the warnings.
+    pub(crate) fn load(&mut self) -> Result<Security, ConfigError> {
+        let security = self.replace_placeholders().and_then(|()| {
+            self.apply_librdkafka();
+            let loaded = self.security.load(&mut self.extras.warnings);
+            loaded.map_err(|error| ConfigError::Conflict(error.to_string()))
+        });
+        // A warning may explain the error.
+        self.extras.warnings.report_all();
+        security
     }
 
-    /// Validates ranges and combinations of settings.
+    /// Validates ranges and combinations of settings, after [`Settings::load`].
     pub(crate) fn finish(mut self) -> Result<ClientConfig, ConfigError> {
-        self = self.resolved()?;
+        if self.config.delivery_timeout.is_zero() {
+            self.config.delivery_timeout = librdkafka::LONGEST_TIMEOUT;
+        }
         let conflict = |text: String| Err(ConfigError::Conflict(text));
         let config = &self.config;
         if config.bootstrap_servers.is_empty() {
@@ -187,7 +227,7 @@ impl Settings {
             return Err(ConfigError::BadValue { key: "compression.type".to_owned(), value, problem });
         }
         let shortest = config.linger + config.request_timeout;
-        if config.delivery_timeout < shortest {
+        if config.delivery_timeout < shortest && !self.has_message_timeout {
             if self.given.contains("delivery.timeout.ms") && self.given.contains("request.timeout.ms") {
                 return conflict(format!(
                     "delivery.timeout.ms ({}) must not be less than linger.ms + request.timeout.ms ({})",
@@ -326,8 +366,7 @@ mod tests {
 
     #[test]
     fn foreign_keys_are_ignored_and_misspelled_keys_fail() {
-        for key in ["schema.registry.url", "message.timeout.ms", "ssl.protocol", "port.9092.tcp.addr", "opts"]
-        {
+        for key in ["schema.registry.url", "ssl.protocol", "port.9092.tcp.addr", "opts"] {
             assert_eq!(settings(&[(key, "1")]), settings(&[]), "{key}");
         }
         for key in ["ack", "akcs", "LINGER_MS", "linger", "security.protocl"] {

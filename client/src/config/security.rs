@@ -12,6 +12,8 @@ use minikafka_security::sasl::{JaasFile, LoginModule, Mechanism};
 use minikafka_security::tls::TlsSettings;
 use minikafka_security::{Secret, SetupError};
 
+use super::warnings::Warnings;
+
 const PROTOCOL: &str = "security.protocol";
 const JAAS: &str = "sasl.jaas.config";
 const MECHANISM: &str = "sasl.mechanism";
@@ -177,7 +179,7 @@ impl SecuritySettings {
     }
 
     /// Validates the settings and reads the stores.
-    pub(super) fn load(&self) -> Result<Security, SetupError> {
+    pub(super) fn load(&self, warnings: &mut Warnings) -> Result<Security, SetupError> {
         let protocol = self.protocol()?;
         if let Some(key) = self.unsupported.first().filter(|_| protocol != SecurityProtocol::Plaintext) {
             let nearest = misspelled_key(key, SECURITY_KEYS.iter().copied());
@@ -190,7 +192,7 @@ impl SecuritySettings {
         let is_used =
             |key: &str| if key.starts_with("ssl.") { protocol.uses_tls() } else { protocol.uses_sasl() };
         for key in self.requests().filter(|key| !is_used(key)) {
-            tracing::warn!("{key} has no effect with {PROTOCOL}={protocol}");
+            warnings.add(format!("{key} has no effect with {PROTOCOL}={protocol}"));
         }
         let lookup = |key: &str| self.values.get(key).map(|value| value.expose().to_owned());
         let tls = protocol.uses_tls().then(|| TlsSettings::load(&lookup)?.client_config()).transpose()?;

@@ -97,12 +97,12 @@ impl Value for Option<u16> {
 }
 
 macro_rules! choice {
-    ($(#[$doc:meta])* $name:ident {
+    ($(#[$doc:meta])* $visibility:vis enum $name:ident {
         $($(#[$variant_doc:meta])* $variant:ident = $first:literal $(| $other:literal)*,)*
     }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum $name { $($(#[$variant_doc])* $variant,)* }
+        $visibility enum $name { $($(#[$variant_doc])* $variant,)* }
 
         impl Value for $name {
             fn parse(text: &str) -> Result<$name, String> {
@@ -127,7 +127,7 @@ macro_rules! choice {
 
 choice! {
     /// The acknowledgement that a producer waits for.
-    Acks {
+    pub enum Acks {
         /// Every in-sync replica has the record, so it is below the high watermark.
         All = "all" | "-1",
         /// The leader has appended the record.
@@ -150,7 +150,7 @@ impl Acks {
 
 choice! {
     /// How batches are compressed.
-    Compression {
+    pub enum Compression {
         /// No compression.
         None = "none",
         /// gzip.
@@ -179,7 +179,7 @@ impl Compression {
 
 choice! {
     /// Which records a consumer sees (Kafka's `isolation.level`).
-    IsolationLevel {
+    pub enum IsolationLevel {
         /// Everything below the high watermark.
         ReadUncommitted = "read_uncommitted",
         /// Everything below the last stable offset, without the records of aborted transactions.
@@ -199,24 +199,41 @@ impl IsolationLevel {
 
 choice! {
     /// Where a consumer resumes when its position is out of range.
-    OffsetReset {
+    pub enum OffsetReset {
         /// At the log start offset.
-        Earliest = "earliest",
+        Earliest = "earliest" | "smallest" | "beginning",
         /// At the end of the committed records.
-        Latest = "latest",
+        Latest = "latest" | "largest" | "end",
         /// No reset. The application receives an error and must seek.
-        None = "none",
+        None = "none" | "error",
     }
 }
 
 choice! {
     /// How the members of a group agree on an assignment.
     #[non_exhaustive]
-    GroupProtocol {
+    pub enum GroupProtocol {
         /// JoinGroup and SyncGroup. One member computes the assignment.
         Classic = "classic",
         /// ConsumerGroupHeartbeat (KIP-848). The coordinator computes the assignment.
         Consumer = "consumer",
+    }
+}
+
+choice! {
+    /// librdkafka's partitioners. Those that end in `Random` spread the records that have no key.
+    #[derive(Default)]
+    pub(crate) enum Partitioner {
+        Random = "random",
+        Consistent = "consistent",
+        /// The default of librdkafka.
+        ConsistentRandom = "consistent_random",
+        Murmur2 = "murmur2",
+        /// The default of the Java client.
+        #[default]
+        Murmur2Random = "murmur2_random",
+        Fnv1a = "fnv1a",
+        Fnv1aRandom = "fnv1a_random",
     }
 }
 

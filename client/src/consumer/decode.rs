@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use minikafka_model::batch::{BatchHeader, Header, Records, split_batches};
+use minikafka_model::batch::{BatchHeader, Header, Records, TimestampType, split_batches};
 use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMs};
 
 use super::positions::PartitionKey;
@@ -176,6 +176,11 @@ impl Fetched {
         }
     }
 
+    /// The timestamp type of the batch that is being read.
+    pub(super) fn timestamp_type(&self) -> Option<TimestampType> {
+        self.current.as_ref().map(|(_, header)| header.timestamp_type())
+    }
+
     /// Verifies and opens a batch. A hidden batch yields no records.
     fn open(&mut self, batch: &Bytes) -> Result<(BatchHeader, Option<Records>), Error> {
         let header =
@@ -215,12 +220,14 @@ pub(crate) fn decode_all(
     place: (Arc<str>, PartitionIndex),
     bytes: &Bytes,
     check_crcs: bool,
-) -> Result<Vec<ConsumerRecord>, Error> {
+) -> Result<Vec<(ConsumerRecord, TimestampType)>, Error> {
     let mut records = Vec::new();
     if let Some((mut fetched, _)) = Fetched::new(place, 0, bytes, Offset::ZERO, Vec::new(), check_crcs)? {
         loop {
             match fetched.step()? {
-                Step::Record(record, _) => records.push(record),
+                Step::Record(record, _) => {
+                    records.extend(fetched.timestamp_type().map(|kind| (record, kind)))
+                }
                 Step::Passed(_) => {}
                 Step::End => break,
             }

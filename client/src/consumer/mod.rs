@@ -4,6 +4,7 @@ mod decode;
 mod fetcher;
 mod handler;
 mod positions;
+mod progress;
 mod response;
 mod validate;
 
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::Stream;
+use minikafka_model::batch::TimestampType;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -91,6 +93,11 @@ impl Consumer {
         self.positions.clone()
     }
 
+    /// Whether the producer or the broker set the timestamp of the record that the last poll returned.
+    pub fn timestamp_type(&self) -> Option<TimestampType> {
+        self.current.as_ref()?.timestamp_type()
+    }
+
     /// Returns the next record of the current response.
     fn decode(&mut self) -> Option<Result<ConsumerRecord, Error>> {
         loop {
@@ -106,6 +113,7 @@ impl Consumer {
                 Ok(Step::Record(record, behind)) => {
                     position.next = Some(behind);
                     position.last_epoch = record.leader_epoch;
+                    position.progress.returned(record.offset, record.leader_epoch);
                     return Some(Ok(record));
                 }
                 Ok(Step::Passed(reach)) => {

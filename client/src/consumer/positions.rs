@@ -8,6 +8,7 @@ use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, WallMs};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::progress::Progress;
 use crate::config::OffsetReset;
 use crate::coordinator::{CommittedOffset, Offsets, TopicPartition};
 
@@ -49,6 +50,7 @@ pub(super) struct Position {
     pub(super) next: Option<Offset>,
     /// Epoch of the last record that the application got.
     pub(super) last_epoch: Option<LeaderEpoch>,
+    pub(super) progress: Progress,
     /// A start position that has not been resolved to an offset yet.
     pub(super) start: Option<Start>,
     /// The next offset to fetch, after the buffered records.
@@ -85,6 +87,7 @@ impl Position {
             generation,
             next: None,
             last_epoch: None,
+            progress: Progress::default(),
             start: Some(start),
             fetch_at: Offset::ZERO,
             fetch_epoch: None,
@@ -130,6 +133,12 @@ impl Position {
         self.fetch_at = offset;
         self.fetch_epoch = epoch;
         self.end = None;
+        self.progress.moved_to(offset, epoch);
+    }
+
+    /// Returns the position in the form of a commit, if it is known.
+    fn to_commit(&self) -> Option<CommittedOffset> {
+        Some(CommittedOffset { leader_epoch: self.last_epoch, ..self.next?.into() })
     }
 
     /// Whether the position has reached the end offset of the last response.
@@ -165,10 +174,14 @@ impl Table {
         Some(position)
     }
 
-    /// Replaces a partition's state, except that it stays paused.
+    /// Replaces a partition's state, except that it stays paused and keeps its stored offset.
     fn restart(&mut self, place: PartitionKey, start: Start) -> &mut Position {
-        let paused = self.partitions.remove(&place).is_some_and(|before| before.paused);
-        let position = Position { paused, ..Position::new(self.next_generation(), start) };
+        let (paused, mut progress) =
+            self.partitions.remove(&place).map(|before| (before.paused, before.progress)).unwrap_or_default();
+        if let Start::At(offset) = start {
+            progress.moved_to(offset, None);
+        }
+        let position = Position { paused, progress, ..Position::new(self.next_generation(), start) };
         self.partitions.entry(place).or_insert(position)
     }
 
@@ -221,6 +234,7 @@ impl Positions {
         let mut table = self.table();
         let position = table.restart((Arc::from(topic.as_str()), PartitionIndex(*partition)), Start::Latest);
         position.start = Start::of_policy(policy);
+        position.progress.stored = committed.cloned();
         match committed {
             Some(committed) => position.move_to(committed.offset, committed.leader_epoch),
             None => position.lost = position.start.is_none(),
@@ -236,10 +250,37 @@ impl Positions {
 
     /// Returns the known positions in the form of a commit.
     pub(crate) fn to_offsets(&self) -> Offsets {
+        self.offsets(Position::to_commit)
+    }
+
+    /// Returns the stored offsets in the form of a commit.
+    pub(crate) fn stored(&self) -> Offsets {
+        self.offsets(|position| position.progress.to_commit(position.to_commit()))
+    }
+
+    /// Marks a record as processed, and returns its partition's stored offset unless the record is stale.
+    pub(crate) fn store(
+        &self,
+        place: &(Arc<str>, PartitionIndex),
+        offset: Offset,
+        epoch: Option<LeaderEpoch>,
+    ) -> Option<CommittedOffset> {
+        let mut table = self.table();
+        let position = table.partitions.get_mut(place)?;
+        position.progress.store(offset, epoch, position.next?).cloned()
+    }
+
+    /// Replaces the stored offsets of assigned partitions.
+    pub(crate) fn set_stored(&self, offsets: &Offsets) {
+        for ((topic, partition), offset) in offsets {
+            self.change(topic, *partition, |position| position.progress.stored = Some(offset.clone()));
+        }
+    }
+
+    fn offsets(&self, offset_of: fn(&Position) -> Option<CommittedOffset>) -> Offsets {
         let table = self.table();
         let known = table.partitions.iter().filter_map(|((topic, partition), position)| {
-            let committed = CommittedOffset { leader_epoch: position.last_epoch, ..position.next?.into() };
-            Some(((topic.to_string(), partition.0), committed))
+            Some(((topic.to_string(), partition.0), offset_of(position)?))
         });
         known.collect()
     }

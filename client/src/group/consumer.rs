@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::Stream;
+use minikafka_model::batch::TimestampType;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -14,6 +15,7 @@ use super::classic::Classic;
 use super::consumer_protocol::ConsumerProtocol;
 use super::handle::Group;
 use super::membership::Member;
+use super::offset_store::OffsetStore;
 use super::rebalancer::{Callback, Rebalance, Rebalancer};
 use super::subscription::{Subscription, Topics};
 use crate::config::{ClientConfig, ConfigError, GroupProtocol};
@@ -105,7 +107,7 @@ impl GroupConsumerBuilder {
             Some(classic) => tokio::spawn(member.run(classic, subscription, stop.clone())),
             None => tokio::spawn(member.run(ConsumerProtocol::default(), subscription, stop.clone())),
         };
-        Ok(GroupConsumer { consumer, group, errors, stop, task })
+        Ok(GroupConsumer { consumer, group, errors, stop, task, was_polled: false })
     }
 }
 
@@ -131,7 +133,7 @@ fn classic(config: &ClientConfig) -> Result<Classic, ConfigError> {
 ///
 /// A record counts as processed when the stream is polled again. Automatic commits cover only processed
 /// records, so delivery is at least once. `next()` is cancel safe. Adapters that read ahead, such as `buffered`
-/// and `chunks`, need manual commits with [`Group::commit_offsets`].
+/// and `chunks`, need an [`OffsetStore`] or manual commits.
 ///
 /// Most errors do not end the stream, as with [`Consumer`]. It ends after an error that rules out membership,
 /// such as `FENCED_INSTANCE_ID`. Dropping the consumer leaves the group in the background.
@@ -141,15 +143,51 @@ pub struct GroupConsumer {
     errors: mpsc::Receiver<Error>,
     stop: CancellationToken,
     task: JoinHandle<Result<(), Error>>,
+    was_polled: bool,
 }
 
 impl GroupConsumer {
+    /// Whether the producer or the broker set the timestamp of the record that the last poll returned.
+    pub fn timestamp_type(&self) -> Option<TimestampType> {
+        self.consumer.timestamp_type()
+    }
+
     /// Returns a handle to commit offsets and to reach the positions.
     pub fn group(&self) -> Group {
         self.group.clone()
     }
 
-    /// Marks the last record as processed, revokes all partitions and leaves the group.
+    /// Returns the handle that marks records as processed. From then on, polling and closing no longer do.
+    ///
+    /// # Errors
+    /// `enable.auto.offset.store` is not `false`, or the stream was polled before the first call.
+    pub fn offset_store(&self) -> Result<OffsetStore, Error> {
+        let state = &self.group.0;
+        require(
+            state.coordinator.shared.extras.manual_offset_store,
+            "offset_store() needs enable.auto.offset.store=false",
+        )?;
+        require(
+            !self.was_polled || state.gate.stores_offsets(),
+            "records may already be committed: call offset_store() before the stream is first polled",
+        )?;
+        state.gate.use_stored_offsets();
+        Ok(OffsetStore(self.group.clone()))
+    }
+
+    /// A program that has the setting but no store would never commit, so it keeps the default behaviour.
+    fn warn_of_unused_store(&self) {
+        let extras = &self.group.0.coordinator.shared.extras;
+        if extras.manual_offset_store && !self.group.0.gate.stores_offsets() {
+            extras.warnings.report(
+                "enable.auto.offset.store=false is ignored: this program does not call \
+                 GroupConsumer::offset_store, so a record counts as processed when it reads the next",
+            );
+        }
+    }
+
+    /// Revokes all partitions and leaves the group. Without an [`OffsetStore`], the last record counts as
+    /// processed.
     ///
     /// # Errors
     /// The final automatic commit failed, or an error had already ended the membership.
@@ -164,7 +202,10 @@ impl GroupConsumer {
 impl Stream for GroupConsumer {
     type Item = Result<ConsumerRecord, Error>;
 
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if !std::mem::replace(&mut self.was_polled, true) {
+            self.warn_of_unused_store();
+        }
         let GroupConsumer { consumer, group, errors, .. } = self.get_mut();
         // Yield periodically, or buffered records would starve the heartbeats on a single-threaded runtime.
         std::task::ready!(tokio::task::coop::poll_proceed(context)).made_progress();

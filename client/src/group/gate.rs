@@ -26,6 +26,8 @@ struct State {
     polled: bool,
     /// Whether the stream was dropped.
     dropped: bool,
+    /// Whether a record counts as processed only when the application stores its offset.
+    stores_offsets: bool,
 }
 
 #[derive(Default)]
@@ -67,6 +69,23 @@ impl Gate {
         self.changed.notify_waiters();
     }
 
+    /// Keeps automatic commits from undoing the commit of the current record. A rebalance still waits.
+    pub(super) fn mark_committed(&self, record: &ConsumerRecord) {
+        if let Some((topic, partition, offset)) = &mut self.state().processing
+            && (&*topic, *partition, *offset) == (&record.topic, record.partition.0, record.offset)
+        {
+            *offset = record.offset.next();
+        }
+    }
+
+    pub(super) fn use_stored_offsets(&self) {
+        self.state().stores_offsets = true;
+    }
+
+    pub(super) fn stores_offsets(&self) -> bool {
+        self.state().stores_offsets
+    }
+
     pub(super) fn mark_dropped(&self) {
         self.state().dropped = true;
         self.changed.notify_waiters();
@@ -84,15 +103,18 @@ impl Gate {
     }
 
     /// Returns the positions after all delivered records. If the stream was dropped, the application may have
-    /// failed on the last record, so that one is left out.
+    /// failed on the last record, so that one is left out. Stored offsets have precedence.
     pub(super) fn delivered(&self, positions: &Positions) -> Offsets {
         let dropped = self.state().dropped;
-        if dropped { self.processed(positions) } else { positions.to_offsets() }
+        if dropped || self.stores_offsets() { self.processed(positions) } else { positions.to_offsets() }
     }
 
-    /// Returns the positions, without the record that is being processed.
+    /// Returns the stored offsets if they are in use, or else the positions without the record that is being processed.
     pub(super) fn processed(&self, positions: &Positions) -> Offsets {
         let state = self.state();
+        if state.stores_offsets {
+            return positions.stored();
+        }
         let mut offsets = positions.to_offsets();
         if let Some((topic, partition, offset)) = &state.processing
             && let Some(position) = offsets.get_mut(&(topic.to_string(), *partition))

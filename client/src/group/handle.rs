@@ -7,7 +7,7 @@ use minikafka_model::ErrorCode;
 
 use super::gate::Gate;
 use crate::config::ClientConfig;
-use crate::consumer::Positions;
+use crate::consumer::{ConsumerRecord, Positions};
 use crate::coordinator::{
     CommittedOffset, Coordinator, GroupMetadata, Identity, Offsets, Partitions, TopicPartition,
 };
@@ -65,6 +65,7 @@ impl Group {
 
     /// Commits the positions after all records that the stream has returned, and returns those offsets.
     /// That includes a record that is still being processed, unless the consumer has been dropped.
+    /// With an [`OffsetStore`](crate::OffsetStore), it commits the stored offsets instead.
     ///
     /// # Errors
     /// The commit times out or is rejected. `UNKNOWN_MEMBER_ID` and `ILLEGAL_GENERATION` mean that the
@@ -73,6 +74,27 @@ impl Group {
         let _lock = self.0.commit_lock.lock().await;
         let offsets = self.0.gate.delivered(&self.0.positions);
         self.send_commit(&offsets).await.map(|()| offsets)
+    }
+
+    /// Commits a record and all before it in its partition. If a later record was stored or committed this way,
+    /// that one's offset is committed.
+    ///
+    /// # Errors
+    /// [`Error::StaleRecord`], or as [`Group::commit`].
+    pub async fn commit_record(&self, record: &ConsumerRecord) -> Result<(), Error> {
+        let _lock = self.0.commit_lock.lock().await;
+        let offsets = Offsets::from([((record.topic.to_string(), record.partition.0), self.store(record)?)]);
+        self.0.gate.mark_committed(record);
+        self.send_commit(&offsets).await
+    }
+
+    pub(super) fn store(&self, record: &ConsumerRecord) -> Result<CommittedOffset, Error> {
+        let place = (record.topic.clone(), record.partition);
+        self.0.positions.store(&place, record.offset, record.leader_epoch).ok_or_else(|| Error::StaleRecord {
+            topic: record.topic.to_string(),
+            partition: record.partition.0,
+            offset: record.offset.0,
+        })
     }
 
     /// Commits the given offsets. Each is the offset of the next record to process.
@@ -89,6 +111,8 @@ impl Group {
             let message = format!("{topic}-{partition} is not assigned to this member");
             return Err(Error::local(self.0.coordinator.subject(), ErrorCode::IllegalGeneration, message));
         }
+        // Otherwise the next commit of the stored offsets would undo this one.
+        self.0.positions.set_stored(offsets);
         self.send_commit(offsets).await
     }
 

@@ -11,10 +11,12 @@ mod consumer_protocol;
 mod gate;
 mod handle;
 mod membership;
+mod offset_store;
 mod rebalancer;
 mod subscription;
 
 pub use consumer::{GroupConsumer, GroupConsumerBuilder};
 pub(crate) use consumer_protocol::random_id;
 pub use handle::Group;
+pub use offset_store::OffsetStore;
 pub use rebalancer::{Rebalance, RebalanceKind};

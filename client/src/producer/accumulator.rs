@@ -17,10 +17,10 @@ use super::batch::{Batch, Order};
 use super::delivery::{BatchResult, Delivery, Outcome};
 use super::failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
 use super::partitioner::{Backlog, Sticky};
-use super::record::Record;
 use super::rules::Rules;
 use crate::error::Error;
 use crate::metadata::{ClusterView, TopicView};
+use crate::record::Record;
 
 /// Id and epoch of an idempotent producer.
 pub(crate) type Identity = (ProducerId, ProducerEpoch);

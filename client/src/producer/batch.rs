@@ -8,8 +8,8 @@ use minikafka_model::{BrokerId, PartitionIndex, Uuid, WallMs};
 use tokio::time::Instant;
 
 use super::delivery::{Delivery, Outcome};
-use super::record::Record;
 use crate::config::Compression;
+use crate::record::Record;
 
 /// The send order of a batch: its creation number and, after a split, the index of its first record.
 pub(crate) type Order = (u64, u32);

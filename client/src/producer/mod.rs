@@ -7,7 +7,6 @@ mod delivery;
 mod durability;
 mod failure;
 mod partitioner;
-mod record;
 mod rules;
 mod sender;
 mod session;
@@ -30,11 +29,11 @@ pub use accumulator::CloseReport;
 pub use delivery::{Delivery, Stored};
 pub use failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
 pub use partitioner::{murmur2, partition_of_key};
-pub use record::Record;
 
 use crate::config::Acks;
 use crate::error::Error;
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION, TopicView};
+pub use crate::record::Record;
 use crate::shared::{Shared, known_topic};
 use accumulator::Accumulator;
 use durability::{Durability, DurabilityCache};
@@ -112,6 +111,15 @@ pub enum EnqueueError {
     /// A plain producer would write outside of any transaction.
     #[error("transactional.id is set, but this producer does not use transactions")]
     NotTransactional,
+    /// The custom partitioner panicked, or chose a partition that does not exist.
+    #[error("topic {topic}: the custom partitioner {problem}")]
+    #[non_exhaustive]
+    Partitioner {
+        /// The topic.
+        topic: String,
+        /// What the partitioner did.
+        problem: String,
+    },
 }
 
 fn waited(after: Duration) -> String {
@@ -415,7 +423,7 @@ impl Producer {
         Ok(delivery)
     }
 
-    /// Returns the partition that the record names or that its key selects, if any.
+    /// Returns the partition that the record names or that a partitioner selects, if any.
     fn fixed_partition(
         &self,
         record: &Record,
@@ -430,8 +438,15 @@ impl Producer {
                 Err(EnqueueError::NoSuchPartition { topic: topic.name.clone(), partition, count })
             };
         }
-        let key = record.key.as_ref().filter(|_| !self.core.shared.config.partitioner_ignore_keys);
-        Ok(key.map(|key| partition_of_key(key, i32::try_from(count).unwrap_or(i32::MAX))))
+        let Shared { config, extras, custom_partitioner, .. } = &*self.core.shared;
+        let failed = |problem| EnqueueError::Partitioner { topic: topic.name.clone(), problem };
+        if let Some(custom) = custom_partitioner
+            && let Some(partition) = custom.choose(record, topic).map_err(failed)?
+        {
+            return Ok(Some(partition));
+        }
+        let key = record.key.as_deref().filter(|_| !config.partitioner_ignore_keys);
+        Ok(extras.partitioner.choose(key, i32::try_from(count).unwrap_or(i32::MAX)))
     }
 }
 

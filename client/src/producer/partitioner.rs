@@ -1,17 +1,18 @@
-//! Chooses partitions: by key hash as the Java client does, or with the sticky partitioner.
+//! Chooses partitions: by a hash of the key, or with the sticky partitioner.
 
 use std::collections::BTreeMap;
 
 use minikafka_model::PartitionIndex;
 use minikafka_model::batch::HEADER_BYTES;
 
+use crate::config::Partitioner;
 use crate::metadata::TopicView;
 
 const SEED: u32 = 0x9747_b28c;
 const M: u32 = 0x5bd1_e995;
 const R: u32 = 24;
 
-/// The 32-bit murmur2 hash with Kafka's seed, so that every client sends a key to the same partition.
+/// The 32-bit murmur2 hash with Kafka's seed, which the Java client applies to keys.
 pub fn murmur2(data: &[u8]) -> i32 {
     // Lengths beyond 4 GiB do not fit a record.
     let mut hash = SEED ^ (data.len() as u32);
@@ -33,9 +34,33 @@ pub fn murmur2(data: &[u8]) -> i32 {
     hash.cast_signed()
 }
 
-/// Returns the partition for a key, given the number of partitions.
+/// Returns the default partitioner's choice for a key, given the number of partitions.
 pub fn partition_of_key(key: &[u8], partitions: i32) -> PartitionIndex {
     PartitionIndex((murmur2(key) & i32::MAX) % partitions.max(1))
+}
+
+/// The 32-bit FNV-1a hash. librdkafka follows Sarama in taking it as signed and dropping the sign.
+fn fnv1a(data: &[u8]) -> u32 {
+    let hash =
+        data.iter().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
+    hash.cast_signed().unsigned_abs()
+}
+
+impl Partitioner {
+    /// Returns the partition of a key, or `None` if the record may go to any.
+    pub(super) fn choose(self, key: Option<&[u8]>, partitions: i32) -> Option<PartitionIndex> {
+        let of_hash = |hash: u32| PartitionIndex((hash % partitions.max(1).cast_unsigned()).cast_signed());
+        Some(match self {
+            Partitioner::Random => return None,
+            Partitioner::Consistent => of_hash(crc32fast::hash(key.unwrap_or_default())),
+            // Only this one treats an empty key as a missing one.
+            Partitioner::ConsistentRandom => of_hash(crc32fast::hash(key.filter(|key| !key.is_empty())?)),
+            Partitioner::Murmur2 => partition_of_key(key.unwrap_or_default(), partitions),
+            Partitioner::Murmur2Random => partition_of_key(key?, partitions),
+            Partitioner::Fnv1a => of_hash(fnv1a(key.unwrap_or_default())),
+            Partitioner::Fnv1aRandom => of_hash(fnv1a(key?)),
+        })
+    }
 }
 
 /// Sends keyless records to one partition until it has received about one batch (KIP-794). It switches only

@@ -42,6 +42,39 @@ async fn records_are_stored_in_order_and_get_their_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_custom_partitioner_decides_and_its_mistakes_cost_no_buffer_memory() {
+    let broker = Scripted::start(3).await;
+    let builder = Client::builder().bootstrap(broker.address()).partitioner(|record, _| {
+        Some(String::from_utf8_lossy(record.key.as_ref()?).parse().expect("a number"))
+    });
+    let builder = builder.set("buffer.memory", "300").and_then(|it| it.set("partitioner", "consistent"));
+    let producer = builder.expect("accepted").build().expect("valid").producer();
+    let keyed = |key: &'static str| Record::to(TOPIC).key(key).value(key);
+    for (key, problem) in [("3", "from 0 to 2"), ("-1", "returned -1"), ("x", "panicked")] {
+        let Err(error) = producer.send(keyed(key).value(vec![0; 160])).await else {
+            panic!("{key} was queued")
+        };
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+    for record in [keyed("2"), keyed("x").partition(1), Record::to(TOPIC).value("none")] {
+        producer.send(record).await.expect("queued").await.expect("stored");
+    }
+    assert_eq!([0, 1, 2].map(|partition| broker.values(partition).concat()), ["none", "x", "2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_timeout_ms_ends_a_delivery_in_the_middle_of_a_request() {
+    let broker = Scripted::start(1).await;
+    broker.script(ApiKey::Produce, 0..9, Action::ServeWithoutResponse);
+    let client = broker.client(&[("message.timeout.ms", "900"), ("request.timeout.ms", "30000")]);
+    let producer = client.producer();
+    let delivery = send(&producer, "a").await;
+    let ended = tokio::time::timeout(Duration::from_secs(1), delivery).await;
+    ended.expect("before the request times out").expect_err("no response");
+    assert_eq!(client.config().request_timeout, Duration::from_secs(30));
+}
+
+#[tokio::test(start_paused = true)]
 async fn order_and_uniqueness_survive_every_kind_of_failure() {
     for action in
         [Action::Refuse(19), Action::Refuse(6), Action::Close, Action::ServeAndClose, Action::Refuse(7)]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use minikafka_model::batch::TimestampType;
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Uuid};
 use minikafka_wire::share_acknowledge::{AcknowledgePartition, AcknowledgeTopic, ShareAcknowledgeRequest};
 use minikafka_wire::share_fetch::{
@@ -45,6 +46,8 @@ pub enum AcknowledgeType {
 pub struct ShareRecord {
     /// The record.
     pub record: ConsumerRecord,
+    /// Whether the producer or the broker set its timestamp.
+    pub timestamp_type: TimestampType,
     /// How often it has been delivered to the group, including this time.
     pub delivery_count: i16,
     /// When the fetch that acquired it was sent.
@@ -203,7 +206,9 @@ impl Session {
             let mut decoded = decoded.unwrap_or_default().into_iter().peekable();
             for range in response.acquired_records {
                 let mut types = Vec::new();
-                while let Some(record) = decoded.next_if(|it| it.offset.0 <= range.last_offset) {
+                while let Some((record, timestamp_type)) =
+                    decoded.next_if(|(it, _)| it.offset.0 <= range.last_offset)
+                {
                     let Ok(index) = usize::try_from(record.offset.0 - range.first_offset) else { continue };
                     types.resize(index, missing);
                     types.push(UNDECIDED);
@@ -211,6 +216,7 @@ impl Session {
                     let delivery_count = range.delivery_count;
                     records.push(ShareRecord {
                         record,
+                        timestamp_type,
                         delivery_count,
                         requested,
                         locked_until,

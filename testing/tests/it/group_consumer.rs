@@ -7,7 +7,8 @@ use futures::StreamExt;
 use futures::future::join_all;
 use minikafka_client::RebalanceKind::{self, Assigned, Lost, Revoked};
 use minikafka_client::{
-    Client, ClientBuilder, Error, GroupConsumer, MorePartitions, NewTopic, Offset, Record, Start,
+    Client, ClientBuilder, ConsumerRecord, Error, GroupConsumer, MorePartitions, NewTopic, Offset, Record,
+    Start,
 };
 use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
 use parking_lot::Mutex;
@@ -16,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::harness::{create_topic, long_timers};
 
 const MANUAL: (&str, &str) = ("enable.auto.commit", "false");
+const STORE: (&str, &str) = ("enable.auto.offset.store", "false");
 
 /// A group and a topic of the same name. The first of its two partitions has three records.
 struct Fixture {
@@ -105,7 +107,15 @@ impl Fixture {
 }
 
 async fn next(consumer: &mut GroupConsumer) -> i64 {
-    consumer.next().await.expect("not ended").expect("a record").offset.0
+    next_record(consumer).await.offset.0
+}
+
+async fn next_record(consumer: &mut GroupConsumer) -> ConsumerRecord {
+    consumer.next().await.expect("not ended").expect("a record")
+}
+
+async fn all_records(consumer: &mut GroupConsumer) -> [ConsumerRecord; 3] {
+    [next_record(consumer).await, next_record(consumer).await, next_record(consumer).await]
 }
 
 async fn until(condition: impl AsyncFn() -> bool) {
@@ -300,6 +310,102 @@ async fn a_callback_does_not_commit_the_record_on_which_the_consumer_was_dropped
             drop(consumer);
             until(async || f.members().await == 0).await;
             assert_eq!(f.committed().await, Some(1));
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn only_stored_offsets_are_committed_across_seeks_and_close() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut consumer = f.join(&[STORE, ("auto.commit.interval.ms", "20")]);
+            let offsets = consumer.offset_store().expect("enabled");
+            let group = consumer.group();
+            let records = all_records(&mut consumer).await;
+            group.commit().await.expect("committed");
+            assert_eq!(f.committed().await, Some(0));
+            offsets.store(&records[2]).expect("stored");
+            until(async || f.committed().await == Some(3)).await;
+
+            group.positions().seek(f.name, 0, Start::At(Offset(1)));
+            assert!(matches!(offsets.store(&records[2]), Err(Error::StaleRecord { offset: 2, .. })));
+            until(async || f.committed().await == Some(1)).await;
+            offsets.store(&next_record(&mut consumer).await).expect("read again");
+            assert_eq!(next(&mut consumer).await, 2);
+            consumer.close().await.expect("closed");
+            assert_eq!(f.committed().await, Some(2));
+            offsets.store(&records[2]).expect_err("closed");
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_revocation_commits_the_stored_offset_and_refuses_later_ones() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            for _ in 0..3 {
+                f.write(f.name, 1).await;
+            }
+            let mut first = f.join(&[STORE, ("auto.commit.interval.ms", "1h")]);
+            let offsets = first.offset_store().expect("enabled");
+            let group = first.group();
+            let records = [all_records(&mut first).await, all_records(&mut first).await].concat();
+            for record in records.iter().filter(|record| record.offset == Offset(0)) {
+                offsets.store(record).expect("stored");
+            }
+            let mut second = f.join(&[]);
+            let repeated = tokio::select! {
+                record = next_record(&mut second) => record,
+                _ = first.by_ref().count() => panic!("the stream ended"),
+            };
+            assert_eq!(repeated.offset, Offset(1));
+            let late = records.iter().rfind(|it| it.partition == repeated.partition).expect("read");
+            assert!(matches!(offsets.store(late), Err(Error::StaleRecord { .. })));
+            assert!(matches!(group.commit_record(late).await, Err(Error::StaleRecord { .. })));
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn automatic_commits_do_not_undo_explicit_ones() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut consumer = f.join(&[]);
+            consumer.offset_store().expect_err("not enabled");
+            let record = next_record(&mut consumer).await;
+            consumer.group().commit_record(&record).await.expect("committed");
+            drop(consumer);
+            until(async || f.members().await == 0).await;
+            assert_eq!(f.committed().await, Some(1));
+
+            let mut consumer = f.join(&[STORE]);
+            consumer.offset_store().expect("enabled");
+            assert_eq!(next(&mut consumer).await, 1);
+            let offsets = [((f.name.to_owned(), 0), Offset(2).into())].into();
+            consumer.group().commit_offsets(&offsets).await.expect("committed");
+            consumer.close().await.expect("closed");
+            assert_eq!(f.committed().await, Some(2));
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_program_with_the_setting_but_no_offset_store_still_commits() {
+    each_protocol(
+        |_| (),
+        async |f| {
+            let mut consumer = f.join(&[STORE]);
+            all_records(&mut consumer).await;
+            consumer.offset_store().expect_err("too late");
+            consumer.close().await.expect("closed");
+            assert_eq!(f.committed().await, Some(3));
         },
     )
     .await;

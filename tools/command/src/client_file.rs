@@ -27,7 +27,7 @@ const PRODUCER_KEYS: &[&str] = &[
     "max.block.ms",
     "max.in.flight.",
     "max.request.size",
-    "partitioner.",
+    "partitioner",
     "require.min.insync.replicas",
     "retries",
 ];
@@ -46,6 +46,7 @@ const CONSUMER_KEYS: &[&str] = &[
 impl ClientKind {
     /// Whether a setting in a file applies to this kind of client.
     pub fn uses(self, key: &str) -> bool {
+        let key = minikafka_client::canonical_key(key);
         let is_in = |keys: &[&str]| keys.iter().any(|start| key.starts_with(start));
         key != "transactional.id"
             && (self == ClientKind::Producer || !is_in(PRODUCER_KEYS))

@@ -4,7 +4,9 @@ use std::future::Future;
 use std::sync::Once;
 use std::time::Duration;
 
-use minikafka_client::{Admin, BrokerError, Client, ClientBuilder, ConfigError, Error, TopicView};
+use minikafka_client::{
+    Admin, BrokerError, Client, ClientBuilder, ConfigError, Error, TopicView, canonical_key,
+};
 use minikafka_model::{ErrorCode, properties};
 
 use crate::client_file::ClientKind;
@@ -69,13 +71,18 @@ pub(crate) fn builder(
     // A key that this client does not use is still checked for its spelling.
     let is_misspelled =
         |key: &str| matches!(Client::builder().set(key, ""), Err(ConfigError::UnknownKey { .. }));
+    // `metadata.broker.list` is reported instead: a script must not move to another cluster.
+    let replaces =
+        |name: &str, key: &str| name != "metadata.broker.list" && canonical_key(name) == canonical_key(key);
     file.retain(|(_, key, _)| {
-        (kind.uses(key) || is_misspelled(key)) && arguments.iter().all(|(name, _)| name != key)
+        (kind.uses(key) || is_misspelled(key)) && !arguments.iter().any(|(name, _)| replaces(name, key))
     });
     let given =
         file.iter().map(|(_, key, value)| (key.as_str(), value.as_str())).chain(arguments.iter().copied());
     let time = |key: &str| {
-        let (_, value) = given.clone().rfind(|(name, _)| *name == key)?;
+        let (_, value) = given
+            .clone()
+            .rfind(|(name, _)| *name == key || (flags.timeout.is_none() && replaces(name, key)))?;
         value.trim().parse().map(Duration::from_millis).ok().or_else(|| duration(value).ok())
     };
     // The default makes way for longer timeouts of the user's. `--timeout` instead shortens a request.
@@ -93,7 +100,9 @@ pub(crate) fn builder(
     ];
     let is_kept = |key: &str| !drops_request_timeout || key != "request.timeout.ms";
     let mut builder = Client::builder();
-    for (key, value) in &ours {
+    // The default would have precedence over `message.timeout.ms`. Only `--timeout` should.
+    let has_own_delivery = flags.timeout.is_none() && time("delivery.timeout.ms").is_some();
+    for (key, value) in ours.iter().filter(|(key, _)| !has_own_delivery || *key != "delivery.timeout.ms") {
         builder = builder.set(key, value).map_err(bad_config)?;
     }
     let path = flags.command_config.clone().unwrap_or_default();

@@ -1,0 +1,111 @@
+//! How far the application has processed a partition, according to the offsets that it has stored.
+
+use minikafka_model::{LeaderEpoch, Offset};
+
+use crate::coordinator::CommittedOffset;
+
+/// The records that the stream has returned since the position was last moved.
+#[derive(Debug, Clone, Copy)]
+struct Returned {
+    first: Offset,
+    first_epoch: Option<LeaderEpoch>,
+    last: Offset,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Where the next owner should resume. It begins at the first position: without that commit, a successor
+    /// with `auto.offset.reset=latest` would skip the unfinished records.
+    pub(super) stored: Option<CommittedOffset>,
+    returned: Option<Returned>,
+}
+
+impl Progress {
+    /// Follows the position backwards only. A move forwards says nothing about the records in progress.
+    pub(super) fn moved_to(&mut self, offset: Offset, leader_epoch: Option<LeaderEpoch>) {
+        self.returned = None;
+        if self.stored.as_ref().is_none_or(|stored| offset < stored.offset) {
+            self.stored = Some(CommittedOffset { leader_epoch, ..offset.into() });
+        }
+    }
+
+    pub(super) fn returned(&mut self, offset: Offset, epoch: Option<LeaderEpoch>) {
+        self.returned.get_or_insert(Returned { first: offset, first_epoch: epoch, last: offset }).last =
+            offset;
+    }
+
+    /// Marks a record and all before it as processed, and returns the stored offset. Returns `None` for a
+    /// record that the consumer, which is at `position`, has yet to read again or has seen replaced.
+    pub(super) fn store(
+        &mut self,
+        offset: Offset,
+        leader_epoch: Option<LeaderEpoch>,
+        position: Offset,
+    ) -> Option<&CommittedOffset> {
+        let is_truncated =
+            self.returned.is_some_and(|it| offset >= it.first && leader_epoch < it.first_epoch);
+        if offset >= position || is_truncated {
+            return None;
+        }
+        if self.stored.as_ref().is_none_or(|stored| offset >= stored.offset) {
+            self.stored = Some(CommittedOffset { leader_epoch, ..offset.next().into() });
+        }
+        self.stored.as_ref()
+    }
+
+    /// Returns the offset to commit. Once the last returned record is stored, that is the position, so that
+    /// transaction markers and aborted records leave no lag.
+    pub(super) fn to_commit(&self, position: Option<CommittedOffset>) -> Option<CommittedOffset> {
+        let stored = self.stored.as_ref()?;
+        let is_done = self.returned.is_some_and(|it| it.last.next() == stored.offset);
+        Some(position.filter(|it| is_done && it.offset > stored.offset).unwrap_or_else(|| stored.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: Option<LeaderEpoch> = Some(LeaderEpoch(1));
+    const NEW: Option<LeaderEpoch> = Some(LeaderEpoch(2));
+
+    /// Offsets 5 to 9 have been returned.
+    fn read() -> Progress {
+        let mut progress = Progress::default();
+        progress.moved_to(Offset(5), None);
+        (5..10).for_each(|offset| progress.returned(Offset(offset), OLD));
+        progress
+    }
+
+    fn committed(progress: &Progress, position: i64) -> i64 {
+        progress.to_commit(Some(Offset(position).into())).expect("an offset").offset.0
+    }
+
+    #[test]
+    fn markers_are_passed_only_after_the_last_record() {
+        let mut progress = read();
+        assert_eq!(committed(&progress, 11), 5);
+        for (offset, expected) in [(8, 9), (6, 9), (9, 11)] {
+            progress.store(Offset(offset), OLD, Offset(11)).expect("stored");
+            assert_eq!(committed(&progress, 11), expected);
+        }
+    }
+
+    #[test]
+    fn a_seek_forwards_skips_no_record_in_progress() {
+        let mut progress = read();
+        progress.moved_to(Offset(50), None);
+        progress.store(Offset(6), OLD, Offset(50)).expect("stored");
+        assert_eq!(committed(&progress, 50), 7);
+    }
+
+    #[test]
+    fn a_truncated_record_does_not_stand_for_its_replacement() {
+        let mut progress = read();
+        progress.store(Offset(8), OLD, Offset(10)).expect("stored");
+        progress.moved_to(Offset(7), OLD);
+        (7..10).for_each(|offset| progress.returned(Offset(offset), NEW));
+        assert_eq!(progress.store(Offset(9), OLD, Offset(10)), None);
+        assert_eq!(committed(&progress, 10), 7);
+    }
+}
