@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use futures::{FutureExt, StreamExt};
-use minikafka_client::{Client, Consumer, Start};
+use futures::{FutureExt, Stream, StreamExt};
+use minikafka_client::{Client, Consumer, ConsumerRecord, Error, Start};
 use minikafka_command::{
     ClientKind, Failure, Kind, Outcome, connect_as, describe_permitted, print_line, run,
 };
@@ -13,9 +13,10 @@ use tokio::time::Instant;
 use crate::args::Consume;
 use crate::brokers::BrokerProcesses;
 use crate::metrics::{CpuClock, Metrics, format_metric, spread};
+use crate::produce::MIB;
 
-/// The columns of `kafka-consumer-perf-test.sh`.
-const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
+/// The columns of `kafka-consumer-perf-test.sh` after the first two.
+pub const READ_COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
     rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
 
 pub(crate) fn consume(args: &Consume) -> Outcome {
@@ -26,7 +27,7 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
         extra.extend(size);
         let client = connect_as(&args.target.connection(), ClientKind::Consumer, &extra).await?;
         if !args.target.json && !args.hide_header {
-            print_line(HEADER)?;
+            print_line(&format!("start.time, end.time, {READ_COLUMNS}"))?;
         }
         let mut runs = Vec::new();
         for _ in 0..args.repeat {
@@ -69,20 +70,26 @@ async fn one_run(args: &Consume, client: &Client) -> Outcome<Metrics> {
 /// Reads `count` records, and fails if none arrives for `timeout`.
 pub(crate) async fn read(consumer: &mut Consumer, count: u64, timeout: Duration) -> Outcome<Metrics> {
     let started = Instant::now();
-    let (mut records, mut bytes) = (0, 0);
-    while records < count {
+    let mut totals = ReadTotals::default();
+    read_each(consumer, count, timeout, |record| totals.add(record)).await?;
+    Ok(Metrics::new(totals.records, totals.bytes, started.elapsed()))
+}
+
+/// Passes `count` records to `each`, and fails if none arrives for `timeout`.
+pub async fn read_each(
+    consumer: &mut (impl Stream<Item = Result<ConsumerRecord, Error>> + Unpin),
+    count: u64,
+    timeout: Duration,
+    mut each: impl FnMut(&ConsumerRecord),
+) -> Outcome {
+    for records in 0..count {
         // Avoid a timer per record: it costs more than reading the record.
         let next = match consumer.next().now_or_never() {
             Some(next) => Ok(next),
             None => tokio::time::timeout(timeout, consumer.next()).await,
         };
         match next {
-            Ok(Some(record)) => {
-                let record = record?;
-                let length = |part: Option<&bytes::Bytes>| part.map_or(0, |part| part.len() as u64);
-                records += 1;
-                bytes += length(record.key.as_ref()) + length(record.value.as_ref());
-            }
+            Ok(Some(record)) => each(&record?),
             Ok(None) => break,
             Err(_) => {
                 let text =
@@ -91,22 +98,47 @@ pub(crate) async fn read(consumer: &mut Consumer, count: u64, timeout: Duration)
             }
         }
     }
-    Ok(Metrics::new(records, bytes, started.elapsed()))
+    Ok(())
+}
+
+/// Counts records, and the bytes of their keys and values.
+#[derive(Debug, Default)]
+pub struct ReadTotals {
+    records: u64,
+    bytes: u64,
+    /// The records and bytes at the last report.
+    reported: (u64, u64),
+}
+
+impl ReadTotals {
+    pub fn add(&mut self, record: &ConsumerRecord) {
+        let length = |part: Option<&bytes::Bytes>| part.map_or(0, |part| part.len() as u64);
+        self.records += 1;
+        self.bytes += length(record.key.as_ref()) + length(record.value.as_ref());
+    }
+
+    /// Formats [`READ_COLUMNS`]. The rates cover `took`, the time since the last report, which includes `rebalance`.
+    pub fn report(&mut self, took: Duration, rebalance: Duration) -> String {
+        let (records, bytes) = std::mem::replace(&mut self.reported, (self.records, self.bytes));
+        let new = [(self.bytes - bytes) as f64 / MIB, (self.records - records) as f64];
+        let fetch = took.saturating_sub(rebalance);
+        let [[mib_rate, rate], [fetch_mib_rate, fetch_rate]] =
+            [took, fetch].map(|time| new.map(|amount| amount / time.as_secs_f64().max(1e-9)));
+        format!(
+            "{:.4}, {mib_rate:.4}, {}, {rate:.4}, {}, {}, {fetch_mib_rate:.4}, {fetch_rate:.4}",
+            self.bytes as f64 / MIB,
+            self.records,
+            rebalance.as_millis(),
+            fetch.as_millis()
+        )
+    }
 }
 
 /// Formats a result as Kafka's tool does. The rebalance time is 0 because there is no group.
 fn line(metrics: &Metrics, started: SystemTime) -> String {
-    let mib = metrics.bytes as f64 / 1_048_576.0;
-    let Metrics { records, seconds, records_per_s, .. } = metrics;
-    let end = started + Duration::from_secs_f64(*seconds);
-    format!(
-        "{}, {}, {mib:.4}, {:.4}, {records}, {records_per_s:.4}, 0, {:.0}, {:.4}, {records_per_s:.4}",
-        clock(started),
-        clock(end),
-        mib / seconds,
-        seconds * 1000.0,
-        mib / seconds
-    )
+    let took = Duration::from_secs_f64(metrics.seconds);
+    let mut totals = ReadTotals { records: metrics.records, bytes: metrics.bytes, ..ReadTotals::default() };
+    format!("{}, {}, {}", clock(started), clock(started + took), totals.report(took, Duration::ZERO))
 }
 
 /// Formats a time as Kafka's tool does, but always in UTC.

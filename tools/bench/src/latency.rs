@@ -8,7 +8,7 @@ const BUCKET_BITS: u32 = BUCKETS.ilog2();
 
 /// A histogram of latencies in nanoseconds.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Latencies {
+pub struct Latencies {
     counts: Vec<u64>,
     seen: u64,
     sum: u128,
@@ -42,20 +42,20 @@ impl Latencies {
         self.max = self.max.max(other.max);
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.seen
     }
 
-    pub(crate) fn mean_ms(&self) -> f64 {
+    pub fn mean_ms(&self) -> f64 {
         if self.seen == 0 { 0.0 } else { self.sum as f64 / self.seen as f64 / 1e6 }
     }
 
-    pub(crate) fn max_ms(&self) -> f64 {
+    pub fn max_ms(&self) -> f64 {
         self.max as f64 / 1e6
     }
 
     /// Returns a quantile (0.5 is the median) in milliseconds.
-    pub(crate) fn quantile_ms(&self, quantile: f64) -> f64 {
+    pub fn quantile_ms(&self, quantile: f64) -> f64 {
         let rank = ((self.seen as f64 * quantile).ceil() as u64).max(1);
         let mut below = 0;
         for (bucket, count) in self.counts.iter().enumerate() {

@@ -14,7 +14,7 @@ mod fetchers;
 mod groups;
 mod kafka;
 mod latency;
-mod load;
+pub mod load;
 mod machine;
 mod metrics;
 mod page_reserve;
@@ -31,6 +31,9 @@ mod warmup;
 use minikafka_command::Outcome;
 
 pub use args::Bench;
+pub use consume::{READ_COLUMNS, ReadTotals, read_each};
+pub use latency::Latencies;
+pub use produce::{MIB, payloads, progress_line};
 
 /// Runs a benchmark and prints its results.
 pub fn run(args: &Bench) -> Outcome {

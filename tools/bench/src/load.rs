@@ -1,14 +1,19 @@
 //! The load generator: sends records at full speed or on a schedule and collects their results.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use minikafka_client::{Delivery, PartitionIndex, ProduceError, Producer, Record, WallMs};
+use minikafka_client::{
+    Delivery, PartitionIndex, ProduceError, Producer, Record, TransactionalProducer, WallMs,
+};
 use minikafka_command::{Failure, Outcome};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -18,36 +23,56 @@ use crate::latency::Latencies;
 /// At full speed, consecutive records of a partition share clock readings and bookkeeping up to these limits.
 const GROUP_RECORDS: usize = 128;
 const GROUP_BYTES: u64 = 32 << 10;
+/// Random values repeat after this many bytes, which is more than a batch usually holds.
+const RANDOM_BYTES: usize = 1 << 20;
+/// Keeps the schedule of a tiny rate from overflowing.
+const MAX_SCHEDULE_SECONDS: f64 = 1e9;
 
 /// A workload.
 #[derive(Debug, Clone)]
-pub(crate) struct Load {
-    pub(crate) topic: Arc<str>,
-    pub(crate) values: Values,
-    pub(crate) amount: Amount,
+pub struct Load {
+    pub topic: Arc<str>,
+    pub values: Values,
+    pub keys: Option<Keys>,
+    /// The number of the first record, from which keys and values count.
+    pub first: u64,
+    pub amount: Amount,
     /// Records per second, or `None` for no limit.
-    pub(crate) rate: Option<f64>,
+    pub rate: Option<f64>,
     /// The maximum number of unacknowledged records.
-    pub(crate) window: Option<u16>,
+    pub window: Option<u16>,
     /// Replaces the client's partitioner.
-    pub(crate) partitions: Option<RoundRobin>,
+    pub partitions: Option<RoundRobin>,
 }
 
 /// Sends `records` consecutive records to each of the first `partitions` partitions in turn.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RoundRobin {
+pub struct RoundRobin {
     pub(crate) partitions: i32,
     pub(crate) records: u64,
 }
 
 impl Load {
     /// Returns a workload at full speed.
-    pub(crate) fn new(topic: &str, values: Values, amount: Amount) -> Load {
-        Load { topic: topic.into(), values, amount, rate: None, window: None, partitions: None }
+    pub fn new(topic: &str, values: Values, amount: Amount) -> Load {
+        Load {
+            topic: topic.into(),
+            values,
+            keys: None,
+            first: 0,
+            amount,
+            rate: None,
+            window: None,
+            partitions: None,
+        }
     }
 
     /// Turns the previous record into record number `index`, and returns the size of its value.
     fn advance(&self, record: &mut Record, index: u64) -> u64 {
+        let index = self.first + index;
+        if let Some(keys) = self.keys {
+            record.key = Some(keys.key(index).to_string().into());
+        }
         if record.value.is_none() || !matches!(self.values, Values::Same(_)) {
             record.value = Some(self.values.value(index));
         }
@@ -60,18 +85,40 @@ impl Load {
 
 /// When a workload ends.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Amount {
+pub enum Amount {
     Records(u64),
     For(Duration),
 }
 
+/// Keys that are the numbers below `count`, which is at least 1.
+#[derive(Debug, Clone, Copy)]
+pub enum Keys {
+    InTurn { count: u64 },
+    Random { count: u64, seed: u64 },
+}
+
+impl Keys {
+    fn key(self, index: u64) -> u64 {
+        match self {
+            Keys::InTurn { count } => index % count,
+            Keys::Random { count, seed } => {
+                let mut hasher = DefaultHasher::new();
+                (seed, index).hash(&mut hasher);
+                hasher.finish() % count
+            }
+        }
+    }
+}
+
 /// The values of records.
 #[derive(Debug, Clone)]
-pub(crate) enum Values {
+pub enum Values {
     /// One constant value.
     Same(Bytes),
     /// A random choice for each record.
     Drawn(Vec<Bytes>),
+    /// Each of these in turn.
+    Cycled(Vec<Bytes>),
     /// 0, 1, 2 ...
     Numbers,
 }
@@ -81,10 +128,21 @@ impl Values {
         Values::Same(vec![b'x'; bytes].into())
     }
 
+    /// Up to `count` different values of `size` random capital letters, which compress as in Kafka's tool.
+    pub fn letters(size: usize, count: u64, seed: u64) -> Values {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut value = || (0..size).map(|_| rng.random_range(b'A'..=b'Z')).collect::<Bytes>();
+        match count.min((RANDOM_BYTES / size.max(16)) as u64) {
+            0 | 1 => Values::Same(value()),
+            count => Values::Cycled((0..count).map(|_| value()).collect()),
+        }
+    }
+
     fn value(&self, index: u64) -> Bytes {
         match self {
             Values::Same(value) => value.clone(),
             Values::Drawn(values) => values[rand::random_range(0..values.len())].clone(),
+            Values::Cycled(values) => values[index as usize % values.len()].clone(),
             Values::Numbers => index.to_string().into(),
         }
     }
@@ -92,9 +150,9 @@ impl Values {
 
 /// Accumulated delivery results.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Results {
-    pub(crate) latencies: Latencies,
-    pub(crate) bytes: u64,
+pub struct Results {
+    pub latencies: Latencies,
+    pub bytes: u64,
     pub(crate) failed: u64,
     pub(crate) first_error: Option<ProduceError>,
 }
@@ -118,7 +176,7 @@ impl Results {
         self.first_error.take().map_or(Ok(self), |error| Err(error.into()))
     }
 
-    pub(crate) fn merge(&mut self, other: Results) {
+    pub fn merge(&mut self, other: Results) {
         self.latencies.merge(&other.latencies);
         self.bytes += other.bytes;
         self.failed += other.failed;
@@ -128,11 +186,41 @@ impl Results {
 
 /// The results collected since the last call to `take`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Collector(Arc<Mutex<Results>>);
+pub struct Collector {
+    results: Arc<Mutex<Results>>,
+    on_error: Option<fn(&ProduceError)>,
+}
 
 impl Collector {
+    /// Returns a collector that also calls `on_error` for each record that fails.
+    pub fn reporting(on_error: fn(&ProduceError)) -> Collector {
+        Collector { on_error: Some(on_error), ..Collector::default() }
+    }
+
+    /// Returns the output and all results of `sending`. It reports each interval's results and length meanwhile.
+    pub async fn during<T>(
+        &self,
+        sending: impl Future<Output = T>,
+        interval: Duration,
+        mut report: impl FnMut(&Results, Duration),
+    ) -> (T, Results) {
+        let mut all = Results::default();
+        tokio::pin!(sending);
+        loop {
+            let started = Instant::now();
+            let output = tokio::time::timeout(interval, &mut sending).await;
+            let new = self.take();
+            if let Ok(output) = output {
+                all.merge(new);
+                return (output, all);
+            }
+            report(&new, started.elapsed());
+            all.merge(new);
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Results> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -171,7 +259,7 @@ impl StartTime {
 }
 
 /// Sends the workload and adds the results to `collector`. Returns the time until the last delivery ended.
-pub(crate) async fn send(producer: &Producer, load: &Load, collector: &Collector) -> Outcome<Duration> {
+pub async fn send(producer: &Producer, load: &Load, collector: &Collector) -> Outcome<Duration> {
     let started = StartTime::now();
     let result = match load.window {
         Some(window) => send_few(producer, load, usize::from(window), collector, started).await,
@@ -198,6 +286,38 @@ pub(crate) async fn send_each(
     Ok(longest)
 }
 
+/// Like [`send`], in transactions that are committed once they are `length` old.
+pub async fn send_in_transactions(
+    producer: &mut TransactionalProducer,
+    load: &Load,
+    length: Duration,
+    collector: &Collector,
+) -> Outcome {
+    let started = StartTime::now();
+    let mut watchers = Watchers::new(collector);
+    let mut opened = None;
+    for index in 0.. {
+        tokio::task::coop::consume_budget().await;
+        let Some(due) = next_due(load, index, started).await else { break };
+        if opened.is_none() {
+            producer.begin().map_err(Failure::error)?;
+            opened = Some(Instant::now());
+        }
+        let mut record = Record::to(load.topic.clone());
+        let bytes = load.advance(&mut record, index);
+        let delivery = producer.send_with_delivery(record).await.map_err(Failure::error)?;
+        watchers.submit(&mut vec![Sent { due, bytes, delivery }]);
+        if opened.take_if(|at| at.elapsed() >= length).is_some() {
+            producer.commit().await.map_err(Failure::error)?;
+        }
+    }
+    if opened.is_some() {
+        producer.commit().await.map_err(Failure::error)?;
+    }
+    watchers.finish().await;
+    Ok(())
+}
+
 /// Sends the workload, and fails unless every record is stored.
 pub(crate) async fn send_all(producer: &Producer, load: &Load) -> Outcome<Results> {
     let collector = Collector::default();
@@ -209,7 +329,7 @@ pub(crate) async fn send_all(producer: &Producer, load: &Load) -> Outcome<Result
 async fn next_due(load: &Load, index: u64, started: StartTime) -> Option<Instant> {
     let now = Instant::now();
     let due = match load.rate {
-        Some(rate) => started.at + Duration::from_secs_f64(index as f64 / rate),
+        Some(rate) => started.at + Duration::from_secs_f64((index as f64 / rate).min(MAX_SCHEDULE_SECONDS)),
         None => now,
     };
     let is_over = match load.amount {
@@ -239,18 +359,7 @@ async fn send_one(
 }
 
 async fn send_many(producer: &Producer, load: &Load, collector: &Collector, started: StartTime) -> Outcome {
-    let mut watchers = BTreeMap::new();
-    let mut watching = JoinSet::new();
-    let mut submit = |group: &mut Vec<Sent>| {
-        let Some(first) = group.first() else { return };
-        let watcher = watchers.entry(first.delivery.partition()).or_insert_with(|| {
-            let (sender, receiver) = mpsc::unbounded_channel();
-            watching.spawn(watch(receiver, collector.clone()));
-            sender
-        });
-        // This cannot fail: the watcher runs until its sender is dropped.
-        let _ = watcher.send(group.split_off(0));
-    };
+    let mut watchers = Watchers::new(collector);
     let limit = if load.rate.is_some() { 1 } else { GROUP_RECORDS };
     let end = if let Amount::Records(count) = load.amount { count } else { u64::MAX };
     let mut record = Record::to(load.topic.clone());
@@ -266,23 +375,52 @@ async fn send_many(producer: &Producer, load: &Load, collector: &Collector, star
             let delivery = if let Ok(delivery) = producer.try_send(&record) {
                 delivery
             } else {
-                submit(&mut group);
+                watchers.submit(&mut group);
                 waited = true;
                 producer.send(record.clone()).await?
             };
             if group.last().is_some_and(|last| last.delivery.partition() != delivery.partition()) {
-                submit(&mut group);
+                watchers.submit(&mut group);
             }
             group.push(Sent { due, bytes, delivery });
             group_bytes += bytes;
             index += 1;
         }
-        submit(&mut group);
+        watchers.submit(&mut group);
     }
-    drop(watchers);
     producer.flush().await;
-    while watching.join_next().await.is_some() {}
+    watchers.finish().await;
     Ok(())
+}
+
+/// One task for each partition, which collects the results of its records.
+struct Watchers<'a> {
+    collector: &'a Collector,
+    senders: BTreeMap<PartitionIndex, mpsc::UnboundedSender<Vec<Sent>>>,
+    tasks: JoinSet<()>,
+}
+
+impl Watchers<'_> {
+    fn new(collector: &Collector) -> Watchers<'_> {
+        Watchers { collector, senders: BTreeMap::new(), tasks: JoinSet::new() }
+    }
+
+    /// Takes consecutive records of one partition.
+    fn submit(&mut self, group: &mut Vec<Sent>) {
+        let Some(first) = group.first() else { return };
+        let sender = self.senders.entry(first.delivery.partition()).or_insert_with(|| {
+            let (sender, receiver) = mpsc::unbounded_channel();
+            self.tasks.spawn(watch(receiver, self.collector.clone()));
+            sender
+        });
+        // This cannot fail: the watcher runs until its sender is dropped.
+        let _ = sender.send(group.split_off(0));
+    }
+
+    async fn finish(mut self) {
+        self.senders.clear();
+        while self.tasks.join_next().await.is_some() {}
+    }
 }
 
 /// Awaits the deliveries of one partition, which complete in order. A group has its last record's latency.
@@ -335,5 +473,8 @@ async fn send_few(
 
 async fn record_result(Sent { due, bytes, delivery }: Sent, collector: &Collector) {
     let result = delivery.await;
+    if let (Err(error), Some(on_error)) = (&result, collector.on_error) {
+        on_error(error);
+    }
     collector.lock().add(due.elapsed(), bytes, result.map(|_| ()));
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_client::{Client, Producer};
 use minikafka_command::{ClientKind, Failure, Outcome, connect, connect_as, errln, print_line, run};
-use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -20,7 +19,7 @@ use crate::metrics::{CpuClock, LatencyMs, Metrics, format_metric, spread};
 use crate::{topic, warmup};
 
 /// Kafka's tools print MiB as "MB".
-const MIB: f64 = 1_048_576.0;
+pub const MIB: f64 = 1_048_576.0;
 const MAX_PAYLOAD_FILE_BYTES: u64 = 1 << 30;
 
 pub(crate) fn produce(args: &Produce) -> Outcome {
@@ -59,13 +58,9 @@ fn load(args: &Produce) -> Outcome<Load> {
     let values = if args.payload_monotonic {
         Values::Numbers
     } else if let Some(path) = &args.payload_file {
-        let text =
-            read_payloads(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
-        Values::Drawn(split(&text, &args.payload_delimiter)?)
+        Values::Drawn(payloads(path, &args.payload_delimiter)?)
     } else {
-        // Random capital letters, as in Kafka's tool. They are slightly compressible.
-        let mut rng = rand::rng();
-        Values::Same((0..args.record_size).map(|_| rng.random_range(b'A'..=b'Z')).collect())
+        Values::letters(args.record_size, 1, rand::random())
     };
     let amount = match (args.num_records, args.duration) {
         (Some(count), _) => Amount::Records(count),
@@ -86,7 +81,9 @@ fn read_payloads(path: &Path) -> io::Result<String> {
     Ok(minikafka_model::properties::decode(&bytes))
 }
 
-fn split(text: &str, delimiter: &str) -> Outcome<Vec<Bytes>> {
+/// Reads the values in a payload file. There is at least one.
+pub fn payloads(path: &Path, delimiter: &str) -> Outcome<Vec<Bytes>> {
+    let text = read_payloads(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
     let delimiter = delimiter.replace("\\n", "\n").replace("\\t", "\t");
     let values: Vec<Bytes> = text
         .split(delimiter.as_str())
@@ -128,27 +125,22 @@ pub(crate) async fn one_run(
     client: &Client,
     producers: &[Producer],
     load: &Load,
-    mut progress: Option<&mut Progress>,
+    progress: Option<&mut Progress>,
 ) -> Outcome<Metrics> {
     let processes = BrokerProcesses::of(client).await?;
     let cpu = CpuClock::start(&processes);
     let collector = Collector::default();
-    let mut all = Results::default();
     let sending = send_each(producers, load, &collector);
-    tokio::pin!(sending);
-    let took = match &mut progress {
-        None => sending.await?,
-        Some(progress) => loop {
-            tokio::select! {
-                result = &mut sending => break result?,
-                () = tokio::time::sleep(progress.interval) => all.merge(progress.report(collector.take())),
-            }
-        },
+    let (took, all) = match progress {
+        None => (sending.await, collector.take()),
+        Some(progress) => {
+            let sent =
+                collector.during(sending, progress.interval, |new, took| progress.report(new, took)).await;
+            progress.end();
+            sent
+        }
     };
-    if let Some(progress) = progress {
-        progress.end();
-    }
-    all.merge(collector.take());
+    let took = took?;
     if let Some(error) = all.first_error {
         errln!("{} records failed; the first one:", all.failed);
         return Err(Failure::from(error).with_acks(client.config().acks));
@@ -164,7 +156,6 @@ pub(crate) struct Progress {
     interval: Duration,
     bar: bool,
     started: Instant,
-    last: Instant,
     amount: Amount,
     done: u64,
     json: bool,
@@ -177,28 +168,24 @@ impl Progress {
     fn new(args: &Produce, load: &Load) -> Progress {
         let bar = io::stderr().is_terminal();
         let interval = if bar { BAR_INTERVAL } else { Duration::from_millis(args.reporting_interval) };
-        let now = Instant::now();
         Progress {
             interval,
             bar,
-            started: now,
-            last: now,
+            started: Instant::now(),
             amount: load.amount,
             done: 0,
             json: args.target.json,
         }
     }
 
-    /// Reports the results of one interval and returns them.
-    fn report(&mut self, new: Results) -> Results {
-        let now = Instant::now();
-        let metrics = Metrics::new(new.latencies.count(), new.bytes, now - self.last);
-        self.last = now;
+    /// Reports the results of one interval.
+    fn report(&mut self, new: &Results, took: Duration) {
+        let metrics = Metrics::new(new.latencies.count(), new.bytes, took);
         self.done += metrics.records;
         if self.bar {
             let part = match self.amount {
                 Amount::Records(count) => self.done as f64 / count as f64,
-                Amount::For(time) => (now - self.started).as_secs_f64() / time.as_secs_f64(),
+                Amount::For(time) => self.started.elapsed().as_secs_f64() / time.as_secs_f64(),
             };
             let full = ((part * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
             let _ = write!(
@@ -210,20 +197,11 @@ impl Progress {
                 metrics.mb_per_s
             );
         } else {
-            let line = format!(
-                "{} records sent, {:.1} records/sec ({:.2} MB/sec), {:.1} ms avg latency, {:.1} ms max \
-                 latency.",
-                metrics.records,
-                metrics.records_per_s,
-                metrics.mb_per_s * 1e6 / MIB,
-                new.latencies.mean_ms(),
-                new.latencies.max_ms()
-            );
+            let line = progress_line(new, took);
             // A closed output does not stop the benchmark.
             let _ =
                 if self.json { writeln!(io::stderr(), "{line}") } else { writeln!(io::stdout(), "{line}") };
         }
-        new
     }
 
     fn end(&self) {
@@ -231,6 +209,19 @@ impl Progress {
             let _ = write!(io::stderr(), "\r{:width$}\r", "", width = BAR_WIDTH + 50);
         }
     }
+}
+
+/// Formats the results of one interval as Kafka's tool does.
+pub fn progress_line(new: &Results, took: Duration) -> String {
+    let metrics = Metrics::new(new.latencies.count(), new.bytes, took);
+    format!(
+        "{} records sent, {:.1} records/sec ({:.2} MB/sec), {:.1} ms avg latency, {:.1} ms max latency.",
+        metrics.records,
+        metrics.records_per_s,
+        metrics.mb_per_s * 1e6 / MIB,
+        new.latencies.mean_ms(),
+        new.latencies.max_ms()
+    )
 }
 
 /// Formats the summary line of Kafka's tool, followed by CPU use.
