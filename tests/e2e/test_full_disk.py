@@ -1,11 +1,9 @@
 """A full disk is freed by the steps in docs/operations.md, and stops nothing that other brokers can do."""
 
 import contextlib
-import json
 import os
 import re
 import resource
-import shutil
 import subprocess
 import sys
 import textwrap
@@ -94,10 +92,6 @@ def follow(c, commands):
     path = f"{BINARY.parent}{os.pathsep}{os.environ['PATH']}"
     environment, output = {**os.environ, "PATH": path, "MINIKAFKA_BOOTSTRAP": c.bootstrap}, ""
     for line in commands.splitlines():
-        if line.startswith(KAFKA_TOOL) and not shutil.which(KAFKA_TOOL):
-            for it in json.loads((c.data / line.split()[-1]).read_text())["partitions"]:
-                assert c.delete_records(it["topic"], it["offset"], partition=it["partition"]) == 0
-            continue
         done = subprocess.run(
             line, check=False, shell=True, env=environment, cwd=c.data, capture_output=True, text=True
         )

@@ -7,7 +7,7 @@ from barrier import await_metadata
 from cluster import ROOT, Cluster, eventually, probe
 from codec import batch
 from metrics import Metrics
-from tool_cases import CASES, TOOLS, Place, all_cases, difference
+from tool_cases import CASES, ONE_NODE_TOOLS, TOOLS, Place, all_cases, difference
 
 ACCEPTED = json.loads((ROOT / "tests" / "oracle" / "accepted-cli.json").read_text())
 # What stood in the nodes' files, as far as Kafka's defaults differ.
@@ -181,7 +181,7 @@ def cluster_b(play, folder, with_failures=True):
         # B3, offsets
         play.side(place, (431, 432), (380, 413))
         # B4, deleting records
-        delete_records(c, {("orders", 0): 4, ("wide", 11): -1})
+        play.side(place, 750, 751, 752, 754, 756, 759)
         play.side(place, 415)
         # B5, consoles; __consumer_offsets is made by the first group there, by hand here
         put(c, place, "c1", "3:1:2")
@@ -236,7 +236,7 @@ def failures(play, place, c, topics, configs):
     play.begin(place, play.pick([416, 417], "b3-dead"))  # 60 s for a partition without a leader
     # Case 525 appends to orders, whose end offsets case 416 prints.
     eventually("case 416 has looked up its five partitions with a leader", lambda: lookups() >= before + 5, 30)
-    play.side(place, 433, 434, 765, 278, 364, 523, 525, 569, 729, 730, state="b3-dead", jobs=12)
+    play.side(place, 433, 434, 765, 278, 364, 523, 525, 569, 729, 730, 780, 820, state="b3-dead", jobs=12)
     delete_records(c, {("strict", 0): 1})  # solo has no leader
     play.turn(place, (323, 328))
     b2.kill()
@@ -290,7 +290,7 @@ def test_the_cases_of_a_healthy_cluster_agree(tmp_path):
     play.side(Place(tmp_path, dead="127.0.0.1:1"), (440, 499))
     cluster_a(play, tmp_path)
     cluster_b(play, tmp_path, with_failures=False)
-    assert {play.cases[name].tool for name in play.verdicts} == set(TOOLS)
+    assert {play.cases[name].tool for name in play.verdicts} == set(TOOLS) - set(ONE_NODE_TOOLS)
     assert {name: wrong for name, wrong in play.verdicts.items() if wrong and name not in ACCEPTED} == {}
 
 
@@ -323,4 +323,4 @@ def test_every_case_agrees_or_is_listed(played, record_property):
 @pytest.mark.slow
 def test_no_listed_difference_is_gone(played):
     assert [name for name in ACCEPTED if name in played.verdicts and not played.verdicts[name]] == []
-    assert [name for name in ACCEPTED if name not in played.verdicts] == []
+    assert [name for name in ACCEPTED if name not in played.verdicts | all_cases(one_node=True)] == []

@@ -8,7 +8,11 @@ CASES = ROOT / "tests" / "oracle" / "cli"
 # The tools that the binary is, by the number ranges of their cases.
 TOOLS = ["kafka-topics.sh", "kafka-configs.sh", "kafka-leader-election.sh", "kafka-metadata-quorum.sh", "kafka-get-offsets.sh", "kafka-log-dirs.sh",
          "kafka-dump-log.sh", "kafka-console-producer.sh", "kafka-console-consumer.sh", "kafka-features.sh", "kafka-broker-api-versions.sh",
-         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh", "kafka-transactions.sh", "kafka-cluster.sh"]
+         "kafka-consumer-groups.sh", "kafka-reassign-partitions.sh", "kafka-transactions.sh", "kafka-cluster.sh", "kafka-delete-records.sh"]
+# test_tutorial_commands.py plays these tools' cases, except those about failures.
+ONE_NODE_TOOLS = ["kafka-producer-perf-test.sh", "kafka-consumer-perf-test.sh", "kafka-verifiable-producer.sh", "kafka-groups.sh", "kafka-storage.sh",
+                  "kafka-console-share-consumer.sh"]
+TOOLS += ONE_NODE_TOOLS
 
 
 @dataclasses.dataclass
@@ -26,6 +30,10 @@ class Case:
     @property
     def tool(self):
         return self.words[0]
+
+    @property
+    def needs_one_node(self):
+        return self.number >= 900 or self.number == 755 or (self.tool in ONE_NODE_TOOLS and "all alive" in self.state)
 
 
 def read(path):
@@ -49,8 +57,8 @@ def read(path):
     return Case(name=path.stem, number=int(path.name[:3]), words=shlex.split(lines[0][2:]), stdout=stdout, stderr=stderr, **facts)
 
 
-def all_cases():
-    return {case.name: case for case in map(read, sorted(CASES.glob("[0-9]*.txt"))) if case.tool in TOOLS}
+def all_cases(one_node=False):
+    return {case.name: case for case in map(read, sorted(CASES.glob("[0-9]*.txt"))) if case.tool in TOOLS and case.needs_one_node == one_node}
 
 
 RECORDED_T0 = 1796071000000  # the time of the first record of each topic
@@ -208,7 +216,29 @@ def by_topic(text):
     return "".join(sorted(text.splitlines(keepends=True), key=lambda line: re.sub(r"-\d+$", "", line.strip()))) if re.search(r"(?m)^lone-0$", text) else text
 
 
-ORDER = {"kafka-console-consumer.sh": by_topic, "kafka-configs.sh": configs_order, "kafka-topics.sh": describe_order, "kafka-log-dirs.sh": log_dirs, "kafka-metadata-quorum.sh": quorum_rows, "kafka-broker-api-versions.sh": api_blocks,
+def producer_figures(text):
+    """Only the summaries, and of their figures only the counts and the number of decimals."""
+    text = re.sub(r"(?m)^.* max latency\.\n", "", text)
+    return re.sub(r"\d+(\.\d+)?(?= (records/sec|MB/sec|ms))", lambda found: "N" + re.sub(r"\d", "0", found[1] or ""), text)
+
+
+def consumer_figures(text):
+    """The shape of the summary. Kafka's tool reads to the end of a poll, and the number of intervals varies."""
+    text = re.sub(r"(?m)^[-\d: ]+, 0, .*\n", "", text)
+    return re.sub(r"(?m)^\d.*", lambda line: re.sub(r"\d", "0", re.sub(r", \d+", ", N", line[0])), text)
+
+
+def event_figures(text):
+    return re.sub(r'("(timestamp|offset|partition|avg_throughput)":)[\d.]+', r"\1N", text)
+
+
+def sorted_lines(text):
+    return "".join(sorted(text.splitlines(keepends=True)))
+
+
+ORDER = {"kafka-producer-perf-test.sh": producer_figures, "kafka-consumer-perf-test.sh": consumer_figures, "kafka-verifiable-producer.sh": event_figures,
+         "kafka-groups.sh": sorted_lines, "kafka-delete-records.sh": sorted_lines,
+         "kafka-console-consumer.sh": by_topic, "kafka-configs.sh": configs_order, "kafka-topics.sh": describe_order, "kafka-log-dirs.sh": log_dirs, "kafka-metadata-quorum.sh": quorum_rows, "kafka-broker-api-versions.sh": api_blocks,
          "kafka-leader-election.sh": listed_partitions}
 
 

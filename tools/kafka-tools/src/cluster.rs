@@ -6,8 +6,8 @@ use minikafka_model::BrokerId;
 use crate::broker_api_versions::print_versions;
 use crate::connect::{NO_KAFKA_CONTROLLER, Settings, block_on, properties};
 use crate::java::Exception;
-use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, justified, option, switch};
-use crate::tool::{Stop, err, out, out_lines, print_exception};
+use crate::subcommands::{Arg, Parsed, Parser, Subcommand, option, switch};
+use crate::tool::{Stop, out};
 
 const SERVER: Arg = option(&["--bootstrap-server", "-b"], "BOOTSTRAP_SERVER", "Brokers to connect to.");
 const CONTROLLER: Arg = option(
@@ -54,45 +54,17 @@ const PARSER: Parser = Parser {
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
-    match parse(arguments).map(|(parsed, id)| run(&parsed, id)) {
-        Ok(Ok(())) => return 0,
-        Ok(Err(Stop::Exit(code))) => return code,
-        Ok(Err(Stop::Terse(line) | Stop::Usage(line))) => err(line),
-        Ok(Err(Stop::Thrown(exception))) => print_exception(&exception, None),
-        Ok(Err(Stop::Caused(exception, cause))) => print_exception(&exception, Some(&cause)),
-        Err(ParseError::Help) => out_lines(PARSER.help()),
-        Err(ParseError::Invalid(text)) => {
-            err(PARSER.usage());
-            err(justified(&format!("{}: error: {text}", PARSER.program)));
+    PARSER.run(arguments, |parsed| {
+        if !parsed.has("--bootstrap-server") && !parsed.has("--bootstrap-controller") {
+            let text = "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required";
+            return Err(Stop::Usage(text.to_owned()));
         }
-    }
-    1
-}
-
-fn parse(arguments: &[String]) -> Result<(Parsed, Option<BrokerId>), ParseError> {
-    let parsed = PARSER.read(arguments)?;
-    if !parsed.has("--bootstrap-server") && !parsed.has("--bootstrap-controller") {
-        let text = "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required";
-        return Err(ParseError::Invalid(text.to_owned()));
-    }
-    let id = parsed.number(ID.names)?.map(BrokerId);
-    Ok((parsed, id))
+        run(parsed, parsed.number(ID.names)?.map(BrokerId))
+    })
 }
 
 fn settings(parsed: &Parsed) -> Result<Settings, Stop> {
-    let path = match (parsed.value("--config"), parsed.value("--command-config")) {
-        (Some(_), Some(_)) => {
-            return Err(Stop::Terse(
-                "--config and --command-config cannot be specified together.".to_owned(),
-            ));
-        }
-        (Some(path), None) => {
-            out("Option --config has been deprecated and will be removed in a future version. Use \
-                 --command-config instead.");
-            Some(path)
-        }
-        (None, path) => path,
-    };
+    let path = parsed.renamed("--config", "--command-config")?.pop();
     let servers =
         parsed.value("--bootstrap-server").ok_or_else(|| Stop::Terse(NO_KAFKA_CONTROLLER.to_owned()))?;
     Ok(Settings {

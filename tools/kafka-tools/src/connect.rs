@@ -108,6 +108,11 @@ impl Settings {
         Ok(Settings { own: vec![("client.id".to_owned(), client_id.to_owned())], servers, file })
     }
 
+    /// The value that the user gave last for a key.
+    pub(crate) fn last(&self, key: &str) -> Option<&str> {
+        self.file.iter().rfind(|(it, _)| it == key).map(|(_, value)| value.as_str())
+    }
+
     /// Sets the timeout of each call, unless the file sets one.
     pub(crate) fn limit(mut self, limit: Duration) -> Settings {
         self.file.insert(0, ("default.api.timeout.ms".to_owned(), limit.as_millis().to_string()));
@@ -116,8 +121,12 @@ impl Settings {
 
     /// Builds the client without connecting.
     pub(crate) fn client(&self, kind: ClientKind) -> Result<Client, Exception> {
-        let mut builder = Client::builder();
+        let mut builder = Client::builder().quiet();
         for (key, value) in self.file.iter().filter(|(key, _)| kind.uses(key)).chain(&self.own) {
+            // Kafka's tools do not know librdkafka's keys.
+            if key == "partitioner" || minikafka_client::canonical_key(key) != key {
+                continue;
+            }
             if key == "auto.offset.reset" && value.starts_with("by_duration:") {
                 err(format_args!("WARN {key}={value} is not supported; using latest"));
                 continue;

@@ -6,16 +6,19 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use jiff::{Span, SpanRelativeTo, Timestamp};
-use minikafka_client::{Admin, Client, ConsumerRecord, Error, Positions, Start};
+use minikafka_client::{
+    Admin, Client, Consumer, ConsumerRecord, Error, GroupConsumer, Positions, Start, TimestampType,
+};
 use minikafka_command::{ClientKind, Interrupts, LEAVE_GRACE, run_member};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 
 use crate::cause;
 use crate::connect::{Settings, properties};
 use crate::console_producer::pair;
+use crate::formatter::{self, Formatter, Unreadable};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, flag, value};
-use crate::tool::{Stop, err, finish, help_or_version, out, require};
+use crate::tool::{Stop, err, out, renamed, require, run_consumer_tool};
 use crate::topic_filter::TopicFilter;
 
 const OPTIONS: &[Opt] = &[
@@ -25,72 +28,73 @@ const OPTIONS: &[Opt] = &[
     value("consumer-property", "String: consumer_prop", "Deprecated; use --command-property."),
     value("consumer.config", "String: config file", "Deprecated; use --command-config."),
     flag("enable-systest-events", "Print shutdown_complete on exit."),
-    value(
-        "formatter",
-        "String: class",
-        "DefaultMessageFormatter, LoggingMessageFormatter or NoOpMessageFormatter.",
-    ),
-    value("formatter-config", "String: config file", "Configuration file of the formatter."),
-    value(
-        "formatter-property",
-        "String: prop",
-        "print.timestamp, print.partition, print.offset, print.epoch, print.delivery, print.headers, \
-         print.key, print.value, key.separator, line.separator, headers.separator, null.literal.",
-    ),
     flag("from-beginning", "Start at the earliest offset."),
     value("group", "String: consumer group id", "The group to join."),
     value("include", "String: Java regex (String)", "A regular expression for topics."),
     value("isolation-level", "String", "read_uncommitted or read_committed."),
-    value("key-deserializer", "String: deserializer for keys", "Keys are printed as they are."),
     value("max-messages", "Integer: num_messages", "Exit after this many records."),
     value("offset", "String: consume offset", "With --partition: earliest, latest or an offset."),
     value("partition", "Integer: partition", "Only this partition."),
-    value("property", "String: prop", "Deprecated; use --formatter-property."),
-    flag("skip-message-on-error", "Has no effect."),
+    flag("skip-message-on-error", "Skip a record that cannot be formatted, and continue."),
     value("timeout-ms", "Long: timeout_ms", "Exit if no record arrives for this long."),
     value("topic", "String: topic", "The topic to read."),
-    value("value-deserializer", "String: deserializer for values", "Values are printed as they are."),
+    formatter::CLASS,
+    formatter::CONFIG,
+    formatter::KEYS,
+    formatter::OLD_PROPERTY,
+    formatter::PROPERTY,
+    formatter::VALUES,
 ];
 
-const FORMATTERS: &str = "org.apache.kafka.tools.consumer.";
 /// The metadata polling interval before and after the first topic is found.
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
-    let args = match ParsedOptions::read(OPTIONS, arguments) {
-        Ok(args) => args,
-        Err(exception) => {
-            let nothing = ParsedOptions::read(OPTIONS, &[]).expect("no arguments are fine");
-            return finish(&nothing, Err(Stop::Usage(exception.message().to_owned())));
-        }
-    };
     let about = "This tool helps to read data from Kafka topics and outputs it to standard output.";
-    let result = help_or_version(&args, about).and_then(|()| run(&args)).map_err(|stop| match stop {
-        Stop::Thrown(exception) | Stop::Caused(exception, _) => {
-            err(format_args!("Exception in thread \"main\" {exception}"));
-            Stop::Exit(1)
-        }
-        other => other,
-    });
-    finish(&args, result)
+    run_consumer_tool(OPTIONS, about, arguments, run)
 }
 
 fn usage<T>(line: impl Into<String>) -> Result<T, Stop> {
     Err(Stop::Usage(line.into()))
 }
 
-/// Returns the values of an option or of its deprecated name, which prints a warning.
-fn renamed<'a>(args: &'a ParsedOptions, old: &str, new: &str) -> Result<Vec<&'a str>, Stop> {
-    if args.has(new) && args.has(old) {
-        return usage(format!("Options --{old} and --{new} cannot be specified together."));
-    }
-    if args.has(old) {
-        out(format_args!(
-            "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
+/// Returns the value of an option for which a negative number means no limit.
+pub(crate) fn limit(args: &ParsedOptions, option: &str) -> Result<Option<u64>, Exception> {
+    Ok(args.number::<i64>(option)?.and_then(|limit| u64::try_from(limit).ok()))
+}
+
+/// Returns the group on which `--group` and the settings agree.
+pub(crate) fn group_id(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Option<String>, Stop> {
+    let mut groups = args.values("group");
+    groups.extend(settings.iter().filter(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
+    groups.dedup();
+    cause::set_groups(&groups);
+    if groups.len() > 1 {
+        return usage(format!(
+            "The group ids provided in different places do not match. Detected group ids: '{}'",
+            groups.join("', '")
         ));
     }
-    Ok(args.values(new).into_iter().chain(args.values(old)).collect())
+    Ok(groups.pop().map(str::to_owned))
+}
+
+/// Prints the last lines of a console consumer. It exits with `code`, unless an unreadable record stopped it.
+pub(crate) fn report_end(
+    args: &ParsedOptions,
+    count: u64,
+    unreadable: Option<Unreadable>,
+    code: u8,
+) -> Result<(), Stop> {
+    err(format_args!("Processed a total of {count} messages"));
+    if args.has("enable-systest-events") {
+        out("shutdown_complete");
+    }
+    if let Some(unreadable) = unreadable {
+        unreadable.print();
+        return Err(Stop::Exit(1));
+    }
+    if code == 0 { Ok(()) } else { Err(Stop::Exit(code)) }
 }
 
 /// The partitions to read, the start position and the limits.
@@ -127,31 +131,18 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     require(args, &["bootstrap-server"])?;
     let own = renamed(args, "consumer-property", "command-property")?;
     let files = renamed(args, "consumer.config", "command-config")?;
-    let formatter = formatter(args)?;
+    let formatter = Formatter::new(args)?;
     let mut file = files.first().map(|path| properties(path)).transpose()?.unwrap_or_default();
     file.extend(own.into_iter().map(pair));
     let start = start(args, &file)?;
-    let mut settings = Vec::new();
-    let mut groups = args.values("group");
-    groups.extend(file.iter().filter(|(key, _)| key == "group.id").map(|(_, group)| group.as_str()));
-    groups.dedup();
-    let grace = if groups.is_empty() { Duration::from_secs(1) } else { LEAVE_GRACE };
-    cause::set_groups(&groups);
-    match groups[..] {
-        [] => {}
-        [group] => settings.push(("group.id".to_owned(), group.to_owned())),
-        _ => {
-            return usage(format!(
-                "The group ids provided in different places do not match. Detected group ids: '{}'",
-                groups.join("', '")
-            ));
-        }
-    }
+    let group = group_id(args, &file)?;
+    let grace = if group.is_none() { Duration::from_secs(1) } else { LEAVE_GRACE };
+    let mut settings = Vec::from_iter(group.clone().map(|group| ("group.id".to_owned(), group)));
     // This also applies when retention overtakes the consumer.
     if args.has("from-beginning") {
         settings.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
     }
-    if matches!(start, Start::Time(_)) && groups.is_empty() {
+    if matches!(start, Start::Time(_)) && group.is_none() {
         file.retain(|(key, _)| key != "auto.offset.reset");
         settings.push(("auto.offset.reset".to_owned(), "earliest".to_owned()));
     }
@@ -168,11 +159,8 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
         },
         partition,
         start,
-        max: args.number::<i64>("max-messages")?.and_then(|max| u64::try_from(max).ok()),
-        timeout: args
-            .number::<i64>("timeout-ms")?
-            .and_then(|millis| u64::try_from(millis).ok())
-            .map(Duration::from_millis),
+        max: limit(args, "max-messages")?,
+        timeout: limit(args, "timeout-ms")?.map(Duration::from_millis),
     };
     let servers = args.value("bootstrap-server")?.unwrap_or_default().to_owned();
     let settings = Settings { own: settings, servers, file };
@@ -189,7 +177,15 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
                  group.protocol=consumer to try it out. See \
                  https://kafka.apache.org/documentation/#consumer_rebalance_protocol");
         }
-        let mut printer = Printer { subscription: &subscription, formatter, interrupts, count: 0, code: 0 };
+        let mut printer = Printer {
+            subscription: &subscription,
+            formatter,
+            skips_unreadable: args.has("skip-message-on-error"),
+            unreadable: None,
+            interrupts,
+            count: 0,
+            code: 0,
+        };
         let result = if partition.is_some() || client.config().group_id.is_empty() {
             read_assigned(&client, &mut printer).await
         } else {
@@ -198,12 +194,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
         if let Err(exception) = result {
             err(exception);
         }
-        let Printer { count, code, .. } = printer;
-        err(format_args!("Processed a total of {count} messages"));
-        if args.has("enable-systest-events") {
-            out("shutdown_complete");
-        }
-        if code == 0 { Ok(()) } else { Err(Stop::Exit(code)) }
+        report_end(args, printer.count, printer.unreadable, printer.code)
     })
     .map_err(|error| Stop::Terse(error.to_string()))?
 }
@@ -229,7 +220,7 @@ fn start(args: &ParsedOptions, settings: &[(String, String)]) -> Result<Start, S
                  or a non-negative long."
             )),
         },
-        None if reset == Some("earliest") => Ok(Start::Earliest),
+        None if matches!(reset, Some("earliest" | "smallest" | "beginning")) => Ok(Start::Earliest),
         None => Ok(reset.and_then(by_duration).map_or(Start::Latest, Start::Time)),
     }
 }
@@ -284,7 +275,7 @@ async fn read_assigned(client: &Client, printer: &mut Printer<'_>) -> Result<(),
         std::future::pending().await
     };
     tokio::select! {
-        printed = printer.print(&mut consumer, false) => printed.map(drop),
+        printed = printer.print(&mut consumer, Consumer::timestamp_type, false) => printed.map(drop),
         never = discovery => never,
     }
 }
@@ -300,7 +291,7 @@ async fn read_in_group(client: &Client, printer: &mut Printer<'_>) -> Result<(),
     let mut consumer = subscribed
         .map_err(|error| Exception::of_call("subscribe", &error))
         .inspect_err(|_| printer.code = 1)?;
-    let printed = printer.print(&mut consumer, true).await;
+    let printed = printer.print(&mut consumer, GroupConsumer::timestamp_type, true).await;
     if let Ok(Some(unprinted)) = &printed {
         consumer.group().positions().seek(
             &unprinted.topic,
@@ -315,6 +306,9 @@ async fn read_in_group(client: &Client, printer: &mut Printer<'_>) -> Result<(),
 struct Printer<'a> {
     subscription: &'a Subscription,
     formatter: Formatter,
+    skips_unreadable: bool,
+    /// The record that ended the output.
+    unreadable: Option<Unreadable>,
     interrupts: Interrupts,
     count: u64,
     /// The exit code.
@@ -324,9 +318,10 @@ struct Printer<'a> {
 impl Printer<'_> {
     /// Prints until a limit is reached, and returns the record that could not be printed, if any. A member
     /// of a group flushes each record, because the next poll allows it to be committed.
-    async fn print(
+    async fn print<S: Stream<Item = Result<ConsumerRecord, Error>> + Unpin>(
         &mut self,
-        records: &mut (impl Stream<Item = Result<ConsumerRecord, Error>> + Unpin),
+        records: &mut S,
+        timestamp_type: fn(&S) -> Option<TimestampType>,
         flush_each: bool,
     ) -> Result<Option<ConsumerRecord>, Exception> {
         let mut output = io::BufWriter::new(io::stdout());
@@ -347,9 +342,18 @@ impl Printer<'_> {
             }
             let Some(record) = next? else { break };
             self.count += 1;
-            if output.write_all(&self.formatter.text(&record)).is_err()
-                || (flush_each && output.flush().is_err())
-            {
+            let text = match self.formatter.text(&record, timestamp_type(records), None) {
+                Ok(text) => text,
+                Err(unreadable) if self.skips_unreadable => {
+                    unreadable.print();
+                    continue;
+                }
+                Err(unreadable) => {
+                    self.unreadable = Some(unreadable);
+                    break;
+                }
+            };
+            if output.write_all(&text).is_err() || (flush_each && output.flush().is_err()) {
                 return Ok(Some(record));
             }
         }
@@ -358,7 +362,7 @@ impl Printer<'_> {
     }
 }
 
-fn idle_timeout() -> Exception {
+pub(crate) fn idle_timeout() -> Exception {
     Exception::silent("org.apache.kafka.common.errors.TimeoutException")
 }
 
@@ -394,114 +398,5 @@ async fn next(
             Some(Err(error)) => return Err(Exception::of_call("fetch", &error)),
             None => return Ok(None),
         }
-    }
-}
-
-/// How records are printed.
-#[derive(Debug)]
-struct Formatter {
-    silent: bool,
-    timestamp: bool,
-    partition: bool,
-    offset: bool,
-    delivery: bool,
-    epoch: bool,
-    headers: bool,
-    key: bool,
-    value: bool,
-    between: String,
-    end: String,
-    between_headers: String,
-    null: String,
-}
-
-fn formatter(args: &ParsedOptions) -> Result<Formatter, Stop> {
-    let class = args.value("formatter")?.unwrap_or("org.apache.kafka.tools.consumer.DefaultMessageFormatter");
-    let silent = match class.strip_prefix(FORMATTERS) {
-        Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => false,
-        Some("NoOpMessageFormatter") => true,
-        _ => return usage(class),
-    };
-    let mut formatter = Formatter {
-        silent,
-        timestamp: false,
-        partition: false,
-        offset: false,
-        delivery: false,
-        epoch: false,
-        headers: false,
-        key: false,
-        value: true,
-        between: "\t".to_owned(),
-        end: "\n".to_owned(),
-        between_headers: ",".to_owned(),
-        null: "null".to_owned(),
-    };
-    let own = renamed(args, "property", "formatter-property")?;
-    let file = match args.value("formatter-config")? {
-        Some(path) => properties(path).map_err(|_| Stop::Usage(path.to_owned()))?,
-        None => Vec::new(),
-    };
-    for (key, value) in file.into_iter().chain(own.into_iter().map(pair)) {
-        formatter.set(&key, value);
-    }
-    Ok(formatter)
-}
-
-impl Formatter {
-    fn set(&mut self, key: &str, value: String) {
-        let yes = value.trim().eq_ignore_ascii_case("true");
-        match key {
-            "print.timestamp" => self.timestamp = yes,
-            "print.partition" => self.partition = yes,
-            "print.offset" => self.offset = yes,
-            "print.delivery" => self.delivery = yes,
-            "print.epoch" => self.epoch = yes,
-            "print.headers" => self.headers = yes,
-            "print.key" => self.key = yes,
-            "print.value" => self.value = yes,
-            "key.separator" => self.between = value,
-            "line.separator" => self.end = value,
-            "headers.separator" => self.between_headers = value,
-            "null.literal" => self.null = value,
-            _ => {}
-        }
-    }
-
-    fn text(&self, record: &ConsumerRecord) -> Vec<u8> {
-        if self.silent {
-            return Vec::new();
-        }
-        let null = self.null.as_bytes();
-        let mut parts: Vec<Vec<u8>> = Vec::new();
-        let dump = [
-            (self.timestamp, format!("CreateTime:{}", record.timestamp.0)),
-            (self.partition, format!("Partition:{}", record.partition)),
-            (self.offset, format!("Offset:{}", record.offset)),
-            // Kafka's tool passes neither on to its formatter.
-            (self.delivery, "Delivery:NOT_PRESENT".to_owned()),
-            (self.epoch, "Epoch:NOT_PRESENT".to_owned()),
-        ];
-        parts.extend(dump.into_iter().filter(|(shown, _)| *shown).map(|(_, text)| text.into_bytes()));
-        if self.headers {
-            let headers = record
-                .headers
-                .iter()
-                .map(|header| [&header.key[..], b":", header.value.as_deref().unwrap_or(null)].concat());
-            let headers: Vec<Vec<u8>> = headers.collect();
-            parts.push(match headers.is_empty() {
-                true => b"NO_HEADERS".to_vec(),
-                false => headers.join(self.between_headers.as_bytes()),
-            });
-        }
-        if self.key {
-            parts.push(record.key.as_deref().unwrap_or(null).to_vec());
-        }
-        if self.value {
-            parts.push(record.value.as_deref().unwrap_or(null).to_vec());
-        }
-        let mut line = parts.join(self.between.as_bytes());
-        line.extend_from_slice(self.end.as_bytes());
-        line
     }
 }

@@ -68,7 +68,7 @@ const READER: &str = "org.apache.kafka.tools.LineMessageReader";
 /// Reading pauses while this many deliveries are pending. The default `buffer.memory` normally fills first.
 const MAX_PENDING: usize = 1 << 20;
 /// How long buffered records may take after a signal: the default `delivery.timeout.ms`.
-const FLUSH_GRACE: Duration = Duration::from_secs(120);
+pub(crate) const FLUSH_GRACE: Duration = Duration::from_secs(120);
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
@@ -344,7 +344,7 @@ async fn report(exception: Exception, failure: Failure) {
 }
 
 /// Returns the Java producer's exception for a failed delivery.
-fn delivery_exception(error: &ProduceError) -> Exception {
+pub(crate) fn delivery_exception(error: &ProduceError) -> Exception {
     let refused = error.attempts().iter().rev().find_map(|attempt| match &attempt.outcome {
         AttemptOutcome::Refused { error, .. } => Some(error),
         _ => None,
@@ -365,7 +365,7 @@ fn delivery_exception(error: &ProduceError) -> Exception {
 }
 
 /// Returns the Java producer's exception for a record that is rejected before it is queued.
-fn enqueue_exception(topic: &str, error: &EnqueueError, client: &Client) -> Exception {
+pub(crate) fn enqueue_exception(topic: &str, error: &EnqueueError, client: &Client) -> Exception {
     match error {
         EnqueueError::Metadata { error: Error::TimedOut { .. }, .. } => {
             let limit = client.config().max_block.as_millis();

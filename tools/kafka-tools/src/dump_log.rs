@@ -1,11 +1,18 @@
 //! `kafka-dump-log.sh`.
 
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use minikafka_command::printable_lines;
+use minikafka_model::batch::Records;
+use minikafka_model::config::HIDDEN;
 use minikafka_node::OsDisk;
 use minikafka_storage::dump::{BatchDump, DumpError, FileDump, dump_file, dump_log, is_in_metadata_log};
 
 use crate::dump_text::{RecordText, batch_text, dump_text};
+use crate::internal_records::{CONSUMER_OFFSETS, DecodeError, RecordType, Style, TRANSACTIONS, to_json};
 use crate::java::{Exception, number_format};
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
 use crate::tool::{Stop, err, finish, help_or_version, out, out_lines, require};
@@ -22,12 +29,12 @@ const OPTIONS: &[Opt] = &[
     },
     value("max-bytes", "Integer: size", "Maximum bytes to read from a .log file."),
     value("max-message-size", "Integer: size", "Has no effect."),
-    flag("offsets-decoder", "Not supported: records of consumer groups."),
+    flag("offsets-decoder", "Print the records of __consumer_offsets as JSON."),
     flag("print-data-log", "The records of each batch with keys and values."),
     flag("remote-log-metadata-decoder", "Not supported: records of tiered storage."),
     flag("share-group-state-decoder", "Not supported: records of share groups."),
     flag("skip-record-metadata", "Only keys and values of the records."),
-    flag("transaction-log-decoder", "Not supported: records of transactions."),
+    flag("transaction-log-decoder", "Print the records of __transaction_state as JSON."),
     Opt {
         name: "value-decoder-class",
         takes: Takes::OptionalValue("String"),
@@ -40,10 +47,8 @@ const OPTIONS: &[Opt] = &[
 const DECODERS: &[&str] = &[
     "cluster-metadata-decoder",
     "key-decoder-class",
-    "offsets-decoder",
     "remote-log-metadata-decoder",
     "share-group-state-decoder",
-    "transaction-log-decoder",
     "value-decoder-class",
 ];
 
@@ -103,17 +108,21 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     let first: i64 = name.parse().map_err(|_| number_format(name))?;
     out(format_args!("Log starting offset: {first}"));
     let limit: Option<u64> = args.number("max-bytes")?;
-    let show = match (args.has("print-data-log"), args.has("skip-record-metadata")) {
+    let decoders = [("offsets-decoder", CONSUMER_OFFSETS), ("transaction-log-decoder", TRANSACTIONS)];
+    let types = decoders.into_iter().find(|(option, _)| args.has(option)).map(|(_, types)| types);
+    let prints_data = args.has("print-data-log") || types.is_some();
+    let show = match (prints_data, args.has("skip-record-metadata")) {
         (true, true) => RecordText::Data,
         (true, false) => RecordText::All,
         _ => RecordText::Metadata,
     };
     // Skip the records if neither their data nor their metadata is printed.
-    let shown = args.has("print-data-log") || !args.has("skip-record-metadata");
+    let shown = prints_data || !args.has("skip-record-metadata");
     let records = shown && (show != RecordText::Metadata || args.has("deep-iteration"));
     let (mut last, mut gaps) = (-1, Vec::new());
-    let invalid = dump_segment(Path::new(file), records, |batch| {
-        if limit.is_some_and(|limit| batch.position + batch.size as u64 > limit) {
+    let mut decoded = Ok(());
+    let invalid = dump_segment(Path::new(file), records, |mut batch| {
+        if decoded.is_err() || limit.is_some_and(|limit| batch.position + batch.size as u64 > limit) {
             return;
         }
         for record in batch.records.iter().flatten() {
@@ -122,9 +131,14 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
             }
             last = record.offset;
         }
-        out_lines(batch_text(&batch, show).trim_end_matches('\n'));
+        decoded = types.map_or(Ok(()), |types| decode(types, file, &mut batch));
+        // Kafka's tool fails in the middle of a line.
+        let end = if decoded.is_ok() { "\n" } else { "" };
+        let _ =
+            write!(io::stdout(), "{}{end}", printable_lines(batch_text(&batch, show).trim_end_matches('\n')));
     })
     .map_err(|error| failed(file, &error))?;
+    decoded?;
     if invalid > 0 && limit.is_none() {
         let name = Path::new(file).file_name().and_then(|name| name.to_str()).unwrap_or(file);
         out(format_args!("Found {invalid} invalid bytes at the end of {name}"));
@@ -134,6 +148,40 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
         for (before, after) in gaps {
             err(format_args!("  {before} is followed by {after}"));
         }
+    }
+    Ok(())
+}
+
+/// Replaces the keys and values of a batch with their JSON. A record without a key ends the batch and the dump.
+fn decode(types: &[RecordType], file: &str, batch: &mut BatchDump) -> Result<(), Exception> {
+    let Some(dumps) = batch.records.as_mut().filter(|_| !batch.is_control) else { return Ok(()) };
+    // The dump has only the lossy text of each record.
+    let mut bytes = vec![0; batch.size];
+    File::open(file)
+        .and_then(|file| file.read_exact_at(&mut bytes, batch.position))
+        .map_err(|error| Exception::new("java.io.IOException", format!("{file}: {error}")))?;
+    let records = Records::of(&bytes.into()).into_iter().flatten().map_while(Result::ok);
+    for (index, record) in records.take(dumps.len()).enumerate() {
+        let dump = &mut dumps[index];
+        let offset = dump.offset;
+        if dump.payload.as_deref() == Some(HIDDEN) {
+            continue;
+        }
+        let Some(key) = &record.key else {
+            dump.payload = None;
+            dumps.truncate(index + 1);
+            let text = format!(
+                "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"
+            );
+            return Err(Exception::new("java.lang.RuntimeException", text));
+        };
+        (dump.key, dump.payload) = match to_json(types, Style::Dump, key, record.value.as_ref()) {
+            Ok((key, value)) => (Some(key), value.or_else(|| Some("<DELETE>".to_owned()))),
+            Err(error @ DecodeError::UnknownType(_)) => {
+                (Some(format!("{error} at offset {offset}, skipping.")), None)
+            }
+            Err(error) => (Some(format!("Error at offset {offset}, skipping. {error}")), None),
+        };
     }
     Ok(())
 }

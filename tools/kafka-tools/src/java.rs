@@ -47,6 +47,10 @@ const DEFAULT_MESSAGES: &[(ErrorCode, &str)] = &[
         "The server experienced an unexpected error when processing the request.",
     ),
     (ErrorCode::UnknownTopicOrPartition, "This server does not host this topic-partition."),
+    (
+        ErrorCode::OffsetOutOfRange,
+        "The requested offset is not within the range of offsets maintained by the server.",
+    ),
     (ErrorCode::RequestTimedOut, "The request timed out."),
     (
         ErrorCode::MessageTooLarge,
@@ -151,6 +155,10 @@ impl Exception {
         }
     }
 
+    pub(crate) fn class(&self) -> &str {
+        &self.class
+    }
+
     /// Returns the message, or `null` as in Java.
     pub(crate) fn message(&self) -> &str {
         self.message.as_deref().unwrap_or("null")
@@ -195,9 +203,13 @@ pub(crate) fn number_format(text: &str) -> Exception {
     Exception::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
 }
 
-/// Formats a finite number as `Double.toString` does.
-pub(crate) fn double(value: f64) -> String {
-    let text = if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+/// Formats a number as `Double.toString` and `Float.toString` do.
+pub(crate) fn decimal<N: Copy + Into<f64> + fmt::Display + fmt::UpperExp>(value: N) -> String {
+    let wide: f64 = value.into();
+    if !wide.is_finite() {
+        return wide.to_string().replace("inf", "Infinity");
+    }
+    let text = if wide == 0.0 || (1e-3..1e7).contains(&wide.abs()) {
         value.to_string()
     } else {
         format!("{value:E}")
@@ -240,6 +252,11 @@ pub(crate) fn uuid(text: &str) -> Result<Uuid, Exception> {
     Ok(Uuid(u128::from_be_bytes(bytes)))
 }
 
+/// Kafka's `Uuid.randomUuid`, whose text never starts with a dash.
+pub(crate) fn random_uuid() -> Uuid {
+    std::iter::repeat_with(rand::random).find_map(Uuid::from_random).unwrap_or_default()
+}
+
 fn hash(text: &str) -> u32 {
     let hash = text.encode_utf16().fold(0u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
     hash ^ (hash >> 16)
@@ -278,7 +295,7 @@ mod tests {
 
     #[test]
     fn doubles_are_formatted_as_in_java() {
-        let texts = [1024.0, 0.5, 9_999_999.0, 1e7, 10_485_760.0, 1e-4].map(double);
+        let texts = [1024.0, 0.5, 9_999_999.0, 1e7, 10_485_760.0, 1e-4].map(decimal::<f64>);
         assert_eq!(texts, ["1024.0", "0.5", "9999999.0", "1.0E7", "1.048576E7", "1.0E-4"]);
     }
 

@@ -14,11 +14,18 @@ mod configs;
 mod connect;
 mod console_consumer;
 mod console_producer;
+mod console_share_consumer;
 mod consumer_groups;
+mod consumer_perf_test;
+mod delete_records;
+mod deserializer;
 mod dump_log;
 mod dump_text;
 mod features;
+mod formatter;
 mod get_offsets;
+mod groups;
+mod internal_records;
 mod java;
 mod kafka_cli;
 mod leader_election;
@@ -26,14 +33,17 @@ mod log_dirs;
 mod metadata_quorum;
 mod new_controller;
 mod options;
+mod producer_perf_test;
 mod quota_configs;
 mod reassign_partitions;
+mod storage;
 mod subcommands;
 mod tool;
 mod topic_filter;
 mod topics;
 mod transactions;
 mod user_configs;
+mod verifiable_producer;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -57,18 +67,25 @@ const TOOLS: &[(&str, &str, Main)] = &[
     ("kafka-configs", "ConfigCommand", configs::main),
     ("kafka-console-consumer", "ConsoleConsumer", console_consumer::main),
     ("kafka-console-producer", "ConsoleProducer", console_producer::main),
+    ("kafka-console-share-consumer", "ConsoleShareConsumer", console_share_consumer::main),
     ("kafka-consumer-groups", "ConsumerGroupCommand", consumer_groups::main),
+    ("kafka-consumer-perf-test", "ConsumerPerformance", consumer_perf_test::main),
+    ("kafka-delete-records", "DeleteRecordsCommand", delete_records::main),
     ("kafka-dump-log", "DumpLogSegments", dump_log::main),
     ("kafka-features", "FeatureCommand", features::main),
     ("kafka-get-offsets", "GetOffsetShell", get_offsets::main),
+    ("kafka-groups", "GroupsCommand", groups::main),
     ("kafka-leader-election", "LeaderElectionCommand", leader_election::main),
     ("kafka-log-dirs", "LogDirsCommand", log_dirs::main),
     ("kafka-metadata-quorum", "MetadataQuorumCommand", metadata_quorum::main),
+    ("kafka-producer-perf-test", "ProducerPerformance", producer_perf_test::main),
     ("kafka-reassign-partitions", "ReassignPartitionsCommand", reassign_partitions::main),
     ("kafka-run-class", "RunClass", run_class),
     ("kafka-share-groups", "ShareGroupCommand", consumer_groups::share::main),
+    ("kafka-storage", "StorageTool", storage::main),
     ("kafka-topics", "TopicCommand", topics::main),
     ("kafka-transactions", "TransactionsCommand", transactions::main),
+    ("kafka-verifiable-producer", "VerifiableProducer", verifiable_producer::main),
 ];
 
 /// Runs the tool named by the program name or the first argument. Returns `None` if neither names a tool.

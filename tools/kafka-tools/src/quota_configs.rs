@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use minikafka_client::{Admin, ConfigChange, QuotaEntity, QuotaFilter};
 use minikafka_model::scram::ScramMechanism;
 
-use crate::java::{Exception, bucket_order, double};
+use crate::java::{Exception, bucket_order, decimal};
 use crate::tool::{Stop, out};
 use crate::user_configs;
 
@@ -62,7 +62,7 @@ pub(crate) async fn describe(admin: &Admin, selection: &Selection<'_>) -> Result
         let buckets = values.len().next_power_of_two();
         let buckets = if values.len() * 4 > buckets * 3 { buckets * 2 } else { buckets };
         bucket_order(&mut values, buckets, |(key, _)| key);
-        let values: Vec<_> = values.iter().map(|(key, value)| format!("{key}={}", double(*value))).collect();
+        let values: Vec<_> = values.iter().map(|(key, value)| format!("{key}={}", decimal(*value))).collect();
         out(format_args!(
             "Quota configs for {} are {}",
             parts.collect::<Vec<_>>().join(", "),

@@ -1,8 +1,10 @@
-//! A parser that behaves like argparse4j, which Kafka's tools with subcommands use.
+//! A parser that behaves like argparse4j, which Kafka's tools with subcommands and its test producers use.
 //!
 //! Unique prefixes of options are accepted. Options before the subcommand belong to the tool.
 
-/// An option: its names, and the name of its value if it takes one.
+use crate::tool::{Stop, err, out, out_lines, print_exception};
+
+/// An option: its names, and the name of its value if it takes one. A name that ends in `...` means several.
 #[derive(Debug)]
 pub(crate) struct Arg {
     pub(crate) names: &'static [&'static str],
@@ -36,6 +38,16 @@ pub(crate) const fn option(names: &'static [&'static str], value: &'static str, 
     Arg { names, value: Some(value), required: false, help }
 }
 
+/// An option with a value that must be given.
+pub(crate) const fn required(names: &'static [&'static str], value: &'static str, help: &'static str) -> Arg {
+    Arg { names, value: Some(value), required: true, help }
+}
+
+/// The syntax of a tool without subcommands.
+pub(crate) const fn only_options(options: &'static [Arg]) -> Subcommand {
+    Subcommand { name: "", options, help: "" }
+}
+
 /// Options before the subcommand, the same in all tools that have any.
 const COMMON: &[Arg] = &[
     option(&["--bootstrap-server"], "BOOTSTRAP_SERVER", "Brokers to connect to."),
@@ -59,6 +71,15 @@ pub(crate) enum ParseError {
     Invalid(String),
 }
 
+impl From<ParseError> for Stop {
+    fn from(error: ParseError) -> Stop {
+        match error {
+            ParseError::Help => Stop::Exit(1),
+            ParseError::Invalid(text) => Stop::Usage(text),
+        }
+    }
+}
+
 impl Parsed {
     pub(crate) fn has(&self, name: &str) -> bool {
         self.found.iter().any(|(found, _)| *found == name)
@@ -70,6 +91,38 @@ impl Parsed {
 
     pub(crate) fn values(&self, name: &str) -> Vec<&str> {
         self.found.iter().filter(|(found, _)| *found == name).map(|(_, value)| value.as_str()).collect()
+    }
+
+    /// Returns the values of an option or of its deprecated name, which prints a warning.
+    pub(crate) fn renamed(&self, old: &str, new: &str) -> Result<Vec<&str>, Stop> {
+        if !self.has(old) {
+            return Ok(self.values(new));
+        }
+        if self.has(new) {
+            return Err(Stop::Terse(format!("{old} and {new} cannot be specified together.")));
+        }
+        out(format_args!(
+            "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
+        ));
+        Ok(self.values(old))
+    }
+
+    /// Returns which of several options that exclude each other was given.
+    pub(crate) fn one_of(&self, names: &[&str]) -> Result<Option<&'static str>, ParseError> {
+        let mut given = self.found.iter().map(|(name, _)| *name).filter(|name| names.contains(name));
+        let Some(first) = given.next() else { return Ok(None) };
+        match given.find(|name| *name != first) {
+            Some(second) => wrong(format!("argument {second}: not allowed with argument {first}")),
+            None => Ok(Some(first)),
+        }
+    }
+
+    /// The value as a number above zero.
+    pub(crate) fn positive(&self, name: &str) -> Result<Option<u64>, ParseError> {
+        match self.number_as::<i64>(&[name], "Long")? {
+            Some(..=0) => wrong(format!("{name} should be greater than zero.")),
+            number => Ok(number.map(i64::unsigned_abs)),
+        }
     }
 
     /// The value as a number.
@@ -112,11 +165,37 @@ fn find<'a>(options: &'a [Arg], word: &str) -> Option<&'a Arg> {
 }
 
 impl Parser {
+    /// Parses the arguments, runs `body`, reports errors and returns the exit code.
+    pub(crate) fn run(&self, words: &[String], body: impl FnOnce(&Parsed) -> Result<(), Stop>) -> u8 {
+        let parsed = self.read(words);
+        if matches!(parsed, Err(ParseError::Help)) || (words.is_empty() && self.unnamed().is_some()) {
+            out_lines(self.help());
+            return u8::from(!words.is_empty());
+        }
+        match parsed.map_err(Stop::from).and_then(|parsed| body(&parsed)) {
+            Ok(()) => return 0,
+            Err(Stop::Exit(code)) => return code,
+            Err(Stop::Terse(line)) => err(line),
+            Err(Stop::Thrown(exception)) => print_exception(&exception, None),
+            Err(Stop::Caused(exception, cause)) => print_exception(&exception, Some(&cause)),
+            Err(Stop::Usage(text)) => {
+                err(self.usage());
+                err(justified(&format!("{}: error: {text}", self.program)));
+            }
+        }
+        1
+    }
+
+    /// The result of [`only_options`], if the tool has no subcommands.
+    fn unnamed(&self) -> Option<&'static Subcommand> {
+        self.subcommands.first().filter(|it| it.name.is_empty())
+    }
+
     /// Reads a command line.
     pub(crate) fn read(&self, words: &[String]) -> Result<Parsed, ParseError> {
-        let mut subcommand: Option<&'static Subcommand> = None;
+        let mut subcommand = self.unnamed();
         let mut found: Vec<(&'static str, String)> = Vec::new();
-        let mut words = words.iter();
+        let mut words = words.iter().peekable();
         while let Some(word) = words.next() {
             if word == "-h" || word == "--help" {
                 return Err(ParseError::Help);
@@ -153,6 +232,10 @@ impl Parser {
                 return wrong(format!("argument {}: not allowed with argument {other}", option.names[0]));
             }
             found.push((option.names[0], value));
+            let takes_several = option.value.is_some_and(|name| name.ends_with("..."));
+            while let Some(value) = words.next_if(|word| takes_several && !word.starts_with('-')) {
+                found.push((option.names[0], value.clone()));
+            }
         }
         let Some(subcommand) = subcommand else { return wrong("too few arguments") };
         let args = |option: &&Arg| found.iter().any(|(name, _)| *name == option.names[0]);
@@ -162,9 +245,13 @@ impl Parser {
         }
     }
 
-    /// The options before the subcommand. There are none if the subcommands take the connection options.
+    /// The options before the subcommand. There are none if the subcommands name the cluster themselves.
     fn common(&self) -> &'static [Arg] {
-        let is_own = self.subcommands.iter().any(|it| find(it.options, "--bootstrap-server").is_some());
+        let is_own = self
+            .subcommands
+            .iter()
+            .flat_map(|it| it.options)
+            .any(|it| matches!(it.names[0], "--bootstrap-server" | "--cluster-id"));
         if is_own { &[] } else { COMMON }
     }
 
@@ -184,6 +271,9 @@ impl Parser {
 
     /// The first line of every help text.
     pub(crate) fn usage(&self) -> String {
+        if self.unnamed().is_some() {
+            return format!("usage: {} [-h] OPTION ...", self.program);
+        }
         let names: Vec<&str> = self.subcommands.iter().map(|subcommand| subcommand.name).collect();
         let common = match self.common() {
             [] => "",
@@ -201,7 +291,9 @@ impl Parser {
         let mut lines = vec![self.usage(), String::new(), self.about.to_owned(), String::new()];
         lines.extend(self.common().iter().map(option));
         for subcommand in self.subcommands {
-            lines.push(format!("\n  {}: {}", subcommand.name, subcommand.help));
+            if self.unnamed().is_none() {
+                lines.push(format!("\n  {}: {}", subcommand.name, subcommand.help));
+            }
             lines.extend(subcommand.options.iter().map(option));
         }
         lines.join("\n")

@@ -3,13 +3,16 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
-use minikafka_command::{errln, printable_lines};
+use minikafka_command::{Failure, Kind, errln, printable_lines};
 
+use crate::cause;
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions};
 
 /// The Kafka version whose tools are imitated, as printed by `--version`.
 pub(crate) const VERSION: &str = "4.4.0";
+
+pub(crate) const NO_METRICS: &str = "WARN --print-metrics has no effect: those metrics are the Java client's";
 
 /// Why a tool exits early.
 #[derive(Debug)]
@@ -29,6 +32,15 @@ pub(crate) enum Stop {
 impl From<Exception> for Stop {
     fn from(exception: Exception) -> Stop {
         Stop::Thrown(exception)
+    }
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        if failure.kind() == Kind::TimedOut {
+            cause::record_timeout();
+        }
+        Stop::Terse(failure.message().to_owned())
     }
 }
 
@@ -72,6 +84,43 @@ pub(crate) fn run_tool(
         }
     };
     finish(&args, help_or_version(&args, about).and_then(|()| body(&args)))
+}
+
+/// Like [`run_tool`], in the format of the consumers: a wrong option prints the table, and exceptions are uncaught.
+pub(crate) fn run_consumer_tool(
+    table: &'static [Opt],
+    about: &str,
+    arguments: &[String],
+    body: impl FnOnce(&ParsedOptions) -> Result<(), Stop>,
+) -> u8 {
+    let args = match ParsedOptions::read(table, arguments) {
+        Ok(args) => args,
+        Err(exception) => {
+            let nothing = ParsedOptions::read(table, &[]).expect("no arguments are fine");
+            return finish(&nothing, Err(Stop::Usage(exception.message().to_owned())));
+        }
+    };
+    let result = help_or_version(&args, about).and_then(|()| body(&args)).map_err(|stop| match stop {
+        Stop::Thrown(exception) | Stop::Caused(exception, _) => {
+            err(format_args!("Exception in thread \"main\" {exception}"));
+            Stop::Exit(1)
+        }
+        other => other,
+    });
+    finish(&args, result)
+}
+
+/// Returns the values of an option or of its deprecated name, which prints a warning.
+pub(crate) fn renamed<'a>(args: &'a ParsedOptions, old: &str, new: &str) -> Result<Vec<&'a str>, Stop> {
+    if args.has(new) && args.has(old) {
+        return Err(Stop::Usage(format!("Options --{old} and --{new} cannot be specified together.")));
+    }
+    if args.has(old) {
+        out(format_args!(
+            "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
+        ));
+    }
+    Ok(args.values(new).into_iter().chain(args.values(old)).collect())
 }
 
 /// Handles `--help`, `--version` and an empty command line.

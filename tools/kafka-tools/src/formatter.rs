@@ -1,0 +1,207 @@
+//! The message formatters of the console consumer and the console share consumer.
+
+use minikafka_client::{ConsumerRecord, TimestampType};
+
+use crate::connect::properties;
+use crate::console_producer::pair;
+use crate::deserializer::Deserializer;
+use crate::internal_records::{self, DecodeError, RecordType, Style};
+use crate::java::Exception;
+use crate::options::{Opt, ParsedOptions, value};
+use crate::tool::{Stop, err, renamed};
+
+pub(crate) const CLASS: Opt = value(
+    "formatter",
+    "String: class",
+    "One of Kafka's message formatters: Default, Logging, NoOp, Offsets, GroupMetadata or TransactionLog.",
+);
+pub(crate) const CONFIG: Opt =
+    value("formatter-config", "String: config file", "Configuration file of the formatter.");
+pub(crate) const PROPERTY: Opt = value(
+    "formatter-property",
+    "String: prop",
+    "print.timestamp, print.partition, print.offset, print.epoch, print.delivery, print.headers, print.key, \
+     print.value, key.separator, line.separator, headers.separator, null.literal, key.deserializer, \
+     value.deserializer, headers.deserializer.",
+);
+pub(crate) const OLD_PROPERTY: Opt =
+    value("property", "String: prop", "Deprecated; use --formatter-property.");
+pub(crate) const KEYS: Opt = value("key-deserializer", "String: class", "One of Kafka's deserializers.");
+pub(crate) const VALUES: Opt = value("value-deserializer", "String: class", "One of Kafka's deserializers.");
+
+const PACKAGE: &str = "org.apache.kafka.tools.consumer.";
+
+/// How records are printed.
+#[derive(Debug)]
+pub(crate) enum Formatter {
+    Silent,
+    Line(Box<Line>),
+    /// Prints these types of an internal topic, and skips the others.
+    Json(&'static [RecordType]),
+}
+
+/// A record that the formatter cannot read.
+#[derive(Debug)]
+pub(crate) struct Unreadable {
+    exception: Exception,
+    cause: String,
+}
+
+impl Unreadable {
+    fn new(exception: Exception, record: &ConsumerRecord, what: &str) -> Unreadable {
+        let ConsumerRecord { topic, partition, offset, .. } = record;
+        Unreadable { exception, cause: format!("offset {offset} of {topic}-{partition} has {what}") }
+    }
+
+    pub(crate) fn print(&self) {
+        err(&self.exception);
+        err(format_args!("minikafka: cause: {}", self.cause));
+    }
+}
+
+impl Formatter {
+    pub(crate) fn new(args: &ParsedOptions) -> Result<Formatter, Stop> {
+        let own = renamed(args, OLD_PROPERTY.name, PROPERTY.name)?;
+        let mut settings = match args.value(CONFIG.name)? {
+            Some(path) => properties(path).map_err(|_| Stop::Usage(path.to_owned()))?,
+            None => Vec::new(),
+        };
+        for option in [KEYS.name, VALUES.name] {
+            let class = args.value(option)?.filter(|class| !class.is_empty());
+            settings.extend(class.map(|class| (option.replace('-', "."), class.to_owned())));
+        }
+        settings.extend(own.into_iter().map(pair));
+        let line = || Line::new(&settings).map(|line| Formatter::Line(Box::new(line)));
+        let Some(class) = args.value(CLASS.name)? else { return line() };
+        match class.strip_prefix(PACKAGE).and_then(|name| name.strip_suffix("MessageFormatter")) {
+            Some("Default" | "Logging") => line(),
+            Some("NoOp") => Ok(Formatter::Silent),
+            Some("Offsets") => Ok(Formatter::Json(internal_records::COMMITS)),
+            Some("GroupMetadata") => Ok(Formatter::Json(internal_records::CLASSIC_GROUPS)),
+            Some("TransactionLog") => Ok(Formatter::Json(internal_records::TRANSACTIONS)),
+            _ => Err(Stop::Usage(format!(
+                "{class}\nminikafka cannot load Java classes. It has {PACKAGE}NAMEMessageFormatter, where NAME \
+                 is Default, Logging, NoOp, Offsets, GroupMetadata or TransactionLog."
+            ))),
+        }
+    }
+
+    /// Formats a record. Only share groups count `deliveries`.
+    pub(crate) fn text(
+        &self,
+        record: &ConsumerRecord,
+        timestamp_type: Option<TimestampType>,
+        deliveries: Option<i16>,
+    ) -> Result<Vec<u8>, Unreadable> {
+        match self {
+            Formatter::Silent => Ok(Vec::new()),
+            Formatter::Line(line) => line.text(record, timestamp_type, deliveries),
+            Formatter::Json(types) => json(types, record).map(String::into_bytes),
+        }
+    }
+}
+
+/// As in Kafka, no line break follows the object.
+fn json(types: &[RecordType], record: &ConsumerRecord) -> Result<String, Unreadable> {
+    let Some(key) = &record.key else { return Ok(String::new()) };
+    match internal_records::to_json(types, Style::Formatter, key, record.value.as_ref()) {
+        Ok((key, value)) => Ok(format!(r#"{{"key":{key},"value":{}}}"#, value.as_deref().unwrap_or("null"))),
+        Err(DecodeError::UnknownType(_)) => Ok(String::new()),
+        Err(error) => {
+            let exception = Exception::new("java.lang.RuntimeException", error.to_string());
+            Err(Unreadable::new(exception, record, "no record of this formatter's internal topic"))
+        }
+    }
+}
+
+/// The columns of `DefaultMessageFormatter`.
+#[derive(Debug)]
+pub(crate) struct Line {
+    timestamp: bool,
+    partition: bool,
+    offset: bool,
+    delivery: bool,
+    epoch: bool,
+    headers: Option<Deserializer>,
+    key: Option<Deserializer>,
+    value: Option<Deserializer>,
+    between: String,
+    end: String,
+    between_headers: String,
+    null: String,
+}
+
+impl Line {
+    fn new(settings: &[(String, String)]) -> Result<Line, Stop> {
+        let get = |key: &str| settings.iter().rfind(|(it, _)| it == key).map(|(_, value)| value.as_str());
+        let prints = |part: &str| {
+            get(&format!("print.{part}")).map_or(part == "value", |it| it.trim().eq_ignore_ascii_case("true"))
+        };
+        let column = |part: &str| prints(part).then(|| Deserializer::of(part, settings)).transpose();
+        Ok(Line {
+            timestamp: prints("timestamp"),
+            partition: prints("partition"),
+            offset: prints("offset"),
+            delivery: prints("delivery"),
+            epoch: prints("epoch"),
+            headers: column("headers")?,
+            key: column("key")?,
+            value: column("value")?,
+            between: get("key.separator").unwrap_or("\t").to_owned(),
+            end: get("line.separator").unwrap_or("\n").to_owned(),
+            between_headers: get("headers.separator").unwrap_or(",").to_owned(),
+            null: get("null.literal").unwrap_or("null").to_owned(),
+        })
+    }
+
+    fn text(
+        &self,
+        record: &ConsumerRecord,
+        timestamp_type: Option<TimestampType>,
+        deliveries: Option<i16>,
+    ) -> Result<Vec<u8>, Unreadable> {
+        let decode = |deserializer: &Deserializer, part: &str, bytes: Option<&[u8]>| {
+            deserializer.text(bytes.unwrap_or(self.null.as_bytes())).map_err(|exception| {
+                let what = match bytes {
+                    Some(bytes) => format!("a {part} of {} bytes", bytes.len()),
+                    None => format!("a null {part}, for which null.literal is deserialized, as in Kafka"),
+                };
+                Unreadable::new(exception, record, &what)
+            })
+        };
+        let clock = match timestamp_type {
+            Some(TimestampType::LogAppendTime) => "LogAppendTime",
+            _ => "CreateTime",
+        };
+        let deliveries = deliveries.map(|count| count.to_string());
+        let metadata = [
+            self.timestamp.then(|| format!("{clock}:{}", record.timestamp.0)),
+            self.partition.then(|| format!("Partition:{}", record.partition)),
+            self.offset.then(|| format!("Offset:{}", record.offset)),
+            self.delivery.then(|| format!("Delivery:{}", deliveries.as_deref().unwrap_or("NOT_PRESENT"))),
+            // Kafka's tools do not pass the epoch on to their formatter.
+            self.epoch.then(|| "Epoch:NOT_PRESENT".to_owned()),
+        ];
+        let mut parts: Vec<Vec<u8>> = metadata.into_iter().flatten().map(String::into_bytes).collect();
+        if let Some(deserializer) = &self.headers {
+            let mut headers = Vec::new();
+            for header in &record.headers {
+                let value = decode(deserializer, "header", header.value.as_deref())?;
+                headers.push([&header.key[..], b":", &value].concat());
+            }
+            parts.push(match headers.is_empty() {
+                true => b"NO_HEADERS".to_vec(),
+                false => headers.join(self.between_headers.as_bytes()),
+            });
+        }
+        if let Some(deserializer) = &self.key {
+            parts.push(decode(deserializer, "key", record.key.as_deref())?);
+        }
+        if let Some(deserializer) = &self.value {
+            parts.push(decode(deserializer, "value", record.value.as_deref())?);
+        }
+        let mut line = parts.join(self.between.as_bytes());
+        line.extend_from_slice(self.end.as_bytes());
+        Ok(line)
+    }
+}

@@ -1,0 +1,214 @@
+//! `kafka-storage.sh`. Formatting writes only `meta.properties`: a controller creates its metadata log from its
+//! configuration at the first start.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::path::{Path, PathBuf, absolute};
+
+use minikafka_model::config::{Resolved, keys};
+use minikafka_model::{ClusterId, DirectoryId};
+use minikafka_node::{OsDisk, environment, load_config, protect_files};
+use minikafka_storage::{LogDirectory, META_PROPERTIES, MetaProperties};
+
+use crate::java::random_uuid;
+use crate::subcommands::{Arg, ParseError, Parsed, Parser, Subcommand, option, required, switch};
+use crate::tool::{Stop, err, out, out_lines};
+
+const CONFIG: Arg = required(&["--config", "-c"], "CONFIG", "The node's configuration file.");
+const PARSER: Parser = Parser {
+    program: "kafka-storage",
+    about: "The Kafka storage tool.",
+    subcommands: &[
+        Subcommand { name: "info", options: &[CONFIG], help: "Shows the node's directories and their ids." },
+        Subcommand {
+            name: "format",
+            options: &[
+                CONFIG,
+                required(&["--cluster-id", "-t"], "CLUSTER_ID", "The cluster's id."),
+                switch(&["--ignore-formatted", "-g"], "Skip directories that are formatted."),
+                switch(&["--standalone", "-s"], "This controller starts as the only voter."),
+                switch(&["--no-initial-controllers", "-N"], "This controller joins a running quorum."),
+                option(
+                    &["--initial-controllers", "-I"],
+                    "VOTERS",
+                    "Not supported; set controller.quorum.voters.",
+                ),
+                option(
+                    &["--add-scram", "-S"],
+                    "USER",
+                    "Not supported; set minikafka.initial.scram.credentials.",
+                ),
+                option(&["--release-version", "-r"], "RELEASE_VERSION", "Has no effect."),
+                option(&["--feature", "-f"], "FEATURE", "Has no effect."),
+            ],
+            help: "Gives the node's directories a cluster id.",
+        },
+        Subcommand { name: "random-uuid", options: &[], help: "Prints a new id." },
+    ],
+};
+
+const VOTERS: &str = "controller.quorum.voters";
+const SERVERS: &str = "controller.quorum.bootstrap.servers";
+
+/// Runs the tool and returns its exit code.
+pub(crate) fn main(arguments: &[String]) -> u8 {
+    // Unlike the other tools, this one succeeds after its help.
+    if matches!(PARSER.read(arguments), Err(ParseError::Help)) {
+        out_lines(PARSER.help());
+        return 0;
+    }
+    PARSER.run(arguments, |args| {
+        if args.subcommand == "random-uuid" {
+            out(random_uuid());
+            return Ok(());
+        }
+        let config = load_config(args.value("--config").map(Path::new), environment(), &[]).map_err(terse)?;
+        if args.subcommand == "info" { info(&config.resolved) } else { format(args, &config.resolved) }
+    })
+}
+
+fn terse(error: impl Display) -> Stop {
+    Stop::Terse(error.to_string())
+}
+
+/// The node's directories, with the identity of those that are formatted.
+fn directories(config: &Resolved) -> Result<Vec<(PathBuf, Option<MetaProperties>)>, Stop> {
+    let paths = config.log_dirs().into_iter().chain([config.metadata_log_dir()]).map(absolute);
+    let paths: BTreeSet<PathBuf> = paths.collect::<Result<_, _>>().map_err(terse)?;
+    paths
+        .into_iter()
+        .map(|path| LogDirectory::read_meta(&OsDisk, &path).map(|it| (path, it)).map_err(terse))
+        .collect()
+}
+
+fn info(config: &Resolved) -> Result<(), Stop> {
+    let directories = directories(config)?;
+    let found =
+        directories.iter().filter(|(path, _)| path.is_dir()).map(|(path, _)| path.display().to_string());
+    print_section(["log directory", "log directories"], &found.collect::<Vec<_>>());
+    let first = directories.iter().find_map(|(_, meta)| meta.as_ref());
+    if let Some(MetaProperties { cluster, node, directory }) = first {
+        let directory = directory.0;
+        out(format_args!(
+            "Found metadata: {{cluster.id={cluster}, directory.id={directory}, node.id={node}, version=1}}"
+        ));
+        out("");
+    }
+    let problems = directories.iter().filter_map(|(path, meta)| {
+        let problem = match meta.as_ref().zip(first) {
+            Some((it, first)) if it.cluster == first.cluster && it.node == first.node => return None,
+            Some(_) => "belongs to another cluster or node.",
+            None if path.is_dir() => "is not formatted.",
+            None => "does not exist",
+        };
+        Some(format!("{} {problem}", path.display()))
+    });
+    let problems: Vec<String> = problems.collect();
+    print_section(["problem", "problems"], &problems);
+    if problems.is_empty() { Ok(()) } else { Err(Stop::Exit(1)) }
+}
+
+fn print_section([one, several]: [&str; 2], lines: &[String]) {
+    if !lines.is_empty() {
+        out(format_args!("Found {}:", if lines.len() == 1 { one } else { several }));
+        lines.iter().for_each(|line| out(format_args!("  {line}")));
+        out("");
+    }
+}
+
+fn format(args: &Parsed, config: &Resolved) -> Result<(), Stop> {
+    check_quorum(args, config)?;
+    if args.has("--add-scram") {
+        return Err(terse(
+            "--add-scram is not supported: give its values, separated by semicolons, as \
+             minikafka.initial.scram.credentials in the controllers' configuration",
+        ));
+    }
+    for option in ["--release-version", "--feature"].into_iter().filter(|it| args.has(it)) {
+        err(format_args!("WARN {option} has no effect: a new cluster starts with its default features"));
+    }
+    let cluster = cluster_id(args, config)?;
+    let node = config.node_id().ok_or_else(|| terse("node.id is missing"))?;
+    let mut new = Vec::new();
+    for (path, meta) in directories(config)? {
+        let Some(meta) = meta else {
+            new.push(path);
+            continue;
+        };
+        check_id(&path, "cluster.id", &cluster, &meta.cluster)?;
+        check_id(&path, "node.id", &node, &meta.node)?;
+        if !args.has("--ignore-formatted") {
+            return Err(terse(format_args!(
+                "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and \
+                 format the others.",
+                path.display()
+            )));
+        }
+    }
+    if new.is_empty() {
+        out("All of the log directories are already formatted.");
+    }
+    protect_files(config);
+    for path in new {
+        let kind = match absolute(config.metadata_log_dir()).is_ok_and(|it| it == path) {
+            true if args.has("--standalone") => "dynamic metadata voter",
+            true => "metadata",
+            false => "data",
+        };
+        out(format_args!("Formatting {kind} directory {} with metadata.version 4.4-IV2.", path.display()));
+        let meta = MetaProperties { cluster: cluster.clone(), node, directory: DirectoryId(random_uuid()) };
+        LogDirectory::format(&OsDisk, &path, &meta).map_err(terse)?;
+    }
+    Ok(())
+}
+
+fn cluster_id(args: &Parsed, config: &Resolved) -> Result<ClusterId, Stop> {
+    let id = args.value("--cluster-id").unwrap_or_default();
+    if id.is_empty() || id.chars().any(|it| !it.is_ascii_graphic() || it == '\\') {
+        return Err(terse(format_args!(
+            "{id:?} is not a cluster id; `kafka-storage.sh random-uuid` prints one"
+        )));
+    }
+    match config.get(keys::MINIKAFKA_CLUSTER_ID).filter(|other| *other != id) {
+        Some(other) => Err(terse(format_args!(
+            "--cluster-id is {id}, but minikafka.cluster.id (CLUSTER_ID) is {other}; make them equal"
+        ))),
+        None => Ok(ClusterId(id.to_owned())),
+    }
+}
+
+fn check_id<T: Display + PartialEq>(path: &Path, key: &str, expected: &T, found: &T) -> Result<(), Stop> {
+    if expected == found {
+        return Ok(());
+    }
+    Err(terse(format_args!(
+        "Exception in thread \"main\" java.lang.RuntimeException: Invalid {key} in: {}. Expected {expected}, but \
+         read {found}",
+        path.join(META_PROPERTIES).display()
+    )))
+}
+
+/// The configuration decides the first voters, so a flag that asks for others is refused.
+fn check_quorum(args: &Parsed, config: &Resolved) -> Result<(), Stop> {
+    let voters = config.get(keys::CONTROLLER_QUORUM_VOTERS).len();
+    // A sole voter that follows from the bootstrap servers has their source.
+    let is_static = voters > 0 && config.source(VOTERS) != config.source(SERVERS);
+    let is_controller = config.roles().controller;
+    let problem = match args.one_of(&["--standalone", "--no-initial-controllers", "--initial-controllers"])? {
+        Some("--initial-controllers") => format!(
+            "--initial-controllers is not supported: set {VOTERS}=ID@HOST:PORT,... in the configuration instead"
+        ),
+        Some("--standalone") if !is_controller || voters != 1 => {
+            format!("--standalone needs a controller whose own listener is the only entry of {SERVERS}")
+        }
+        Some("--no-initial-controllers") if is_controller && !is_static && voters > 0 => format!(
+            "{SERVERS} names only this controller, which would start a quorum of its own; name the running ones"
+        ),
+        None if is_controller && !is_static => format!(
+            "Because {VOTERS} is not set on this controller, you must specify one of the following: \
+             --standalone, --initial-controllers, or --no-initial-controllers."
+        ),
+        _ => return Ok(()),
+    };
+    Err(Stop::Terse(problem))
+}
