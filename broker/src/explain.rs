@@ -521,7 +521,7 @@ impl Witness for Explainer {
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;
         let explainer = self.clone();
         if is_clients_query(it) {
-            let clients = self.diagnostics.clients.list(self.id);
+            let clients = self.diagnostics.clients.list(self.id, &self.metadata.load());
             return Ok(Response::new(FactsResponse {
                 facts: serde_json::to_string(&clients).unwrap_or_default(),
             }));

@@ -167,7 +167,24 @@ pub async fn collect_clients(peers: &[Peer], security: &NodeSecurity, cluster: &
         Node::Broker(id) => Some(id),
         Node::Controller(_) => None,
     });
-    serde_json::to_value(merge_clients(brokers, reports)).unwrap_or_default()
+    let mut list = merge_clients(brokers, reports);
+    // A paused broker would cost a second timeout.
+    let is_silent = |peer: &Peer| matches!(peer.node, Node::Broker(id) if list.silent_brokers.contains(&id));
+    let (silent, responding): &(Vec<_>, Vec<_>) = &peers.iter().cloned().partition(is_silent);
+    let diagnoses = list.stall_queries().into_iter().map(|query| async move {
+        let mut reports = collect_reports(responding.clone(), security, cluster, &query).await;
+        reports.extend(silent.iter().map(|peer| NodeReport {
+            node: peer.node.clone(),
+            age_ms: 0,
+            said: Err("no response".to_owned()),
+            address_faults: Vec::from_iter(fault_of(peer, security)),
+        }));
+        let diagnosis = diagnose(&query, &reports);
+        (query, diagnosis)
+    });
+    let diagnoses = join_all(diagnoses).await;
+    list.explain_stalls(&diagnoses);
+    serde_json::to_value(list).unwrap_or_default()
 }
 
 /// Asks every node for its version. This needs no active controller.

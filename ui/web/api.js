@@ -89,9 +89,10 @@ const resources = new Map();
  * Returns what a GET last returned, and repeats it for as long as each redraw calls this.
  * @param {string} subject The data is kept while only the rest of the path changes.
  * @param {string} rest
+ * @param {number} refreshMs
  * @returns {Loaded}
  */
-export function load(subject, rest = "") {
+export function load(subject, rest = "", refreshMs = REFRESH_MS) {
   const path = subject + (subject.includes("?") ? rest.replace("?", "&") : rest);
   const entry = resources.get(subject) ?? {
     data: null,
@@ -109,8 +110,8 @@ export function load(subject, rest = "") {
       .then(async (response) => ({ data: await response.json(), error: null }))
       .catch((error) => ({ error, ...(error.code === "not_found" && { data: null }) }))
       .then((result) => {
-        Object.assign(entry, result, { pending: false, due: Date.now() + REFRESH_MS });
-        setTimeout(() => update(), REFRESH_MS + 10);
+        Object.assign(entry, result, { pending: false, due: Date.now() + refreshMs });
+        setTimeout(() => update(), refreshMs + 10);
         update();
       });
   }

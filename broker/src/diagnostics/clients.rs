@@ -11,11 +11,14 @@ use minikafka_explain::{
     BrokerClients, ClientActivity, ClientError, ClientIdentity, FailedWrites, Rates, ThrottledClient,
     Throttling,
 };
+use minikafka_metadata::Image;
 use minikafka_metadata::quota::{Quota, QuotaType};
-use minikafka_model::{BrokerId, ErrorCode, Mono};
+use minikafka_model::{BrokerId, ErrorCode, Mono, TopicPartition};
 use minikafka_node::Clock;
 use minikafka_wire::ApiKey;
 use parking_lot::Mutex;
+
+use super::stalls::{PendingWrite, Stalls, WriteTerms};
 
 const MAX_CLIENTS: usize = 1000;
 /// The limit on each list of one client: topics, groups, errors and so on.
@@ -51,6 +54,7 @@ struct State {
     seconds: [(u64, Rates); WINDOW_SECONDS as usize],
     errors: BTreeMap<(ApiKey, ErrorCode), (u64, Mono)>,
     failed_writes: Vec<(FailedWrites, Mono)>,
+    stalls: Stalls,
     /// Each with the end of its last throttle time.
     throttled: BTreeMap<QuotaType, (Throttling, Mono)>,
 }
@@ -64,7 +68,21 @@ struct Connection(Arc<Entry>);
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.0.state.lock().activity.connections -= 1;
+        let mut state = self.0.state.lock();
+        state.activity.connections -= 1;
+        state.stalls.unanswered = None;
+    }
+}
+
+/// Lists a write as waiting until it is dropped.
+pub(crate) struct WaitGuard<'a> {
+    entry: &'a Entry,
+    ticket: u64,
+}
+
+impl Drop for WaitGuard<'_> {
+    fn drop(&mut self) {
+        self.entry.state.lock().stalls.end_wait(self.ticket);
     }
 }
 
@@ -112,7 +130,7 @@ impl Clients {
         Connection(Arc::clone(entry))
     }
 
-    pub(crate) fn list(&self, broker: BrokerId) -> BrokerClients {
+    pub(crate) fn list(&self, broker: BrokerId, image: &Image) -> BrokerClients {
         let (mut entries, now) = (self.entries.lock(), self.clock.mono());
         entries.retain(|_, entry| {
             let state = entry.state.lock();
@@ -120,8 +138,13 @@ impl Clients {
         });
         let listed = entries.clone();
         drop(entries);
-        let clients =
-            listed.into_iter().map(|(identity, entry)| (identity, entry.state.lock().snapshot(now)));
+        let clients = listed.into_iter().map(|(identity, entry)| {
+            let state = entry.state.lock();
+            (
+                identity,
+                ClientActivity { stalled_writes: state.stalls.list(image, now), ..state.snapshot(now) },
+            )
+        });
         BrokerClients { broker, clients: clients.collect() }
     }
 
@@ -255,6 +278,9 @@ impl Activity {
     pub(crate) fn responded(&self, api: Option<ApiKey>, bytes: usize, error: Option<ErrorCode>) {
         self.update(|state, clock| {
             state.traffic(state.last_seen).bytes_out += bytes as u64;
+            if api == Some(ApiKey::Produce) {
+                state.stalls.responded(error.is_none(), state.last_seen);
+            }
             // MEMBER_ID_REQUIRED is a step of every join.
             let Some(key) = api.zip(error.filter(|it| *it != ErrorCode::MemberIdRequired)) else { return };
             if state.errors.len() == MAX_ITEMS && !state.errors.contains_key(&key) {
@@ -270,17 +296,51 @@ impl Activity {
     pub(crate) fn produces<'a>(
         &self,
         topics: impl Iterator<Item = &'a str>,
-        acks: i16,
+        first: Option<TopicPartition>,
+        terms: WriteTerms,
         idempotent: Option<bool>,
         transactional_id: Option<&str>,
     ) {
-        self.update(|State { activity, .. }, _| {
+        self.update(|State { activity, stalls, last_seen, .. }, _| {
+            if terms.acks != 0 && stalls.unanswered.is_none() {
+                stalls.unanswered = first.map(|at| PendingWrite { at, terms, since: *last_seen });
+            }
             topics.take(MAX_ITEMS).for_each(|topic| remember(&mut activity.produces_to, topic));
-            activity.acks.extend(Some(acks).filter(|acks| (-1..=1).contains(acks)));
+            activity.acks.extend(Some(terms.acks).filter(|acks| (-1..=1).contains(acks)));
             if let Some(idempotent) = idempotent {
                 *activity.idempotent.get_or_insert(true) &= idempotent;
             }
             remember(&mut activity.transactional_ids, transactional_id.unwrap_or_default());
+        });
+    }
+
+    /// Records a write that waits for the in-sync replicas.
+    pub(crate) fn waits(&self, write: PendingWrite) -> Option<WaitGuard<'_>> {
+        let Connection(entry) = self.0.get()?;
+        let ticket = entry.state.lock().stalls.start_wait(write);
+        Some(WaitGuard { entry, ticket })
+    }
+
+    /// Records a write that failed with an error that clients retry.
+    pub(crate) fn write_retried(
+        &self,
+        topic: &str,
+        partition: i32,
+        error: ErrorCode,
+        terms: WriteTerms,
+        why: impl FnOnce() -> String,
+    ) {
+        self.update(|state, clock| {
+            state.stalls.failed((shortened(topic), partition), error, terms, clock.mono(), why)
+        });
+    }
+
+    /// Records the topics of a Metadata request, which is all that a producer without a leader sends.
+    pub(crate) fn looks_up<'a>(&self, topics: impl Iterator<Item = &'a str>) {
+        self.update(|state, _| {
+            topics
+                .take(MAX_ITEMS)
+                .for_each(|topic| state.stalls.looked_up(shortened(topic), state.last_seen));
         });
     }
 
@@ -366,8 +426,9 @@ mod tests {
     #[test]
     fn memory_is_bounded_whatever_clients_send() {
         let clients = Clients::new(Clock::new());
+        let image = Image::empty(minikafka_model::ClusterId("test".to_owned()));
         let connected: Vec<_> = (0..MAX_CLIENTS + 50).map(|id| connect(&clients, &id.to_string())).collect();
-        let listed = clients.list(BrokerId(1)).clients;
+        let listed = clients.list(BrokerId(1), &image).clients;
         assert_eq!(listed.len(), MAX_CLIENTS + 1);
         assert_eq!((&*listed[0].0.client_id, listed[0].1.connections), ("(other clients)", 50));
         drop(connected);
@@ -375,11 +436,12 @@ mod tests {
         let client = connect(&clients, &"é".repeat(5000));
         for (index, code) in ErrorCode::ALL.iter().enumerate() {
             let name = format!("{index}{}", "x".repeat(1000));
-            client.produces([&*name].into_iter(), index as i16, Some(true), Some(&name));
+            let terms = WriteTerms { acks: index as i16, ..WriteTerms::default() };
+            client.produces([&*name].into_iter(), None, terms, Some(true), Some(&name));
             client.responded(Some(ApiKey::Produce), 10, Some(*code));
             client.write_failed(&name, 0, *code, String::new);
         }
-        let listed = clients.list(BrokerId(1)).clients;
+        let listed = clients.list(BrokerId(1), &image).clients;
         assert_eq!(listed.len(), MAX_CLIENTS + 1, "it replaces a client that has gone");
         let (identity, activity) = listed.last().expect("a client");
         assert_eq!(identity.client_id.len(), MAX_NAME_BYTES - 1);

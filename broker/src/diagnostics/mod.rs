@@ -5,6 +5,7 @@
 mod clients;
 mod disk_monitor;
 mod followers;
+mod stalls;
 mod tracer;
 mod write_failures;
 
@@ -20,6 +21,7 @@ use crate::metrics::BrokerMetrics;
 
 pub(crate) use clients::{Activity, Clients};
 pub(crate) use disk_monitor::{DiskMonitor, SLOW_APPEND};
+pub(crate) use stalls::{PendingWrite, WriteTerms};
 pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.

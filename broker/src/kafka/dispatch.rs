@@ -216,7 +216,11 @@ impl KafkaApis {
             ApiKey::SaslAuthenticate => call.read()?.now(sasl::authenticate),
             ApiKey::Metadata => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &client.listener };
-                call.read()?.now(|it| {
+                call.read()?.now(|it: minikafka_wire::metadata::MetadataRequest| {
+                    let topics = it.topics.iter().flatten();
+                    client.activity.looks_up(
+                        topics.map(|it| view.topic_name(it.name.as_deref().unwrap_or_default(), it.topic_id)),
+                    );
                     metadata::handle(&it, version, &view, access, settings, (groups, transactions), forwarder)
                 })
             }

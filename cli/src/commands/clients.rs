@@ -1,4 +1,4 @@
-//! `minikafka clients`: lists the clients of all brokers, with their errors and warnings.
+//! `minikafka clients`: lists the clients of all brokers, with their stalled writes, errors and warnings.
 
 use std::collections::BTreeSet;
 
@@ -39,17 +39,20 @@ pub(crate) fn clients(args: &Clients) -> Outcome {
     ];
     let mut table = Table::new(header);
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
+    let mut stalled = Vec::new();
     for client in &list.clients {
         table.add_row(row(client).map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }));
         let name = &client.identity.client_id;
+        stalled.extend(client.activity.stalled_writes.iter().map(|it| format!("{name}: {it}")));
         errors.extend(client.activity.errors.iter().map(|it| {
             format!("{name}: {} x {} in {}, the last {} s ago", it.count, it.error, it.api, it.ms_ago / 1000)
         }));
         warnings.extend(client.warnings.iter().map(|it| format!("{name} {}", it.text)));
     }
     let mut lines = vec![table.render()];
-    for (title, entries) in
-        [("Errors", errors), ("Warnings", warnings)].into_iter().filter(|it| !it.1.is_empty())
+    for (title, entries) in [("Stalled writes", stalled), ("Errors", errors), ("Warnings", warnings)]
+        .into_iter()
+        .filter(|it| !it.1.is_empty())
     {
         lines.push(format!("\n{title}"));
         lines.extend(entries.iter().map(|entry| format!("  {}", printable(entry))));

@@ -6,6 +6,12 @@ use std::fmt;
 use minikafka_model::BrokerId;
 use serde::{Deserialize, Serialize};
 
+use crate::explanation::Explanation;
+use crate::query::PartitionQuery;
+use crate::stalled_writes::{self, Stall, StalledWrites};
+
+/// The most partitions that one list diagnoses. Each costs a query of every node.
+const MAX_DIAGNOSES: usize = 12;
 /// A client that started at least this many producers, with few writes each, probably starts one per record.
 const MANY_PRODUCERS: u64 = 20;
 /// The errors with which a member learns that its group has removed it.
@@ -60,6 +66,9 @@ pub struct ClientActivity {
     /// The quotas that have throttled it in the last minute.
     #[serde(default)]
     pub throttled: Vec<Throttling>,
+    /// The writes that wait or are retried at present.
+    #[serde(default)]
+    pub stalled_writes: Vec<StalledWrites>,
 }
 
 /// How one quota throttles a client.
@@ -164,6 +173,28 @@ pub struct ClientList {
     pub silent_brokers: Vec<BrokerId>,
 }
 
+impl ClientList {
+    /// The writes to diagnose for [`ClientList::explain_stalls`]. Each client's first comes before any second.
+    pub fn stall_queries(&self) -> Vec<PartitionQuery> {
+        let of_rank =
+            |rank: usize| self.clients.iter().filter_map(move |it| it.activity.stalled_writes.get(rank));
+        let mut queries = Vec::new();
+        for query in (0..MAX_DIAGNOSES).flat_map(of_rank).map(StalledWrites::query) {
+            if queries.len() < MAX_DIAGNOSES && !queries.contains(&query) {
+                queries.push(query);
+            }
+        }
+        queries
+    }
+
+    /// Gives stalled writes their reasons, and removes those whose cause has ended.
+    pub fn explain_stalls(&mut self, diagnoses: &[(PartitionQuery, Explanation)]) {
+        for client in &mut self.clients {
+            stalled_writes::explain(&mut client.activity.stalled_writes, diagnoses);
+        }
+    }
+}
+
 /// One client, over all brokers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ListedClient {
@@ -188,7 +219,7 @@ pub struct ClientWarning {
 
 /// Merges the reports of those `brokers` that responded.
 pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<BrokerClients>) -> ClientList {
-    let silent_brokers = brokers.filter(|id| reports.iter().all(|it| it.broker != *id)).collect();
+    let silent_brokers: Vec<_> = brokers.filter(|id| reports.iter().all(|it| it.broker != *id)).collect();
     let mut merged: BTreeMap<ClientIdentity, ClientActivity> = BTreeMap::new();
     for (identity, activity) in reports.into_iter().flat_map(|it| it.clients) {
         let idle_ms = activity.idle_ms;
@@ -196,6 +227,14 @@ pub fn merge_clients(brokers: impl Iterator<Item = BrokerId>, reports: Vec<Broke
             .entry(identity)
             .or_insert_with(|| ClientActivity { idle_ms, ..Default::default() })
             .add(activity);
+    }
+    for activity in merged.values_mut() {
+        // Consumers look for leaders too. What a client writes may be known only to the leader that is gone.
+        let reads = !activity.consumes_from.is_empty() || !activity.groups.is_empty();
+        activity.stalled_writes.retain(|it| {
+            !matches!(it.stall, Stall::NoLeader { .. }) || !reads || activity.produces_to.contains(&it.topic)
+        });
+        stalled_writes::keep_representatives(&mut activity.stalled_writes, &silent_brokers);
     }
     let transactional = merged.values().filter(|it| !it.transactional_ids.is_empty());
     let transactional: BTreeSet<String> = transactional.flat_map(|it| it.produces_to.clone()).collect();
@@ -225,6 +264,7 @@ impl ClientActivity {
         self.produce_requests += other.produce_requests;
         self.producers_started += other.producers_started;
         self.rejected_writes += other.rejected_writes;
+        self.stalled_writes.extend(other.stalled_writes);
         for error in other.errors {
             match self.errors.iter_mut().find(|it| it.api == error.api && it.error == error.error) {
                 Some(it) => (it.count, it.ms_ago) = (it.count + error.count, it.ms_ago.min(error.ms_ago)),

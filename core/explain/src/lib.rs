@@ -22,6 +22,7 @@ mod query;
 mod report;
 mod risks;
 mod stability;
+mod stalled_writes;
 mod stream_times;
 mod time;
 mod trace;
@@ -48,6 +49,7 @@ pub use stability::{
     BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetDiagnostics,
     TransactionDiagnostics, TransactionStatus, diagnose_stability,
 };
+pub use stalled_writes::{Stall, StalledWrites};
 pub use stream_times::StreamTimes;
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::{SLOW_APPEND_MS, some_names};

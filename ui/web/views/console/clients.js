@@ -40,6 +40,11 @@ import { rulesPanel } from "./rules.js";
  * @property {{requests: number, bytes_in: number, bytes_out: number}} per_second
  * @property {{api: string, error: string, count: number, ms_ago: number}[]} errors
  * @property {{code: string, text: string}[]} warnings
+ * @property {StalledWrites[]} stalled_writes
+ *
+ * @typedef {{topic: string, partition: number, state: string, error?: string, count?: number, for_ms: number,
+ *   why: string}} StalledWrites
+ * @typedef {StalledWrites & {client_id: string}} Headline
  *
  * @typedef {{client_id: string, topic: string, partition: number, error: string, why?: string | null, count: number,
  *   ms_ago: number}} FailedWrites
@@ -49,6 +54,8 @@ const MAX_FAILURES = 3;
 const MAX_ERRORS = 4;
 /** An older error is shown in grey. */
 const RECENT_MS = 30_000;
+/** Short enough that a stalled write is explained within two seconds. */
+const REFRESH_MS = 500;
 
 /** @param {FailedWrites} failed */
 export function failureView(failed) {
@@ -68,6 +75,23 @@ export function failureView(failed) {
     {},
     icon("bad"),
     h("div", {}, h("strong", {}, t("writes.fail", failed)), text),
+  );
+}
+
+/** @param {Headline} stalled */
+function stallView(stalled) {
+  const values = { ...stalled, name: partitionName(stalled), time: seconds(stalled.for_ms) };
+  return h(
+    "div.headline.bad.stall",
+    {},
+    icon("bad"),
+    h(
+      "div",
+      {},
+      h("strong", {}, term("stall", stalled.state, values)),
+      h("p", {}, term("stall_text", stalled.state, values)),
+      h("p.reason", {}, nodeText(stalled.why)),
+    ),
   );
 }
 
@@ -125,6 +149,16 @@ function clientView(it) {
     h(
       "div.findings",
       {},
+      it.stalled_writes
+        .slice(0, MAX_ERRORS)
+        .map((stalled) =>
+          h(
+            "p",
+            {},
+            badge("bad", term("stall", stalled.state, stalled)),
+            h("span.small", {}, " ", partitionName(stalled), ": ", nodeText(stalled.why)),
+          ),
+        ),
       errors.map((error) =>
         h(
           "p",
@@ -136,17 +170,22 @@ function clientView(it) {
       it.warnings.map(({ code, text }) =>
         h("p", {}, badge("warn", term("warning", code)), h("span.small", {}, " ", nodeText(`It ${text}.`))),
       ),
-      !errors.length && !it.warnings.length && badge("ok", t("client.fine")),
+      !it.stalled_writes.length && !errors.length && !it.warnings.length && badge("ok", t("client.fine")),
     ),
   );
 }
 
-/** @param {List<Client> & {silent_brokers: number[], failed_writes: FailedWrites[]}} list */
+/** @param {List<Client> & {silent_brokers: number[], failed_writes: FailedWrites[], stalled_writes: Headline[]}} list */
 function listView(list) {
   const { internal, search } = route().params;
   const own = checkbox(t("clients.own"), Boolean(internal), (on) => setParams({ internal: on }));
   return [
-    h("div.stack", {}, list.failed_writes.slice(0, MAX_FAILURES).map(failureView)),
+    h(
+      "div.stack",
+      {},
+      list.stalled_writes.map(stallView),
+      list.failed_writes.slice(0, MAX_FAILURES).map(failureView),
+    ),
     list.silent_brokers.length > 0 && notice("warn", t("clients.silent", { brokers: list.silent_brokers })),
     h(
       "section.panel",
@@ -165,7 +204,7 @@ export function clientsPage() {
   return [
     pageTitle("clients", null),
     whenLoaded(
-      load("clients", query({ search, page, internal: Boolean(internal), sort: "-problems" })),
+      load("clients", query({ search, page, internal: Boolean(internal), sort: "-problems" }), REFRESH_MS),
       listView,
     ),
     ui.live.latest.meta.cluster?.lab && rulesPanel(),

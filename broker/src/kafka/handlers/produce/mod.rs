@@ -16,7 +16,7 @@ use minikafka_transaction::Producer;
 use minikafka_wire::produce::ProduceRequest;
 
 use crate::coordinator::{TransactionCoordinator, TransactionalWrite};
-use crate::diagnostics::Diagnostics;
+use crate::diagnostics::{Diagnostics, WriteTerms};
 use crate::kafka::authorization::Access;
 use crate::kafka::client::Client;
 use crate::kafka::cluster_view::ClusterView;
@@ -112,7 +112,10 @@ fn begin(
         _ => None,
     });
     let names = topics.iter().map(|it| view.topic_name(&it.name, it.topic_id));
-    client.activity.produces(names, acks, idempotent, transactional_id.as_deref());
+    let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+    let terms = WriteTerms { acks, timeout };
+    let first = slots.first().and_then(|slot| slot.at);
+    client.activity.produces(names, first, terms, idempotent, transactional_id.as_deref());
     let acks = match acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
@@ -120,10 +123,10 @@ fn begin(
         _ => None,
     };
     client.turn.set_risks_duplicates(acks == Some(Acks::All) && idempotent != Some(true));
-    let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     let builder = ResponseBuilder {
         responder,
         topics,
+        terms,
         listener: Arc::clone(&client.listener),
         activity: client.activity.clone(),
         handler: Arc::clone(handler),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode, Offset};
@@ -13,7 +14,7 @@ use minikafka_wire::produce::{
 
 use super::ProduceHandler;
 use super::slot::{Slot, State};
-use crate::diagnostics::{Activity, FailedWrite};
+use crate::diagnostics::{Activity, FailedWrite, PendingWrite, WriteTerms};
 use crate::error_code::HasErrorCode;
 use crate::kafka::cluster_view::ClusterView;
 use crate::kafka::reply::{CloseReason, Reply, Responder};
@@ -92,6 +93,7 @@ fn record_error((index, message): (i32, String)) -> RecordError {
 pub(super) struct ResponseBuilder {
     pub(super) responder: Responder,
     pub(super) topics: Vec<TopicResponse>,
+    pub(super) terms: WriteTerms,
     pub(super) listener: Arc<str>,
     pub(super) activity: Activity,
     pub(super) handler: Arc<ProduceHandler>,
@@ -150,6 +152,8 @@ impl ResponseBuilder {
         self.handler.diagnostics.write_failed(&failed, || slot.state.why());
         if is_final(code) {
             self.activity.write_failed(topic, slot.index, code, || slot.state.why());
+        } else if !topic.is_empty() {
+            self.activity.write_retried(topic, slot.index, code, self.terms, || slot.state.why());
         }
     }
 
@@ -177,10 +181,19 @@ impl ResponseBuilder {
     /// Waits for the in-sync replicas. The connection first polls this in the request's turn and after its last
     /// append. The `timeout` of a batch that expires early counts from then.
     pub(super) async fn wait(self, mut slots: Vec<Slot>, timeout: Duration) -> ProduceResponse {
-        let deadline = self.handler.clock.mono().after(timeout);
+        let since = self.handler.clock.mono();
+        let deadline = since.after(timeout);
         for slot in &mut slots {
             while let State::Waiting(delayed) = &mut slot.state {
-                let done = (&mut delayed.done).await;
+                let done = match futures::poll!(&mut delayed.done) {
+                    Poll::Ready(done) => done,
+                    Poll::Pending => {
+                        let _listed = slot.at.and_then(|at| {
+                            self.activity.waits(PendingWrite { at, terms: self.terms, since })
+                        });
+                        (&mut delayed.done).await
+                    }
+                };
                 slot.state = if let (Ok(ProduceDone::ExpiredEarly(written)), Some(at)) = (&done, slot.at) {
                     self.handler.replicas.resume_write(at, delayed, *written, deadline).into()
                 } else if let Ok(outcome) = done {

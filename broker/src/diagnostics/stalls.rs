@@ -1,0 +1,201 @@
+//! Tracks which writes of one client wait, are retried or lack a leader.
+//!
+//! A write that succeeds only copies a few numbers here. Names and texts are produced when somebody lists the
+//! clients, or when a write fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use minikafka_explain::{Stall, StalledWrites};
+use minikafka_metadata::Image;
+use minikafka_model::{ErrorCode, Mono, TopicPartition};
+
+/// The limit on each kind of stall.
+const MAX_ITEMS: usize = 16;
+/// A shorter wait is ordinary replication.
+const NOTICEABLE_WAIT: Duration = Duration::from_millis(300);
+/// How long a failure is remembered.
+const RETENTION: Duration = Duration::from_secs(10);
+/// Clients back off for up to a second by default, plus jitter.
+const RETRY_INTERVAL: Duration = Duration::from_millis(2500);
+/// Fewer failures in a row are routine, as in a change of leader.
+const PERSISTENT_FAILURES: u64 = 3;
+
+/// What a Produce request asks for.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct WriteTerms {
+    pub(crate) acks: i16,
+    pub(crate) timeout: Duration,
+}
+
+/// A write without a response.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PendingWrite {
+    pub(crate) at: TopicPartition,
+    pub(crate) terms: WriteTerms,
+    pub(crate) since: Mono,
+}
+
+/// Something that a client does again and again.
+#[derive(Debug)]
+struct Repeated {
+    first: Mono,
+    last: Mono,
+    count: u64,
+}
+
+#[derive(Debug)]
+struct Retry {
+    topic: String,
+    partition: i32,
+    error: ErrorCode,
+    terms: WriteTerms,
+    why: String,
+    attempts: Repeated,
+    /// The failures since the client's last successful request.
+    in_a_row: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Stalls {
+    /// The writes that wait for replicas, by ticket. A connection has at most one.
+    waits: BTreeMap<u64, PendingWrite>,
+    last_ticket: u64,
+    /// The first write since the last response. It reveals an append that is stuck on the leader's disk.
+    pub(super) unanswered: Option<PendingWrite>,
+    retries: Vec<Retry>,
+    /// The topics of recent Metadata requests.
+    lookups: Vec<(String, Repeated)>,
+}
+
+impl Repeated {
+    fn once(now: Mono) -> Self {
+        Self { first: now, last: now, count: 1 }
+    }
+
+    fn again(&mut self, now: Mono) {
+        self.last = now;
+        self.count += 1;
+    }
+}
+
+impl Stalls {
+    pub(super) fn start_wait(&mut self, write: PendingWrite) -> u64 {
+        self.last_ticket += 1;
+        self.waits.insert(self.last_ticket, write);
+        self.last_ticket
+    }
+
+    pub(super) fn end_wait(&mut self, ticket: u64) {
+        self.waits.remove(&ticket);
+    }
+
+    pub(super) fn responded(&mut self, succeeded: bool, now: Mono) {
+        self.unanswered = None;
+        if succeeded {
+            self.retries.retain_mut(|it| {
+                it.in_a_row = 0;
+                now.since(it.attempts.last) < RETENTION
+            });
+        }
+    }
+
+    pub(super) fn failed(
+        &mut self,
+        (topic, partition): (&str, i32),
+        error: ErrorCode,
+        terms: WriteTerms,
+        now: Mono,
+        why: impl FnOnce() -> String,
+    ) {
+        self.retries.retain(|it| now.since(it.attempts.last) < RETENTION);
+        let is_same = |it: &&mut Retry| it.partition == partition && it.error == error && it.topic == topic;
+        if let Some(known) = self.retries.iter_mut().find(is_same) {
+            known.attempts.again(now);
+            known.in_a_row += 1;
+            known.terms = terms;
+            return;
+        }
+        if self.retries.len() == MAX_ITEMS {
+            // With many failing partitions, the first ones must stay long enough to count their attempts.
+            self.retries.retain(|it| it.error == error && now.since(it.attempts.last) < RETRY_INTERVAL);
+        }
+        if self.retries.len() < MAX_ITEMS {
+            let topic = topic.to_owned();
+            let attempts = Repeated::once(now);
+            self.retries.push(Retry { topic, partition, error, terms, why: why(), attempts, in_a_row: 1 });
+        }
+    }
+
+    pub(super) fn looked_up(&mut self, topic: &str, now: Mono) {
+        self.lookups.retain(|(_, it)| now.since(it.last) < RETENTION);
+        if let Some((_, known)) = self.lookups.iter_mut().find(|(name, _)| name == topic) {
+            known.again(now);
+        } else if self.lookups.len() < MAX_ITEMS {
+            self.lookups.push((topic.to_owned(), Repeated::once(now)));
+        }
+    }
+
+    pub(super) fn list(&self, image: &Image, now: Mono) -> Vec<StalledWrites> {
+        let ms_since = |time: Mono| now.since(time).as_millis() as u64;
+        let row = |topic: &str, partition, stall, since, terms: WriteTerms, why: &str| StalledWrites {
+            topic: topic.to_owned(),
+            partition,
+            stall,
+            for_ms: ms_since(since),
+            acks: terms.acks,
+            timeout_ms: terms.timeout.as_millis() as u64,
+            why: why.to_owned(),
+        };
+        let mut rows = Vec::new();
+        for it in self.retries.iter().filter(|it| now.since(it.attempts.last) < RETENTION) {
+            let stall = Stall::Retried {
+                error: it.error.name().to_owned(),
+                count: it.attempts.count,
+                ms_ago: ms_since(it.attempts.last),
+                persists: it.in_a_row >= PERSISTENT_FAILURES && now.since(it.attempts.last) < RETRY_INTERVAL,
+            };
+            rows.push(row(&it.topic, it.partition, stall, it.attempts.first, it.terms, &it.why));
+        }
+        let pending = self.waits.values().chain(self.unanswered.iter().filter(|_| self.waits.is_empty()));
+        for it in pending.filter(|it| now.since(it.since) >= NOTICEABLE_WAIT).take(MAX_ITEMS) {
+            let Some(topic) = image.topic(it.at.topic) else { continue };
+            let why = "It waits for the leader's disk or the in-sync replicas; `minikafka explain` says why.";
+            rows.push(row(&topic.name, it.at.partition.0, Stall::Waiting, it.since, it.terms, why));
+        }
+        // Only the node that merges the reports knows which leaders do not respond.
+        for (name, lookups) in
+            self.lookups.iter().filter(|(_, it)| it.count > 1 && now.since(it.last) < RETENTION)
+        {
+            let Some(topic) = image.topic_by_name(name) else { continue };
+            let mut leaders = BTreeSet::new();
+            for (index, state) in topic.partitions.iter().filter(|(_, it)| leaders.insert(it.leader)) {
+                let stall = Stall::NoLeader { leader: state.leader };
+                let why = "No leader responds; `minikafka explain` says why.";
+                rows.push(row(name, index.0, stall, lookups.first, WriteTerms::default(), why));
+            }
+        }
+        rows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_failing_partitions_are_bounded_and_do_not_hide_a_new_error() {
+        let mut stalls = Stalls::default();
+        let terms = WriteTerms::default();
+        for index in (0..100).chain(0..100) {
+            stalls.failed(("t", index), ErrorCode::NotLeaderOrFollower, terms, Mono(0), String::new);
+            stalls.looked_up(&index.to_string(), Mono(0));
+        }
+        assert_eq!((stalls.retries.len(), stalls.lookups.len()), (MAX_ITEMS, MAX_ITEMS));
+        assert_eq!(stalls.retries[0].in_a_row, 2);
+        stalls.failed(("t", 0), ErrorCode::NotEnoughReplicas, terms, Mono(0), String::new);
+        assert_eq!(stalls.retries[0].error, ErrorCode::NotEnoughReplicas);
+        stalls.responded(true, Mono(0).after(RETENTION));
+        assert!(stalls.retries.is_empty());
+    }
+}

@@ -1,0 +1,126 @@
+//! Explains the writes of real clients that wait or are retried.
+//!
+//! Brokers report only which writes are stalled. The reason is the diagnosis of a write to the same partition
+//! with the same `acks` and timeout, so it is current, and it ends with its cause.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use minikafka_model::BrokerId;
+use serde::{Deserialize, Serialize};
+
+use crate::explanation::{Explanation, Outcome};
+use crate::query::{Acks, PartitionQuery};
+use crate::time::Elapsed;
+
+/// How a write is stalled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum Stall {
+    /// It failed with an error that clients retry.
+    Retried {
+        /// Kafka's name of the error.
+        error: String,
+        /// The number of failed attempts.
+        count: u64,
+        /// The time since the last one.
+        ms_ago: u64,
+        /// Whether it keeps failing, with no successful request of the client in between.
+        persists: bool,
+    },
+    /// The broker has not responded yet.
+    Waiting,
+    /// The client keeps asking for the topic's leaders, and this one is missing or does not respond.
+    NoLeader { leader: Option<BrokerId> },
+}
+
+/// One client's stalled writes to one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StalledWrites {
+    pub topic: String,
+    pub partition: i32,
+    #[serde(flatten)]
+    pub stall: Stall,
+    /// How long this has lasted.
+    pub for_ms: u64,
+    /// The request's `acks`, with -1 for all.
+    pub acks: i16,
+    /// The request's timeout.
+    pub timeout_ms: u64,
+    /// The text of `explain`, or the broker's own reason if that finds no cause.
+    pub why: String,
+}
+
+impl StalledWrites {
+    /// The write whose diagnosis explains these.
+    pub fn query(&self) -> PartitionQuery {
+        let acks = match self.acks {
+            0 => Acks::None,
+            1 => Acks::Leader,
+            _ => Acks::All,
+        };
+        PartitionQuery {
+            acks,
+            timeout_ms: self.timeout_ms,
+            ..PartitionQuery::new(&self.topic, self.partition)
+        }
+    }
+
+    /// Takes the reason from the diagnosis, if there is one. Returns whether the writes are still stalled.
+    fn explain(&mut self, diagnosis: Option<&Explanation>) -> bool {
+        let is_cause = |it: &&Explanation| match it.outcome {
+            Outcome::Accepted { after_ms } => after_ms.is_some() && self.stall == Stall::Waiting,
+            _ => true,
+        };
+        if let Some(cause) = diagnosis.filter(is_cause) {
+            self.why.clone_from(&cause.text);
+            return true;
+        }
+        match self.stall {
+            Stall::Retried { persists, .. } => persists,
+            Stall::Waiting | Stall::NoLeader { .. } => diagnosis.is_none(),
+        }
+    }
+}
+
+/// Lets one partition stand for those of its topic that are stalled in the same way.
+pub(crate) fn keep_representatives(all: &mut Vec<StalledWrites>, silent_brokers: &[BrokerId]) {
+    all.retain(
+        |it| !matches!(it.stall, Stall::NoLeader { leader: Some(id) } if !silent_brokers.contains(&id)),
+    );
+    all.sort_by_key(|it| match it.stall {
+        Stall::NoLeader { .. } => (0, 0, it.partition),
+        Stall::Retried { persists: true, .. } => (1, 0, it.partition),
+        Stall::Retried { ms_ago, .. } => (2, ms_ago, it.partition),
+        Stall::Waiting => (3, 0, it.partition),
+    });
+    let mut seen = BTreeSet::new();
+    all.retain(|it| {
+        let error = if let Stall::Retried { error, .. } = &it.stall { Some(error.clone()) } else { None };
+        seen.insert((it.topic.clone(), error, it.stall == Stall::Waiting))
+    });
+}
+
+/// Explains one client's writes, and keeps one entry for each partition that is still stalled.
+pub(crate) fn explain(all: &mut Vec<StalledWrites>, diagnoses: &[(PartitionQuery, Explanation)]) {
+    let mut seen = BTreeSet::new();
+    all.retain_mut(|it| {
+        let query = it.query();
+        let diagnosis = diagnoses.iter().find(|(of, _)| *of == query).map(|(_, diagnosis)| diagnosis);
+        it.explain(diagnosis) && seen.insert((query.topic, query.partition))
+    });
+}
+
+impl fmt::Display for StalledWrites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let StalledWrites { topic, partition, why, .. } = self;
+        let time = Elapsed(self.for_ms);
+        match &self.stall {
+            Stall::Retried { error, count, .. } => {
+                write!(f, "{count} x {error} from {topic}-{partition} in {time}. {why}")
+            }
+            Stall::Waiting => write!(f, "a write to {topic}-{partition} has waited for {time}. {why}"),
+            Stall::NoLeader { .. } => write!(f, "it is looking for the leader of {topic}-{partition}. {why}"),
+        }
+    }
+}
