@@ -75,6 +75,22 @@ pub struct HttpServer {
     access: HttpAccess,
 }
 
+/// The body of `/`.
+const INDEX: &str = "\
+This is the HTTP server of one minikafka node. It is neither a Kafka listener nor the web UI.
+`minikafka up` prints the address of the web UI, and `minikafka ui` serves it for other clusters.
+
+/health/live            whether the process runs
+/health/ready           whether the node is ready, or why not
+/health/safe-to-stop    what stopping it would lose
+/metrics                metrics for Prometheus
+/v1/state               its current state
+/v1/config              its configuration
+/v1/events              its recent events
+/v1/explain?topic=NAME  what would happen to a write now
+/v1/clients             the clients of all brokers
+/v1/trace?id=ID         the steps of a traced write
+";
 const MAX_EVENTS: usize = 1000;
 /// Each check of `/health/safe-to-stop` connects to every node.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -171,6 +187,7 @@ impl HttpServer {
         shutdown: Shutdown,
     ) -> std::io::Result<()> {
         let routes = Router::new()
+            .route("/", get(async || INDEX))
             .route("/health/live", get(async || "ok\n"))
             .route("/health/ready", get(ready))
             .route("/health/safe-to-stop", get(safe_to_stop))
@@ -201,7 +218,7 @@ impl HttpServer {
         let incarnation = Clock::new().wall_us().unsigned_abs();
         let shared = Shared { handler, faults, begun: Instant::now(), incarnation, polls: Arc::default() };
         let routes = HttpRoutes {
-            router: routes.merge(guarded.route_layer(guard)).with_state(shared),
+            router: routes.merge(guarded.route_layer(guard)).fallback(unknown_route).with_state(shared),
             is_public: |path| matches!(path, "/health/live" | "/health/ready"),
             refusal: match self.access.token {
                 Some(_) => {
@@ -217,6 +234,10 @@ impl HttpServer {
         };
         tokio::select! { () = serving => Ok(()), () = over => Ok(()) }
     }
+}
+
+async fn unknown_route() -> (StatusCode, Json<Value>) {
+    (StatusCode::NOT_FOUND, Json(json!({"error": "this node has no such route; / lists them"})))
 }
 
 async fn ready(State(shared): State<Shared>) -> (StatusCode, Json<Value>) {

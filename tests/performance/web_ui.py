@@ -88,7 +88,9 @@ def cpu_seconds(nodes: list[int]) -> tuple[float, float]:
     family = {os.getpid()}
     while children := {pid for pid, fields in stats.items() if int(fields[1]) in family} - family:
         family |= children
-    viewing = [stats[pid] for pid in family | {int(stats[nodes[0]][1])}]
+    up = int(stats[nodes[0]][1])
+    servers = {pid for pid, fields in stats.items() if int(fields[1]) == up} - set(nodes)
+    viewing = [stats[pid] for pid in family | servers | {up}]
     for thread in (it for pid in nodes for it in Path(f"/proc/{pid}/task").iterdir()):
         with contextlib.suppress(OSError):
             name, fields = (thread / "stat").read_text().rsplit(")", 1)

@@ -16,4 +16,4 @@ pub use console::OWN_CLIENTS;
 // Not type aliases, through which the variants of an enum cannot be imported.
 #[deprecated(note = "moved to `minikafka_lab_engine`")]
 pub use minikafka_lab_engine::{Agent, Error, Lab, Launcher, Supervisor, serve_agent};
-pub use server::{Options, Server};
+pub use server::{Options, Server, new_key, page_url};

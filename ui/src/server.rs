@@ -1,11 +1,12 @@
 //! Starts and stops the server's tasks.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use minikafka_client::ClientBuilder;
 use minikafka_cluster::Cluster;
+use minikafka_codec::Codec;
 use minikafka_lab::view::Role;
 use minikafka_lab_engine::{Access, Agent, Lab, Launcher};
 use minikafka_node::net::Listener;
@@ -29,6 +30,23 @@ pub struct Options {
     pub allowed_hosts: Vec<String>,
     /// A directory to serve in place of the embedded files.
     pub assets: Option<PathBuf>,
+    /// The schemas with which the console reads and writes records.
+    pub codec: Codec,
+}
+
+/// Generates a key for a server.
+pub fn new_key() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+/// The address to open in a browser, for a server that listens on `address`.
+pub fn page_url(mut address: SocketAddr, key: Option<&str>) -> String {
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    // Browsers do not send the fragment, so the key reaches no log and no Referer header.
+    let fragment = key.map(|key| format!("#key={key}")).unwrap_or_default();
+    format!("http://{address}/{fragment}")
 }
 
 /// A running UI server.
@@ -40,27 +58,27 @@ pub struct Server {
 impl Server {
     /// Serves browsers on `listener`, in tasks of the current runtime.
     pub fn start(listener: Listener, options: Options) -> Self {
-        let Options { lab, secure, client, launcher, allowed_hosts, assets } = options;
+        Self::start_with_key(listener, options, new_key())
+    }
+
+    /// Like [`Server::start`], with the key to use if the options call for one.
+    pub fn start_with_key(listener: Listener, options: Options, key: String) -> Self {
+        let Options { lab, secure, client, launcher, allowed_hosts, assets, codec } = options;
         // Another name for the server means that a proxy or a forwarded port lets others in.
         let records_need_key = secure || !listener.address().ip().is_loopback() || !allowed_hosts.is_empty();
-        let key = (lab || records_need_key).then(|| format!("{:032x}", rand::random::<u128>()));
-        let mut address = listener.address();
-        if address.ip().is_unspecified() {
-            address.set_ip(Ipv4Addr::LOCALHOST.into());
-        }
-        // Browsers do not send the fragment, so the key reaches no log and no Referer header.
-        let fragment = key.as_ref().map(|key| format!("#key={key}")).unwrap_or_default();
+        let key = (lab || records_need_key).then_some(key);
+        let url = page_url(listener.address(), key.as_deref());
         let permitted = Access { lab, secure, records_need_key };
         let access = key.as_deref().filter(|_| secure).map(HttpAccess::with_token).unwrap_or_default();
         let guard = Guard { access: permitted, key: key.map(Secret::new), allowed_hosts };
         let lab = Lab::new(permitted, launcher, client);
         let routes = HttpRoutes {
-            router: http::routes(Arc::clone(&lab), guard, assets),
+            router: http::routes(Arc::clone(&lab), guard, assets, codec),
             is_public: http::is_public,
             refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints",
         };
         lab.hub().spawn(access.serve(listener, routes, Shutdown::new()));
-        Self { lab, url: format!("http://{address}/{fragment}") }
+        Self { lab, url }
     }
 
     /// The address to open in a browser, including the lab key.

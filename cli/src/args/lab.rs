@@ -288,7 +288,7 @@ pub(crate) struct Temporary {
   MINIKAFKA_HTTP_TOKEN=... minikafka ui --node 1@https://kafka1:9292 --command-config admin.properties")]
 pub(crate) struct Ui {
     /// Id and HTTP address (minikafka.http.listen) of a node; repeat for all nodes
-    #[arg(long, value_name = "ID@HOST:PORT", value_parser = node, required_unless_present_any = ["agents", "replay"])]
+    #[arg(long, value_name = "ID@HOST:PORT", value_parser = node, required_unless_present_any = ["agents", "replay", "supervisor"])]
     pub(crate) node: Vec<(i32, String)>,
     /// Address on which to accept containers that set MINIKAFKA_LAB
     #[arg(long, value_name = "HOST:PORT")]
@@ -305,12 +305,17 @@ pub(crate) struct Ui {
     /// Client configuration for a secured cluster; its truststore also verifies https:// nodes
     #[arg(long, value_name = "FILE", env = "MINIKAFKA_COMMAND_CONFIG")]
     pub(crate) command_config: Option<PathBuf>,
+    /// Run as the child of the `up` with this process id
+    #[arg(long, value_name = "PID", hide = true)]
+    pub(crate) supervisor: Option<u32>,
     /// Allow actions that break the cluster
     #[arg(long)]
     pub(crate) lab: bool,
     /// Write the address and its key to this file, for `minikafka lab`
     #[arg(long, value_name = "FILE", env = "MINIKAFKA_UI_FILE")]
     pub(crate) address_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) schemas: super::SchemaSources,
 }
 
 /// Stop the cluster that `up` runs, and keep its data

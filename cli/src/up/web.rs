@@ -1,22 +1,74 @@
-//! Serves the web UI of `up`, and lets its lab control the child processes.
+//! Runs the web UI of `up` in a child process, so that no failure of the UI can end the cluster.
+//!
+//! `up` keeps the listening socket and the key, so the address outlives the process. A connection starts the
+//! process if none runs. [`crate::ui_process`] is the other side.
 
+use std::collections::BTreeSet;
+use std::io;
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
+use std::time::Duration;
 
-use minikafka_cluster::{Cluster, HOST, ui_address_file};
-use minikafka_command::Outcome;
-use minikafka_lab_engine::Launcher;
-use minikafka_ui::{Options, Server};
+use futures::future::join_all;
+use minikafka_cluster::{Cluster, HOST, Signal, ui_address_file};
+use minikafka_command::{Failure, Outcome};
+use minikafka_lab_engine::{POLL_TIMEOUT, role_of};
+use minikafka_request_rules::{ClientFaults, RuleSet};
+use minikafka_ui::{new_key, page_url};
+use rustix::process::{Pid, kill_process};
+use serde::de::IgnoredAny;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
-use super::topics::client;
+use super::events::Event;
 use crate::args::Up;
-use crate::ui::{listen, write_address};
+use crate::ui::write_address;
+use crate::ui_process::{Request, Response, Settings};
 
 const DEFAULT_PORT: u16 = 9442;
 const PORT_OFFSET: u16 = 350;
+/// Keeps a UI that fails at once from taking a core.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+/// A UI that takes longer to stop is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How much of its error output is reported with a failure.
+const LOG_BYTES: usize = 4096;
+
+/// The web UI of a cluster. Its process ends with the runtime at the latest.
+pub(super) struct WebUi {
+    url: String,
+    stopping: watch::Sender<bool>,
+}
+
+impl WebUi {
+    /// The address to open in a browser, including the key.
+    pub(super) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// The address without the key.
+    pub(super) fn public_url(&self) -> &str {
+        self.url.split_once('#').map_or(&self.url, |(url, _)| url)
+    }
+
+    /// Stops serving, and ends the lab's pauses and faults so that the nodes can shut down.
+    pub(super) async fn stop(&self) {
+        self.stopping.send_replace(true);
+        self.stopping.closed().await;
+    }
+}
 
 /// Must run in a single-threaded runtime on the main thread, because the lab calls [`Cluster::start`].
-pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
-    let on = |port: u16| listen(&format!("{HOST}:{port}"));
+pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<WebUi> {
+    let on = |port: u16| {
+        TcpListener::bind((HOST, port))
+            .map_err(|error| Failure::error(format!("the web UI cannot listen on {HOST}:{port}: {error}")))
+    };
     // With another base port there are probably several clusters, and a fixed port could belong to the next.
     let usual = args.base_port.checked_add(PORT_OFFSET).filter(|_| args.base_port != 0);
     let usual = usual.filter(|port| args.lab || *port == DEFAULT_PORT);
@@ -24,16 +76,203 @@ pub(super) fn start(cluster: &Arc<Cluster>, args: &Up) -> Outcome<Server> {
         Some(port) => on(port).map_err(|failure| failure.hint("choose another --ui-port, or omit it"))?,
         None => on(usual.unwrap_or(0)).or_else(|_| on(0))?,
     };
-    let options = Options {
+    listener.set_nonblocking(true).map_err(Failure::error)?;
+    let settings = Settings {
         lab: args.lab,
-        secure: cluster.has_http_token(),
-        client: client(cluster)?,
-        launcher: Launcher::Up,
-        allowed_hosts: Vec::new(),
+        key: new_key(),
+        schemas: args.schemas.clone(),
+        http_token: cluster.http_token().map(|it| it.expose().to_owned()),
+        client: cluster.client_settings().to_vec(),
         assets: args.ui_dir.clone(),
+        nodes: cluster.nodes().iter().map(|node| (node.id, role_of(node), node.http)).collect(),
     };
-    let server = Server::start(listener, options);
-    server.add_cluster(cluster);
-    write_address(&ui_address_file(cluster.data_dir()), server.url())?;
-    Ok(server)
+    let key = (args.lab || cluster.has_http_token()).then_some(&*settings.key);
+    let url = page_url(listener.local_addr().map_err(Failure::error)?, key);
+    write_address(&ui_address_file(cluster.data_dir()), &url)?;
+    let (stopping, stop) = watch::channel(false);
+    let supervisor = UiSupervisor { cluster: Arc::clone(cluster), listener, settings, json: args.json };
+    tokio::spawn(supervisor.run(stop));
+    Ok(WebUi { url, stopping })
+}
+
+struct UiSupervisor {
+    cluster: Arc<Cluster>,
+    listener: TcpListener,
+    settings: Settings,
+    json: bool,
+}
+
+/// What one process of the UI has done to the cluster.
+#[derive(Default)]
+struct Effects {
+    /// Set once it serves.
+    rule_owner: Option<u64>,
+    paused: BTreeSet<i32>,
+}
+
+/// A child that is killed and reaped when dropped.
+struct Process(Child);
+
+impl Process {
+    fn end(&mut self) -> io::Result<ExitStatus> {
+        self.0.kill()?;
+        self.0.wait()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.end();
+    }
+}
+
+impl UiSupervisor {
+    async fn run(self, mut stop: watch::Receiver<bool>) {
+        let mut delay = Duration::ZERO;
+        loop {
+            tokio::select! {
+                biased;
+                () = requested(&mut stop) => return,
+                // After an error the process starts without a connection, and reports what is wrong.
+                _ = self.until_connection(delay) => delay = RESTART_DELAY,
+            }
+            let mut effects = Effects::default();
+            let mut log = Vec::new();
+            let how = match self.run_process(&mut effects, &mut log, &mut stop).await {
+                Ok(status) if status.success() && *stop.borrow() => return,
+                Ok(status) => status.to_string(),
+                Err(error) => format!("cannot run {}: {error}", self.cluster.spec().program.display()),
+            };
+            self.undo(&effects).await;
+            if effects.rule_owner.is_none() {
+                // These connections would wait forever, and start one process after another.
+                while self.listener.accept().is_ok() {}
+            }
+            if !*stop.borrow() {
+                let log: Vec<_> = String::from_utf8_lossy(&log).trim().lines().map(str::to_owned).collect();
+                Event::UiEnded { how: &how, log: &log }.print(self.json);
+            }
+        }
+    }
+
+    /// Waits for a connection without accepting it.
+    async fn until_connection(&self, delay: Duration) -> io::Result<()> {
+        sleep(delay).await;
+        // Tokio's listener cannot do that, and its `AsyncFd` has no safe constructor.
+        TcpStream::from_std(OwnedFd::from(self.listener.try_clone()?).into())?.readable().await
+    }
+
+    async fn run_process(
+        &self,
+        effects: &mut Effects,
+        log: &mut Vec<u8>,
+        stop: &mut watch::Receiver<bool>,
+    ) -> io::Result<ExitStatus> {
+        let settings = serde_json::to_string(&self.settings)?;
+        let (control, stdin) = socket_pair()?;
+        let (errors, stderr) = socket_pair()?;
+        // In its own process group, Ctrl-C does not reach it.
+        let child = Command::new(&self.cluster.spec().program)
+            .args(["ui", "--supervisor", &std::process::id().to_string()])
+            .stdin(stdin)
+            .stdout(OwnedFd::from(self.listener.try_clone()?))
+            .stderr(stderr)
+            .process_group(0)
+            .spawn()?;
+        let pid = Pid::from_child(&child);
+        let mut process = Process(child);
+        let terminate = async {
+            requested(stop).await;
+            // Until the child is reaped its pid cannot be reused, and signalling it cannot fail.
+            let _ = kill_process(pid, Signal::TERM);
+            sleep(STOP_TIMEOUT).await;
+        };
+        // Both sockets close when the process exits. Its status says more than their errors.
+        tokio::select! {
+            _ = futures::future::join(self.serve(control, settings, effects), keep_tail(errors, log)) => {}
+            () = terminate => {}
+        }
+        process.end()
+    }
+
+    async fn serve(
+        &self,
+        mut control: UnixStream,
+        settings: String,
+        effects: &mut Effects,
+    ) -> io::Result<()> {
+        let (reader, mut writer) = control.split();
+        writer.write_all((settings + "\n").as_bytes()).await?;
+        let mut requests = BufReader::new(reader).lines();
+        while let Some(line) = requests.next_line().await? {
+            let response = self.handle(serde_json::from_str(&line)?, effects);
+            let response = response.unwrap_or_else(|error| Response::Failed(error.to_string()));
+            writer.write_all((serde_json::to_string(&response)? + "\n").as_bytes()).await?;
+        }
+        Ok(())
+    }
+
+    fn handle(&self, request: Request, effects: &mut Effects) -> Result<Response, minikafka_cluster::Error> {
+        let cluster = &self.cluster;
+        match request {
+            Request::Serving { rule_owner } => effects.rule_owner = Some(rule_owner),
+            Request::Start { node } => cluster.start(cluster.node(node)?, &[])?,
+            Request::Status { node } => {
+                let node = cluster.node(node)?;
+                return Ok(match cluster.pid(node) {
+                    Some(pid) => Response::Running { pid },
+                    None => {
+                        Response::Exited { wait_status: cluster.exit_status(node).map(ExitStatus::into_raw) }
+                    }
+                });
+            }
+            Request::Signal { node, signal } => {
+                let Some(signal) = Signal::from_named_raw(signal) else {
+                    return Ok(Response::Failed(format!("{signal} is not a signal")));
+                };
+                cluster.signal(cluster.node(node)?, signal);
+                if signal == Signal::STOP {
+                    effects.paused.insert(node);
+                } else {
+                    effects.paused.remove(&node);
+                }
+            }
+        }
+        Ok(Response::Done)
+    }
+
+    /// Ends the pauses, faults and rules of a lab that has failed, because the next one does not know them.
+    async fn undo(&self, effects: &Effects) {
+        let Some(owner) = effects.rule_owner.filter(|_| self.settings.lab) else { return };
+        let no_rules = &ClientFaults::Rules(RuleSet { owner, ..RuleSet::default() });
+        join_all(self.cluster.nodes().iter().map(|node| async move {
+            if effects.paused.contains(&node.id) {
+                self.cluster.signal(node, Signal::CONT);
+            }
+            // On a node that does not respond, faults and rules expire by themselves.
+            let http = self.cluster.http(node).with_timeout(POLL_TIMEOUT);
+            if http.clear_faults(None).await.is_ok() && node.kafka.is_some() {
+                let _ = http.post::<IgnoredAny>("/v1/faults/clients", no_rules).await;
+            }
+        }))
+        .await;
+    }
+}
+
+/// Dropping the [`WebUi`] requests a stop too.
+async fn requested(stop: &mut watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// Returns our end, and a blocking one for the child.
+fn socket_pair() -> io::Result<(UnixStream, OwnedFd)> {
+    let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+    ours.set_nonblocking(true)?;
+    Ok((UnixStream::from_std(ours)?, theirs.into()))
+}
+
+async fn keep_tail(mut output: UnixStream, tail: &mut Vec<u8>) {
+    while output.read_buf(tail).await.is_ok_and(|read| read > 0) {
+        tail.drain(..tail.len().saturating_sub(LOG_BYTES));
+    }
 }

@@ -30,7 +30,7 @@ type Process = (i32, u64);
 
 pub(super) struct Rules {
     hub: Arc<Hub>,
-    owner: u64,
+    pub(super) owner: u64,
     /// Locked before the hub.
     state: Mutex<State>,
 }
