@@ -61,6 +61,7 @@ fn led(hosted: &Partition, now: Mono) -> Option<(String, Led)> {
     let led = Led {
         log_start: bounds.log_start.0,
         unstable_from: last_stable_offset.filter(|it| *it < bounds.high_watermark).map(|it| it.0),
+        compacted: hosted.settings().rules.compacted,
         bytes,
         log_end: bounds.log_end.0,
         high_watermark: bounds.high_watermark.0,

@@ -146,6 +146,9 @@ pub struct Led {
     /// The last stable offset, if it is below the high watermark.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unstable_from: Option<i64>,
+    /// Whether `cleanup.policy` includes `compact`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub compacted: bool,
     pub bytes: u64,
     /// The ISR members that have held back the high watermark for a noticeable time.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -1,6 +1,7 @@
 //! Computes the lag of all consumer groups from the offsets that coordinators and leaders report.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use minikafka_lab::{Observed, View};
 use minikafka_model::group::{GroupSummary, OFFSETS_TOPIC, coordinator_partition};
@@ -11,6 +12,8 @@ use crate::recording::Recording;
 
 /// The recording has the groups with the most lag.
 const RECORDED_GROUPS: usize = 100;
+/// Those groups share this many partition rows, each of which takes about 2 kB of memory.
+const RECORDED_PARTITIONS: usize = 2000;
 const SAMPLE_MS: u64 = 2000;
 const MAX_SAMPLES: usize = 300;
 const MAX_SAMPLED_GROUPS: usize = 5000;
@@ -47,6 +50,7 @@ struct Recorded {
     #[serde(flatten)]
     group: GroupLag,
     partitions: Vec<PartitionLag>,
+    omitted_partitions: usize,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -102,21 +106,36 @@ fn partitions<'a>(
     })
 }
 
-/// The row of a group in the recording, with every partition that has a commit or an owner.
-fn recorded(group: &GroupLag, summary: &GroupSummary, ends: &HighWatermarks) -> Recorded {
-    let row = |topic: &str, partition, committed, lag| PartitionLag {
+/// The topics in which a group has a committed offset or an assigned partition.
+fn topics(group: &GroupSummary) -> Vec<String> {
+    let committed = group.offsets.iter().map(|(topic, ..)| topic);
+    let all: BTreeSet<_> = committed.chain(group.uncommitted.iter().map(|(topic, _)| topic)).collect();
+    all.into_iter().cloned().collect()
+}
+
+/// The row of a group in the recording. Of the partitions that have a commit or an owner, it lists the `limit`
+/// with the most lag.
+fn recorded(group: &GroupLag, summary: &GroupSummary, ends: &HighWatermarks, limit: usize) -> Recorded {
+    let committed =
+        partitions(summary, ends).map(|(topic, index, offset, lag)| (topic, index, Some(offset), lag));
+    let uncommitted = summary.uncommitted.iter().map(|(topic, index)| (&**topic, *index, None, None));
+    let mut rows: Vec<_> = committed.chain(uncommitted).collect();
+    let lag = rows.iter().filter_map(|(.., lag)| *lag).reduce(i64::saturating_add);
+    let omitted_partitions = rows.len().saturating_sub(limit);
+    rows.sort_by_key(|(.., lag)| Reverse(*lag));
+    rows.truncate(limit);
+    rows.sort_unstable();
+    let partitions = rows.iter().map(|&(topic, partition, committed, lag)| PartitionLag {
         topic: topic.to_owned(),
         partition,
         committed,
         lag,
-    };
-    let committed =
-        partitions(summary, ends).map(|(topic, index, offset, lag)| row(topic, index, Some(offset), lag));
-    let uncommitted = summary.uncommitted.iter().map(|(topic, index)| row(topic, *index, None, None));
-    let mut partitions: Vec<_> = committed.chain(uncommitted).collect();
-    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    let lag = partitions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add);
-    Recorded { group: GroupLag { lag, ..group.clone() }, partitions }
+    });
+    Recorded {
+        group: GroupLag { lag, ..group.clone() },
+        partitions: partitions.collect(),
+        omitted_partitions,
+    }
 }
 
 impl Lags {
@@ -151,7 +170,7 @@ impl Lags {
                     members: group.members,
                     lag,
                     partial,
-                    topics: group.offsets.iter().map(|(topic, ..)| topic.clone()).collect(),
+                    topics: topics(group),
                     coordinator: broker,
                     committed,
                 };
@@ -162,8 +181,9 @@ impl Lags {
         self.sample(now);
 
         let mut worst: Vec<_> = self.groups.values().collect();
-        worst.sort_by_key(|it| std::cmp::Reverse(it.lag));
-        let row = |it: &GroupLag| (it.group.clone(), recorded(it, summaries[&it.group], &ends));
+        worst.sort_by_key(|it| Reverse(it.lag));
+        let limit = RECORDED_PARTITIONS / worst.len().clamp(1, RECORDED_GROUPS);
+        let row = |it: &GroupLag| (it.group.clone(), recorded(it, summaries[&it.group], &ends, limit));
         let recorded = worst.into_iter().take(RECORDED_GROUPS).map(row).collect();
         recording.diff("groups", &self.recorded, &recorded);
         self.recorded = recorded;

@@ -1,10 +1,11 @@
-//! Lists and describes groups, and resets their offsets.
+//! Lists, describes and deletes groups, and resets their offsets.
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use minikafka_client::{ErrorCode, GroupDescription, ResetTo};
 use minikafka_explain::CoordinatorDiagnostics;
-use minikafka_lab_engine::{Error, GroupLag, Hub, POLL_TIMEOUT, State, led};
+use minikafka_lab_engine::{Error, FIRST_VIEW_WAIT, GroupLag, Hub, POLL_TIMEOUT, State, led};
 use minikafka_model::{Offset, WallMs};
 use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
@@ -62,9 +63,36 @@ pub(crate) enum Target {
     TimeMs(i64),
 }
 
+/// The first partition with an obstacle, and how many have it.
+#[derive(Serialize)]
+struct Obstructed<'a> {
+    code: Obstacle,
+    count: usize,
+    topic: &'a str,
+    partition: i32,
+}
+
+/// Each row has what the group's own page needs to call it blocked, so that the two agree.
 pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
     hub.ensure_view().await;
+    let (mut page, groups) = select(&hub.lock(), listing);
+    // Only the assignment shows whether lag is in a partition that no member owns.
+    let may_be_unassigned = |group: &GroupLag| group.members > 0 && group.lag > Some(0);
+    let admin = &groups.iter().any(may_be_unassigned).then(|| hub.admin().ok()).flatten();
+    let descriptions = join_all(groups.iter().map(|group| async move {
+        let admin = admin.as_ref().filter(|_| may_be_unassigned(group))?;
+        timeout(FIRST_VIEW_WAIT, admin.describe_group(&group.group)).await.ok()?.ok()
+    }))
+    .await;
     let state = hub.lock();
+    for (index, (group, description)) in groups.iter().zip(descriptions).enumerate() {
+        page["rows"][index]["obstacles"] = json!(obstacles(&partitions(&state, group, description.as_ref())));
+    }
+    Ok(page)
+}
+
+/// Returns one page of the list, and its groups.
+fn select(state: &State, listing: &Listing) -> (Value, Vec<GroupLag>) {
     let all = state.lags.groups.values();
     let mut groups: Vec<_> =
         all.filter(|it| listing.topic.iter().all(|topic| it.topics.contains(topic))).collect();
@@ -79,14 +107,29 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
         "lag" => it.lag.map(|lag| lag as f64),
         _ => None,
     });
+    let mut listed = Vec::new();
     let mut page = listing.page(groups, |group| {
-        let samples = state.lags.history.get(&group.group).into_iter().flatten();
-        let (mut row, trend) = (json!(group), samples.rev().take(TREND_SAMPLES).map(|it| it.lag));
-        row["trend"] = trend.collect::<Vec<_>>().into_iter().rev().collect();
+        let samples: Vec<_> = state.lags.history.get(&group.group).into_iter().flatten().collect();
+        let recent = &samples[samples.len().saturating_sub(TREND_SAMPLES)..];
+        let mut row = json!(group);
+        row["trend"] = recent.iter().map(|it| it.lag).collect();
+        row["history"] = json!(recent);
+        listed.push(group.clone());
         row
     });
     page["totals"] = totals;
-    Ok(page)
+    (page, listed)
+}
+
+/// The worst comes first.
+fn obstacles<'a>(rows: &[Partition<'a>]) -> Vec<Obstructed<'a>> {
+    let mut found = BTreeMap::new();
+    for &Partition { topic, partition, obstacle, .. } in rows {
+        if let Some(code) = obstacle {
+            found.entry(code).or_insert(Obstructed { code, count: 0, topic, partition }).count += 1;
+        }
+    }
+    found.into_values().collect()
 }
 
 async fn find(hub: &Hub, id: &str) -> Result<GroupLag, Error> {
@@ -117,13 +160,7 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
     let state = hub.lock();
     let group = state.lags.groups.get(id).cloned().unwrap_or(group);
     let mut rows = partitions(&state, &group, description.as_ref());
-    let mut obstacles = BTreeMap::<_, (usize, &str, i32)>::new();
     let mut lags = BTreeMap::<&str, (usize, i64)>::new();
-    for row in &rows {
-        if let Some(obstacle) = row.obstacle {
-            obstacles.entry(obstacle).or_insert((0, row.topic, row.partition)).0 += 1;
-        }
-    }
     // In a share group, a partition counts for each of its members.
     for member in description.iter().flat_map(|it| &it.members) {
         let lag = member.assignment.iter().filter_map(|(topic, index)| {
@@ -137,9 +174,6 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
         (row["partitions"], row["lag"]) = (json!(count), json!(lag));
         row
     });
-    let obstacles = obstacles.into_iter().map(|(code, (count, topic, partition))| {
-        json!({"code": code, "count": count, "topic": topic, "partition": partition})
-    });
     let mut details = json!({
         "group": group,
         "unknown_lags": rows.iter().filter(|it| it.lag.is_none()).count(),
@@ -150,7 +184,7 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
         "members": members.collect::<Vec<_>>(),
         "rebalances": status.as_ref().map_or(&[][..], |it| &it.rebalances),
         "diagnosis": diagnosis.ok(),
-        "obstacles": obstacles.collect::<Vec<_>>(),
+        "obstacles": obstacles(&rows),
         "history": state.lags.history.get(id).into_iter().flatten().collect::<Vec<_>>(),
     });
     listing.sort(&mut rows, |it, column| it.lag.filter(|_| column == "lag").map(|lag| lag as f64));
@@ -238,18 +272,29 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
                     "offset {at} is not in the log of {topic}-{index}; preview again"
                 )));
             }
-            admin.reset_group(id, &plan).await.map_err(|error| match error {
-                minikafka_client::Error::Broker { error, .. }
-                    if matches!(error.code, ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) =>
-                {
-                    Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
-                }
-                other => other.into(),
-            })?;
+            admin.reset_group(id, &plan).await.map_err(|error| refusal(id, error))?;
             // The jump is no consumption, and would distort the rates.
             hub.lock().lags.history.remove(id);
             hub.refresh_offsets(POLL_TIMEOUT).await;
             Ok(json!({}))
         }
+    }
+}
+
+pub(crate) async fn delete(hub: &Hub, id: &str) -> Result<(), Error> {
+    find(hub, id).await?;
+    hub.admin()?.delete_group(id).await.map_err(|error| refusal(id, error))?;
+    hub.refresh_offsets(POLL_TIMEOUT).await;
+    Ok(())
+}
+
+fn refusal(id: &str, error: minikafka_client::Error) -> Error {
+    let minikafka_client::Error::Broker { error: refused, .. } = &error else { return error.into() };
+    match refused.code {
+        ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => {
+            Error::Conflict(format!("group {id:?} has members; stop its consumers first"))
+        }
+        ErrorCode::GroupIdNotFound => Error::NotFound(format!("group {id:?}")),
+        _ => error.into(),
     }
 }

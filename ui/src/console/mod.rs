@@ -5,6 +5,7 @@
 pub(crate) mod clients;
 pub(crate) mod groups;
 pub(crate) mod produce;
+mod record_count;
 pub(crate) mod records;
 pub(crate) mod topics;
 

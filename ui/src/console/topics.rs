@@ -1,15 +1,22 @@
-//! Lists, describes, creates, alters and deletes topics.
+//! Lists, describes, creates, alters, empties and deletes topics.
 
 use std::collections::BTreeMap;
 
-use minikafka_client::{ConfigChange, ConfigResource, ConfigSource, MorePartitions, NewTopic};
+use futures::{StreamExt, stream};
+use minikafka_client::{ConfigChange, ConfigResource, ConfigSource, ErrorCode, MorePartitions, NewTopic};
 use minikafka_lab::view::{PartitionRow, Severity};
 use minikafka_lab_engine::{Error, Hub, POLL_TIMEOUT, State, all_accepted};
+use minikafka_model::Offset;
 use minikafka_model::group::OFFSETS_TOPIC;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Listing;
+use super::{Listing, record_count};
+
+/// The number of partitions that are emptied at once.
+const CONCURRENT_DELETIONS: usize = 64;
+/// Stands for the high watermark in DeleteRecords.
+const HIGH_WATERMARK: Offset = Offset(-1);
 
 #[derive(Default, Serialize)]
 struct Topic<'a> {
@@ -21,6 +28,9 @@ struct Topic<'a> {
     affected: usize,
     /// The number of offsets in the leaders' logs, which includes markers and what compaction has removed.
     offsets: i64,
+    compacted: bool,
+    /// The number of records in a small compacted topic. The list does not count them.
+    records: Option<i64>,
     /// The size of the leaders' logs.
     bytes: u64,
     /// The partitions that `offsets` and `bytes` omit, because no leader has reported them.
@@ -43,6 +53,7 @@ impl<'a> Topic<'a> {
             return;
         };
         self.offsets = self.offsets.saturating_add(led.log_end - led.log_start);
+        self.compacted |= led.compacted;
         self.bytes += led.bytes;
         if row.status != Severity::LeaderSilent {
             self.records_per_s += leader.records_per_s.get(key).unwrap_or(&0.0);
@@ -127,9 +138,30 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
     Ok(page)
 }
 
+/// The logs of a compacted topic, if all of its leaders respond.
+fn countable_logs(state: &State, name: &str) -> Option<Vec<record_count::Log>> {
+    let log = |(key, row): (&str, &PartitionRow)| {
+        let led = minikafka_lab_engine::led(&state.observed, &state.view, key).filter(|it| it.compacted)?;
+        let leader = row.state.leader.filter(|id| state.view.responds(*id))?;
+        Some(record_count::Log {
+            leader,
+            partition: row.state.partition,
+            start: led.log_start,
+            bytes: led.bytes,
+        })
+    };
+    partitions(state, name).ok()?.into_iter().map(log).collect()
+}
+
 pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result<Value, Error> {
     find(hub, name).await;
-    let (state, mut topic) = (hub.lock(), Topic::default());
+    let logs = countable_logs(&hub.lock(), name);
+    let records = match logs {
+        Some(logs) => record_count::count(hub, name, logs).await,
+        None => None,
+    };
+    let state = hub.lock();
+    let mut topic = Topic { records, ..Topic::default() };
     let rows = partitions(&state, name)?;
     rows.iter().for_each(|(key, row)| topic.add(&state, key, row));
     let mut page = listing.page(rows, |(key, row)| {
@@ -188,10 +220,49 @@ pub(crate) async fn alter(hub: &Hub, name: &str, alteration: Alteration) -> Resu
     Ok(())
 }
 
-pub(crate) async fn delete(hub: &Hub, name: &str) -> Result<(), Error> {
+fn protect_coordinators(name: &str) -> Result<(), Error> {
     if [OFFSETS_TOPIC, super::records::TRANSACTION_TOPIC].contains(&name) {
         return Err(Error::Conflict(format!("{name} holds the state of all coordinators, so it stays")));
     }
+    Ok(())
+}
+
+/// Deletes all committed records. The topic keeps its configs and its end offsets.
+pub(crate) async fn empty(hub: &Hub, name: &str) -> Result<(), Error> {
+    protect_coordinators(name)?;
+    hub.refresh(POLL_TIMEOUT).await;
+    let count = led_partitions(&hub.lock(), name)?;
+    let admin = &hub.admin()?;
+    let delete = |index: i32| async move { (index, admin.delete_records(name, index, HIGH_WATERMARK).await) };
+    let mut deletions = stream::iter(0..count).map(delete).buffer_unordered(CONCURRENT_DELETIONS);
+    while let Some((index, result)) = deletions.next().await {
+        result.map_err(|error| match &error {
+            minikafka_client::Error::Broker { error, .. } if error.code == ErrorCode::PolicyViolation => Error::Conflict(format!(
+                "the cleanup.policy of {name} does not allow deleting records; set it to compact,delete first"
+            )),
+            _ => Error::Query(format!(
+                "{name} may be partly emptied, so try again; partition {index}: {error}"
+            )),
+        })?;
+    }
+    hub.refresh_offsets(POLL_TIMEOUT).await;
+    Ok(())
+}
+
+/// Returns the number of partitions, or an error if one has no leader that responds.
+fn led_partitions(state: &State, name: &str) -> Result<i32, Error> {
+    let rows = partitions(state, name)?;
+    match rows.iter().find(|(_, it)| !it.state.leader.is_some_and(|id| state.view.responds(id))) {
+        Some((_, row)) => Err(Error::Conflict(format!(
+            "{name}-{} has no leader, so nothing was deleted; start its brokers first",
+            row.state.partition
+        ))),
+        None => Ok(rows.len() as i32),
+    }
+}
+
+pub(crate) async fn delete(hub: &Hub, name: &str) -> Result<(), Error> {
+    protect_coordinators(name)?;
     hub.ensure_view().await;
     all_accepted(hub.admin()?.delete_topics(&[name.to_owned()]).await?)?;
     hub.refresh(POLL_TIMEOUT).await;

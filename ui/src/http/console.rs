@@ -8,9 +8,10 @@ use axum::extract::{DefaultBodyLimit, FromRequestParts, Query, State};
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::routing::{delete, get, post};
+use axum::{Extension, Json, Router};
 use futures::stream;
+use minikafka_codec::Codec;
 use minikafka_lab_engine::{Error, Hub};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -45,19 +46,22 @@ struct Named {
     name: String,
 }
 
-pub(super) fn routes(hub: Arc<Hub>) -> Router {
+pub(super) fn routes(hub: Arc<Hub>, codec: Codec) -> Router {
     let scans = Arc::new(Semaphore::new(MAX_SCANS));
     Router::new()
         .route("/v1/topics", get(list_topics).post(create_topic))
         .route("/v1/topic", get(describe_topic).patch(alter_topic).delete(delete_topic))
+        .route("/v1/topic/records", delete(empty_topic))
         .route("/v1/topic/configs", get(topic_configs))
         .route("/v1/topic/records", post(produce))
-        .route("/v1/records", post(move |hub, body| scan(hub, scans, body)))
+        .route("/v1/records", post(move |hub, codec, body| scan(hub, codec, scans, body)))
+        .route("/v1/formats", get(list_formats))
         .route("/v1/groups", get(list_groups))
-        .route("/v1/group", get(describe_group))
+        .route("/v1/group", get(describe_group).delete(delete_group))
         .route("/v1/group/offsets", post(reset_offsets))
         .route("/v1/clients", get(list_clients))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+        .layer(Extension(codec))
         .with_state(hub)
 }
 
@@ -89,13 +93,27 @@ async fn delete_topic(hub: Shared, Params(it): Params<Named>) -> Response {
     topics::delete(&hub, &it.name).await.map(|()| Json(Done {}))
 }
 
-async fn produce(hub: Shared, Params(it): Params<Named>, body: String) -> Response<Value> {
-    produce::send(&hub, &it.name, parse(&body)?).await.map(Json)
+async fn list_formats(codec: Extension<Codec>) -> Json<produce::Formats> {
+    Json(produce::formats(&codec))
 }
 
-async fn scan(State(hub): Shared, scans: Arc<Semaphore>, body: String) -> Result<impl IntoResponse, Error> {
+async fn produce(
+    hub: Shared,
+    codec: Extension<Codec>,
+    Params(it): Params<Named>,
+    body: String,
+) -> Response<Value> {
+    produce::send(&hub, &codec, &it.name, parse(&body)?).await.map(Json)
+}
+
+async fn scan(
+    State(hub): Shared,
+    codec: Extension<Codec>,
+    scans: Arc<Semaphore>,
+    body: String,
+) -> Result<impl IntoResponse, Error> {
     let permit = scans.try_acquire_owned().map_err(|_| Error::TooManyScans(MAX_SCANS))?;
-    let mut scan = records::Scan::start(&hub, parse(&body)?).await?;
+    let mut scan = records::Scan::start(&hub, &codec, parse(&body)?).await?;
     let (sender, receiver) = mpsc::channel(1);
     // Closing the connection cancels the scan. So does not reading the response.
     hub.spawn(async move {
@@ -108,6 +126,14 @@ async fn scan(State(hub): Shared, scans: Arc<Semaphore>, body: String) -> Result
         Some((Ok::<_, Infallible>(receiver.recv().await?), receiver))
     });
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)))
+}
+
+async fn empty_topic(hub: Shared, Params(it): Params<Named>) -> Response {
+    topics::empty(&hub, &it.name).await.map(|()| Json(Done {}))
+}
+
+async fn delete_group(hub: Shared, Params(it): Params<Named>) -> Response {
+    groups::delete(&hub, &it.name).await.map(|()| Json(Done {}))
 }
 
 async fn list_groups(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {

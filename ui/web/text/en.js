@@ -583,6 +583,13 @@ export const en = {
   "topic.delete_title": "Delete {name}?",
   "topic.delete_warning":
     "This deletes {name} with its {partitions} {partitions|partition|partitions} and {size} of records. It cannot be undone.",
+  "topic.empty": "Empty topic",
+  "topic.empty_title": "Empty {name}?",
+  "topic.empty_warning":
+    "All committed records are deleted for good, even those that a group has not read. The topic and its configs stay, and offsets continue where they are.",
+  "topic.compacted": "compacted",
+  "topic.compacted_text":
+    "Compaction keeps the newest record of each key, so there can be fewer records than offsets.",
   "topic.confirm": "Type the topic's name to confirm",
   "topic.add": "Add partitions",
   "topic.add_title": "Add partitions to {name}",
@@ -669,6 +676,19 @@ export const en = {
   "transaction_text.committed": "Committed.",
   "transaction_text.aborted": "Aborted: read_committed consumers skip the record.",
   "transaction_text.unknown": "Damage to the log hides its outcome.",
+  "record.schema": "schema {id}",
+  "record.undecoded": "Not decoded:",
+  "record.guessed": "The number is a guess. These bytes could also have a schema:",
+  "scan.undecoded": "Some records were not decoded, so the filter saw only their bytes:",
+  "read_as.key": "Read keys as",
+  "read_as.value": "Read values as",
+  "subject_of.key": "Key subject",
+  "subject_of.value": "Value subject",
+  "resend.open": "Send again",
+  "resend.text":
+    "This writes the key, value and headers of partition {partition}, offset {offset} as a new record, byte for byte.",
+  "resend.too_large":
+    "The page sends at most {size} and {headers} headers. Copy this record with minikafka consume and produce.",
   "format.text": "Text",
   "format.json": "JSON",
   "format.hex": "Hex",
@@ -685,6 +705,12 @@ export const en = {
 
   // Groups
   "groups.search": "Search groups and their topics",
+  "group.stuck": "No progress",
+  "group.slow": "Too slow",
+  "group.delete": "Delete group",
+  "group.delete_warning":
+    "The group's offsets are deleted for good, so its next consumer starts where auto.offset.reset says. Stop its consumers first.",
+  "group.confirm": "Type the group's name to confirm",
   "group.lag_chart": "Lag over time",
   "group.assignments": "Offsets and assignments",
   "group.next_record": "Show the next record to consume",
@@ -769,6 +795,13 @@ export const en = {
   "client.traffic": "{requests} requests/s · sends {sent} · receives {received}",
   "client.error": "{count} × {api}, the last {age} ago",
   "client.fine": "No errors or warnings",
+  "stall.waiting": "Writes are waiting",
+  "stall.retried": "Writes fail: {error}",
+  "stall.no_leader": "Writes cannot reach a leader",
+  "stall_text.waiting": "A write of client {client_id} to {name} has waited for {time}.",
+  "stall_text.retried":
+    "{count} {count|write|writes} of client {client_id} to {name} failed in {time}. Clients usually retry this error until their delivery timeout.",
+  "stall_text.no_leader": "Client {client_id} is looking for the leader of {name}.",
   "warning.acks_0": "Unacknowledged writes",
   "warning.acks_1": "Can lose records",
   "warning.not_idempotent": "Can duplicate records",

@@ -2,9 +2,10 @@
 
 /** @import { Child, Props } from "../../dom.js" */
 import { h } from "../../dom.js";
-import { t } from "../../i18n.js";
+import { printable, t } from "../../i18n.js";
 import { ui, update } from "../../store.js";
 import { button, onValue } from "../widgets.js";
+import { notice } from "./parts.js";
 
 /**
  * @typedef {Record<string, string>} Values
@@ -61,6 +62,24 @@ export function pairs(text = "") {
   const bad = lines.find((line) => !line.includes("="));
   if (bad !== undefined) return (update({ error: t("form.pair", { line: bad }) }), null);
   return lines.map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]);
+}
+
+/**
+ * Asks for the name of what a change destroys. Control characters are typed as the page shows them.
+ * @param {{title: string, warning: string, prompt: string, name: string, label: string, submit: Form["submit"]}} change
+ */
+export function confirmByName({ title, warning, prompt, name, label, submit }) {
+  openForm({
+    title,
+    values: { name: "" },
+    fields: () => [notice("bad", warning), input(prompt, "name", { autofocus: true })],
+    action: (values) => ({
+      label,
+      destructive: true,
+      disabled: ![name, printable(name, 400)].includes(values.name),
+    }),
+    submit,
+  });
 }
 
 /** @param {Form} form */

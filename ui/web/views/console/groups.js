@@ -1,11 +1,12 @@
 // The list of consumer groups.
 
+/** @import { Details } from "./group.js" */
 /** @import { List } from "./parts.js" */
 import { load } from "../../api.js";
 import { h } from "../../dom.js";
-import { count, t, term } from "../../i18n.js";
+import { count, t } from "../../i18n.js";
 import { query, route } from "../../route.js";
-import { badge, empty, table } from "../widgets.js";
+import { empty, table } from "../widgets.js";
 import { sparkline } from "./chart.js";
 import {
   figures,
@@ -19,24 +20,19 @@ import {
   whenLoaded,
   wide,
 } from "./parts.js";
+import { stateBadge } from "./verdict.js";
 
 /** @typedef {{group: string, state: string, members: number, lag: number | null, partial: boolean, topics: string[]}} Group */
-
-/** @param {string} state */
-export function stateBadge(state) {
-  /** @type {Record<string, import("../../describe.js").Tone>} */
-  const tones = { Stable: "ok", Empty: "idle", Unknown: "bad" };
-  return badge(tones[state] ?? "warn", term("group", state));
-}
+/** @typedef {Group & Pick<Details, "obstacles" | "history"> & {trend: number[]}} Row */
 
 /** @param {string | null} topic Lists only the groups that read it. */
 export function groupList(topic) {
   const { search, sort = "-lag", page } = route().params;
-  /** @param {List<Group & {trend: number[]}> & {totals: Record<string, number>}} list */
+  /** @param {List<Row> & {totals: Record<string, number>}} list */
   const view = (list) => {
     const rows = list.rows.map((it) => [
       groupLink(it.group),
-      stateBadge(it.state),
+      stateBadge({ group: it, obstacles: it.obstacles, history: it.history }),
       h("b", {}, it.partial && it.lag !== null && "≥ ", count(it.lag)),
       sparkline(it.trend),
       count(it.members),

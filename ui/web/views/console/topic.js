@@ -13,12 +13,12 @@ import { watch } from "../../stream.js";
 import { replicaChips } from "../partitions.js";
 import { badge, empty, icon, labButton, table } from "../widgets.js";
 import { failureView } from "./clients.js";
-import { input, openForm } from "./form.js";
+import { confirmByName, input, openForm } from "./form.js";
 import { groupList } from "./groups.js";
 import { figures, listPager, listSearch, name, notice, pageTitle, whenLoaded, wide } from "./parts.js";
 import { produceRecord } from "./produce.js";
-import { recordsTab } from "./records.js";
-import { atLeast, failedWrites, healthBadge } from "./topics.js";
+import { recordsTab, scanAgain } from "./records.js";
+import { atLeast, failedWrites, healthBadge, recordCount } from "./topics.js";
 
 /** @typedef {{name: string, value: string | null, source: string, read_only: boolean}} Config */
 
@@ -30,19 +30,29 @@ const DELETING = /^(retention\.|cleanup\.policy|delete\.retention|unclean\.)/;
 const path = (topic) => `topic${query({ name: topic })}`;
 
 /** @param {Topic} topic */
+function emptyTopic(topic) {
+  confirmByName({
+    title: t("topic.empty_title", topic),
+    warning: t("topic.empty_warning"),
+    prompt: t("topic.confirm"),
+    name: topic.name,
+    label: t("topic.empty"),
+    async submit() {
+      const emptied = await change("DELETE", `topic/records${query({ name: topic.name })}`);
+      if (emptied) scanAgain();
+      return emptied;
+    },
+  });
+}
+
+/** @param {Topic} topic */
 function deleteTopic(topic) {
-  openForm({
+  confirmByName({
     title: t("topic.delete_title", topic),
-    values: {},
-    fields: () => [
-      notice("bad", t("topic.delete_warning", { ...topic, size: size(topic.bytes) })),
-      input(t("topic.confirm"), "name", { autofocus: true }),
-    ],
-    action: (values) => ({
-      label: t("topic.delete"),
-      destructive: true,
-      disabled: values.name !== topic.name,
-    }),
+    warning: t("topic.delete_warning", { ...topic, size: size(topic.bytes) }),
+    prompt: t("topic.confirm"),
+    name: topic.name,
+    label: t("topic.delete"),
     async submit() {
       const deleted = await change("DELETE", path(topic.name));
       if (deleted) location.hash = "#/topics";
@@ -180,6 +190,7 @@ export function topicPage(subject) {
   const tools = topic &&
     !isInternal({ topic: subject }) && [
       labButton([icon("add"), t("produce.open")], () => produceRecord(topic), { class: "primary" }),
+      labButton(t("topic.empty"), () => emptyTopic(topic), { class: "destructive" }),
       labButton(t("topic.delete"), () => deleteTopic(topic), { class: "destructive" }),
     ];
   const links = TABS.map((it) =>
@@ -191,7 +202,7 @@ export function topicPage(subject) {
       ["status", healthBadge(it)],
       ["partitions", count(it.partitions)],
       ["replicas", it.replication_factor],
-      ["offsets", atLeast(it, count(it.offsets))],
+      ["offsets", recordCount(it)],
       ["bytes", atLeast(it, size(it.bytes))],
       ["rate", count(it.records_per_s)],
     ]),

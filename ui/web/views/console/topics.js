@@ -19,6 +19,8 @@ import { figures, listPager, listSearch, pageTitle, sortable, topicLink, whenLoa
  * @property {string} status
  * @property {number} affected
  * @property {number} offsets
+ * @property {boolean} compacted
+ * @property {number | null} records
  * @property {number} bytes
  * @property {number} unreported
  * @property {number} records_per_s
@@ -85,6 +87,14 @@ export function atLeast({ unreported, partitions }, text) {
   return unreported ? `≥ ${text}` : text;
 }
 
+/** @param {Topic} topic Compaction leaves gaps, so the offsets of such a topic are only an upper limit. */
+export function recordCount(topic) {
+  if (!topic.compacted) return atLeast(topic, count(topic.offsets));
+  const limit = topic.unreported ? "–" : `${topic.offsets ? "≤ " : ""}${count(topic.offsets)}`;
+  const label = h("span.tag", { title: t("topic.compacted_text") }, t("topic.compacted"));
+  return h("span", {}, topic.records === null ? limit : count(topic.records), " ", label);
+}
+
 /** @param {List<Topic> & {totals: Record<string, number>}} list */
 function listView(list) {
   const { totals } = list;
@@ -93,7 +103,7 @@ function listView(list) {
     healthBadge(it),
     count(it.partitions),
     it.replication_factor,
-    atLeast(it, count(it.offsets)),
+    recordCount(it),
     atLeast(it, size(it.bytes)),
     it.records_per_s ? count(it.records_per_s) : h("span.muted", {}, 0),
   ]);
