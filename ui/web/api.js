@@ -106,12 +106,15 @@ export function load(subject, rest = "", refreshMs = REFRESH_MS) {
   entry.used = true;
   if (!entry.pending && (entry.path !== path || (Date.now() >= entry.due && !document.hidden))) {
     Object.assign(entry, { path, pending: true });
+    const started = Date.now();
     send("GET", path)
       .then(async (response) => ({ data: await response.json(), error: null }))
       .catch((error) => ({ error, ...(error.code === "not_found" && { data: null }) }))
       .then((result) => {
-        Object.assign(entry, result, { pending: false, due: Date.now() + refreshMs });
-        setTimeout(() => update(), refreshMs + 10);
+        // A paused node slows down the responses just when their news matters.
+        const pause = Math.max(refreshMs / 10, started + refreshMs - Date.now());
+        Object.assign(entry, result, { pending: false, due: Date.now() + pause });
+        setTimeout(() => update(), pause + 10);
         update();
       });
   }
