@@ -1,4 +1,4 @@
-//! Errors in security settings.
+//! Errors in security settings, and in reading from a URL.
 
 use std::fmt;
 
@@ -33,5 +33,30 @@ impl SetupError {
     /// Reports an invalid setting.
     pub fn invalid(setting: &str, problem: impl fmt::Display) -> SetupError {
         SetupError::Invalid { setting: setting.to_owned(), problem: problem.to_string() }
+    }
+}
+
+/// Why a URL could not be read. The message contains no secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{url}: {problem}")]
+pub struct EndpointError {
+    pub(crate) url: String,
+    pub(crate) problem: String,
+    pub(crate) is_retriable: bool,
+}
+
+impl EndpointError {
+    /// Whether the endpoint is only unavailable. Otherwise it has rejected the request.
+    pub fn is_retriable(&self) -> bool {
+        self.is_retriable
+    }
+}
+
+/// Quotes a peer's text for a log line: escaped, and of bounded length.
+pub(crate) fn quoted(text: &str) -> String {
+    const MAX_CHARS: usize = 200;
+    match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{:?}...", &text[..end]),
+        None => format!("{text:?}"),
     }
 }

@@ -6,6 +6,7 @@
 //! All cryptographic primitives come from `ring` and RustCrypto.
 
 pub mod config_provider;
+mod endpoint;
 mod error;
 mod java_pattern;
 pub mod oauth;
@@ -16,7 +17,8 @@ mod secret;
 mod stream;
 pub mod tls;
 
-pub use error::SetupError;
+pub use endpoint::HttpService;
+pub use error::{EndpointError, SetupError};
 pub use java_pattern::{JavaPattern, PatternError};
 pub use pending::{Abandoned, PendingHandshakes};
 pub use resolver::{LookupBudget, ResolveError, Resolver};

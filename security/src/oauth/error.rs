@@ -1,4 +1,4 @@
-//! Why a token is refused, or cannot be obtained.
+//! Why a token is refused.
 
 /// Why a broker refuses a token. The message is for its log, and never quotes the token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -79,30 +79,5 @@ impl TokenError {
             }
             _ => r#"{"status":"invalid_token"}"#.to_owned(),
         }
-    }
-}
-
-/// Why a token or a JWKS could not be read. The message contains no secret.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{url}: {problem}")]
-pub struct EndpointError {
-    pub(super) url: String,
-    pub(super) problem: String,
-    pub(super) is_retriable: bool,
-}
-
-impl EndpointError {
-    /// Whether the endpoint is only unavailable. Otherwise it has rejected the request.
-    pub fn is_retriable(&self) -> bool {
-        self.is_retriable
-    }
-}
-
-/// Quotes a peer's text for a log line: escaped, and of bounded length.
-pub(super) fn quoted(text: &str) -> String {
-    const MAX_CHARS: usize = 200;
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{:?}...", &text[..end]),
-        None => format!("{text:?}"),
     }
 }

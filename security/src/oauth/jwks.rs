@@ -4,8 +4,9 @@ use jsonwebtoken::DecodingKey;
 use p521::ecdsa::signature::Verifier;
 use serde::{Deserialize, Serialize};
 
-use super::error::{TokenError, quoted};
+use super::error::TokenError;
 use super::jwt::{self, Jwt};
+use crate::error::quoted;
 
 /// A token without a key id is tried with at most this many keys.
 const MAX_ATTEMPTS: usize = 4;

@@ -7,10 +7,11 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::endpoint::Endpoint;
-use super::error::{EndpointError, TokenError};
+use super::error::TokenError;
 use super::jwks::Jwks;
 use super::jwt::Jwt;
+use crate::endpoint::Endpoint;
+use crate::error::EndpointError;
 
 /// Anyone can send a token with an unknown key, so such tokens cause at most one request in this time.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(5);

@@ -4,7 +4,6 @@
 //! it with the provider's public keys, without a request to the provider. [`TokenSigner`] is the provider's
 //! part, for local clusters.
 
-mod endpoint;
 mod error;
 mod jwks;
 mod jwt;
@@ -14,7 +13,8 @@ mod signer;
 mod unsecured;
 mod validator;
 
-pub use error::{EndpointError, TokenError};
+pub use crate::error::EndpointError;
+pub use error::TokenError;
 pub use retriever::TokenRetriever;
 pub use signer::TokenSigner;
 pub use validator::{Grant, TokenValidator};

@@ -11,11 +11,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Settings;
-use super::endpoint::{Endpoint, Form};
-use super::error::EndpointError;
 use super::jwt::{self, Jwt};
 use super::unsecured::UnsecuredLogin;
-use crate::error::SetupError;
+use crate::endpoint::{Endpoint, Form};
+use crate::error::{EndpointError, SetupError};
 use crate::sasl::{LoginModule, oauthbearer};
 use crate::secret::Secret;
 

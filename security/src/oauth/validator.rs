@@ -8,11 +8,11 @@ use rustls::pki_types::UnixTime;
 use serde_json::Value;
 
 use super::Settings;
-use super::endpoint::Endpoint;
-use super::error::{TokenError, quoted};
+use super::error::TokenError;
 use super::jwt::{self, Jwt};
 use super::key_cache::{KeyCache, Schedule};
-use crate::error::SetupError;
+use crate::endpoint::Endpoint;
+use crate::error::{SetupError, quoted};
 use crate::sasl::oauthbearer::InitialResponse;
 use crate::sasl::{LoginModule, SaslError};
 use crate::tls;

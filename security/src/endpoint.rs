@@ -16,8 +16,7 @@ use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::error::{EndpointError, quoted};
-use crate::error::SetupError;
+use crate::error::{EndpointError, SetupError, quoted};
 use crate::secret::Secret;
 use crate::stream::Stream;
 use crate::tls::{self, HandshakeError, TlsSettings};
@@ -28,19 +27,66 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A token endpoint or the location of a JWKS.
+/// An HTTP API below one URL, such as a schema registry. A response may have 1 MiB.
 #[derive(Debug)]
-pub(super) struct Endpoint {
-    /// The URL without its query, which may hold a secret.
-    pub(super) url: String,
-    location: Location,
-    /// Where its CA is configured. The trust store for brokers does not apply.
-    pub(super) trust_setting: &'static str,
-    pub(super) connect_timeout: Duration,
-    pub(super) read_timeout: Duration,
+pub struct HttpService(Endpoint);
+
+impl HttpService {
+    /// Parses the value of the setting `key`, which may contain `USER:PASSWORD@` for basic authentication.
+    ///
+    /// `ca_file` is the value of the setting `ca_key`, and replaces the system's trusted roots.
+    pub fn new(
+        key: &str,
+        url: &str,
+        ca_key: &'static str,
+        ca_file: Option<&Path>,
+    ) -> Result<Self, SetupError> {
+        let (scheme, rest) = url
+            .split_once("://")
+            .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))
+            .ok_or_else(|| SetupError::invalid(key, "expected a URL such as http://localhost:8081"))?;
+        let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
+        let tls = |key: &str| match key {
+            "ssl.truststore.location" => ca_file.map(|it| it.display().to_string()),
+            "ssl.truststore.type" => ca_file.map(|_| "PEM".to_owned()),
+            _ => None,
+        };
+        let endpoint = Endpoint::parse(key, &format!("{scheme}://{}", rest.trim_end_matches('/')), &tls)?;
+        let login = login.map(|it| Secret::new(percent_decode_str(it).decode_utf8_lossy()));
+        Ok(Self(Endpoint { login, trust_setting: ca_key, ..endpoint }))
+    }
+
+    /// The URL without credentials.
+    pub fn url(&self) -> &str {
+        &self.0.url
+    }
+
+    /// Returns the body of a successful response. `path` is percent-encoded, and begins with a slash.
+    pub async fn get(&self, path: &str) -> Result<Vec<u8>, EndpointError> {
+        let mut endpoint = self.0.clone();
+        endpoint.url.push_str(path);
+        if let Location::Http(uri, _) = &mut endpoint.location {
+            *uri = endpoint.url.parse().map_err(|error| self.0.error(error, false))?;
+        }
+        endpoint.read(None).await
+    }
 }
 
-#[derive(Debug)]
+/// One URL, such as a token endpoint or the location of a JWKS.
+#[derive(Debug, Clone)]
+pub(crate) struct Endpoint {
+    /// The URL without its query, which may hold a secret.
+    pub(crate) url: String,
+    location: Location,
+    /// `USER:PASSWORD` for a GET.
+    login: Option<Secret>,
+    /// Where its CA is configured. The trust store for brokers does not apply.
+    pub(crate) trust_setting: &'static str,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) read_timeout: Duration,
+}
+
+#[derive(Debug, Clone)]
 enum Location {
     File(PathBuf),
     Http(Uri, Option<Arc<rustls::ClientConfig>>),
@@ -48,22 +94,23 @@ enum Location {
 
 /// A form to post with HTTP's basic authentication.
 #[derive(Debug)]
-pub(super) struct Form {
-    pub(super) user: String,
-    pub(super) password: Secret,
-    pub(super) body: String,
+pub(crate) struct Form {
+    pub(crate) user: String,
+    pub(crate) password: Secret,
+    pub(crate) body: String,
 }
 
-/// RFC 6749, section 5.2.
+/// RFC 6749, section 5.2. A schema registry sends only a `message`.
 #[derive(Deserialize)]
 struct ErrorResponse {
-    error: String,
+    error: Option<String>,
     error_description: Option<String>,
+    message: Option<String>,
 }
 
 impl Endpoint {
     /// Parses the value of `key`. `tls` returns the `ssl.*` settings for an `https:` URL.
-    pub(super) fn parse(
+    pub(crate) fn parse(
         key: &str,
         url: &str,
         tls: &dyn Fn(&str) -> Option<String>,
@@ -94,28 +141,29 @@ impl Endpoint {
         Ok(Endpoint {
             url,
             location,
+            login: None,
             trust_setting: "the ssl.truststore.location option inside sasl.jaas.config",
             connect_timeout: DEFAULT_TIMEOUT,
             read_timeout: DEFAULT_TIMEOUT,
         })
     }
 
-    pub(super) fn is_file(&self) -> bool {
+    pub(crate) fn is_file(&self) -> bool {
         matches!(self.location, Location::File(_))
     }
 
-    pub(super) fn error(&self, problem: impl Display, is_retriable: bool) -> EndpointError {
+    pub(crate) fn error(&self, problem: impl Display, is_retriable: bool) -> EndpointError {
         EndpointError { url: self.url.clone(), problem: problem.to_string(), is_retriable }
     }
 
     /// Reads the content at once, if the URL names a file.
-    pub(super) fn read_file(&self) -> Option<Result<Vec<u8>, EndpointError>> {
+    pub(crate) fn read_file(&self) -> Option<Result<Vec<u8>, EndpointError>> {
         let Location::File(path) = &self.location else { return None };
         Some(read_file(path).map_err(|error| self.error(error, false)))
     }
 
     /// Returns the content of the file, or the body of a successful response. Without a form, it sends a GET.
-    pub(super) async fn read(&self, form: Option<&Form>) -> Result<Vec<u8>, EndpointError> {
+    pub(crate) async fn read(&self, form: Option<&Form>) -> Result<Vec<u8>, EndpointError> {
         let (uri, tls) = match &self.location {
             Location::Http(uri, tls) => (uri, tls.clone()),
             Location::File(path) => {
@@ -134,13 +182,14 @@ impl Endpoint {
                 }
                 other => self.error(other, true),
             })?;
-        let response = timeout(self.read_timeout, Box::pin(exchange(stream, uri, form))).await;
+        let response =
+            timeout(self.read_timeout, Box::pin(exchange(stream, uri, self.login.as_ref(), form))).await;
         match response.map_err(|_| late("response", self.read_timeout))? {
             Ok((status, body)) if status.is_success() => Ok(body),
             Ok((status, body)) => {
-                let details = serde_json::from_slice::<ErrorResponse>(&body).map(|it| {
-                    let parts = [Some(it.error), it.error_description].into_iter().flatten();
-                    format!(" {}", quoted(&parts.collect::<Vec<_>>().join(": ")))
+                let details = serde_json::from_slice::<ErrorResponse>(&body).ok().and_then(|it| {
+                    let parts = [Some(it.error.or(it.message)?), it.error_description].into_iter().flatten();
+                    Some(format!(" {}", quoted(&parts.collect::<Vec<_>>().join(": "))))
                 });
                 let is_retriable = status.is_server_error() || matches!(status.as_u16(), 408 | 429);
                 Err(self.error(format!("HTTP status {status}{}", details.unwrap_or_default()), is_retriable))
@@ -171,19 +220,25 @@ async fn connect(uri: &Uri, tls: Option<Arc<rustls::ClientConfig>>) -> Result<St
     }
 }
 
-async fn exchange(stream: Stream, uri: &Uri, form: Option<&Form>) -> Result<(StatusCode, Vec<u8>), BoxError> {
+async fn exchange(
+    stream: Stream,
+    uri: &Uri,
+    login: Option<&Secret>,
+    form: Option<&Form>,
+) -> Result<(StatusCode, Vec<u8>), BoxError> {
     let mut request = Request::builder()
         .uri(uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())))
         .header(header::HOST, uri.authority().map_or("", |it| it.as_str()))
         .header(header::ACCEPT, "application/json")
         .header(header::USER_AGENT, "minikafka")
         .header(header::CONNECTION, "close");
-    if let Some(Form { user, password, .. }) = form {
-        let credentials = BASE64_STANDARD.encode(format!("{user}:{}", password.expose()));
-        request = request
-            .method(Method::POST)
-            .header(header::AUTHORIZATION, format!("Basic {credentials}"))
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+    let form_login = form.map(|it| format!("{}:{}", it.user, it.password.expose()));
+    if let Some(login) = form_login.as_deref().or(login.map(Secret::expose)) {
+        request = request.header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)));
+    }
+    if form.is_some() {
+        request =
+            request.method(Method::POST).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
     }
     let request = request.body(form.map(|it| it.body.clone()).unwrap_or_default())?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
