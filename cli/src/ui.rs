@@ -56,7 +56,15 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
         errln!("warning: the web UI on {} listens beyond loopback without {lacking}", args.listen);
     }
     let allowed_hosts = args.allow_host.clone();
-    let options = Options { lab: args.lab, secure, client, launcher, allowed_hosts, assets: None };
+    let options = Options {
+        lab: args.lab,
+        secure,
+        client,
+        launcher,
+        allowed_hosts,
+        assets: None,
+        codec: args.schemas.codec()?,
+    };
     let server = Server::start(listener, options);
     for (id, address) in &args.node {
         let http = node_client(address, &settings)?.with_token(token.as_deref());

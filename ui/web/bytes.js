@@ -2,10 +2,18 @@
 
 import { printable } from "./i18n.js";
 
-/** @typedef {{size: number, base64: string}} Field The first bytes of a key or value, and its full size. */
+/**
+ * @typedef {object} Field The first bytes of a key or value, and its full size.
+ * @property {number} size
+ * @property {string} base64
+ * @property {Field} [text] What the server has decoded them to.
+ * @property {string} [format]
+ * @property {number} [schema_id]
+ * @property {string} [problem] Why they were not decoded. Any `text` is then a guess.
+ */
 
 const MAX_INDENT = 24;
-const JSON_TOKEN = /"(?:[^"\\]|\\.)*"\s*:?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s{}[\],]+/g;
+const JSON_TOKEN = /"(?:[^"\\]|\\.)*(?:"\s*:?)?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s{}[\],]+/g;
 
 /** @param {Field} field */
 export function bytesOf({ base64 }) {
@@ -50,20 +58,33 @@ export function hexDump(field) {
   return Array.from({ length: Math.ceil(bytes.length / 16) }, line).join("\n");
 }
 
+/** @param {string} text */
+function isJson(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** @param {string} text The cut can damage two tokens, if it falls after a backslash. */
+const beginsJson = (text) =>
+  Array.from(text.matchAll(JSON_TOKEN), ([token]) => token)
+    .slice(0, -2)
+    .every((token) => /^[{}[\],]/.test(token) || isJson(token.replace(/:$/, "")));
+
 /**
  * Indents JSON without parsing its values, so that large numbers and repeated names stay as they are.
  * @param {string | null} text
+ * @param {boolean} isCut Whether it is only the beginning.
  * @returns {{kind: string, text: string}[] | null} The tokens, or null unless it is an object or an array.
  */
-export function indentJson(text) {
+export function indentJson(text, isCut = false) {
   if (!text || !/^\s*[{[]/.test(text)) return null;
-  try {
-    JSON.parse(text);
-  } catch {
-    return null;
-  }
+  if (!(isCut ? beginsJson(text) : isJson(text))) return null;
   let depth = 0;
-  const newline = () => `\n${"  ".repeat(Math.min(depth, MAX_INDENT))}`;
+  const newline = () => `\n${"  ".repeat(Math.max(0, Math.min(depth, MAX_INDENT)))}`;
   return Array.from(text.matchAll(JSON_TOKEN), ([token]) => {
     if (token === "{" || token === "[") return (depth++, { kind: "", text: token + newline() });
     if (token === "}" || token === "]") return (depth--, { kind: "", text: newline() + token });
@@ -79,7 +100,7 @@ export function indentJson(text) {
 /**
  * Encodes typed input for the server. Returns undefined if hex is malformed.
  * @param {string} text
- * @param {string} format `text`, `hex` or `null`.
+ * @param {string} format Any but `hex` and `null` means text.
  */
 export function toBase64(text, format = "text") {
   if (format === "null") return null;

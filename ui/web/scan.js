@@ -26,7 +26,8 @@ import { update } from "./store.js";
  *
  * @typedef {{scanned: number, total: number, bytes: number, ms: number, max_bytes: number, max_ms: number}} Progress
  * @typedef {Progress & {reason: string, remaining: Record<string, number[]>, ends: Record<string, number>,
- *   topic_id: string | null, unavailable: number, problems: [number, string][]}} End
+ *   topic_id: string | null, unavailable: number, problems: [number, string][], undecoded: string | null}} End
+ * @typedef {{key_format?: string, value_format?: string}} Formats
  */
 
 export const PAGE_RECORDS = 50;
@@ -63,8 +64,9 @@ async function run(request, signal, receive) {
  * @param {string} topic
  * @param {LogRecord} record
  * @param {number} bytes
+ * @param {Formats} formats
  */
-export async function fetchRecord(topic, { partition, offset }, bytes) {
+export async function fetchRecord(topic, { partition, offset }, bytes, formats) {
   /** @type {LogRecord[]} */
   const found = [];
   const request = {
@@ -73,6 +75,7 @@ export async function fetchRecord(topic, { partition, offset }, bytes) {
     ranges: { [partition]: [offset, offset + 1] },
     limit: 1,
     field_bytes: bytes,
+    ...formats,
   };
   const end = await run(request, undefined, (line) => line.type === "record" && found.push(line));
   if (end.problems.length) throw new RequestError(end.problems[0][1], "unavailable");

@@ -6,9 +6,11 @@ use std::time::Duration;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, ValueEnum};
 use minikafka_check::Scenario;
+use minikafka_codec::Format;
 use minikafka_command::{Output, duration, key_and_value};
 use regex::Regex;
 
+use super::RecordFormats;
 use super::values::topic_and_partitions;
 
 /// Run an application through aimed failures, and report the records that it loses or duplicates
@@ -90,11 +92,19 @@ pub(crate) struct Check {
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = key_and_value, help_heading = "Input")]
     pub(crate) header: Vec<(String, String)>,
     /// A shell command that turns each input value into the application's format, from standard input to output
-    #[arg(long, value_name = "COMMAND", help_heading = "Input")]
+    #[arg(long, value_name = "COMMAND", conflicts_with = "value_format", help_heading = "Input")]
     pub(crate) encode: Option<String>,
     /// A shell command that turns each output value into text with its id, in the same way
     #[arg(long, value_name = "COMMAND", help_heading = "Input")]
     pub(crate) decode: Option<String>,
+    #[command(flatten)]
+    pub(crate) formats: RecordFormats,
+    /// Format of the output's keys; --key-format is that of the input
+    #[arg(long, value_name = "FORMAT", help_heading = "Record formats")]
+    pub(crate) output_key_format: Option<Format>,
+    /// Format of the output's values; --value-format is that of the input
+    #[arg(long, value_name = "FORMAT", conflicts_with = "decode", help_heading = "Record formats")]
+    pub(crate) output_value_format: Option<Format>,
     /// The number of partitions of the input and output topics
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=24), help_heading = "Input")]
     pub(crate) partitions: i32,

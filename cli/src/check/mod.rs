@@ -6,7 +6,9 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
-use minikafka_check::{ConfigTemplate, Destination, Options, Progress, Report, Scenario, Status, Template};
+use minikafka_check::{
+    ConfigTemplate, Destination, Formats, Options, Progress, Report, Scenario, Status, Template,
+};
 use minikafka_cluster::StopSignals;
 use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable, read_text};
 
@@ -123,6 +125,7 @@ fn options(args: &Check) -> Outcome<Options> {
             .map(|(break_command, repair_command)| Destination { break_command, repair_command }),
         encode: args.encode.clone(),
         decode: args.decode.clone(),
+        formats: formats(args)?,
         port: args.port,
         environment: args.env.clone(),
         config_template: args.config_template.as_deref().map(read_template).transpose()?,
@@ -137,6 +140,23 @@ fn options(args: &Check) -> Outcome<Options> {
     let default_jobs = if options.shares_state() { 1 } else { MAX_DEFAULT_JOBS.min(2 * cores) };
     options.jobs = args.jobs.map_or(default_jobs, usize::from).min(options.scenarios.len());
     Ok(options)
+}
+
+fn formats(args: &Check) -> Outcome<Formats> {
+    let codec = args.formats.schemas.codec()?;
+    // A runtime without signal handlers, so that Ctrl-C keeps its effect until the check installs its own.
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::usage)?;
+    let encoders = runtime.block_on(args.formats.encoders(&codec, args.input.as_deref().unwrap_or_default()));
+    runtime.shutdown_background();
+    let (input_key, input_value) = encoders.map_err(|failure| Failure::usage(failure.message()))?;
+    Ok(Formats {
+        input_key,
+        input_value,
+        output_key: codec.reading_format(args.output_key_format.as_ref()).map_err(Failure::usage)?,
+        output_value: codec.reading_format(args.output_value_format.as_ref()).map_err(Failure::usage)?,
+        codec,
+    })
 }
 
 fn read_template(path: &Path) -> Outcome<ConfigTemplate> {

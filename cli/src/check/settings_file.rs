@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Args, Command};
+use minikafka_codec::SchemaFile;
 use minikafka_command::{Failure, Outcome, read_text};
 use toml::{Table, Value};
 
@@ -13,7 +14,7 @@ use crate::args::Check;
 const DEFAULT_FILE: &str = "minikafka-check.toml";
 const COMMAND: &str = "command";
 /// Their values are relative to the file.
-const PATHS: [&str; 3] = ["config-template", "junit", "report-dir"];
+const PATHS: [&str; 4] = ["config-template", "junit", "report-dir", "schema-registry-ca"];
 
 /// Returns the program's arguments, with those of the settings file if they are a check that has one.
 pub(crate) fn with_settings(mut words: Vec<OsString>) -> Outcome<Vec<OsString>> {
@@ -91,7 +92,13 @@ fn to_words(argument: &Arg, value: &Value, directory: &Path) -> Result<Vec<Strin
         _ if PATHS.contains(&key) => vec![directory.join(text_of(value)?).display().to_string()],
         _ => vec![text_of(value)?],
     };
-    values.iter().map(|value| validate(argument, value).map(|()| format!("--{key}={value}"))).collect()
+    let values = values.into_iter().map(|it| if key == "schema" { schema_in(directory, &it) } else { it });
+    values.map(|value| validate(argument, &value).map(|()| format!("--{key}={value}"))).collect()
+}
+
+fn schema_in(directory: &Path, text: &str) -> String {
+    let SchemaFile { id, path } = SchemaFile::parse(text);
+    format!("{}{}", id.map(|id| format!("{id}=")).unwrap_or_default(), directory.join(path).display())
 }
 
 /// Parses a value alone, so that its error can name the file.
@@ -134,6 +141,7 @@ mod tests {
             ),
             ("ordered = true\nfilter = false\njobs = 2", "", "--ordered --jobs=2 -f D/c.toml"),
             ("junit = 'j.xml'\n[env]\nA = '{dir}'", "", "--junit=D/j.xml --env=A={dir} -f D/c.toml"),
+            ("schema = ['a.avsc', '7=b.proto']", "", "--schema=D/a.avsc --schema=7=D/b.proto -f"),
             ("inptu = 'a'", "", "D/c.toml: unknown key \"inptu\"; use input,"),
             ("\ninput = a", "", "D/c.toml: line 2:"),
             ("drain = '3 days'", "", "D/c.toml: drain: the unit must be"),

@@ -4,20 +4,17 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
 use minikafka_client::{
     Admin, Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Positions, Start,
 };
 use minikafka_command::{
-    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Output, Written, connect_as, errln, run,
-    run_member, written,
+    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Written, connect_as, errln, run, run_member,
+    written,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
-use serde_json::{Value, json};
 
-use super::template::Template;
+use super::record_printer::Printer;
 use crate::args::{Consume, Position};
 
 /// The default of `--timeout` for a read to the end. It outlasts a failover.
@@ -27,26 +24,26 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Consumes until a limit from the flags is reached or the user interrupts.
 pub(crate) fn consume(args: &Consume) -> Outcome {
-    let template = Template::parse(&args.format).map_err(Failure::usage)?;
+    let printer = Printer::new(args)?;
     if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_) | Position::Time(_))) {
         return Err(Failure::usage("--to takes end or an offset"));
     }
     if let Some(group) = &args.group {
-        return run_member(LEAVE_GRACE, async |interrupts| join(args, group, &template, interrupts).await)
+        return run_member(LEAVE_GRACE, async |interrupts| join(args, group, &printer, interrupts).await)
             .map_err(Failure::error)?;
     }
     run(async {
         // Report an out-of-range offset instead of resetting it.
         let extra = settings(args, &[("auto.offset.reset", "none")]);
         let client = connect_as(&args.connection, ClientKind::Consumer, &extra).await?;
-        read(args, &client, &template).await
+        read(args, &client, &printer).await
     })
 }
 
 fn start(args: &Consume) -> Position {
     args.from.unwrap_or_else(|| {
-        match args.connection.setting("auto.offset.reset").as_deref().map(str::trim) {
-            Some("earliest") => Position::Beginning,
+        match args.connection.setting("auto.offset.reset").map(|it| it.trim().to_lowercase()).as_deref() {
+            Some("earliest" | "smallest" | "beginning") => Position::Beginning,
             _ => Position::End,
         }
     })
@@ -57,7 +54,7 @@ fn settings<'a>(args: &'a Consume, more: &[(&'a str, &'a str)]) -> Vec<(&'a str,
     [&[("allow.auto.create.topics", "false")], isolation.as_slice(), more].concat()
 }
 
-async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
+async fn read(args: &Consume, client: &Client, printer: &Printer) -> Outcome {
     let partitions = partitions(args, client).await?;
     let starts = starts(args, client, &partitions).await?;
     let ends = ends(args, client, &partitions).await?;
@@ -105,7 +102,7 @@ async fn read(args: &Consume, client: &Client, template: &Template) -> Outcome {
             positions.pause(&record.topic, record.partition.0);
             continue;
         }
-        if written(out.write_all(&line(args, template, &record)))? == Written::Closed {
+        if written(out.write_all(&printer.line(&record).await))? == Written::Closed {
             return Ok(());
         }
         left -= 1;
@@ -125,7 +122,7 @@ async fn assign_added(admin: Admin, topic: String, positions: Positions) {
     }
 }
 
-async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: Interrupts) -> Outcome {
+async fn join(args: &Consume, group: &str, printer: &Printer, mut interrupts: Interrupts) -> Outcome {
     let reset = match start(args) {
         Position::Beginning => "earliest",
         Position::End => "latest",
@@ -149,7 +146,7 @@ async fn join(args: &Consume, group: &str, template: &Template, mut interrupts: 
     let outcome = tokio::select! {
         biased;
         _ = interrupts.recv() => interrupted(),
-        outcome = read_as_member(args, &client, &mut consumer, template) => outcome,
+        outcome = read_as_member(args, &client, &mut consumer, printer) => outcome,
         () = owned_by_others(&client, &member, args.topic.name(), count), if args.exit_eof => Ok(()),
     };
     let closed = consumer.close().await.map_err(Failure::from);
@@ -182,7 +179,7 @@ async fn read_as_member(
     args: &Consume,
     client: &Client,
     consumer: &mut GroupConsumer,
-    template: &Template,
+    printer: &Printer,
 ) -> Outcome {
     let (group, mut out) = (consumer.group(), io::stdout());
     let mut left = args.max.unwrap_or(u64::MAX);
@@ -202,15 +199,35 @@ async fn read_as_member(
             Some(Err(error)) => return Err(error.into()),
             None => break,
         };
-        // A record must be printed before it can be committed.
-        let printed = out.write_all(&line(args, template, &record)).and_then(|()| out.flush());
+        let mut unprinted = Unprinted { group: &group, record: Some(&record) };
+        let printed = out.write_all(&printer.line(&record).await).and_then(|()| out.flush());
         if printed.is_err() {
-            group.positions().seek(&record.topic, record.partition.0, Start::At(record.offset));
             return written(printed).map(drop);
         }
+        unprinted.release();
         left -= 1;
     }
     Ok(())
+}
+
+/// Keeps a record from being committed if printing fails, or if an interrupt ends the wait for its schema.
+struct Unprinted<'a> {
+    group: &'a Group,
+    record: Option<&'a ConsumerRecord>,
+}
+
+impl Unprinted<'_> {
+    fn release(&mut self) {
+        self.record = None;
+    }
+}
+
+impl Drop for Unprinted<'_> {
+    fn drop(&mut self) {
+        if let Some(record) = self.record {
+            self.group.positions().seek(&record.topic, record.partition.0, Start::At(record.offset));
+        }
+    }
 }
 
 /// Fails a read that should reach the end of the log when nothing has arrived for `--timeout`.
@@ -248,13 +265,6 @@ async fn member_stalled(args: &Consume, client: &Client, group: &Group) -> Failu
 /// Whether the consumer has moved past the problem.
 fn is_skipped(error: &Error) -> bool {
     matches!(error, Error::LogTruncation { end_offset: 0.., .. } | Error::UnsupportedFormat { .. })
-}
-
-fn line(args: &Consume, template: &Template, record: &ConsumerRecord) -> Vec<u8> {
-    match args.connection.output {
-        Output::Table => template.fill(record),
-        Output::Json => object(record),
-    }
 }
 
 /// Converts an error, adding the valid range if an offset was out of range.
@@ -345,34 +355,4 @@ async fn ends(args: &Consume, client: &Client, partitions: &[i32]) -> Outcome<BT
         }
         _ => Ok(BTreeMap::new()),
     }
-}
-
-/// Inserts UTF-8 as text, and other bytes as base64 in a field with the suffix `_base64`.
-fn put(object: &mut serde_json::Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
-    match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
-        None => object.insert(name.to_owned(), Value::Null),
-        Some((Ok(text), _)) => object.insert(name.to_owned(), text.into()),
-        Some((Err(_), bytes)) => object.insert(format!("{name}_base64"), STANDARD.encode(bytes).into()),
-    };
-}
-
-fn object(record: &ConsumerRecord) -> Vec<u8> {
-    let mut object = serde_json::Map::new();
-    object.insert("topic".to_owned(), (*record.topic).into());
-    object.insert("partition".to_owned(), record.partition.0.into());
-    object.insert("offset".to_owned(), record.offset.0.into());
-    object.insert("timestamp".to_owned(), record.timestamp.0.into());
-    object.insert("leader_epoch".to_owned(), record.leader_epoch.map(|epoch| epoch.0).into());
-    put(&mut object, "key", record.key.as_deref());
-    put(&mut object, "value", record.value.as_deref());
-    let headers = record.headers.iter().map(|header| {
-        let mut entry = serde_json::Map::new();
-        put(&mut entry, "key", Some(&header.key));
-        put(&mut entry, "value", header.value.as_deref());
-        Value::Object(entry)
-    });
-    object.insert("headers".to_owned(), headers.collect());
-    let mut line = json!(object).to_string().into_bytes();
-    line.push(b'\n');
-    line
 }

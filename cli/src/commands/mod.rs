@@ -20,6 +20,8 @@ mod offsets;
 mod partition;
 mod produce;
 mod quorum;
+mod record_json;
+mod record_printer;
 mod template;
 mod topic;
 mod trace;

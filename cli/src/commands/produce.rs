@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use minikafka_client::{Client, Delivery, GaveUp, ProduceError, Record, Stored, TopicView};
+use minikafka_client::{Client, Delivery, GaveUp, NewTopic, ProduceError, Record, Stored, TopicView};
+use minikafka_codec::Encoder;
 use minikafka_command::{
     ClientKind, Failure, LineError, Lines, Outcome, Output, Written, connect_as, errln, run, written,
 };
@@ -14,8 +15,9 @@ use minikafka_model::{ErrorCode, TraceId};
 use serde_json::json;
 use tokio::sync::{Notify, mpsc};
 
+use super::record_json::{self, InvalidRecord, encode};
 use super::{topic, trace};
-use crate::args::Produce;
+use crate::args::{Input, Produce};
 
 /// Reading pauses while this many deliveries are pending.
 const MAX_PENDING: usize = 4096;
@@ -23,11 +25,18 @@ const MAX_PENDING: usize = 4096;
 const MAX_PRINTED_FAILURES: u64 = 10;
 /// Looking up the topic serves only a note, so it must not delay the write for long.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most that JSON needs for one byte, as in `\u0000`.
+const JSON_EXPANSION: usize = 6;
 
 /// Writes every line and returns the first failure, if any.
 pub(crate) fn produce(args: &Produce) -> Outcome {
+    if args.input == Input::Json && args.key_separator.is_some() {
+        return Err(Failure::usage("-K does not apply to --input json, where each object has its key"));
+    }
+    let codec = args.formats.schemas.codec()?;
     let trace_id = args.trace.then(trace::new_id);
     let written = run(async {
+        let encoders = args.formats.encoders(&codec, args.topic.name()).await?;
         let mut extra = Vec::new();
         if let Some(acks) = &args.acks {
             extra.push(("acks", acks.as_str()));
@@ -37,9 +46,8 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         }
         let client = connect_as(&args.connection, ClientKind::Producer, &extra).await?;
         let name = args.topic.name();
-        let error = describe(&client, name).await.and_then(|topic| topic.error);
-        let is_new = error == Some(ErrorCode::UnknownTopicOrPartition);
-        let (config, written) = (client.config(), write_lines(args, trace_id, &client).await);
+        let is_new = is_missing(&client, name).await;
+        let (config, written) = (client.config(), write_lines(args, trace_id, &encoders, &client).await);
         if is_new
             && let Some(created) = describe(&client, name).await
             && let Some(first) = created.partitions.values().next()
@@ -52,6 +60,17 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
     // The trace is most useful when the write failed.
     let printed = trace_id.map_or(Ok(()), |id| trace::print(args, id));
     written.and(printed)
+}
+
+/// A broker may not know a new topic yet, so the controller has to confirm that it could still be created.
+async fn is_missing(client: &Client, topic: &String) -> bool {
+    if describe(client, topic).await.and_then(|it| it.error) != Some(ErrorCode::UnknownTopicOrPartition) {
+        return false;
+    }
+    let admin = client.admin();
+    let validated =
+        tokio::time::timeout(LOOKUP_TIMEOUT, admin.create_topics(&[NewTopic::new(topic)], true)).await;
+    matches!(validated, Ok(Ok(results)) if results.iter().all(|(_, result)| result.is_ok()))
 }
 
 async fn describe(client: &Client, topic: &String) -> Option<TopicView> {
@@ -71,22 +90,37 @@ struct Tally {
     first: Option<Failure>,
 }
 
-async fn write_lines(args: &Produce, trace_id: Option<TraceId>, client: &Client) -> Outcome {
+async fn write_lines(
+    args: &Produce,
+    trace_id: Option<TraceId>,
+    encoders: &(Encoder, Encoder),
+    client: &Client,
+) -> Outcome {
     let producer = client.producer();
-    let mut lines = Lines::spawn(io::stdin(), client.config().max_request_size);
+    let limit = client.config().max_request_size;
+    let expansion = if args.input == Input::Json { JSON_EXPANSION } else { 1 };
+    let mut lines = Lines::spawn(io::stdin(), limit.saturating_mul(expansion));
+    let mut number = 0_u64;
     let (deliveries, to_watch) = mpsc::channel::<Delivery>(MAX_PENDING);
     let show = if args.verbose { Some(args.connection.output) } else { None };
     let expired = Arc::new(Notify::new());
     let watching = tokio::spawn(watch(to_watch, show, Arc::clone(&expired)));
     let mut failure = None;
     while let Some(line) = lines.next_line().await {
+        number += 1;
         // Created first, so that it reports a timeout during any wait below.
         let timeout = expired.notified();
         let sent = match line {
-            Ok(line) => producer.send(record(args, trace_id, line)).await.map_err(Failure::from),
-            Err(error @ LineError::TooLong { .. }) => Err(Failure::error(error).hint(
-                "each line is one record; split it, or raise the limit with -X max.request.size=BYTES",
-            )),
+            Ok(line) if args.input == Input::Json && line.trim_ascii().is_empty() => continue,
+            Ok(line) => match record(args, trace_id, encoders, line) {
+                Ok(record) => producer.send(record).await.map_err(Failure::from),
+                Err(error) => Err(Failure::error(format!("line {number} of standard input: {error}"))),
+            },
+            Err(LineError::TooLong { number, .. }) => {
+                Err(Failure::error(LineError::TooLong { number, limit }).hint(
+                    "each line is one record; split it, or raise the limit with -X max.request.size=BYTES",
+                ))
+            }
             Err(error) => Err(Failure::error(error)),
         };
         match sent {
@@ -176,15 +210,34 @@ fn print_stored(stored: &Stored, output: Output) -> Outcome<Written> {
     written(writeln!(out, "{line}").and_then(|()| out.flush()))
 }
 
-fn record(args: &Produce, trace_id: Option<TraceId>, line: Vec<u8>) -> Record {
-    let mut record = Record::to(args.topic.name().as_str());
-    let line = Bytes::from(line);
+fn text_record(
+    args: &Produce,
+    line: Bytes,
+    (key, value): &(Encoder, Encoder),
+) -> Result<Record, InvalidRecord> {
+    let record = Record::to(args.topic.name().as_str());
     let separator = args.key_separator.as_deref().map(str::as_bytes).filter(|text| !text.is_empty());
     let at =
         separator.and_then(|separator| line.windows(separator.len()).position(|window| window == separator));
-    record = match (at, separator) {
-        (Some(at), Some(separator)) => record.key(line.slice(..at)).value(line.slice(at + separator.len()..)),
-        _ => record.value(line),
+    Ok(match (at, separator) {
+        (Some(at), Some(separator)) => record.key(encode(key, "key", line.slice(..at))?).value(encode(
+            value,
+            "value",
+            line.slice(at + separator.len()..),
+        )?),
+        _ => record.value(encode(value, "value", line)?),
+    })
+}
+
+fn record(
+    args: &Produce,
+    trace_id: Option<TraceId>,
+    encoders: &(Encoder, Encoder),
+    line: Vec<u8>,
+) -> Result<Record, InvalidRecord> {
+    let mut record = match args.input {
+        Input::Text => text_record(args, line.into(), encoders)?,
+        Input::Json => record_json::parse(args.topic.name(), &line, encoders)?,
     };
     if let Some(partition) = args.partition {
         record = record.partition(partition);
@@ -195,7 +248,7 @@ fn record(args: &Produce, trace_id: Option<TraceId>, line: Vec<u8>) -> Record {
     if let Some(id) = trace_id {
         record = record.header(TraceId::HEADER, id.parent(rand::random()));
     }
-    record
+    Ok(record)
 }
 
 #[cfg(test)]
@@ -216,11 +269,11 @@ mod tests {
     #[test]
     fn a_line_is_cut_at_the_first_separator() {
         let args = args(&["-K", "::", "-H", "a=b", "-p", "2"]);
-        let record = record(&args, Some(TraceId(1)), b"k::v::w".to_vec());
+        let record = record(&args, Some(TraceId(1)), &Default::default(), b"k::v::w".to_vec()).expect("raw");
         assert_eq!((record.key.as_deref(), record.value.as_deref()), (Some(&b"k"[..]), Some(&b"v::w"[..])));
         assert_eq!(record.headers.len(), 2, "the trace is one more");
         assert_eq!(record.partition.map(|p| p.0), Some(2));
-        let record = super::record(&args, None, b"no key".to_vec());
+        let record = super::record(&args, None, &Default::default(), b"no key".to_vec()).expect("raw");
         assert_eq!((record.key, record.value.as_deref()), (None, Some(&b"no key"[..])));
     }
 }

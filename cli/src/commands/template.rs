@@ -73,8 +73,22 @@ impl Template {
         Ok(Template(pieces))
     }
 
-    /// Formats one record. A null key or value prints as empty, with length -1.
-    pub(crate) fn fill(&self, record: &ConsumerRecord) -> Vec<u8> {
+    pub(crate) fn has_key(&self) -> bool {
+        self.0.contains(&Piece::Key)
+    }
+
+    pub(crate) fn has_value(&self) -> bool {
+        self.0.contains(&Piece::Value)
+    }
+
+    /// Formats one record, with decoded text in place of its bytes. Lengths are those of the bytes.
+    /// A null key or value prints as empty, with length -1.
+    pub(crate) fn fill(
+        &self,
+        record: &ConsumerRecord,
+        key_text: Option<&str>,
+        value_text: Option<&str>,
+    ) -> Vec<u8> {
         let mut out = Vec::new();
         let length =
             |bytes: Option<&[u8]>| bytes.map_or_else(|| "-1".to_owned(), |bytes| bytes.len().to_string());
@@ -85,8 +99,10 @@ impl Template {
                 Piece::Topic => out.extend_from_slice(record.topic.as_bytes()),
                 Piece::Partition => out.extend_from_slice(record.partition.to_string().as_bytes()),
                 Piece::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
-                Piece::Key => out.extend_from_slice(key.unwrap_or_default()),
-                Piece::Value => out.extend_from_slice(value.unwrap_or_default()),
+                Piece::Key => out.extend_from_slice(key_text.map(str::as_bytes).or(key).unwrap_or_default()),
+                Piece::Value => {
+                    out.extend_from_slice(value_text.map(str::as_bytes).or(value).unwrap_or_default())
+                }
                 Piece::KeyLength => out.extend_from_slice(length(key).as_bytes()),
                 Piece::ValueLength => out.extend_from_slice(length(value).as_bytes()),
                 Piece::Timestamp => out.extend_from_slice(record.timestamp.0.to_string().as_bytes()),
@@ -151,7 +167,7 @@ mod tests {
     }
 
     fn filled(template: &str) -> String {
-        String::from_utf8(Template::parse(template).expect("good").fill(&record())).expect("text")
+        String::from_utf8(Template::parse(template).expect("good").fill(&record(), None, None)).expect("text")
     }
 
     #[test]

@@ -38,6 +38,7 @@ pub(crate) enum Flow {
 /// A record that has its number, and is not fed yet.
 pub(crate) struct Input {
     number: u32,
+    key: Bytes,
     value: Option<Bytes>,
     /// Nothing is expected of a bad record.
     is_bad: bool,
@@ -167,7 +168,9 @@ impl<'a> Feeder<'a> {
         for number in first..end {
             let value = self.fill(&context.options.template.value, number);
             let value = Some(context.codec.encode(&context.launcher, value).await?);
-            inputs.push(Input { number, value, is_bad: false });
+            let key = self.fill(&context.options.template.key, number);
+            let key = context.options.formats.input_key.encode(key.into()).map_err(Error::input)?;
+            inputs.push(Input { number, key, value, is_bad: false });
         }
         let is_aborted = self.layout.get().aborted_round == Some(first);
         for number in first..end {
@@ -177,11 +180,7 @@ impl<'a> Feeder<'a> {
     }
 
     fn fill(&self, text: &str, number: u32) -> String {
-        let ids = self.context.ids;
-        text.replace("{id}", &ids.id(number))
-            .replace("{uuid}", &ids.uuid(number))
-            .replace("{int32}", &ids.int32(number))
-            .replace("{key}", &(number % self.context.options.keys()).to_string())
+        self.context.options.fill(text, self.context.ids, number)
     }
 
     fn headers(&self, number: u32) -> Vec<(String, String)> {
@@ -200,7 +199,7 @@ impl<'a> Feeder<'a> {
     fn record(&self, input: &Input) -> Record {
         let options = self.context.options;
         let record = Record::to(&*options.input).partition(self.partition(input.number));
-        let record = record.key(self.fill(&options.template.key, input.number));
+        let record = record.key(input.key.clone());
         let record = input.value.iter().cloned().fold(record, Record::value);
         self.headers(input.number).into_iter().fold(record, |it, (name, value)| it.header(name, value))
     }

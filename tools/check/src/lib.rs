@@ -34,7 +34,9 @@ mod trial;
 mod untested;
 mod verdict;
 
-pub use options::{ConfigTemplate, DIRECTORY_VARIABLE, Destination, InvalidOptions, Options, Template};
+pub use options::{
+    ConfigTemplate, DIRECTORY_VARIABLE, Destination, Formats, InvalidOptions, Options, Template,
+};
 pub use report::{Finding, Report, ScenarioReport, Status, Stuck, Untested};
 pub use run::{Progress, run, run_until};
 pub use scenario::Scenario;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use minikafka_codec::{Codec, Encoder, Format};
 use minikafka_request_rules::RecordIds;
 use regex::Regex;
 
@@ -76,6 +77,7 @@ pub struct Options {
     pub encode: Option<String>,
     /// A shell command that turns the value of an output record into text.
     pub decode: Option<String>,
+    pub formats: Formats,
     /// The port of the first broker. By default each cluster takes free ports.
     pub port: Option<u16>,
     /// Further variables for the user's commands, with placeholders.
@@ -83,6 +85,16 @@ pub struct Options {
     pub config_template: Option<ConfigTemplate>,
     /// Where the user's commands run, if not in the current directory.
     pub working_directory: Option<PathBuf>,
+}
+
+/// How the filled template becomes bytes, and how the output becomes text.
+#[derive(Debug, Clone, Default)]
+pub struct Formats {
+    pub input_key: Encoder,
+    pub input_value: Encoder,
+    pub codec: Codec,
+    pub output_key: Format,
+    pub output_value: Format,
 }
 
 /// The shell commands that make the application's destination fail, and work again.
@@ -137,6 +149,8 @@ pub enum InvalidOptions {
     NoConfigTemplate,
     #[error("--feed cannot post to an https URL; use http, or a command such as `curl -fsS --json @- URL`")]
     Https,
+    #[error("{0} does not fit its format: {1}")]
+    Encoding(&'static str, minikafka_codec::Error),
 }
 
 fn has_id(text: &str) -> bool {
@@ -186,8 +200,31 @@ impl Options {
         } else if self.feed.as_ref().is_some_and(|it| it.starts_with("https://")) {
             Err(InvalidOptions::Https)
         } else {
-            Ok(())
+            let encode = |flag, encoder: &Encoder, text: &str| {
+                let example = self.fill(text, self.new_ids(), 0);
+                encoder
+                    .encode(example.into())
+                    .map(drop)
+                    .map_err(|error| InvalidOptions::Encoding(flag, error))
+            };
+            encode("--key", &self.formats.input_key, key)?;
+            encode("--template", &self.formats.input_value, &self.template.value)
         }
+    }
+
+    /// Replaces the placeholders in a part of the template for one record.
+    pub(crate) fn fill(&self, text: &str, ids: RecordIds, number: u32) -> String {
+        text.replace("{id}", &ids.id(number))
+            .replace("{uuid}", &ids.uuid(number))
+            .replace("{int32}", &ids.int32(number))
+            .replace("{key}", &(number % self.keys().max(1)).to_string())
+    }
+
+    /// Whether the ids in the output may be invisible in its bytes.
+    pub(crate) fn decodes_output(&self) -> bool {
+        self.decode.is_some()
+            || self.formats.output_key != Format::Raw
+            || self.formats.output_value != Format::Raw
     }
 
     /// Whether scenarios that ran at once would meet at a port, in a file or in a database.

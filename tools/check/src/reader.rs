@@ -83,7 +83,8 @@ impl<'a> Reader<'a> {
     async fn add_output(&self, record: &ConsumerRecord) -> Result<(), Error> {
         let Context { options, launcher, codec, ids, .. } = self.context;
         let is_dead_letter = options.dead_letters.iter().any(|it| **it == *record.topic);
-        let find = |value: &[u8]| ids.find_in_record(record.key.as_deref(), Some(value), &record.headers);
+        let key_text = codec.decode_key(launcher, record.key.clone().unwrap_or_default()).await;
+        let find = |value: &[u8]| ids.find_in_record(Some(&key_text), Some(value), &record.headers);
         let raw = record.value.clone().unwrap_or_default();
         let value = match codec.decode(launcher, &raw).await {
             // These keep the format of the input.

@@ -1,11 +1,12 @@
-//! Writes one record that a user has typed.
+//! Writes one record that a user has typed, or sends again.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use minikafka_client::{Persisted, Record};
+use minikafka_client::{Header, Persisted, Record};
+use minikafka_codec::{Codec, Format};
 use minikafka_lab_engine::{Error, Hub};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::topics;
@@ -20,7 +21,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("max.block.ms", "4000"),
 ];
 
-/// Keys and values are in base64, and may be null.
+/// Keys and values are in base64, and may be null. With a format, they are the text to encode.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewRecord {
@@ -28,7 +29,45 @@ pub(crate) struct NewRecord {
     key: Option<String>,
     value: Option<String>,
     #[serde(default)]
-    headers: Vec<(String, String)>,
+    key_format: Format,
+    #[serde(default)]
+    value_format: Format,
+    #[serde(default)]
+    headers: Vec<(HeaderName, Option<String>)>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a header's name must be a string, or an object with the field base64")]
+enum HeaderName {
+    Text(String),
+    Bytes { base64: String },
+}
+
+/// The formats that depend on the server's schemas.
+#[derive(Serialize)]
+pub(crate) struct Formats {
+    framed: Vec<String>,
+    types: Vec<String>,
+}
+
+pub(crate) fn formats(codec: &Codec) -> Formats {
+    let types = codec.type_names().map(|name| format!("type:{name}"));
+    Formats { framed: codec.framed_formats().collect(), types: types.collect() }
+}
+
+async fn encode(
+    codec: &Codec,
+    topic: &str,
+    part: &str,
+    format: &Format,
+    base64: Option<String>,
+) -> Result<Option<Bytes>, Error> {
+    let Some(base64) = base64 else { return Ok(None) };
+    let text = decode(&format!("the {part}"), &base64)?;
+    let invalid = |error| Error::Invalid(format!("the {part}: {error}"));
+    let encoder = codec.encoder(format, topic, part).await.map_err(invalid)?;
+    let encoded = tokio::task::spawn_blocking(move || encoder.encode(text)).await;
+    encoded.map_err(|error| Error::Query(error.to_string()))?.map(Some).map_err(invalid)
 }
 
 fn decode(field: &str, base64: &str) -> Result<Bytes, Error> {
@@ -37,7 +76,7 @@ fn decode(field: &str, base64: &str) -> Result<Bytes, Error> {
     bytes.map(Bytes::from)
 }
 
-pub(crate) async fn send(hub: &Hub, topic: &str, new: NewRecord) -> Result<Value, Error> {
+pub(crate) async fn send(hub: &Hub, codec: &Codec, topic: &str, new: NewRecord) -> Result<Value, Error> {
     topics::find(hub, topic).await;
     let count = topics::partitions(&hub.lock(), topic)?.len();
     let mut record = Record::to(topic);
@@ -47,10 +86,16 @@ pub(crate) async fn send(hub: &Hub, topic: &str, new: NewRecord) -> Result<Value
         }
         record = record.partition(partition);
     }
-    record.key = new.key.map(|key| decode("the key", &key)).transpose()?;
-    record.value = new.value.map(|value| decode("the value", &value)).transpose()?;
+    record.key = encode(codec, topic, "key", &new.key_format, new.key).await?;
+    record.value = encode(codec, topic, "value", &new.value_format, new.value).await?;
     for (name, value) in new.headers {
-        record = record.header(name, decode("a header's value", &value)?);
+        let key = match name {
+            HeaderName::Text(text) => text.into(),
+            HeaderName::Bytes { base64 } => decode("a header's name", &base64)?,
+        };
+        record
+            .headers
+            .push(Header { key, value: value.map(|it| decode("a header's value", &it)).transpose()? });
     }
     let client =
         SETTINGS.into_iter().try_fold(hub.client()?, |it, (key, value)| it.set(key, value))?.build()?;

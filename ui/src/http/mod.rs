@@ -12,6 +12,7 @@ use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::Uri;
 use axum::routing::{delete, get, post, put};
 use axum::{Json, Router, middleware};
+use minikafka_codec::Codec;
 use minikafka_lab::{ActionRecord, GroupOutcome, Heal, Prediction, RuleStatus, Scenario};
 use minikafka_lab_engine::{Error, Lab};
 use serde::Serialize;
@@ -48,11 +49,11 @@ enum Performed {
     Several(Vec<ActionRecord>),
 }
 
-pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>) -> Router {
+pub(crate) fn routes(lab: Arc<Lab>, guard: Guard, directory: Option<PathBuf>, codec: Codec) -> Router {
     let asset = |uri: Uri| async move {
         assets::find(directory.as_deref(), uri.path()).ok_or_else(|| Error::NotFound(uri.path().to_owned()))
     };
-    let console = console::routes(Arc::clone(lab.hub()));
+    let console = console::routes(Arc::clone(lab.hub()), codec);
     Router::new()
         .route("/v1/live", get(stream::live))
         .route("/v1/snapshot", get(stream::snapshot))

@@ -1,4 +1,4 @@
-//! Passes values through the commands of `--encode` and `--decode`.
+//! Passes values through their formats, or through the commands of `--encode` and `--decode`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -21,15 +21,31 @@ impl Codec {
     pub(crate) async fn encode(&self, launcher: &Launcher<'_>, value: String) -> Result<Bytes, Error> {
         match &launcher.options.encode {
             Some(script) => self.convert(launcher, "--encode", script, value.as_bytes()).await,
-            None => Ok(value.into()),
+            None => launcher.options.formats.input_value.encode(value.into()).map_err(Error::input),
         }
     }
 
     pub(crate) async fn decode(&self, launcher: &Launcher<'_>, value: &Bytes) -> Result<Bytes, Error> {
         match &launcher.options.decode {
             Some(script) if !value.is_empty() => self.convert(launcher, "--decode", script, value).await,
+            None if !value.is_empty() => {
+                let formats = &launcher.options.formats;
+                let decoded = formats.codec.decode(&formats.output_value, value).await.map_err(|error| {
+                    Error::Inconclusive(format!(
+                        "cannot decode an output value (--output-value-format): {error}"
+                    ))
+                })?;
+                Ok(decoded.map_or_else(|| value.clone(), |it| it.text.into()))
+            }
             _ => Ok(value.clone()),
         }
+    }
+
+    /// A key that cannot be decoded stays as it is: a binary number can look framed.
+    pub(crate) async fn decode_key(&self, launcher: &Launcher<'_>, key: Bytes) -> Bytes {
+        let formats = &launcher.options.formats;
+        let decoded = formats.codec.decode(&formats.output_key, &key).await;
+        decoded.ok().flatten().map_or(key, |it| it.text.into())
     }
 
     async fn convert(

@@ -220,11 +220,11 @@ impl Loss<'_> {
         }
     }
 
-    /// The brokers find no id in a value that needs `--decode`.
+    /// The brokers find no id in a value that needs decoding.
     fn unreadable_writes(&self) -> Option<Finding> {
         let Evidence { options, observation, .. } = self.evidence;
         let is_unreadable =
-            options.decode.is_some() && observation.requests.iter().all(|it| it.records.is_empty());
+            options.decodes_output() && observation.requests.iter().all(|it| it.records.is_empty());
         let candidates: &[&str] = match observation.profile.acks.iter().all(|acks| *acks == -1) {
             true => &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
             false => &["set acks=all", CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],

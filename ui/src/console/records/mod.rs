@@ -2,6 +2,7 @@
 //!
 //! A scan yields JSON lines: records, progress, and an end with the offsets that remain.
 
+mod field;
 mod internal;
 mod page;
 mod partition;
@@ -12,12 +13,14 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use minikafka_client::OffsetSpec;
+use minikafka_codec::{Codec, Format};
 use minikafka_command::QueryConnection;
 use minikafka_lab_engine::{Error, Hub};
 use minikafka_model::WallMs;
 use minikafka_watch::{LogPage, LogRange};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::runtime::Handle;
 
 pub(super) use internal::TRANSACTION_TOPIC;
 use page::Selection;
@@ -64,6 +67,9 @@ pub(crate) struct Request {
     value: String,
     #[serde(default)]
     header: String,
+    /// How to decode keys and values, by default `auto`. A filter matches their bytes or their text.
+    key_format: Option<Format>,
+    value_format: Option<Format>,
     limit: Option<usize>,
     /// How much of each key and value to return.
     field_bytes: Option<usize>,
@@ -106,6 +112,8 @@ pub(crate) struct Scan {
     queue: BinaryHeap<(i64, usize)>,
     /// Why partitions were left out or not read to their end.
     problems: BTreeMap<i32, String>,
+    /// Why a filter saw only the bytes of some record.
+    undecoded: Option<String>,
     ends: BTreeMap<i32, i64>,
     /// The requested offsets of the partitions that could not be read at all.
     unreached: BTreeMap<i32, (i64, i64)>,
@@ -119,7 +127,7 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    pub(crate) async fn start(hub: &Hub, request: Request) -> Result<Scan, Error> {
+    pub(crate) async fn start(hub: &Hub, codec: &Codec, request: Request) -> Result<Scan, Error> {
         request.validate()?;
         let started = Instant::now();
         topics::find(hub, &request.topic).await;
@@ -148,7 +156,8 @@ impl Scan {
         Ok(Scan {
             queue: (0..partitions.len()).map(|index| (i64::MAX, index)).collect(),
             total: partitions.iter().map(PartitionScan::unread).fold(0, i64::saturating_add),
-            selection: Arc::new(Selection::new(&request)),
+            selection: Arc::new(Selection::new(&request, codec)?),
+            undecoded: None,
             connections,
             partitions,
             problems,
@@ -214,11 +223,14 @@ impl Scan {
             self.connections.insert(leader, connection);
             let (log, batches) = response.map_err(|error| Error::Node(leader, error.to_string()))?;
             let selection = Arc::clone(&self.selection);
-            let select = tokio::task::spawn_blocking(move || selection.select(&read, &log, batches));
+            let select = tokio::task::spawn_blocking(move || {
+                Handle::current().block_on(selection.select(&read, &log, batches))
+            });
             select.await.map_err(|error| error.to_string()).and_then(|it| it).map_err(Error::Query)
         };
         match result.await {
-            Ok(page) => {
+            Ok(mut page) => {
+                self.undecoded = self.undecoded.take().or(page.undecoded.take());
                 self.bytes += page.bytes as u64;
                 partition.advance(page);
             }
@@ -243,6 +255,7 @@ impl Scan {
         self.ended = true;
         let remaining = self.partitions.iter().filter_map(|it| Some((it.index, it.remaining()?)));
         let mut line = self.progress("end");
+        line["undecoded"] = self.undecoded.take().into();
         line["reason"] = json!(reason);
         line["remaining"] = json!(remaining.chain(self.unreached.clone()).collect::<BTreeMap<_, _>>());
         // Following must not pass over what could not be read.

@@ -1,69 +1,83 @@
 //! Filters the batches of one page, and describes the records that match.
 
 use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use memchr::memmem::Finder;
+use minikafka_codec::{Codec, Format};
+use minikafka_lab_engine::Error;
 use minikafka_model::batch::{BatchHeader, Header, Marker, Record, Records, TimestampType, split_batches};
 use minikafka_watch::LogPage;
 use serde_json::{Value, json};
 
+use super::field::{Excerpt, Field, FieldReader, Verdict};
 use super::partition::{Match, Page, Read};
 use super::{PREVIEW_BYTES, Request, internal};
 
 /// A page ends after this much has been decompressed, so that the scan can check its limits.
 const MAX_DECODED_BYTES: usize = 8 << 20;
+/// It also ends after filtering for this long, because a few bytes can decode to megabytes.
+const MAX_FILTER_TIME: Duration = Duration::from_secs(1);
+const MAX_DESCRIBE_TIME: Duration = Duration::from_secs(10);
+const OUT_OF_TIME: &str = "decoding the list took too long; open the record to decode it";
 /// The headers that a filter examines and a single record shows, and those in a list.
 const MAX_HEADERS: usize = 1000;
 const PREVIEW_HEADERS: usize = 4;
 
 pub(super) struct Selection {
     pub(super) topic: String,
-    key: Option<Finder<'static>>,
-    /// Whether the key must equal its filter, which quotes request.
-    is_exact: bool,
-    value: Option<Finder<'static>>,
+    key: FieldReader,
+    value: FieldReader,
     header: Option<Finder<'static>>,
     field_bytes: usize,
 }
 
-fn contains(filter: Option<&Finder>, field: Option<&Bytes>) -> bool {
-    filter.is_none_or(|filter| field.is_some_and(|bytes| filter.find(bytes).is_some()))
-}
-
 impl Selection {
-    pub(super) fn new(request: &Request) -> Selection {
+    pub(super) fn new(request: &Request, codec: &Codec) -> Result<Selection, Error> {
+        let is_internal = internal::is_internal(&request.topic);
         let finder = |text: &str| (!text.is_empty()).then(|| Finder::new(text).into_owned());
+        let reader = |format: &Option<Format>, filter: &str, is_exact| {
+            let format = if is_internal { Format::Raw } else { format.clone().unwrap_or(Format::Auto) };
+            let format = codec.reading_format(Some(&format)).map_err(|it| Error::Invalid(it.to_string()))?;
+            Ok::<_, Error>(FieldReader { codec: codec.clone(), format, filter: finder(filter), is_exact })
+        };
         let quoted = request.key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        let quoted = quoted.filter(|it| !it.is_empty() && !internal::is_internal(&request.topic));
-        Selection {
-            is_exact: quoted.is_some(),
+        // A part of JSON, such as `"id":"7"`, also begins and ends with a quote.
+        let quoted = quoted.filter(|it| {
+            !it.is_empty() && !is_internal && (it.starts_with(['{', '[']) || !it.contains("\":"))
+        });
+        Ok(Selection {
             topic: request.topic.clone(),
-            key: finder(quoted.unwrap_or(&request.key)),
-            value: finder(&request.value),
+            key: reader(&request.key_format, quoted.unwrap_or(&request.key), quoted.is_some())?,
+            value: reader(&request.value_format, &request.value, false)?,
             header: finder(&request.header),
             field_bytes: request.field_bytes.unwrap_or(PREVIEW_BYTES),
-        }
+        })
     }
 
-    fn matches(&self, record: &Record) -> bool {
+    async fn test(&self, record: &Record, is_marker: bool) -> Verdict {
         let has = |filter: &Finder, Header { key, value }: &Header| {
             filter.find(&[key, &b"="[..], value.as_deref().unwrap_or_default()].concat()).is_some()
         };
-        contains(self.key.as_ref(), record.key.as_ref())
-            && (!self.is_exact || self.key.as_ref().map(Finder::needle) == record.key.as_deref())
-            && contains(self.value.as_ref(), record.value.as_ref())
-            && self.header.as_ref().is_none_or(|filter| record.headers.iter().any(|it| has(filter, it)))
+        if self.header.as_ref().is_some_and(|filter| !record.headers.iter().any(|it| has(filter, it))) {
+            return Verdict::NoMatch;
+        }
+        match self.key.test(record.key.as_ref(), is_marker).await {
+            Verdict::Match => self.value.test(record.value.as_ref(), is_marker).await,
+            other => other,
+        }
     }
 
-    /// Whether the bytes of a batch rule out a match, which is far cheaper to test than each record.
-    fn rules_out(&self, plain: &Bytes) -> bool {
-        !(contains(self.key.as_ref(), Some(plain)) && contains(self.value.as_ref(), Some(plain)))
+    fn rules_out(&self, records: &Records) -> bool {
+        let all = || records.clone().without_headers().flatten();
+        self.key.rules_out(records.plain(), all().filter_map(|it| it.key))
+            || self.value.rules_out(records.plain(), all().filter_map(|it| it.value))
     }
 
-    pub(super) fn select(&self, read: &Read, log: &LogPage, batches: Bytes) -> Result<Page, String> {
+    /// It computes for long, and so belongs on a blocking thread. It waits only for schemas.
+    pub(super) async fn select(&self, read: &Read, log: &LogPage, batches: Bytes) -> Result<Page, String> {
+        let mut filtering_since = None;
         let end = read.offsets.end;
         let mut page = Page { next: log.next.map_or(end, |next| next.min(end)), ..Page::default() };
         let (mut found, is_internal) = (VecDeque::new(), internal::is_internal(&self.topic));
@@ -79,7 +93,7 @@ impl Selection {
             page.bytes += batch.len().max(records.plain().len());
             let first = page.timestamps.map_or(header.max_timestamp, |(first, _)| first);
             page.timestamps = Some((first, header.max_timestamp));
-            if !is_internal && self.rules_out(records.plain()) {
+            if !is_internal && self.rules_out(&records) {
                 continue;
             }
             for record in records {
@@ -87,10 +101,19 @@ impl Selection {
                 if !read.offsets.contains(&record.offset.0) {
                     continue;
                 }
+                if filtering_since.get_or_insert_with(Instant::now).elapsed() > MAX_FILTER_TIME {
+                    (page.next, page.timestamps) = (record.offset.0, Some((first, record.timestamp)));
+                    break 'page;
+                }
                 let decoded =
                     is_internal && !header.is_control() && internal::decode(&self.topic, &mut record);
-                if !self.matches(&record) {
-                    continue;
+                match self.test(&record, header.is_control()).await {
+                    Verdict::Match => {}
+                    Verdict::NoMatch => continue,
+                    Verdict::Undecoded(error) => {
+                        page.undecoded.get_or_insert_with(|| error.to_string());
+                        continue;
+                    }
                 }
                 if found.len() == read.matches {
                     found.pop_front();
@@ -103,19 +126,32 @@ impl Selection {
                 }
             }
         }
-        let describe = |(header, record, decoded): (BatchHeader, Record, bool)| {
+        let deadline = Instant::now() + MAX_DESCRIBE_TIME;
+        for (header, record, decoded) in found {
+            let field = async |reader: &FieldReader, bytes: Option<&Bytes>| {
+                Some(if header.is_control() {
+                    Field::undecoded(bytes?, self.field_bytes, None)
+                } else if Instant::now() > deadline {
+                    Field::undecoded(bytes?, self.field_bytes, Some(OUT_OF_TIME.to_owned()))
+                } else {
+                    reader.describe(bytes?, self.field_bytes).await
+                })
+            };
             let mut row = self.describe(log, &header, &record);
+            row["key"] = json!(field(&self.key, record.key.as_ref()).await);
+            row["value"] = json!(field(&self.value, record.value.as_ref()).await);
             (row["partition"], row["decoded"]) = (read.partition.into(), decoded.into());
-            Match { offset: record.offset.0, timestamp: record.timestamp, line: format!("{row}\n") }
-        };
-        page.matches = found.into_iter().map(describe).collect();
+            page.matches.push_back(Match {
+                offset: record.offset.0,
+                timestamp: record.timestamp,
+                line: format!("{row}\n"),
+            });
+        }
         Ok(page)
     }
 
     fn describe(&self, log: &LogPage, batch: &BatchHeader, record: &Record) -> Value {
-        let field = |bytes: Option<&Bytes>| {
-            bytes.map(|it| json!({"size": it.len(), "base64": STANDARD.encode(&it[..it.len().min(self.field_bytes)])}))
-        };
+        let field = |bytes: Option<&Bytes>| bytes.map(|it| Excerpt::new(it, self.field_bytes));
         let shown = if self.field_bytes > PREVIEW_BYTES { MAX_HEADERS } else { PREVIEW_HEADERS };
         let headers = record.headers.iter().take(shown);
         let offset = record.offset.0;
@@ -129,8 +165,6 @@ impl Selection {
             "offset": offset,
             "timestamp": record.timestamp,
             "log_append_time": batch.timestamp_type() == TimestampType::LogAppendTime,
-            "key": field(record.key.as_ref()),
-            "value": field(record.value.as_ref()),
             "headers": headers.map(|it| [field(Some(&it.key)), field(it.value.as_ref())]).collect::<Vec<_>>(),
             "header_count": record.headers.len(),
             "compression": batch.compression().ok().map(|codec| codec.name()),

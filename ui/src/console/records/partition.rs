@@ -38,6 +38,8 @@ pub(super) struct Page {
     /// Timestamps that the records before the page do not exceed, and that those after it reach.
     pub(super) timestamps: Option<(i64, i64)>,
     pub(super) bytes: usize,
+    /// Why a filter saw only the bytes of some record.
+    pub(super) undecoded: Option<String>,
 }
 
 pub(super) struct PartitionScan {

@@ -3,25 +3,31 @@
 /** @import { Topic } from "./topics.js" */
 import { change } from "../../api.js";
 import { toBase64 } from "../../bytes.js";
-import { t } from "../../i18n.js";
+import { t, term } from "../../i18n.js";
 import { href, query } from "../../route.js";
 import { update } from "../../store.js";
 import { input, openForm, optionalNumber, pairs, row, select, textArea } from "./form.js";
+import { writingFormats } from "./formats.js";
 import { scanAgain } from "./records.js";
+
+/** @param {string} choice @param {string | undefined} subject */
+function serverFormat(choice, subject) {
+  if (["text", "hex", "null"].includes(choice)) return "raw";
+  return choice === "subject" && subject ? `subject:${subject}` : choice;
+}
 
 /** @param {Topic} topic */
 export function produceRecord(topic) {
-  const formats = [
-    ["text", t("format.text")],
-    ["hex", t("format.hex")],
-  ];
+  /** @param {"key" | "value"} part */
+  const subject = (part) =>
+    input(term("subject_of", part), `${part}Subject`, { placeholder: `${topic.name}-${part}` });
   openForm({
     title: t("produce.title", topic),
     values: { keyFormat: "text", valueFormat: "text" },
-    fields: ({ valueFormat }) => [
+    fields: ({ keyFormat, valueFormat }) => [
       row(
         input(t("column.key"), "key", { placeholder: "null", autofocus: true }),
-        select(t("produce.key_format"), "keyFormat", formats),
+        select(t("produce.key_format"), "keyFormat", writingFormats()),
         input(t("column.partition"), "partition", {
           type: "number",
           min: 0,
@@ -30,7 +36,14 @@ export function produceRecord(topic) {
         }),
       ),
       textArea(t("column.value"), "value", { rows: 7, disabled: valueFormat === "null" }),
-      row(select(t("produce.value_format"), "valueFormat", [...formats, ["null", t("produce.tombstone")]])),
+      row(
+        select(t("produce.value_format"), "valueFormat", [
+          ...writingFormats(),
+          ["null", t("produce.tombstone")],
+        ]),
+        valueFormat === "subject" && subject("value"),
+        keyFormat === "subject" && subject("key"),
+      ),
       textArea(t("produce.headers"), "headers", { rows: 2, placeholder: "source=web" }),
     ],
     action: () => ({ label: t("produce.send") }),
@@ -39,7 +52,14 @@ export function produceRecord(topic) {
       const value = toBase64(values.value ?? "", values.valueFormat);
       if (key === undefined || value === undefined) return update({ error: t("produce.bad_hex") });
       const headers = pairs(values.headers)?.map(([name, text]) => [name, toBase64(text)]);
-      const record = { partition: optionalNumber(values.partition), key, value, headers };
+      const record = {
+        partition: optionalNumber(values.partition),
+        key,
+        value,
+        headers,
+        key_format: serverFormat(values.keyFormat, values.keySubject),
+        value_format: serverFormat(values.valueFormat, values.valueSubject),
+      };
       const stored = headers && (await change("POST", `topic/records${query({ name: topic.name })}`, record));
       if (stored) {
         location.hash = href(["topics", topic.name, "records"]);

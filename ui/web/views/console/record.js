@@ -1,23 +1,36 @@
 // One record: its preview in a row, and its contents and place in the log below that row.
 
 /** @import { Field } from "../../bytes.js" */
-/** @import { LogRecord } from "../../scan.js" */
+/** @import { Formats, LogRecord } from "../../scan.js" */
+/** @import { OnStored } from "./resend.js" */
 import { bytesOf, hex, hexDump, indentJson, lossyText, textOf } from "../../bytes.js";
 import { h } from "../../dom.js";
 import { count, dateTime, printable, size, t, term } from "../../i18n.js";
 import { fetchRecord, recordId } from "../../scan.js";
 import { update } from "../../store.js";
-import { badge, button, copyButton, definitions, empty, iconButton, nodeText } from "../widgets.js";
+import {
+  badge,
+  button,
+  copyButton,
+  definitions,
+  empty,
+  iconButton,
+  labButton,
+  nodeText,
+} from "../widgets.js";
 import { notice } from "./parts.js";
+import { RESEND_BYTES, resendRecord } from "./resend.js";
 
 const SHOWN_BYTES = 64 << 10;
 const DOWNLOAD_BYTES = 32 << 20;
 const MAX_OPEN = 5;
+const RAW = { key_format: "raw", value_format: "raw" };
 
 /**
  * @typedef {object} Opened
  * @property {LogRecord | null} full
  * @property {string | null} error
+ * @property {string} decoding The formats that it was requested in.
  * @property {Record<string, string>} formats The chosen format of the key and of the value.
  */
 
@@ -29,25 +42,26 @@ const rendered = new WeakMap();
 /** @param {string} topic @param {LogRecord} it After a truncation, an offset may hold another record. */
 const idOf = (topic, it) => `${topic}:${recordId(it)}:${it.leader_epoch}:${it.timestamp}`;
 
-/** @param {string} topic @param {LogRecord} record */
-export const isOpen = (topic, record) => opened.has(idOf(topic, record));
+/** @param {string} topic @param {LogRecord} record @param {Formats} formats */
+export const isOpen = (topic, record, formats) =>
+  opened.get(idOf(topic, record))?.decoding === JSON.stringify(formats);
 
-/** @param {string} topic @param {LogRecord} record @param {number} bytes */
-async function refetch(topic, record, bytes) {
-  const full = await fetchRecord(topic, record, bytes);
+/** @param {string} topic @param {LogRecord} record @param {number} bytes @param {Formats} formats */
+async function refetch(topic, record, bytes, formats = RAW) {
+  const full = await fetchRecord(topic, record, bytes, formats);
   if (!full || idOf(topic, full) !== idOf(topic, record)) throw new Error(t("record.gone"));
   return full;
 }
 
-/** @param {string} topic @param {LogRecord} record */
-export async function toggle(topic, record) {
-  if (opened.delete(idOf(topic, record))) return update();
+/** @param {string} topic @param {LogRecord} record @param {Formats} formats */
+export async function toggle(topic, record, formats) {
+  if (isOpen(topic, record, formats) && opened.delete(idOf(topic, record))) return update();
   /** @type {Opened} */
-  const entry = { full: null, error: null, formats: {} };
+  const entry = { full: null, error: null, decoding: JSON.stringify(formats), formats: {} };
   opened.set(idOf(topic, record), entry);
   for (const id of [...opened.keys()].slice(0, -MAX_OPEN)) opened.delete(id);
   update();
-  await refetch(topic, record, SHOWN_BYTES).then(
+  await refetch(topic, record, SHOWN_BYTES, formats).then(
     (full) => (entry.full = full),
     (error) => (entry.error = error.message),
   );
@@ -78,14 +92,21 @@ function cached(field, format, render) {
   return formats.get(format);
 }
 
+/** @param {Field} field */
+function formatLabel({ format, schema_id: id, problem }) {
+  if (format && problem) return `${format}?`;
+  return [format, id !== undefined && t("record.schema", { id })].filter(Boolean).join(" · ");
+}
+
 /** @param {Field | null} field */
 export function preview(field) {
-  if (!field?.size) return h("i.muted", {}, field ? t("record.empty") : "null");
+  if (!field || !(field.text ?? field).size) return h("i.muted", {}, field ? t("record.empty") : "null");
   return cached(field, "preview", () => {
-    const text = textOf(field);
-    const isCut = bytesOf(field).length < field.size;
+    const readable = field.text ?? field;
+    const text = textOf(readable);
+    const isCut = bytesOf(readable).length < readable.size;
     const shown = text === null ? hex(bytesOf(field)) : printable(text.replace(/\s+/g, " "), 400);
-    const tags = [text === null && "hex", isCut && size(field.size)].filter(Boolean);
+    const tags = [formatLabel(field), text === null && "hex", isCut && size(field.size)].filter(Boolean);
     return h(
       "span.snippet",
       {},
@@ -109,7 +130,7 @@ export function statusBadges({ above_high_watermark: above, transaction }) {
 /** @param {LogRecord} record */
 export const copies = (record) =>
   record.replicas.map(({ broker, holds }, index) => {
-    const kind = index === 0 ? "leader" : holds ? "isr" : "out";
+    const kind = index === 0 ? "leader" : holds ? "isr" : holds === null ? "unknown" : "out";
     const title = t(
       index === 0
         ? "member.leader"
@@ -126,8 +147,9 @@ export const copies = (record) =>
 function content(field, format) {
   return cached(field, format, () => {
     const props = { tabindex: 0, class: format };
-    if (format !== "json") return h("pre", props, format === "hex" ? hexDump(field) : lossyText(field));
-    const tokens = indentJson(textOf(field))?.map(({ kind, text }) =>
+    const readable = field.text ?? field;
+    if (format !== "json") return h("pre", props, format === "hex" ? hexDump(field) : lossyText(readable));
+    const tokens = indentJson(textOf(readable), readable.size > SHOWN_BYTES)?.map(({ kind, text }) =>
       kind ? h("span", { class: kind }, text) : text,
     );
     return tokens ? h("pre", props, tokens) : null;
@@ -140,14 +162,17 @@ function fieldView(topic, record, part, entry) {
   const title = h("h3", {}, term("column", part));
   if (!field)
     return h("div.field-head", {}, title, h("i.muted", {}, part === "key" ? "null" : t("produce.tombstone")));
-  const isText = cached(field, "is_text", () => (textOf(field) === null ? null : title));
+  const readable = field.text ?? field;
+  const isText = cached(field, "is_text", () => (textOf(readable) === null ? null : title));
   const formats = ["json", "text", "hex"].filter((it) => it !== "json" || content(field, it));
   const format = entry.formats[part] ?? (isText ? formats[0] : "hex");
   const choose = (/** @type {string} */ it) => () => {
     entry.formats[part] = it;
     update();
   };
-  const isCut = field.size > SHOWN_BYTES;
+  const shown = format === "hex" ? field : readable;
+  const isDownloadable = shown === field && field.size <= DOWNLOAD_BYTES;
+  const label = formatLabel(field);
   return h(
     "div",
     { "data-part": part },
@@ -156,21 +181,29 @@ function fieldView(topic, record, part, entry) {
       {},
       title,
       h("span.small.muted", {}, record.decoded ? t("record.decoded") : size(field.size)),
+      label !== "" && h("span.tag", {}, label),
       formats.map((it) =>
         button(term("format", it), choose(it), { class: "quiet", "aria-pressed": it === format }),
       ),
-      isText && !isCut && copyButton(textOf(field) ?? ""),
+      isText && readable.size <= SHOWN_BYTES && copyButton(textOf(readable) ?? ""),
       field.size <= DOWNLOAD_BYTES &&
         iconButton("save", t("record.download"), () => download(topic, record, part)),
     ),
+    field.problem &&
+      notice(
+        field.text ? "info" : "warn",
+        t(field.text ? "record.guessed" : "record.undecoded"),
+        " ",
+        nodeText(field.problem),
+      ),
     content(field, format),
-    isCut &&
+    shown.size > SHOWN_BYTES &&
       h(
         "p.small.muted",
         {},
-        t(field.size <= DOWNLOAD_BYTES ? "record.cut" : "record.too_large", {
+        t(isDownloadable ? "record.cut" : "record.too_large", {
           shown: size(SHOWN_BYTES),
-          size: size(field.size),
+          size: size(shown.size),
         }),
       ),
   );
@@ -205,8 +238,22 @@ function provenance(record) {
   ]);
 }
 
-/** @param {string} topic @param {LogRecord} record The row, which following keeps up to date. */
-export function recordDetails(topic, record) {
+/** @param {string} topic @param {LogRecord} record @param {OnStored} onStored */
+function resendButton(topic, record, onStored) {
+  const open = () =>
+    refetch(topic, record, RESEND_BYTES).then(
+      (full) => resendRecord(topic, full, onStored),
+      (error) => update({ error: t("error.rejected", { problem: error.message }) }),
+    );
+  return !record.marker && !record.decoded && h("div", {}, labButton(t("resend.open"), open));
+}
+
+/**
+ * @param {string} topic
+ * @param {LogRecord} record The row, which following keeps up to date.
+ * @param {OnStored} onStored Called when a copy of it has been written.
+ */
+export function recordDetails(topic, record, onStored) {
   const entry = opened.get(idOf(topic, record));
   const full = entry?.full;
   const headers = full?.headers.map(([key, value]) => [preview(key), preview(value)]) ?? [];
@@ -216,6 +263,7 @@ export function recordDetails(topic, record) {
         fieldView(topic, full, "value", entry),
         headers.length > 0 &&
           h("div.headers", { tabindex: 0 }, h("h3", {}, t("record.headers")), definitions(headers)),
+        resendButton(topic, record, onStored),
       ]
     : [entry?.error ? notice("bad", nodeText(entry.error)) : empty(t("loading"))];
   return h("div.record-details", {}, h("div.stack", {}, contents), provenance(record));

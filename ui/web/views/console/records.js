@@ -1,6 +1,6 @@
 // The records of a topic: where to scan, what to look for, and what was found.
 
-/** @import { LogRecord, Scan } from "../../scan.js" */
+/** @import { Formats, LogRecord, Scan } from "../../scan.js" */
 import { h } from "../../dom.js";
 import { count, dateTime, duration, size, t, term } from "../../i18n.js";
 import { route, setParams } from "../../route.js";
@@ -9,11 +9,13 @@ import { ui, update } from "../../store.js";
 import { keyForm } from "../access.js";
 import { button, empty, icon, meter, nodeText } from "../widgets.js";
 import { labelled, optionalNumber, options } from "./form.js";
+import { readingFormats } from "./formats.js";
 import { notice, wide } from "./parts.js";
 import { copies, isOpen, preview, recordDetails, statusBadges, toggle } from "./record.js";
 
 const STARTS = ["newest", "oldest", "offset", "time", "live"];
 const FILTERS = ["key", "value", "header"];
+const PARTS = ["key", "value"];
 const COLUMNS = ["offset", "time", "key", "value", "status", "copies"];
 
 let runs = 0;
@@ -56,6 +58,14 @@ function controls(params, from, partitions) {
       placeholder: { key: t("filter.exact"), header: "name=value" }[name],
     }),
   );
+  const formats = PARTS.map((part) => {
+    const name = `${part}_format`;
+    const value = params[name] ?? "";
+    return labelled(
+      term("read_as", part),
+      h("select", { name, value, onchange }, options(readingFormats(value))),
+    );
+  });
   return h(
     "form.scan-form",
     { onsubmit },
@@ -69,6 +79,7 @@ function controls(params, from, partitions) {
       placeholder: t("all"),
     }),
     filters,
+    formats,
     h("button", {}, icon("search"), t("scan.start")),
   );
 }
@@ -104,9 +115,9 @@ function statusLine(scan) {
   );
 }
 
-/** @param {string} topic @param {LogRecord} record */
-function recordRows(topic, record) {
-  const open = isOpen(topic, record);
+/** @param {string} topic @param {LogRecord} record @param {Formats} formats */
+function recordRows(topic, record, formats) {
+  const open = isOpen(topic, record, formats);
   const place = [
     icon(open ? "down" : "right"),
     h("span.muted", {}, `${record.partition} /`),
@@ -115,7 +126,11 @@ function recordRows(topic, record) {
   const label = t("record.name", record);
   const [date, time] = dateTime(record.timestamp).split(" ");
   const cells = [
-    button(place, () => toggle(topic, record), { class: "link", "aria-expanded": open, title: label }),
+    button(place, () => toggle(topic, record, formats), {
+      class: "link",
+      "aria-expanded": open,
+      title: label,
+    }),
     h("time", {}, h("span.muted", {}, date), " ", time),
     !record.marker && preview(record.key),
     record.marker ? h("i.muted", {}, term("marker", record.marker)) : preview(record.value),
@@ -124,7 +139,7 @@ function recordRows(topic, record) {
   ];
   /** @param {MouseEvent & {target: Element}} event */
   const onclick = ({ target }) =>
-    !target.closest("button") && !getSelection()?.toString() && toggle(topic, record);
+    !target.closest("button") && !getSelection()?.toString() && toggle(topic, record, formats);
   return h(
     "tbody",
     { "data-record": recordId(record) },
@@ -133,7 +148,8 @@ function recordRows(topic, record) {
       { onclick },
       cells.map((cell) => h("td", {}, cell)),
     ),
-    open && h("tr", {}, h("td.details", { colspan: COLUMNS.length }, recordDetails(topic, record))),
+    open &&
+      h("tr", {}, h("td.details", { colspan: COLUMNS.length }, recordDetails(topic, record, scanAgain))),
   );
 }
 
@@ -141,8 +157,10 @@ function recordRows(topic, record) {
 export function recordsTab(topic, partitions) {
   const { params } = route();
   const from = STARTS.find((it) => it === params.from) ?? "newest";
+  const formats = { key_format: params.key_format, value_format: params.value_format };
   const request = {
     topic,
+    ...formats,
     partition: optionalNumber(params.partition),
     oldest_first: from !== "newest" && from !== "live",
     offset: from === "offset" ? optionalNumber(params.offset) : undefined,
@@ -165,7 +183,7 @@ export function recordsTab(topic, partitions) {
     "table.data.records",
     {},
     head,
-    records.map((it) => recordRows(topic, it)),
+    records.map((it) => recordRows(topic, it, formats)),
   );
   const problems = end?.problems.map(([index, why]) =>
     h("span.small.block", {}, `${topic}-${index}: `, nodeText(why)),
@@ -181,6 +199,7 @@ export function recordsTab(topic, partitions) {
     end &&
       end.unavailable > 0 &&
       notice("warn", h("b", {}, t("scan.unavailable", { n: end.unavailable })), ...(problems ?? [])),
+    end?.undecoded && notice("warn", t("scan.undecoded"), " ", nodeText(end.undecoded)),
     statusLine(scan),
     records.length
       ? wide(t("tab.records"), list)

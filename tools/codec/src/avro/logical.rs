@@ -1,0 +1,113 @@
+//! The text of the Avro types that JSON lacks: times, decimals, UUIDs and bytes.
+
+use apache_avro::Schema;
+use apache_avro::schema::DecimalSchema;
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::{BigInt, Sign};
+use jiff::Timestamp;
+use jiff::tz::Offset;
+use uuid::Uuid;
+
+/// Converting a decimal takes quadratic time.
+const MAX_DECIMAL_BYTES: usize = 512;
+const MAX_DECIMAL_DIGITS: usize = 1000;
+const DAY_NANOS: i128 = 86_400_000_000_000;
+
+#[derive(Clone, Copy)]
+enum Calendar {
+    Date,
+    Time,
+    Instant,
+    Local,
+}
+
+/// A type that counts time in an integer.
+pub(super) struct Temporal {
+    calendar: Calendar,
+    unit_nanos: i128,
+}
+
+impl Temporal {
+    pub(super) fn of(schema: &Schema) -> Option<Self> {
+        let (calendar, unit_nanos) = match schema {
+            Schema::Date => (Calendar::Date, DAY_NANOS),
+            Schema::TimeMillis => (Calendar::Time, 1_000_000),
+            Schema::TimeMicros => (Calendar::Time, 1000),
+            Schema::TimestampMillis => (Calendar::Instant, 1_000_000),
+            Schema::TimestampMicros => (Calendar::Instant, 1000),
+            Schema::TimestampNanos => (Calendar::Instant, 1),
+            Schema::LocalTimestampMillis => (Calendar::Local, 1_000_000),
+            Schema::LocalTimestampMicros => (Calendar::Local, 1000),
+            Schema::LocalTimestampNanos => (Calendar::Local, 1),
+            _ => return None,
+        };
+        Some(Self { calendar, unit_nanos })
+    }
+
+    /// Returns ISO 8601, or `None` if the count is out of its range.
+    pub(super) fn format(&self, count: i64) -> Option<String> {
+        let nanos = i128::from(count) * self.unit_nanos;
+        let seconds = i64::try_from(nanos / 1_000_000_000).ok()?;
+        let instant = Timestamp::new(seconds, (nanos % 1_000_000_000) as i32).ok()?;
+        let civil = Offset::UTC.to_datetime(instant);
+        match self.calendar {
+            Calendar::Date => Some(civil.date().to_string()),
+            Calendar::Time => (0..DAY_NANOS).contains(&nanos).then(|| civil.time().to_string()),
+            Calendar::Instant => Some(instant.to_string()),
+            Calendar::Local => Some(civil.to_string()),
+        }
+    }
+
+    /// Returns `None` also if the text is more precise than the type.
+    pub(super) fn parse(&self, text: &str) -> Option<i64> {
+        let instant = match self.calendar {
+            Calendar::Date => format!("{text}T00:00Z"),
+            Calendar::Time => format!("1970-01-01T{text}Z"),
+            Calendar::Instant => text.to_owned(),
+            Calendar::Local => format!("{text}Z"),
+        };
+        let nanos = instant.parse::<Timestamp>().ok()?.as_nanosecond();
+        i64::try_from(nanos / self.unit_nanos).ok().filter(|_| nanos % self.unit_nanos == 0)
+    }
+}
+
+/// The text of a type that is stored as `bytes` or `fixed`. Plain bytes are one character each, as in Avro's JSON.
+pub(super) fn format_bytes(schema: &Schema, bytes: &[u8]) -> Option<String> {
+    match schema {
+        Schema::Decimal(decimal) => {
+            let is_small = bytes.len() <= MAX_DECIMAL_BYTES && decimal.scale <= MAX_DECIMAL_DIGITS;
+            let unscaled = is_small.then(|| BigInt::from_signed_bytes_be(bytes))?;
+            Some(BigDecimal::new(unscaled, decimal.scale as i64).to_plain_string())
+        }
+        Schema::Uuid(_) => Uuid::from_slice(bytes).ok().map(|it| it.to_string()),
+        _ => Some(bytes.iter().copied().map(char::from).collect()),
+    }
+}
+
+pub(super) fn parse_bytes(schema: &Schema, text: &str) -> Option<Vec<u8>> {
+    match schema {
+        Schema::Decimal(decimal) => parse_decimal(decimal, super::fixed(schema).map(|it| it.size), text),
+        Schema::Uuid(_) => Uuid::try_parse(text).ok().map(|it| it.as_bytes().to_vec()),
+        _ => text.chars().map(|it| u8::try_from(it).ok()).collect(),
+    }
+}
+
+/// Never rounds.
+fn parse_decimal(decimal: &DecimalSchema, size: Option<usize>, text: &str) -> Option<Vec<u8>> {
+    if text.len().max(decimal.scale) > MAX_DECIMAL_DIGITS || size > Some(MAX_DECIMAL_BYTES) {
+        return None;
+    }
+    let number: BigDecimal = text.parse().ok()?;
+    if number.fractional_digit_count().unsigned_abs() > MAX_DECIMAL_DIGITS as u64 {
+        return None;
+    }
+    let scaled = number.with_scale(decimal.scale as i64);
+    if scaled != number || scaled.digits() > decimal.precision as u64 {
+        return None;
+    }
+    let (unscaled, _) = scaled.into_bigint_and_exponent();
+    let bytes = unscaled.to_signed_bytes_be();
+    let padding = size.unwrap_or(bytes.len()).checked_sub(bytes.len())?;
+    let sign = if unscaled.sign() == Sign::Minus { 0xff } else { 0 };
+    Some([vec![sign; padding], bytes].concat())
+}

@@ -1,0 +1,87 @@
+//! Why bytes or text cannot be converted.
+
+use std::fmt::Display;
+
+use minikafka_model::text::printable;
+use minikafka_security::{EndpointError, SetupError};
+
+use crate::limits::{MAX_DEPTH, MAX_LOOKUP, MAX_SCHEMA_FILES, MAX_VALUES};
+use crate::scalar::ScalarError;
+
+const MAX_QUOTED_CHARS: usize = 300;
+
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "expected raw, auto, short, int, long, float, double, uuid, subject[:NAME][#MESSAGE], id:N[#MESSAGE] \
+         or type:NAME"
+    )]
+    UnknownFormat,
+    #[error("the format auto is for reading; name a schema with subject, subject:NAME, id:N or type:NAME")]
+    WritingAuto,
+    #[error("it does not begin with Confluent's framing, a zero byte and a schema id")]
+    Unframed,
+    #[error("schema {0} is unknown; pass --schema-registry URL or --schema {0}=FILE")]
+    UnknownId(u32),
+    #[error("a subject needs --schema-registry URL")]
+    NoRegistry,
+    #[error("no --schema file defines {0:?}; include its namespace or package")]
+    UnknownType(String),
+    #[error("the schema does not define a Protobuf message {0:?}")]
+    UnknownMessage(String),
+    #[error("the schema registry failed: {0}")]
+    Registry(#[from] EndpointError),
+    #[error("the schema registry {0} did not respond within {MAX_LOOKUP:?}")]
+    RegistryTimeout(String),
+    #[error("the schema was not requested, because many lookups have just failed; try again")]
+    TooManyFailures,
+    #[error("it is nested deeper than the limit of {MAX_DEPTH} levels")]
+    TooDeep,
+    #[error("it has more than the limit of {MAX_VALUES} values")]
+    TooManyValues,
+    #[error("it is larger than the limit of {} MiB", .0 >> 20)]
+    TooLarge(usize),
+    #[error("it has more than the limit of {MAX_SCHEMA_FILES} references")]
+    TooManyReferences,
+    #[error("the bytes end in the middle of a value")]
+    Truncated,
+    /// A record or schema is malformed, or the two do not match.
+    #[error("{0}")]
+    Invalid(String),
+    /// An error in a schema, file or field.
+    #[error("{place}: {error}")]
+    At { place: String, error: Box<Error> },
+    #[error(transparent)]
+    Scalar(#[from] ScalarError),
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+}
+
+impl Error {
+    /// Whether the registry failed or refused a request.
+    pub fn is_from_registry(&self) -> bool {
+        matches!(self, Self::Registry(_) | Self::RegistryTimeout(_))
+    }
+
+    pub(crate) fn invalid(problem: impl Display) -> Self {
+        Self::Invalid(excerpt(problem))
+    }
+
+    pub(crate) fn at(self, place: impl Display) -> Self {
+        Self::At { place: excerpt(place), error: Box::new(self) }
+    }
+
+    /// Whether it concerns the entire record, and no particular field.
+    pub(crate) fn is_limit(&self) -> bool {
+        matches!(self, Self::TooDeep | Self::TooManyValues | Self::TooLarge(_))
+    }
+
+    pub(crate) fn in_field(self, name: &str) -> Self {
+        if self.is_limit() { self } else { self.at(format_args!("field {name}")) }
+    }
+}
+
+/// The libraries' messages quote their input, which may be long or contain control characters.
+fn excerpt(text: impl Display) -> String {
+    printable(&text.to_string().chars().take(MAX_QUOTED_CHARS).collect::<String>())
+}

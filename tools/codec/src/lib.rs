@@ -1,0 +1,24 @@
+//! Converts keys and values between bytes and text, for the web console, `consume`, `produce` and `check`.
+//!
+//! A [`Codec`] has the schemas, from a registry and from files. A [`Format`] says how to use them. Neither
+//! records nor schemas are trusted: a stack overflow or a failed allocation would abort the process, so `limits`
+//! bounds each input before a library recurses into it.
+
+mod avro;
+mod codec;
+mod error;
+mod files;
+mod format;
+mod json;
+mod limits;
+mod protobuf;
+mod registry;
+mod scalar;
+mod schema;
+mod varint;
+
+pub use codec::{Codec, Decoded, Encoder, Sources, schema_id};
+pub use error::Error;
+pub use files::SchemaFile;
+pub use format::{Format, SchemaChoice};
+pub use scalar::{Scalar, ScalarError, ScalarValue};

@@ -1,0 +1,158 @@
+//! Compiles the text of a `.proto` file with its imports.
+
+use std::cell::RefCell;
+
+use prost_reflect::FileDescriptor;
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
+use protox::Compiler;
+use protox::file::{File, FileResolver, GoogleFileResolver};
+
+use crate::error::Error;
+use crate::limits::{MAX_DEPTH, SchemaBudget, check_name};
+
+/// `import` returns the text of an imported file, if it has it.
+pub(crate) fn compile(
+    name: &str,
+    text: String,
+    import: impl Fn(&str) -> Result<Option<String>, Error> + 'static,
+) -> Result<FileDescriptor, Error> {
+    let root = name.to_owned();
+    let find = move |name: &str| if name == root { Ok(Some(text.clone())) } else { import(name) };
+    let mut compiler = Compiler::with_file_resolver(Resolver { find, budget: RefCell::default() });
+    compiler.open_file(name).map_err(|error| match error.file() {
+        // Only this form has the line and column.
+        Some(_) => Error::invalid(format_args!("{error:?}")),
+        None => Error::invalid(error),
+    })?;
+    compiler
+        .descriptor_pool()
+        .get_file_by_name(name)
+        .ok_or_else(|| Error::invalid("the file name is invalid"))
+}
+
+struct Resolver<F> {
+    find: F,
+    budget: RefCell<SchemaBudget>,
+}
+
+impl<F: Fn(&str) -> Result<Option<String>, Error>> FileResolver for Resolver<F> {
+    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
+        if let Ok(standard) = GoogleFileResolver::new().open_file(name) {
+            return Ok(standard);
+        }
+        let text = (self.find)(name).map_err(protox::Error::new)?.or_else(|| implied(name));
+        let text = text.ok_or_else(|| protox::Error::file_not_found(name))?;
+        self.budget
+            .borrow_mut()
+            .spend(text.len())
+            .and_then(|()| check_limits(&text))
+            .map_err(protox::Error::new)?;
+        let file = File::from_source(name, &text)?;
+        let parsed = file.file_descriptor_proto();
+        check_package(parsed)
+            .and_then(|()| check_map_entries(&parsed.message_type))
+            .map_err(protox::Error::new)?;
+        Ok(file)
+    }
+}
+
+/// Common files that registries have built in, so that schemas import them without a reference.
+fn implied(name: &str) -> Option<String> {
+    let body = match name {
+        "confluent/meta.proto" => {
+            r#"import "google/protobuf/descriptor.proto";
+            message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+            extend google.protobuf.FileOptions { Meta file_meta = 1088; }
+            extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+            extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
+            extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+            extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#
+        }
+        "confluent/type/decimal.proto" => {
+            "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"
+        }
+        "google/type/date.proto" => "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
+        "google/type/latlng.proto" => "message LatLng { double latitude = 1; double longitude = 2; }",
+        "google/type/money.proto" => {
+            "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"
+        }
+        "google/type/timeofday.proto" => {
+            "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"
+        }
+        _ => return None,
+    };
+    let package = name.rsplit_once('/')?.0.replace('/', ".");
+    Some(format!(r#"syntax = "proto3"; package {package}; {body}"#))
+}
+
+/// prost-reflect relies on the shapes of the standard types, and panics if a schema defines them differently.
+fn check_package(file: &FileDescriptorProto) -> Result<(), Error> {
+    let defines = |name| file.message_type.iter().any(|it| it.name() == name);
+    let is_standard = match file.package() {
+        "" => defines("google"),
+        "google" => defines("protobuf"),
+        package => package == "google.protobuf",
+    };
+    if is_standard {
+        return Err(Error::invalid("the package google.protobuf is built in; import its files instead"));
+    }
+    check_name(file.package().len())
+}
+
+/// A map may be spelt out as a message with `option map_entry`. prost-reflect panics if that has another shape.
+fn check_map_entries(messages: &[DescriptorProto]) -> Result<(), Error> {
+    let is_key = |it: &FieldDescriptorProto| {
+        it.type_name.is_none() && !matches!(it.r#type(), Type::Float | Type::Double | Type::Bytes)
+    };
+    messages.iter().try_for_each(|message| {
+        let options = message.options.iter().flat_map(|it| &it.uninterpreted_option);
+        let is_entry = options.flat_map(|it| &it.name).any(|it| it.name_part == "map_entry");
+        let field =
+            |number| message.field.iter().find(|it| it.number() == number && it.label() != Label::Repeated);
+        let is_pair = message.field.len() == 2 && field(1).is_some_and(is_key) && field(2).is_some();
+        if is_entry && !is_pair {
+            return Err(Error::invalid(
+                "a map entry needs a key of an integer, bool or string type, and a value",
+            )
+            .at(message.name()));
+        }
+        check_map_entries(&message.nested_type)
+    })
+}
+
+/// The compiler recurses into the value of an option, which nests with brackets and with each dot of its name.
+fn check_limits(text: &str) -> Result<(), Error> {
+    let mut closers = Vec::new();
+    let mut dots = 0;
+    let mut name_bytes = 0;
+    let mut chars = text.chars();
+    while let Some(next) = chars.next() {
+        let rest = chars.as_str();
+        match next {
+            '/' if rest.starts_with('*') => chars = rest[1..].split_once("*/").unwrap_or_default().1.chars(),
+            '/' if !rest.starts_with('/') => {}
+            '/' | '#' => chars = rest.split_once('\n').unwrap_or_default().1.chars(),
+            '"' | '\'' => {
+                while let Some(inner) = chars.next().filter(|it| *it != next && *it != '\n') {
+                    if inner == '\\' {
+                        chars.next();
+                    }
+                }
+            }
+            '{' => closers.push('}'),
+            '[' => closers.push(']'),
+            '<' => closers.push('>'),
+            '.' => dots += 1,
+            '=' | ';' | ':' | ',' => dots = 0,
+            _ if closers.pop_if(|it| *it == next).is_some() && next == '}' => dots = 0,
+            _ => {}
+        }
+        name_bytes = if next.is_ascii_alphanumeric() || next == '_' { name_bytes + 1 } else { 0 };
+        check_name(name_bytes)?;
+        if closers.len() + dots > MAX_DEPTH {
+            return Err(Error::TooDeep);
+        }
+    }
+    Ok(())
+}

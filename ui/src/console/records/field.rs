@@ -1,0 +1,114 @@
+//! Searches and describes a key or a value, both as bytes and as decoded text.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use memchr::memmem::{self, Finder};
+use minikafka_codec::{Codec, Decoded, Error, Format, schema_id};
+use serde::Serialize;
+
+/// The first bytes of something, and its full size.
+#[derive(Serialize)]
+pub(super) struct Excerpt {
+    size: usize,
+    base64: String,
+}
+
+impl Excerpt {
+    pub(super) fn new(bytes: &[u8], limit: usize) -> Self {
+        Self { size: bytes.len(), base64: STANDARD.encode(&bytes[..bytes.len().min(limit)]) }
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct Field {
+    #[serde(flatten)]
+    bytes: Excerpt,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<Excerpt>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    format: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_id: Option<u32>,
+    /// Why it was not decoded. Any `text` is then a guess.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<String>,
+}
+
+impl Field {
+    pub(super) fn undecoded(bytes: &[u8], limit: usize, problem: Option<String>) -> Self {
+        Self { bytes: Excerpt::new(bytes, limit), text: None, format: None, schema_id: None, problem }
+    }
+}
+
+pub(super) enum Verdict {
+    Match,
+    NoMatch,
+    /// Its bytes do not match, and its text is unknown.
+    Undecoded(Error),
+}
+
+/// How a scan reads and filters the keys, or the values.
+pub(super) struct FieldReader {
+    pub(super) codec: Codec,
+    pub(super) format: Format,
+    pub(super) filter: Option<Finder<'static>>,
+    /// Whether the field must equal the filter.
+    pub(super) is_exact: bool,
+}
+
+impl FieldReader {
+    /// Whether no record of a batch can match, which is far cheaper to test than each record.
+    pub(super) fn rules_out(&self, batch: &[u8], mut fields: impl Iterator<Item = Bytes>) -> bool {
+        let is_binary = |it: Bytes| schema_id(&it).is_some() || Decoded::guess_integer(&it).is_some();
+        self.filter.as_ref().is_some_and(|filter| filter.find(batch).is_none())
+            && match self.format {
+                Format::Raw => true,
+                Format::Auto => memmem::find(batch, b"\\u").is_none() && !fields.any(is_binary),
+                _ => false,
+            }
+    }
+
+    pub(super) async fn test(&self, bytes: Option<&Bytes>, is_marker: bool) -> Verdict {
+        let Some(filter) = &self.filter else { return Verdict::Match };
+        let Some(bytes) = bytes else { return Verdict::NoMatch };
+        let matches =
+            |it: &[u8]| if self.is_exact { it == filter.needle() } else { filter.find(it).is_some() };
+        if matches(bytes) {
+            return Verdict::Match;
+        } else if is_marker {
+            return Verdict::NoMatch;
+        }
+        // A key whose schema is a string is JSON in quotes.
+        let matches_unquoted = |text: &str| {
+            self.is_exact && serde_json::from_str::<String>(text).is_ok_and(|it| matches(it.as_bytes()))
+        };
+        match self.decode(bytes).await {
+            (Some(it), _) if matches(it.text.as_bytes()) || matches_unquoted(&it.text) => Verdict::Match,
+            (None, Some(error)) => Verdict::Undecoded(error),
+            _ => Verdict::NoMatch,
+        }
+    }
+
+    pub(super) async fn describe(&self, bytes: &[u8], limit: usize) -> Field {
+        let (decoded, error) = self.decode(bytes).await;
+        Field {
+            bytes: Excerpt::new(bytes, limit),
+            text: decoded.as_ref().map(|it| Excerpt::new(it.text.as_bytes(), limit)),
+            format: decoded.as_ref().map(|it| it.format),
+            schema_id: match &decoded {
+                Some(decoded) => decoded.schema_id,
+                None => schema_id(bytes).filter(|_| self.format == Format::Auto),
+            },
+            problem: error.map(|it| it.to_string()),
+        }
+    }
+
+    /// A long from 2^24 to 2^55 looks framed, so a guess can come with an error.
+    async fn decode(&self, bytes: &[u8]) -> (Option<Decoded>, Option<Error>) {
+        match self.codec.decode(&self.format, bytes).await {
+            Ok(Some(decoded)) => (Some(decoded), None),
+            other => (Decoded::guess_integer(bytes).filter(|_| self.format == Format::Auto), other.err()),
+        }
+    }
+}
