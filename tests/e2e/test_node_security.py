@@ -46,6 +46,7 @@ GRPC = {
 }
 # The status for the right credential. The request body is malformed, so that nothing changes.
 NODE_ROUTES = {
+    "/": {"GET": 200},
     "/health/live": {"GET": 200},
     "/health/ready": {"GET": 200},
     "/health/safe-to-stop": {"GET": 400},
@@ -80,10 +81,10 @@ UI_ROUTES = {
     "/v1/topics": {"GET": 200, "POST": 400},
     "/v1/topic": {"GET": 400, "PATCH": 400, "DELETE": 400},
     "/v1/topic/configs": {"GET": 400},
-    "/v1/topic/records": {"POST": 400},
+    "/v1/topic/records": {"POST": 400, "DELETE": 400},
     "/v1/records": {"POST": 400},
     "/v1/groups": {"GET": 200},
-    "/v1/group": {"GET": 400},
+    "/v1/group": {"GET": 400, "DELETE": 400},
     "/v1/group/offsets": {"POST": 400},
     "/v1/clients": {"GET": 200},
 }

@@ -8,7 +8,7 @@ use axum::extract::{DefaultBodyLimit, FromRequestParts, Query, State};
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::IntoResponse;
-use axum::routing::{delete, get, post};
+use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use futures::stream;
 use minikafka_codec::Codec;
@@ -51,9 +51,8 @@ pub(super) fn routes(hub: Arc<Hub>, codec: Codec) -> Router {
     Router::new()
         .route("/v1/topics", get(list_topics).post(create_topic))
         .route("/v1/topic", get(describe_topic).patch(alter_topic).delete(delete_topic))
-        .route("/v1/topic/records", delete(empty_topic))
         .route("/v1/topic/configs", get(topic_configs))
-        .route("/v1/topic/records", post(produce))
+        .route("/v1/topic/records", post(produce).delete(empty_topic))
         .route("/v1/records", post(move |hub, codec, body| scan(hub, codec, scans, body)))
         .route("/v1/formats", get(list_formats))
         .route("/v1/groups", get(list_groups))
