@@ -83,6 +83,7 @@ UI_ROUTES = {
     "/v1/topic/configs": {"GET": 400},
     "/v1/topic/records": {"POST": 400, "DELETE": 400},
     "/v1/records": {"POST": 400},
+    "/v1/formats": {"GET": 200},
     "/v1/groups": {"GET": 200},
     "/v1/group": {"GET": 400, "DELETE": 400},
     "/v1/group/offsets": {"POST": 400},

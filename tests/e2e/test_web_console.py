@@ -487,6 +487,8 @@ def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab,
         ("DELETE", "topic"),
         ("POST", "topic/records"),
         ("POST", "group/offsets"),
+        ("DELETE", "topic/records"),
+        ("DELETE", "group"),
     ]
     for method, path in changes:
         with request(lab.address, method, f"/v1/{path}?name={topic}", {}) as response:
