@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use minikafka_client::Client;
 use minikafka_cluster::{Http, Signal, StopSignals};
+use minikafka_codec::Codec;
 use minikafka_command::{Failure, Outcome};
 use minikafka_lab::view::Role;
 use minikafka_lab_engine::{Agent, Launcher, Supervisor};
@@ -124,7 +125,8 @@ pub(crate) async fn run(supervisor: u32) -> Outcome {
         settings.client.iter().try_fold(Client::builder(), |client, (key, value)| client.set(key, value));
     let options = Options {
         lab: settings.lab,
-        codec: settings.schemas.codec()?,
+        // A file may have changed since `up` checked it, which must not disable the lab.
+        codec: settings.schemas.load().unwrap_or_else(Codec::failed),
         secure: settings.http_token.is_some(),
         client: client.map_err(Failure::error)?,
         launcher: Launcher::Up,

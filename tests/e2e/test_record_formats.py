@@ -150,6 +150,26 @@ def test_avro_files_refer_to_each_other_in_any_order(c: Cluster, topic: str, tmp
     assert "shop.Money" in run(c, "consume", topic, files[0], code=2).stderr
 
 
+def test_values_are_written_exactly_or_refused(c: Cluster, topic: str, tmp_path: Path) -> None:
+    def produce(schema: Any, values: list[str], code: int = 0) -> str:
+        (tmp_path / "a.avsc").write_text(json.dumps(schema))
+        flags = [f"--schema=1={tmp_path}/a.avsc", "--value-format=id:1", "--input=json"]
+        lines = "".join(f'{{"value": {it}}}\n' for it in values)
+        return run(c, "produce", topic, *flags, stdin=lines, code=code).stderr
+
+    doubles = [1000 / it for it in range(1, 200)] + [5e-324, -1.7976931348623157e308]
+    produce("double", [repr(it) for it in doubles])
+    produce(["null", "string", "long"], ['"abc"', '"123"', '"null"', "1"])
+    produce(record_of("R", a="int"), [json.dumps('{"a": 1}')])
+    others = [b"\2\6abc", b"\2\x06123", b"\2\x08null", b"\4\2", b"\2"]
+    assert [stored(it)[5:] for it in objects(c, topic)] == [struct.pack("<d", it) for it in doubles] + others
+    decimal = {"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 20}
+    for number in ["1.00000000000000000001", "100000000000000000.1", "1e-400"]:
+        assert "a decimal in quotes" in produce(decimal, [number], code=1)
+    for name, number in [("float", "1e40"), ("double", "1e400")]:
+        run(c, "produce", topic, f"--value-format={name}", stdin=number, code=1)
+
+
 def test_proto_files_find_their_imports(c: Cluster, topic: str, tmp_path: Path) -> None:
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/node.proto").write_text(PROTO)

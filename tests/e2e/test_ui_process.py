@@ -3,11 +3,13 @@
 import os
 import pathlib
 import signal
+import sys
 
 import pytest
 from clients import produce_all
 from cluster import BINARY, Cluster, eventually, processes_with
 from lab_client import Lab, request
+from test_web_console import scan
 
 ONE_NODE = ("--lab", "--combined", "--brokers", "1")
 
@@ -77,6 +79,22 @@ def test_a_ui_that_fails_at_its_start_is_reported_with_its_output(tmp_path: path
         }
         working.replace(program)
         Lab.of(c).until("the node runs", lambda tables: tables["nodes"]["1"]["state"] == "running")
+
+
+@pytest.mark.slow
+def test_the_ui_starts_after_its_files_have_changed(tmp_path: pathlib.Path) -> None:
+    program = tmp_path / "minikafka"
+    program.write_bytes(BINARY.read_bytes())
+    program.chmod(0o755)
+    schema = tmp_path / "edited.avsc"
+    schema.write_text('"int"')
+    with Cluster(*ONE_NODE, f"--schema=1={schema}", binary=program) as c:
+        c.create("t", [[1]])
+        produce_all(c.bootstrap, "t", [b"\0\0\0\0\1\2"])
+        schema.write_text("{")
+        if sys.platform == "linux":
+            program.unlink()
+        assert "edited.avsc: invalid JSON" in scan(Lab.of(c), topic="t", value="absent")[1]["undecoded"]
 
 
 def test_the_root_of_a_node_points_to_the_ui_and_lists_routes_that_exist() -> None:

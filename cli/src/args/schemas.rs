@@ -24,12 +24,16 @@ pub(crate) struct SchemaSources {
 
 impl SchemaSources {
     pub(crate) fn codec(&self) -> Outcome<Codec> {
+        self.load().map_err(Failure::usage)
+    }
+
+    pub(crate) fn load(&self) -> Result<Codec, minikafka_codec::Error> {
         let sources = Sources {
             registry: self.schema_registry.clone().filter(|it| !it.is_empty()),
             registry_ca: self.schema_registry_ca.clone(),
             files: self.schema.iter().map(|it| SchemaFile::parse(it)).collect(),
         };
-        Codec::new(&sources).map_err(Failure::usage)
+        Codec::new(&sources)
     }
 }
 

@@ -81,15 +81,15 @@ impl Object {
     fn take_bytes(&mut self, name: &'static str, encoder: &Encoder) -> Result<Option<Bytes>, InvalidRecord> {
         let base64_name = format!("{name}_base64");
         let base64 = self.take::<String>(&base64_name, "base64")?;
-        let text = match self.0.get(name).map(|it| it.get()) {
+        let encoded = match self.0.get(name).map(|it| it.get()) {
             Some(json) if json != "null" && !json.starts_with('"') => {
-                self.0.remove(name).map(|it| it.to_string())
+                self.0.remove(name).map(|it| encoder.encode(it.to_string().into()))
             }
-            _ => self.take(name, "valid Unicode")?,
+            _ => self.take(name, "valid Unicode")?.map(|text| encoder.encode_string(text)),
         };
-        match (text, base64) {
+        match (encoded, base64) {
             (Some(_), Some(_)) => Err(InvalidRecord::Both(name)),
-            (Some(text), None) => encode(encoder, name, text.into()).map(Some),
+            (Some(encoded), None) => encoded.map(Some).map_err(|error| InvalidRecord::Encoding(name, error)),
             (None, Some(base64)) => STANDARD
                 .decode(base64)
                 .map(|it| Some(it.into()))

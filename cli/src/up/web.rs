@@ -8,6 +8,7 @@ use std::io;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,8 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of its error output is reported with a failure.
 const LOG_BYTES: usize = 4096;
+/// Where Linux keeps this program after its file is deleted, as with its virtual environment.
+const RUNNING_PROGRAM: &str = "/proc/self/exe";
 
 /// The web UI of a cluster. Its process ends with the runtime at the latest.
 pub(super) struct WebUi {
@@ -171,8 +174,11 @@ impl UiSupervisor {
         let settings = serde_json::to_string(&self.settings)?;
         let (control, stdin) = socket_pair()?;
         let (errors, stderr) = socket_pair()?;
+        let program = self.cluster.spec().program.as_path();
+        let file = [program, Path::new(RUNNING_PROGRAM)].into_iter().find(|it| it.exists());
         // In its own process group, Ctrl-C does not reach it.
-        let child = Command::new(&self.cluster.spec().program)
+        let child = Command::new(file.unwrap_or(program))
+            .arg0(program)
             .args(["ui", "--supervisor", &std::process::id().to_string()])
             .stdin(stdin)
             .stdout(OwnedFd::from(self.listener.try_clone()?))

@@ -30,6 +30,8 @@ pub struct Sources {
 pub struct Codec {
     registry: Option<Arc<Registry>>,
     files: Arc<Files>,
+    /// Why the sources could not be loaded.
+    failure: Option<Arc<Error>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,7 +80,18 @@ impl Codec {
         Ok(Self {
             registry: registry.transpose()?.map(Arc::new),
             files: Arc::new(Files::load(&sources.files)?),
+            failure: None,
         })
+    }
+
+    /// For a server that must run without its schemas: whatever needs one fails with this error.
+    pub fn failed(error: Error) -> Self {
+        let error = error.at("no schemas are loaded until this is fixed and minikafka is restarted");
+        Self { failure: Some(Arc::new(error)), ..Self::default() }
+    }
+
+    fn failure_or(&self, missing: Error) -> Error {
+        self.failure.as_deref().cloned().unwrap_or(missing)
     }
 
     /// The framed formats to offer for writing: the topic's subject, and the ids of the files.
@@ -135,7 +148,7 @@ impl Codec {
             Format::Scalar(scalar) => Encoding::Scalar(*scalar),
             Format::Type(name) => Encoding::Typed { framing: Vec::new(), kind: self.named(name)?.clone() },
             Format::Framed { schema, message } => {
-                let registry = self.registry.as_ref().ok_or(Error::NoRegistry);
+                let registry = self.registry.as_ref().ok_or_else(|| self.failure_or(Error::NoRegistry));
                 let id = match schema {
                     SchemaChoice::Id(id) => *id,
                     SchemaChoice::Subject(subject) => registry?.latest_id(subject).await?,
@@ -151,12 +164,14 @@ impl Codec {
     async fn schema(&self, id: u32) -> Result<Schema, Error> {
         match self.files.by_id.get(&id) {
             Some(schema) => Ok(schema.clone()),
-            None => self.registry.as_ref().ok_or(Error::UnknownId(id))?.schema(id).await,
+            None => {
+                self.registry.as_ref().ok_or_else(|| self.failure_or(Error::UnknownId(id)))?.schema(id).await
+            }
         }
     }
 
     fn named(&self, name: &str) -> Result<&Type, Error> {
-        self.files.by_name.get(name).ok_or_else(|| Error::UnknownType(name.to_owned()))
+        self.files.by_name.get(name).ok_or_else(|| self.failure_or(Error::UnknownType(name.to_owned())))
     }
 }
 
@@ -176,6 +191,16 @@ enum Encoding {
 }
 
 impl Encoder {
+    /// Encodes a string from JSON input: as a string if the schema takes it, and otherwise as the text of a value.
+    pub fn encode_string(&self, text: String) -> Result<Bytes, Error> {
+        if matches!(self.0, Encoding::Typed { kind: Type::Avro(_) | Type::Protobuf(_), .. })
+            && let Ok(bytes) = self.encode(serde_json::Value::from(text.as_str()).to_string().into())
+        {
+            return Ok(bytes);
+        }
+        self.encode(text.into())
+    }
+
     pub fn encode(&self, text: Bytes) -> Result<Bytes, Error> {
         Ok(match &self.0 {
             Encoding::Raw => text,

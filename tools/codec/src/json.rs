@@ -1,7 +1,9 @@
 //! JSON as text. It is rewritten token by token, so that large numbers and the order of fields stay.
 
+use std::collections::HashSet;
+
 use serde::de::IgnoredAny;
-use serde_json::Value;
+use serde_json::{Map, Number, Value};
 
 use crate::error::Error;
 use crate::limits::{Budget, MAX_BYTES, check_size};
@@ -13,20 +15,68 @@ pub(crate) fn validate(bytes: &[u8]) -> Result<&str, Error> {
     str::from_utf8(bytes).map_err(Error::invalid)
 }
 
+pub(crate) struct Parsed {
+    pub(crate) value: Value,
+    /// The numbers whose text had more digits than a double is sure to keep.
+    pub(crate) rounded: HashSet<Number>,
+}
+
 /// Parses JSON that is within the limits.
-pub(crate) fn parse(bytes: &[u8]) -> Result<Value, Error> {
-    let text = validate(bytes)?;
-    let mut budget = Budget::default();
-    let mut depth = 0;
-    for token in tokens(text) {
+pub(crate) fn parse(bytes: &[u8]) -> Result<Parsed, Error> {
+    let mut tokens = tokens(validate(bytes)?).filter(|it| !matches!(it.trim_ascii(), "" | "," | ":"));
+    let first = tokens.next().ok_or(Error::Truncated)?;
+    let mut builder = Builder { tokens, budget: Budget::default(), rounded: HashSet::new() };
+    Ok(Parsed { value: builder.value(first, 1)?, rounded: builder.rounded })
+}
+
+/// Builds a value from the tokens of valid JSON. serde_json does not tell which numbers it has rounded, and
+/// by default it often misses the nearest double.
+struct Builder<T> {
+    tokens: T,
+    budget: Budget,
+    rounded: HashSet<Number>,
+}
+
+impl<'a, T: Iterator<Item = &'a str>> Builder<T> {
+    fn value(&mut self, token: &str, depth: usize) -> Result<Value, Error> {
+        self.budget.spend_values(1, if matches!(token, "[" | "{") { depth } else { 0 })?;
         match token {
-            "{" | "[" => depth += 1,
-            "}" | "]" => depth -= 1,
-            _ => {}
+            "[" => {
+                let mut items = Vec::new();
+                while let Some(first) = self.tokens.next().filter(|it| *it != "]") {
+                    items.push(self.value(first, depth + 1)?);
+                }
+                Ok(items.into())
+            }
+            "{" => {
+                let mut fields = Map::new();
+                while let Some(name) = self.tokens.next().filter(|it| *it != "}") {
+                    let name = serde_json::from_str(name).map_err(Error::invalid)?;
+                    let first = self.tokens.next().ok_or(Error::Truncated)?;
+                    fields.insert(name, self.value(first, depth + 1)?);
+                }
+                Ok(fields.into())
+            }
+            _ if token.starts_with(['"', 't', 'f', 'n']) => {
+                serde_json::from_str(token).map_err(Error::invalid)
+            }
+            _ => self.number(token).map(Value::Number),
         }
-        budget.spend_values(matches!(token, "{" | "[" | ",").into(), depth)?;
     }
-    serde_json::from_str(text).map_err(Error::invalid)
+
+    fn number(&mut self, text: &str) -> Result<Number, Error> {
+        if let Some(integer) = text.parse().ok().and_then(Number::from_i128) {
+            return Ok(integer);
+        }
+        let number = text.parse().ok().and_then(Number::from_f64);
+        let number = number.ok_or_else(|| Error::invalid(format_args!("{text:.40} is out of range")))?;
+        let significant = text.split(['e', 'E']).next().unwrap_or(text).trim_matches(['-', '0', '.']);
+        let kept = if number.as_f64().is_some_and(f64::is_normal) { f64::DIGITS as usize } else { 0 };
+        if significant.bytes().filter(u8::is_ascii_digit).count() > kept {
+            self.rounded.insert(number.clone());
+        }
+        Ok(number)
+    }
 }
 
 /// Returns the JSON on one line, with characters in place of escapes such as `\u5317`.
@@ -42,16 +92,19 @@ pub(crate) fn readable(bytes: &[u8]) -> Result<String, Error> {
     Ok(out)
 }
 
-/// Splits valid JSON into its strings and the single characters between them.
+/// Splits valid JSON into its strings, numbers and literals, and the single characters between them.
 fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let bytes = text.as_bytes();
-        let mut last = 0;
+        let mut last;
         if *bytes.first()? == b'"' {
             last = 1;
             while *bytes.get(last)? != b'"' {
                 last += if bytes[last] == b'\\' { 2 } else { 1 };
             }
+        } else {
+            let word = bytes.iter().take_while(|it| it.is_ascii_alphanumeric() || b"+-.".contains(it));
+            last = word.count().saturating_sub(1);
         }
         let (token, rest) = text.split_at_checked(last + 1)?;
         text = rest;

@@ -62,12 +62,18 @@ impl Scalar {
 
     pub fn encode(self, text: &str) -> Result<Vec<u8>, ScalarError> {
         let text = text.trim();
+        // A number that is too large parses as infinity.
+        let fits = |number: f64| number.is_finite() || !text.contains(|it: char| it.is_ascii_digit());
         let bytes = match self {
             Self::Short => text.parse().ok().map(|it| i16::to_be_bytes(it).to_vec()),
             Self::Int => text.parse().ok().map(|it| i32::to_be_bytes(it).to_vec()),
             Self::Long => text.parse().ok().map(|it| i64::to_be_bytes(it).to_vec()),
-            Self::Float => text.parse().ok().map(|it| f32::to_be_bytes(it).to_vec()),
-            Self::Double => text.parse().ok().map(|it| f64::to_be_bytes(it).to_vec()),
+            Self::Float => text
+                .parse()
+                .ok()
+                .filter(|it: &f32| fits(f64::from(*it)))
+                .map(|it| f32::to_be_bytes(it).to_vec()),
+            Self::Double => text.parse().ok().filter(|it| fits(*it)).map(|it| f64::to_be_bytes(it).to_vec()),
             Self::Uuid => Uuid::try_parse(text).ok().map(|it| it.to_string().into_bytes()),
         };
         bytes.ok_or(ScalarError::Text(self))

@@ -31,7 +31,7 @@ impl AvroType {
         // As fields of one record, they are parsed in order. The parser's own lists recurse into each reference.
         let mut fields = Vec::new();
         for (index, text) in references.iter().map(String::as_str).chain([text]).enumerate() {
-            let mut schema = crate::json::parse(text.as_bytes())?;
+            let mut schema = crate::json::parse(text.as_bytes())?.value;
             simplify(&mut schema)?;
             fields.push(json!({"name": format!("f{index}"), "type": schema}));
         }

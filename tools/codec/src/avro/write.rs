@@ -1,18 +1,22 @@
 //! Turns JSON into Avro's binary encoding. It accepts what `read` prints, and also Avro's own JSON for unions.
 
+use std::collections::HashSet;
+
 use apache_avro::Schema;
 use apache_avro::schema::{RecordSchema, UuidSchema};
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 
 use super::logical::{Temporal, parse_bytes};
 use super::{AvroType, DEFAULT, defined_name, fixed};
 use crate::error::Error;
+use crate::json::Parsed;
 use crate::limits::Budget;
 use crate::varint;
 
 impl AvroType {
-    pub(crate) fn encode(&self, value: &Value) -> Result<Vec<u8>, Error> {
-        let mut writer = Writer { avro: self, out: Vec::new(), budget: Budget::default(), in_default: false };
+    pub(crate) fn encode(&self, Parsed { value, rounded }: &Parsed) -> Result<Vec<u8>, Error> {
+        let mut writer =
+            Writer { avro: self, rounded, out: Vec::new(), budget: Budget::default(), in_default: false };
         writer.value(&self.root, value, 0)?;
         Ok(writer.out)
     }
@@ -20,6 +24,7 @@ impl AvroType {
 
 struct Writer<'a> {
     avro: &'a AvroType,
+    rounded: &'a HashSet<Number>,
     out: Vec<u8>,
     /// Also counts the branches of unions that were tried in vain.
     budget: Budget,
@@ -153,12 +158,8 @@ impl Writer<'_> {
 
     fn binary(&mut self, schema: &Schema, value: &Value) -> Option<()> {
         let bytes = match (schema, value) {
-            (Schema::Decimal(_), Value::Number(number)) => {
-                let text = number.to_string();
-                // With more digits, the JSON parser may already have rounded it.
-                let is_exact = !number.is_f64()
-                    || text.bytes().filter(u8::is_ascii_digit).count() <= f64::DIGITS as usize;
-                parse_bytes(schema, &text).filter(|_| is_exact)?
+            (Schema::Decimal(_), Value::Number(number)) if !self.rounded.contains(number) => {
+                parse_bytes(schema, &number.to_string())?
             }
             _ if self.in_default => parse_bytes(&Schema::Bytes, value.as_str()?)?,
             _ => parse_bytes(schema, value.as_str()?)?,
