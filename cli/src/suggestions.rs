@@ -27,9 +27,17 @@ fn suggestion(words: &[&str], unknown: &str) -> Option<String> {
         [verb @ ("start" | "stop"), node, ..] if is_node(node) => {
             return Some(format!("to {verb} one node, use `minikafka lab {verb} NODE`"));
         }
-        ["start" | "run" | "serve", ..] | ["cluster", "start" | "up", ..] => {
-            "`minikafka up` starts a cluster"
+        [tool, ..] if tool.starts_with("kafka-server-start") => {
+            "`minikafka node --config FILE` runs one server, and `minikafka up` a cluster"
         }
+        [tool, ..]
+            if ["kafka-avro-", "kafka-protobuf-", "kafka-json-schema-"]
+                .iter()
+                .any(|it| tool.starts_with(it)) =>
+        {
+            "use `minikafka produce` or `minikafka consume` with --schema-registry URL"
+        }
+        ["start" | "serve", ..] | ["cluster", "start" | "up", ..] => "`minikafka up` starts a cluster",
         ["stop" | "shutdown", ..] | ["cluster", "stop" | "down", ..] => "`minikafka down` stops the cluster",
         [verb @ ("kill" | "pause" | "resume" | "restart" | "heal" | "scenario"), ..] => {
             return Some(format!("use `minikafka lab {verb}`"));
@@ -72,6 +80,8 @@ mod tests {
             ("status", "minikafka health"),
             ("start", "minikafka up"),
             ("start --base-port 26000", "minikafka up"),
+            ("kafka-server-start.sh x", "minikafka node"),
+            ("kafka-avro-console-consumer", "--schema-registry"),
             ("stop", "minikafka down"),
             ("stop 2", "minikafka lab stop NODE"),
             ("kill 2", "minikafka lab kill"),

@@ -12,6 +12,7 @@ import kafka_cluster
 import kafka_tools
 import previous_release
 import programs
+import run_examples
 import schedule_runner
 from prerequisites import has
 
@@ -25,16 +26,19 @@ def main():
         schedule_runner.java_classpath()
         check_apps.build("java")
         check_frameworks.build_spring()
+        run_examples.junit()
     if has("go"):
         programs.go("kafka-go", "read")
         programs.go("franz-go", "share")
         programs.go("franz-go", "login")
         check_apps.build("go")
         check_frameworks.build_kafka_go()
+        run_examples.go()
     if has("npm"):
         programs.kafkajs()
         check_apps.build("node")
         check_frameworks.build_nestjs()
+        run_examples.node()
     check_frameworks.build_python()
     previous_release.build()
 

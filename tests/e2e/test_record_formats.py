@@ -331,3 +331,35 @@ def test_check_feeds_avro_and_finds_binary_ids(tmp_path: Path, callback: str, co
     flags += ['--template={"id": {id}}', "--key={key}", "--key-format=int", "--only=write-rejected"]
     found, report = check(tmp_path, *flags, "--", *app)
     assert (found, bool(report["scenarios"][1]["lost"])) == (code, bool(code)), report
+
+
+def test_an_unused_schema_and_a_missing_partition_name_their_remedy(c: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "node.avsc").write_text(json.dumps(NODE))
+    flag = f"--schema={tmp_path}/node.avsc"
+    assert "--value-format type:" in run(c, "produce", "unused", flag, stdin="{}\n").stderr
+    assert "--value-format type:" in consume(c, "unused", flag).stderr
+    copied = run(c, "produce", "unused", "--input=json", stdin='{"partition": 2, "value": ""}\n', code=3)
+    assert "line 1 names that partition" in copied.stderr
+
+
+def test_a_search_may_space_json_as_the_page_does(c: Cluster) -> None:
+    run(c, "produce", "spaced", stdin='\0\0\0\0\1{"id":7,"city":"Oslo"}\n')
+    for text, count in [('"id": 7, "city"', 1), ('"id":7', 1), ('"id": 8', 0)]:
+        assert len(scan(Lab.of(c), topic="spaced", value=text)[0]) == count
+
+
+def test_the_ends_of_ranges_are_exact(c: Cluster, topic: str, tmp_path: Path) -> None:
+    (tmp_path / "n.proto").write_text(
+        'syntax = "proto3"; message N { uint64 u = 1; int64 i = 2; double d = 3; }'
+    )
+    (tmp_path / "t.avsc").write_text('{"type": "long", "logicalType": "timestamp-millis"}')
+    flags = [f"--schema=1={tmp_path}/n.proto", f"--schema=2={tmp_path}/t.avsc"]
+    for text in [f'{{"u": {2**64}}}', f'{{"i": {-(2**63) - 1}}}', '{"i": 9007199254740993.0}']:
+        assert (
+            "out of range"
+            in run(c, "produce", topic, *flags, "--value-format=id:1", stdin=text, code=1).stderr
+        )
+    values = [{"u": 2**64 - 1, "i": -(2**63), "d": 1 / 3}, "9999-12-31T23:59:59.999Z"]
+    for schema, value in enumerate(values, 1):
+        run(c, "produce", topic, *flags, f"--value-format=id:{schema}", stdin=json.dumps(value))
+    assert [json.loads(it) for it in consume(c, topic, *flags).stdout.splitlines()] == values

@@ -219,6 +219,11 @@ def test_the_quick_start_formats_a_directory_that_a_node_starts_from(tmp_path: P
         "-s -t 'a b'": "random-uuid",
     }.items():
         assert remedy in run(offline, f"{command} {flags}", code=1)
+    segment = tmp_path / "new/data/t-0/00000000000000000000.log"
+    segment.parent.mkdir(parents=True)
+    segment.touch()
+    assert "holds logs" in run(offline, f"{command} --standalone", code=1)
+    (tmp_path / "new").rename(tmp_path / "moved")
     run(offline, f"{command} --standalone")
     with subprocess.Popen([BINARY.resolve(), "node", "--config", "server.properties"], cwd=tmp_path) as node:
         try:

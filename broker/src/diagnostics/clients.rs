@@ -331,7 +331,7 @@ impl Activity {
         why: impl FnOnce() -> String,
     ) {
         self.update(|state, clock| {
-            state.stalls.failed((shortened(topic), partition), error, terms, clock.mono(), why)
+            state.stalls.failed((shortened(topic), partition), error, terms, clock.mono(), why);
         });
     }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use minikafka_codec::{Codec, Encoder, Format, SchemaFile, Sources};
-use minikafka_command::{Failure, Outcome};
+use minikafka_command::{Failure, Outcome, errln};
 use serde::{Deserialize, Serialize};
 
 const HEADING: &str = "Record formats";
@@ -54,6 +54,17 @@ pub(crate) struct RecordFormats {
 }
 
 impl RecordFormats {
+    /// Warns of a `--schema` file that nothing selects. Only reading finds a schema by the id in a record.
+    pub(crate) fn warn_of_unused_files(&self, is_reading: bool) {
+        let files = &self.schemas.schema;
+        let is_used = self.key_format.is_some()
+            || self.value_format.is_some()
+            || (is_reading && files.iter().any(|it| SchemaFile::parse(it).id.is_some()));
+        if !files.is_empty() && !is_used {
+            errln!("warning: --schema has no effect without a format; add --value-format type:NAME or id:N");
+        }
+    }
+
     /// The encoders of a topic's keys and values.
     pub(crate) async fn encoders(&self, codec: &Codec, topic: &str) -> Outcome<(Encoder, Encoder)> {
         let encoder = async |format: &Option<Format>, part: &str| {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use minikafka_client::{Client, Delivery, GaveUp, NewTopic, ProduceError, Record, Stored, TopicView};
+use minikafka_client::{
+    Client, Delivery, EnqueueError, GaveUp, NewTopic, ProduceError, Record, Stored, TopicView,
+};
 use minikafka_codec::Encoder;
 use minikafka_command::{
     ClientKind, Failure, LineError, Lines, Outcome, Output, Written, connect_as, errln, run, written,
@@ -33,6 +35,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
     if args.input == Input::Json && args.key_separator.is_some() {
         return Err(Failure::usage("-K does not apply to --input json, where each object has its key"));
     }
+    args.formats.warn_of_unused_files(false);
     let codec = args.formats.schemas.codec()?;
     let trace_id = args.trace.then(trace::new_id);
     let written = run(async {
@@ -113,7 +116,12 @@ async fn write_lines(
         let sent = match line {
             Ok(line) if args.input == Input::Json && line.trim_ascii().is_empty() => continue,
             Ok(line) => match record(args, trace_id, encoders, line) {
-                Ok(record) => producer.send(record).await.map_err(Failure::from),
+                Ok(record) => producer.send(record).await.map_err(|error| match error {
+                    EnqueueError::NoSuchPartition { .. } if args.partition.is_none() => Failure::from(error).hint(format!(
+                        "line {number} names that partition; add partitions to the topic, or choose one with -p"
+                    )),
+                    _ => error.into(),
+                }),
                 Err(error) => Err(Failure::error(format!("line {number} of standard input: {error}"))),
             },
             Err(LineError::TooLong { number, .. }) => {

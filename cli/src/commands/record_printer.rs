@@ -24,6 +24,7 @@ pub(super) struct Printer {
 
 impl Printer {
     pub(super) fn new(args: &Consume) -> Outcome<Self> {
+        args.formats.warn_of_unused_files(true);
         let codec = args.formats.schemas.codec()?;
         let format = |given: &Option<Format>| codec.reading_format(given.as_ref()).map_err(Failure::usage);
         Ok(Self {
@@ -67,7 +68,7 @@ impl Printer {
                 "warning: partition {partition} offset {offset}: the {part} is printed as bytes: {error}"
             ),
             MAX_WARNINGS => {
-                errln!("warning: more records are printed as bytes; -o json has the reason for each")
+                errln!("warning: more records are printed as bytes; -o json has the reason for each");
             }
             _ => {}
         }

@@ -101,7 +101,7 @@ impl Template {
                 Piece::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
                 Piece::Key => out.extend_from_slice(key_text.map(str::as_bytes).or(key).unwrap_or_default()),
                 Piece::Value => {
-                    out.extend_from_slice(value_text.map(str::as_bytes).or(value).unwrap_or_default())
+                    out.extend_from_slice(value_text.map(str::as_bytes).or(value).unwrap_or_default());
                 }
                 Piece::KeyLength => out.extend_from_slice(length(key).as_bytes()),
                 Piece::ValueLength => out.extend_from_slice(length(value).as_bytes()),

@@ -76,8 +76,11 @@ async fn run_command(args: &Run, watchdog: &mut Watchdog, signals: &mut StopSign
 /// The cluster keeps running meanwhile, so that clients can close.
 async fn stop(child: &mut Child, signal: Signal) -> io::Result<ExitStatus> {
     // A terminal has sent its Ctrl-C to the command too, and a second one often skips a test's teardown.
-    let is_from_terminal = signal == Signal::INT && std::fs::File::open("/dev/tty").is_ok();
-    if !is_from_terminal && let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+    let may_be_from_terminal = signal == Signal::INT && std::fs::File::open("/dev/tty").is_ok();
+    if may_be_from_terminal && let Ok(status) = tokio::time::timeout(STOP_TIMEOUT, child.wait()).await {
+        return status;
+    }
+    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
         kill_process(pid, signal)?;
     }
     if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {

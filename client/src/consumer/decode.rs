@@ -226,7 +226,7 @@ pub(crate) fn decode_all(
         loop {
             match fetched.step()? {
                 Step::Record(record, _) => {
-                    records.extend(fetched.timestamp_type().map(|kind| (record, kind)))
+                    records.extend(fetched.timestamp_type().map(|kind| (record, kind)));
                 }
                 Step::Passed(_) => {}
                 Step::End => break,

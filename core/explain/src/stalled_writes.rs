@@ -109,6 +109,8 @@ pub(crate) fn explain(all: &mut Vec<StalledWrites>, diagnoses: &[(PartitionQuery
         let diagnosis = diagnoses.iter().find(|(of, _)| *of == query).map(|(_, diagnosis)| diagnosis);
         it.explain(diagnosis) && seen.insert((query.topic, query.partition))
     });
+    // A Metadata request names no partition, so the client may never write to this one.
+    all.sort_by_key(|it| matches!(it.stall, Stall::NoLeader { .. }));
 }
 
 impl fmt::Display for StalledWrites {
@@ -120,7 +122,31 @@ impl fmt::Display for StalledWrites {
                 write!(f, "{count} x {error} from {topic}-{partition} in {time}. {why}")
             }
             Stall::Waiting => write!(f, "a write to {topic}-{partition} has waited for {time}. {why}"),
-            Stall::NoLeader { .. } => write!(f, "it is looking for the leader of {topic}-{partition}. {why}"),
+            Stall::NoLeader { .. } => write!(
+                f,
+                "it keeps asking for the leaders of {topic}, and cannot write to {topic}-{partition}. {why}"
+            ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_observed_write_comes_before_an_inferred_one() {
+        let stalled = |partition, stall| StalledWrites {
+            topic: "t".to_owned(),
+            partition,
+            stall,
+            for_ms: 0,
+            acks: -1,
+            timeout_ms: 0,
+            why: String::new(),
+        };
+        let mut all = vec![stalled(2, Stall::NoLeader { leader: None }), stalled(0, Stall::Waiting)];
+        explain(&mut all, &[]);
+        assert_eq!(all.iter().map(|it| it.partition).collect::<Vec<_>>(), [0, 2]);
     }
 }

@@ -523,12 +523,12 @@ fn follower_reads() -> Scenario {
                     "Start a consumer in the rack of broker 3. The leader sends it there",
                     "在 broker 3 的机架上启动消费者，leader 让它去那里读取"
                 ),
-                &[reads_from(3)],
+                &[reads_from(3), SUCCEEDS],
             ),
             step(
                 text!(
-                    "Stop the fetchers of broker 3 until it is removed, and start another consumer",
-                    "停止 broker 3 的拉取，直到它被移出 ISR，再启动一个消费者"
+                    "Stop the fetchers of broker 3 until it leaves the ISR. The leader serves the next consumer",
+                    "停止 broker 3 的拉取，直到它被移出 ISR。下一个消费者由 leader 服务"
                 ),
                 &[Act(StopFetching.on(3)), leaves(3), SUCCEEDS, reads_from(1)],
             ),

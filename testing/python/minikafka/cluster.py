@@ -177,8 +177,8 @@ class Cluster:
         headers: Mapping[str, str | bytes | None] | Iterable[tuple[str, str | bytes | None]] = (),
     ) -> None:
         """Writes one record for each value. `None` is a tombstone. No rule applies to these writes."""
-        if isinstance(values, (str, bytes, bytearray, memoryview)):
-            raise ValueError("pass a list of values, also for one record")  # noqa: TRY004
+        if values is None or isinstance(values, (str, bytes, bytearray, memoryview)):
+            raise ValueError("pass a list of values, also for one record")
         pairs = list(headers.items() if isinstance(headers, Mapping) else headers)
         lines = "".join(to_line(key, value, pairs) for value in values)
         options = flags({"partition": partition, "input": "json"})

@@ -80,7 +80,7 @@ impl Type {
     pub(crate) fn encode(&self, text: &[u8]) -> Result<Vec<u8>, Error> {
         match self {
             Self::Avro(avro) => avro.encode(&json::parse(text)?),
-            Self::Protobuf(message) => protobuf::encode(message, json::parse(text)?.value),
+            Self::Protobuf(message) => protobuf::encode(message, json::parse(text)?),
             Self::Json => json::validate(text).map(Vec::from),
         }
     }

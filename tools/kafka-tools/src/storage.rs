@@ -132,6 +132,13 @@ fn format(args: &Parsed, config: &Resolved) -> Result<(), Stop> {
     let mut new = Vec::new();
     for (path, meta) in directories(config)? {
         let Some(meta) = meta else {
+            if holds_logs(&path) {
+                return Err(terse(format_args!(
+                    "Log directory {} holds logs, which may be another cluster's, but no meta.properties. \
+                     Restore that file, or move the logs away.",
+                    path.display()
+                )));
+            }
             new.push(path);
             continue;
         };
@@ -160,6 +167,11 @@ fn format(args: &Parsed, config: &Resolved) -> Result<(), Stop> {
         LogDirectory::format(&OsDisk, &path, &meta).map_err(terse)?;
     }
     Ok(())
+}
+
+fn holds_logs(directory: &Path) -> bool {
+    let entries = |path: PathBuf| std::fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+    entries(directory.to_owned()).flat_map(entries).any(|file| file.extension().is_some_and(|it| it == "log"))
 }
 
 fn cluster_id(args: &Parsed, config: &Resolved) -> Result<ClusterId, Stop> {

@@ -801,7 +801,7 @@ export const en = {
   "stall_text.waiting": "A write of client {client_id} to {name} has waited for {time}.",
   "stall_text.retried":
     "{count} {count|write|writes} of client {client_id} to {name} failed in {time}. Clients usually retry this error until their delivery timeout.",
-  "stall_text.no_leader": "Client {client_id} is looking for the leader of {name}.",
+  "stall_text.no_leader": "Client {client_id} keeps asking for leaders, and cannot write to {name}.",
   "warning.acks_0": "Unacknowledged writes",
   "warning.acks_1": "Can lose records",
   "warning.not_idempotent": "Can duplicate records",

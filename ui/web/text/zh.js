@@ -789,7 +789,7 @@ export const zh = {
   "stall_text.waiting": "客户端 {client_id} 对 {name} 的写入已等待 {time}。",
   "stall_text.retried":
     "客户端 {client_id} 对 {name} 的写入在 {time} 内失败了 {count} 次。客户端通常会重试此错误，直到投递超时。",
-  "stall_text.no_leader": "客户端 {client_id} 正在查找 {name} 的 leader。",
+  "stall_text.no_leader": "客户端 {client_id} 反复查询 leader，且无法写入 {name}。",
   "warning.acks_0": "写入无确认",
   "warning.acks_1": "可能丢失记录",
   "warning.not_idempotent": "可能产生重复记录",

@@ -4,13 +4,15 @@ use apache_avro::Schema;
 use apache_avro::schema::DecimalSchema;
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
-use jiff::Timestamp;
-use jiff::tz::Offset;
+use jiff::civil::DateTime;
+use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 /// Converting a decimal takes quadratic time.
 const MAX_DECIMAL_BYTES: usize = 512;
 const MAX_DECIMAL_DIGITS: usize = 1000;
+/// Times are counted in civil time, because jiff's instants end before the popular 9999-12-31.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const DAY_NANOS: i128 = 86_400_000_000_000;
 
 #[derive(Clone, Copy)]
@@ -48,12 +50,11 @@ impl Temporal {
     pub(super) fn format(&self, count: i64) -> Option<String> {
         let nanos = i128::from(count) * self.unit_nanos;
         let seconds = i64::try_from(nanos / 1_000_000_000).ok()?;
-        let instant = Timestamp::new(seconds, (nanos % 1_000_000_000) as i32).ok()?;
-        let civil = Offset::UTC.to_datetime(instant);
+        let civil = EPOCH.checked_add(SignedDuration::new(seconds, (nanos % 1_000_000_000) as i32)).ok()?;
         match self.calendar {
             Calendar::Date => Some(civil.date().to_string()),
             Calendar::Time => (0..DAY_NANOS).contains(&nanos).then(|| civil.time().to_string()),
-            Calendar::Instant => Some(instant.to_string()),
+            Calendar::Instant => Some(format!("{civil}Z")),
             Calendar::Local => Some(civil.to_string()),
         }
     }
@@ -66,7 +67,13 @@ impl Temporal {
             Calendar::Instant => text.to_owned(),
             Calendar::Local => format!("{text}Z"),
         };
-        let nanos = instant.parse::<Timestamp>().ok()?.as_nanosecond();
+        let nanos = match instant.strip_prefix("9999-12-") {
+            // October is as long as December, and within the range of an instant.
+            Some(rest) => {
+                format!("9999-10-{rest}").parse::<Timestamp>().ok()?.as_nanosecond() + 61 * DAY_NANOS
+            }
+            None => instant.parse::<Timestamp>().ok()?.as_nanosecond(),
+        };
         i64::try_from(nanos / self.unit_nanos).ok().filter(|_| nanos % self.unit_nanos == 0)
     }
 }

@@ -46,7 +46,7 @@ impl Writer<'_> {
                     writer.budget.spend_bytes(key.len())?;
                     writer.sized(key.as_bytes());
                     writer.value(&map.types, item, depth + 1)
-                })?
+                })?;
             }
             (Schema::Null, Value::Null) => {}
             (other @ (Schema::Null | Schema::Record(_) | Schema::Array(_) | Schema::Map(_)), _) => {
@@ -140,7 +140,7 @@ impl Writer<'_> {
                 varint::write(i32::try_from(integer()?).ok()?.into(), &mut self.out);
             }
             _ if matches!(schema, Schema::Long) || temporal.is_some() => {
-                varint::write(integer()?, &mut self.out)
+                varint::write(integer()?, &mut self.out);
             }
             Schema::Float => {
                 let number = float(value).filter(|it| it.is_finite() == (*it as f32).is_finite())?;

@@ -40,7 +40,7 @@ fn measure(
             WireType::ThirtyTwoBit => _ = take(bytes, 4)?,
             WireType::SixtyFourBit => _ = take(bytes, 8)?,
             WireType::StartGroup => {
-                measure(kind.as_ref().and_then(Kind::as_message), bytes, budget, depth + 1)?
+                measure(kind.as_ref().and_then(Kind::as_message), bytes, budget, depth + 1)?;
             }
             WireType::EndGroup => break,
             WireType::LengthDelimited => {

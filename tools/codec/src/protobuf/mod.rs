@@ -3,11 +3,14 @@
 mod bounded;
 mod compile;
 
+use std::collections::HashSet;
+
 use prost::Message;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 use crate::error::Error;
+use crate::json::Parsed;
 use crate::limits::{BoundedText, Budget};
 use crate::varint;
 pub(crate) use compile::compile;
@@ -23,9 +26,28 @@ pub(crate) fn decode(message: &MessageDescriptor, bytes: &[u8]) -> Result<String
     serializer.into_inner().finish()
 }
 
-pub(crate) fn encode(message: &MessageDescriptor, value: Value) -> Result<Vec<u8>, Error> {
-    let parsed = DynamicMessage::deserialize(message.clone(), value);
-    parsed.map(|it| it.encode_to_vec()).map_err(|error| Error::invalid(error).at(message.full_name()))
+pub(crate) fn encode(message: &MessageDescriptor, json: Parsed) -> Result<Vec<u8>, Error> {
+    let Parsed { mut value, rounded } = json;
+    let convert = |value: &Value| DynamicMessage::deserialize(message.clone(), value);
+    let converted = convert(&value).map_err(|error| Error::invalid(error).at(message.full_name()))?;
+    // Only floating-point fields may take a rounded number, and no integer field takes "NaN" in its place.
+    if !rounded.is_empty() {
+        replace_with_nan(&mut value, &rounded);
+        convert(&value).map_err(|_| {
+            Error::invalid("an integer is out of range, or too long to have a fraction or an exponent")
+                .at(message.full_name())
+        })?;
+    }
+    Ok(converted.encode_to_vec())
+}
+
+fn replace_with_nan(value: &mut Value, numbers: &HashSet<Number>) {
+    match value {
+        Value::Number(number) if numbers.contains(number) => *value = "NaN".into(),
+        Value::Array(items) => items.iter_mut().for_each(|it| replace_with_nan(it, numbers)),
+        Value::Object(fields) => fields.values_mut().for_each(|it| replace_with_nan(it, numbers)),
+        _ => {}
+    }
 }
 
 /// Reads which of the file's messages a record holds: a count, then an index for each level of nesting.

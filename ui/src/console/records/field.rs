@@ -83,8 +83,17 @@ impl FieldReader {
         let matches_unquoted = |text: &str| {
             self.is_exact && serde_json::from_str::<String>(text).is_ok_and(|it| matches(it.as_bytes()))
         };
+        // The decoded JSON is compact, but the page shows it with spaces, and people type it so.
+        let matches_spaced = |text: &str| {
+            filter.needle().contains(&b' ')
+                && matches(text.replace("\":", "\": ").replace(",\"", ", \"").as_bytes())
+        };
         match self.decode(bytes).await {
-            (Some(it), _) if matches(it.text.as_bytes()) || matches_unquoted(&it.text) => Verdict::Match,
+            (Some(it), _)
+                if matches(it.text.as_bytes()) || matches_unquoted(&it.text) || matches_spaced(&it.text) =>
+            {
+                Verdict::Match
+            }
             (None, Some(error)) => Verdict::Undecoded(error),
             _ => Verdict::NoMatch,
         }
