@@ -59,6 +59,8 @@ def test_the_ui_ends_with_up(state: str) -> None:
         assert c.supervisor.wait(60) == (-signal.SIGKILL if state == "orphaned" else 0)
         eventually("the UI has exited", lambda: not ui_processes(c), 30)
         assert all(it["event"] != "ui_ended" for it in c.events)
+        supervised = f"--supervisor\0{c.supervisor.pid}\0"
+        eventually("the node has exited", lambda: not processes_with("cmdline", supervised), 60)
 
 
 @pytest.mark.slow
