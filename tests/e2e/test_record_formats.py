@@ -363,3 +363,19 @@ def test_the_ends_of_ranges_are_exact(c: Cluster, topic: str, tmp_path: Path) ->
     for schema, value in enumerate(values, 1):
         run(c, "produce", topic, *flags, f"--value-format=id:{schema}", stdin=json.dumps(value))
     assert [json.loads(it) for it in consume(c, topic, *flags).stdout.splitlines()] == values
+
+
+def test_a_type_name_does_not_choose_between_versions(c: Cluster, topic: str, tmp_path: Path) -> None:
+    proto = 'syntax = "proto3"; message A {{ B b = 1; }} message B {{ int32 {} = 1; }}'
+    for name in "xy":
+        (tmp_path / f"{name}.avsc").write_text(json.dumps(record_of("A", b=record_of("B", **{name: "int"}))))
+        (tmp_path / f"{name}.proto").write_text(proto.format(name))
+    for kind in "avsc", "proto":
+        command = ["produce", topic, "--value-format=type:A", f"--schema={tmp_path}/x.{kind}"]
+        run(c, *command, command[-1], stdin='{"b": {"x": 1}}')
+        failed = run(c, *command, f"--schema={tmp_path}/y.{kind}", stdin='{"b": {"y": 1}}', code=2)
+        assert "files that disagree" in failed.stderr
+
+
+def test_a_number_out_of_range_gets_the_range(c: Cluster, topic: str) -> None:
+    assert "to 32767" in run(c, "produce", topic, "--value-format=short", stdin="32768", code=1).stderr

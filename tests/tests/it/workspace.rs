@@ -90,7 +90,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "command", "codec", "bench",
         ],
     ),
-    ("codec", &["model", "security"]),
+    ("codec", &["model", "wire", "security"]),
     ("security", &["model"]),
     ("node", &["model", "security", "storage"]),
     ("proto", &["model", "storage", "node", "security", "metadata", "explain"]),

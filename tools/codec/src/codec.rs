@@ -171,6 +171,9 @@ impl Codec {
     }
 
     fn named(&self, name: &str) -> Result<&Type, Error> {
+        if self.files.ambiguous.contains(name) {
+            return Err(Error::AmbiguousType(name.to_owned()));
+        }
         self.files.by_name.get(name).ok_or_else(|| self.failure_or(Error::UnknownType(name.to_owned())))
     }
 }

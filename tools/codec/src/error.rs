@@ -27,6 +27,8 @@ pub enum Error {
     NoRegistry,
     #[error("no --schema file defines {0:?}; include its namespace or package")]
     UnknownType(String),
+    #[error("{0:?} is defined by --schema files that disagree; pass only the version that the records use")]
+    AmbiguousType(String),
     #[error("the schema does not define a Protobuf message {0:?}")]
     UnknownMessage(String),
     #[error("the schema registry failed: {0}")]

@@ -1,6 +1,6 @@
 //! Schemas from files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,6 +32,8 @@ impl SchemaFile {
 pub(crate) struct Files {
     pub(crate) by_id: BTreeMap<u32, Schema>,
     pub(crate) by_name: BTreeMap<String, Type>,
+    /// Names that stand for different types in different files, as with two versions of a schema.
+    pub(crate) ambiguous: BTreeSet<String>,
 }
 
 impl Files {
@@ -57,7 +59,13 @@ impl Files {
     }
 
     fn add(&mut self, id: Option<u32>, schema: Schema) -> Result<(), Error> {
-        self.by_name.extend(schema.named_types());
+        let types = schema.named_types();
+        let redefined = types.iter().filter_map(|(name, new)| Some((name, self.by_name.get(name)?, new)));
+        // A type with the same definition may contain the one that differs.
+        if redefined.clone().any(|(_, old, new)| !old.has_definition_of(new)) {
+            self.ambiguous.extend(redefined.map(|(name, ..)| name.clone()));
+        }
+        self.by_name.extend(types);
         if let Some(id) = id
             && self.by_id.insert(id, schema).is_some()
         {

@@ -9,6 +9,7 @@ mod codec;
 mod error;
 mod files;
 mod format;
+pub mod internal;
 mod json;
 mod limits;
 mod protobuf;

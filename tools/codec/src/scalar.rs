@@ -27,7 +27,7 @@ pub enum ScalarValue {
 pub enum ScalarError {
     #[error("the format {} needs {expected} bytes, but there are {found}", .scalar.name())]
     Size { scalar: Scalar, expected: usize, found: usize },
-    #[error("the text is not a valid {}", .0.name())]
+    #[error("the text is not a valid {}; expected {}", .0.name(), .0.expected())]
     Text(Scalar),
 }
 
@@ -42,6 +42,17 @@ impl Scalar {
             Self::Float => "float",
             Self::Double => "double",
             Self::Uuid => "uuid",
+        }
+    }
+
+    fn expected(self) -> &'static str {
+        match self {
+            Self::Short => "an integer from -32768 to 32767",
+            Self::Int => "an integer from -2147483648 to 2147483647",
+            Self::Long => "an integer from -9223372036854775808 to 9223372036854775807",
+            Self::Float => "a number from -3.4e38 to 3.4e38",
+            Self::Double => "a number from -1.7e308 to 1.7e308",
+            Self::Uuid => "32 hexadecimal digits, with or without hyphens",
         }
     }
 

@@ -68,6 +68,17 @@ impl Type {
         }
     }
 
+    /// Compares the fields, but not the definitions of the types that they name.
+    pub(crate) fn has_definition_of(&self, other: &Type) -> bool {
+        match (self, other) {
+            (Self::Avro(ours), Self::Avro(theirs)) => ours.definition() == theirs.definition(),
+            (Self::Protobuf(ours), Self::Protobuf(theirs)) => {
+                ours.descriptor_proto() == theirs.descriptor_proto()
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn decode(&self, bytes: &[u8]) -> Result<String, Error> {
         check_size(bytes.len(), MAX_BYTES)?;
         match self {

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use minikafka_codec::internal::{CONSUMER_OFFSETS, RecordType, TRANSACTIONS};
 use minikafka_command::printable_lines;
 use minikafka_model::batch::Records;
 use minikafka_model::config::HIDDEN;
@@ -12,7 +13,7 @@ use minikafka_node::OsDisk;
 use minikafka_storage::dump::{BatchDump, DumpError, FileDump, dump_file, dump_log, is_in_metadata_log};
 
 use crate::dump_text::{RecordText, batch_text, dump_text};
-use crate::internal_records::{CONSUMER_OFFSETS, DecodeError, RecordType, Style, TRANSACTIONS, to_json};
+use crate::internal_records::{DecodeError, Style, to_json};
 use crate::java::{Exception, number_format};
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
 use crate::tool::{Stop, err, finish, help_or_version, out, out_lines, require};

@@ -1,11 +1,12 @@
 //! The message formatters of the console consumer and the console share consumer.
 
 use minikafka_client::{ConsumerRecord, TimestampType};
+use minikafka_codec::internal::{self, RecordType};
 
 use crate::connect::properties;
 use crate::console_producer::pair;
 use crate::deserializer::Deserializer;
-use crate::internal_records::{self, DecodeError, RecordType, Style};
+use crate::internal_records::{self, DecodeError, Style};
 use crate::java::Exception;
 use crate::options::{Opt, ParsedOptions, value};
 use crate::tool::{Stop, err, renamed};
@@ -76,9 +77,9 @@ impl Formatter {
         match class.strip_prefix(PACKAGE).and_then(|name| name.strip_suffix("MessageFormatter")) {
             Some("Default" | "Logging") => line(),
             Some("NoOp") => Ok(Formatter::Silent),
-            Some("Offsets") => Ok(Formatter::Json(internal_records::COMMITS)),
-            Some("GroupMetadata") => Ok(Formatter::Json(internal_records::CLASSIC_GROUPS)),
-            Some("TransactionLog") => Ok(Formatter::Json(internal_records::TRANSACTIONS)),
+            Some("Offsets") => Ok(Formatter::Json(internal::COMMITS)),
+            Some("GroupMetadata") => Ok(Formatter::Json(internal::CLASSIC_GROUPS)),
+            Some("TransactionLog") => Ok(Formatter::Json(internal::TRANSACTIONS)),
             _ => Err(Stop::Usage(format!(
                 "{class}\nminikafka cannot load Java classes. It has {PACKAGE}NAMEMessageFormatter, where NAME \
                  is Default, Logging, NoOp, Offsets, GroupMetadata or TransactionLog."

@@ -54,6 +54,10 @@ impl AvroType {
         })
     }
 
+    pub(crate) fn definition(&self) -> Option<&Schema> {
+        self.resolve(&self.root).ok()
+    }
+
     /// Confluent's serializers omit the length if the entire schema is `bytes`.
     fn is_bare_bytes(&self) -> bool {
         matches!(self.root, Schema::Bytes)
