@@ -2,13 +2,14 @@
 
 import contextlib
 import json
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 import web
 from clients import produce_all
-from cluster import Cluster, eventually
+from cluster import BINARY, Cluster, eventually
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from lab_client import Lab
@@ -79,7 +80,7 @@ def test_a_topic_is_emptied_and_a_group_is_deleted_unless_that_is_unsafe(c: Clus
     assert refusal(lab, "/v1/topic/records?name=missing").startswith("404")
     assert "coordinators" in refusal(lab, "/v1/topic/records?name=__consumer_offsets")
     compact(c)
-    assert "set it to compact,delete" in refusal(lab, "/v1/topic/records?name=table")
+    assert "compact,delete, empty the topic and set it back" in refusal(lab, "/v1/topic/records?name=table")
     lab.act("kill", 1)
     assert "nothing was deleted" in refusal(lab, "/v1/topic/records?name=t")
 
@@ -135,3 +136,23 @@ def test_the_pages(c: Cluster, locale: str) -> None:
         confirm(delete, "g")
         expect(page.locator("#group-list")).to_be_visible()
         expect(page.locator("#group-list td")).to_have_count(0)
+
+
+def test_a_lagging_replica_neither_stops_nor_hides_a_deletion(tmp_path):
+    with Cluster("--lab", "--brokers=2", "--controllers=1", timers=TIMERS) as c:
+        c.create("t", [[1, 2]] * 70)
+        producer = Producer({"bootstrap.servers": c.bootstrap})
+        for partition in range(70):
+            producer.produce("t", b"x", partition=partition)
+        assert producer.flush(60) == 0
+        lab = Lab.of(c)
+        lab.act("stop_fetching", 2)
+        assert "the leaders have deleted the records" in refusal(lab, "/v1/topic/records?name=t")
+        assert {c.state("t", partition, 1)["log_start_offset"] for partition in range(70)} == {1}
+        (tmp_path / "offsets").write_text('{"partitions": [{"topic": "t", "partition": 0, "offset": 1}]}')
+        (tmp_path / "config").write_text("request.timeout.ms=1000\ndefault.api.timeout.ms=4000")
+        flags = ["--bootstrap-server", c.bootstrap, "--offset-json-file=offsets", "--command-config=config"]
+        printed = subprocess.check_output(
+            [BINARY, "kafka-delete-records.sh", *flags], cwd=tmp_path, text=True
+        )
+        assert "deleteRecords(api=DELETE_RECORDS)" in printed

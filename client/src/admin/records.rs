@@ -1,6 +1,10 @@
 //! Deletes records at a partition's leader.
 
-use minikafka_model::{Offset, PartitionIndex};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use minikafka_model::{BrokerId, Offset, PartitionIndex};
 use minikafka_wire::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 
 use super::handle::{Admin, millis};
@@ -13,27 +17,69 @@ impl Admin {
     ///
     /// # Errors
     /// The partition has no leader, or the request times out or is rejected. It is safe to repeat.
+    /// `REQUEST_TIMED_OUT` means that the leader has deleted the records, and another replica has not yet.
     pub async fn delete_records(&self, topic: &str, partition: i32, before: Offset) -> Result<Offset, Error> {
-        let place = (topic.to_owned(), PartitionIndex(partition));
+        let mut results = self.delete_topic_records(topic, &BTreeMap::from([(partition, before)])).await?;
+        results.remove(&partition).expect("each partition has a result")
+    }
+
+    /// Like [`Self::delete_records`] for several partitions, with one request to each leader.
+    ///
+    /// # Errors
+    /// A partition has no leader, and nothing was deleted. Other errors are in the partitions' results.
+    pub async fn delete_topic_records(
+        &self,
+        topic: &str,
+        before: &BTreeMap<i32, Offset>,
+    ) -> Result<BTreeMap<i32, Result<Offset, Error>>, Error> {
         let config = &self.shared.config;
         let limit = config.default_api_timeout.min(config.request_timeout);
-        let partitions = vec![DeleteRecordsPartition { partition_index: partition, offset: before.0 }];
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic { name: topic.to_owned(), partitions }],
-            timeout_ms: millis(limit),
-        };
-        let attempt = async {
-            let (leader, _) = self.shared.leader(topic, place.1, limit).await?;
-            let connection = self.shared.broker(leader.id, Lane::Control).await?;
-            let response = connection.call(&request, config.request_timeout).await?;
-            let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-            let found = found.ok_or_else(|| left_out(&place, leader.id))?;
-            partition_result(&place, found.error_code, Offset(found.low_watermark))
-        };
-        attempt.await.inspect_err(|error| {
+        let refresh = |error: &Error| {
             if error.refreshes_metadata() {
                 self.shared.metadata_cache.refresh();
             }
-        })
+        };
+        let mut by_leader: BTreeMap<BrokerId, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+        for (&partition_index, offset) in before {
+            let found = self.shared.leader(topic, PartitionIndex(partition_index), limit).await;
+            let (leader, _) = found.inspect_err(refresh)?;
+            by_leader
+                .entry(leader.id)
+                .or_default()
+                .push(DeleteRecordsPartition { partition_index, offset: offset.0 });
+        }
+        let requests =
+            by_leader.iter().map(|(leader, partitions)| self.delete_at(*leader, topic, partitions, limit));
+        let results: BTreeMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
+        results.values().filter_map(|it| it.as_ref().err()).for_each(refresh);
+        Ok(results)
+    }
+
+    async fn delete_at(
+        &self,
+        leader: BrokerId,
+        topic: &str,
+        partitions: &[DeleteRecordsPartition],
+        limit: Duration,
+    ) -> Vec<(i32, Result<Offset, Error>)> {
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic { name: topic.to_owned(), partitions: partitions.to_vec() }],
+            // The leader's timeout must come before ours, because only its response says what was deleted.
+            timeout_ms: millis(limit - limit / 5),
+        };
+        let call = async {
+            let connection = self.shared.broker(leader, Lane::Control).await?;
+            let response = connection.call(&request, self.shared.config.request_timeout).await?;
+            let found = response.topics.into_iter().flat_map(|topic| topic.partitions);
+            Ok::<BTreeMap<_, _>, Error>(found.map(|it| (it.partition_index, it)).collect())
+        };
+        let response = call.await;
+        let result = |index: i32| {
+            let place = (topic.to_owned(), PartitionIndex(index));
+            let found = response.as_ref().map_err(Error::clone)?.get(&index);
+            let found = found.ok_or_else(|| left_out(&place, leader))?;
+            partition_result(&place, found.error_code, Offset(found.low_watermark))
+        };
+        partitions.iter().map(|it| (it.partition_index, result(it.partition_index))).collect()
     }
 }

@@ -124,7 +124,8 @@ impl fmt::Display for StalledWrites {
             Stall::Waiting => write!(f, "a write to {topic}-{partition} has waited for {time}. {why}"),
             Stall::NoLeader { .. } => write!(
                 f,
-                "it keeps asking for the leaders of {topic}, and cannot write to {topic}-{partition}. {why}"
+                "it keeps asking for the leaders of {topic}, and cannot read or write {topic}-{partition}. \
+                 {why}"
             ),
         }
     }

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream};
-use minikafka_client::{Client, Offset};
+use minikafka_client::{Client, Error, ErrorCode, Offset};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::connect::{Settings, block_on, read_file};
-use crate::java::{Exception, no_node};
+use crate::java::{Exception, no_node, timed_out};
 use crate::options::{Opt, value};
 use crate::tool::{out, require, run_tool};
 
@@ -91,14 +91,24 @@ fn parse(text: &str) -> Result<Vec<Deletion>, Exception> {
 }
 
 async fn delete(client: &Client, it: &Deletion, deadline: Instant) -> Result<Offset, Exception> {
-    const CALL: &str = "deleteRecords(api=METADATA)";
+    const LOOKUP: &str = "deleteRecords(api=METADATA)";
+    const DELETION: &str = "deleteRecords(api=DELETE_RECORDS)";
+    // Once a request may have arrived, the error must not suggest that nothing was deleted.
+    let mut was_sent = false;
     let attempts = async {
         loop {
-            match client.admin().delete_records(&it.topic, it.partition, Offset(it.offset)).await {
-                Err(error) if error.is_retriable() => sleep(client.config().retry_backoff).await,
-                result => return result.map_err(|error| Exception::of_call(CALL, &error)),
-            }
+            let error = match client.admin().delete_records(&it.topic, it.partition, Offset(it.offset)).await
+            {
+                Err(error) if error.is_retriable() => error,
+                result => return result.map_err(|error| Exception::of_call(LOOKUP, &error)),
+            };
+            was_sent |= match error {
+                Error::Broker { error, .. } => error.code == ErrorCode::RequestTimedOut,
+                other => matches!(other, Error::Disconnected { .. }),
+            };
+            sleep(client.config().retry_backoff).await;
         }
     };
-    timeout_at(deadline, attempts).await.unwrap_or_else(|_| Err(no_node(CALL)))
+    let result = timeout_at(deadline, attempts).await;
+    result.unwrap_or_else(|_| Err(if was_sent { timed_out(DELETION) } else { no_node(LOOKUP) }))
 }

@@ -132,15 +132,7 @@ impl Exception {
             Error::Unreachable { .. } => no_node(call),
             Error::TimedOut { last: Some(last), .. } if is_unreachable(last) => no_node(call),
             // The Java client retries after a disconnect until it times out.
-            Error::TimedOut { .. } | Error::Disconnected { .. } => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-                let text = format!(
-                    "Call(callName={call}, deadlineMs={now}, tries=1, nextAllowedTryMs={}) timed out at \
-                     {now} after 1 attempt(s)",
-                    now + 100
-                );
-                Exception::kafka("TimeoutException", text)
-            }
+            Error::TimedOut { .. } | Error::Disconnected { .. } => timed_out(call),
             Error::Unsupported { api, .. } => {
                 let name: String = api.name().chars().enumerate().fold(String::new(), |mut name, (at, c)| {
                     if at > 0 && c.is_ascii_uppercase() {
@@ -177,6 +169,17 @@ impl fmt::Display for Exception {
 /// The exception for a call that could not reach any broker.
 pub(crate) fn no_node(call: &str) -> Exception {
     Exception::kafka("TimeoutException", format!("Timed out waiting for a node assignment. Call: {call}"))
+}
+
+/// The request was sent, and its result is unknown.
+pub(crate) fn timed_out(call: &str) -> Exception {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let text = format!(
+        "Call(callName={call}, deadlineMs={now}, tries=1, nextAllowedTryMs={}) timed out at \
+             {now} after 1 attempt(s)",
+        now + 100
+    );
+    Exception::kafka("TimeoutException", text)
 }
 
 fn is_unreachable(error: &Error) -> bool {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures::{StreamExt, stream};
 use minikafka_client::{ConfigChange, ConfigResource, ConfigSource, ErrorCode, MorePartitions, NewTopic};
 use minikafka_lab::view::{PartitionRow, Severity};
 use minikafka_lab_engine::{Error, Hub, POLL_TIMEOUT, State, all_accepted};
@@ -13,8 +12,6 @@ use serde_json::{Value, json};
 
 use super::{Listing, record_count};
 
-/// The number of partitions that are emptied at once.
-const CONCURRENT_DELETIONS: usize = 64;
 /// Stands for the high watermark in DeleteRecords.
 const HIGH_WATERMARK: Offset = Offset(-1);
 
@@ -227,25 +224,41 @@ fn protect_coordinators(name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes all committed records. The topic keeps its configs and its end offsets.
+/// Deletes all records below the high watermarks. The topic keeps its configs and its end offsets.
 pub(crate) async fn empty(hub: &Hub, name: &str) -> Result<(), Error> {
     protect_coordinators(name)?;
     hub.refresh(POLL_TIMEOUT).await;
     let count = led_partitions(&hub.lock(), name)?;
-    let admin = &hub.admin()?;
-    let delete = |index: i32| async move { (index, admin.delete_records(name, index, HIGH_WATERMARK).await) };
-    let mut deletions = stream::iter(0..count).map(delete).buffer_unordered(CONCURRENT_DELETIONS);
-    while let Some((index, result)) = deletions.next().await {
-        result.map_err(|error| match &error {
-            minikafka_client::Error::Broker { error, .. } if error.code == ErrorCode::PolicyViolation => Error::Conflict(format!(
-                "the cleanup.policy of {name} does not allow deleting records; set it to compact,delete first"
-            )),
-            _ => Error::Query(format!(
-                "{name} may be partly emptied, so try again; partition {index}: {error}"
-            )),
-        })?;
+    let before = (0..count).map(|index| (index, HIGH_WATERMARK)).collect();
+    let mut lagging = 0;
+    for (index, result) in hub.admin()?.delete_topic_records(name, &before).await? {
+        let Err(error) = result else { continue };
+        let code = match &error {
+            minikafka_client::Error::Broker { error, .. } => Some(error.code),
+            _ => None,
+        };
+        match code {
+            Some(ErrorCode::RequestTimedOut) => lagging += 1,
+            Some(ErrorCode::PolicyViolation) => {
+                return Err(Error::Conflict(format!(
+                    "the cleanup.policy of {name} does not allow deleting records; set it to compact,delete, \
+                     empty the topic and set it back, or retention will delete old keys"
+                )));
+            }
+            _ => {
+                return Err(Error::Query(format!(
+                    "{name} may be partly emptied, so try again; partition {index}: {error}"
+                )));
+            }
+        }
     }
     hub.refresh_offsets(POLL_TIMEOUT).await;
+    if lagging > 0 {
+        return Err(Error::Query(format!(
+            "the leaders have deleted the records of {name}, but in {lagging} of {count} partitions a replica \
+             still has them; it deletes them when it catches up, so do not try again"
+        )));
+    }
     Ok(())
 }
 

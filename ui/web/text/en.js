@@ -586,7 +586,7 @@ export const en = {
   "topic.empty": "Empty topic",
   "topic.empty_title": "Empty {name}?",
   "topic.empty_warning":
-    "All committed records are deleted for good, even those that a group has not read. The topic and its configs stay, and offsets continue where they are.",
+    "All records below the high watermark are deleted for good, even unread ones and those of open transactions. The topic and its configs stay, and offsets continue where they are.",
   "topic.compacted": "compacted",
   "topic.compacted_text":
     "Compaction keeps the newest record of each key, so there can be fewer records than offsets.",
@@ -687,6 +687,8 @@ export const en = {
   "resend.open": "Send again",
   "resend.text":
     "This writes the key, value and headers of partition {partition}, offset {offset} as a new record, byte for byte.",
+  "resend.partitioner":
+    "Automatic hashes the key as the Java client does. The default of librdkafka chooses another partition.",
   "resend.too_large":
     "The page sends at most {size} and {headers} headers. Copy this record with minikafka consume and produce.",
   "format.text": "Text",
@@ -801,7 +803,7 @@ export const en = {
   "stall_text.waiting": "A write of client {client_id} to {name} has waited for {time}.",
   "stall_text.retried":
     "{count} {count|write|writes} of client {client_id} to {name} failed in {time}. Clients usually retry this error until their delivery timeout.",
-  "stall_text.no_leader": "Client {client_id} keeps asking for leaders, and cannot write to {name}.",
+  "stall_text.no_leader": "Client {client_id} keeps asking for leaders, and cannot read or write {name}.",
   "warning.acks_0": "Unacknowledged writes",
   "warning.acks_1": "Can lose records",
   "warning.not_idempotent": "Can duplicate records",

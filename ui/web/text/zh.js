@@ -581,7 +581,7 @@ export const zh = {
   "topic.empty": "清空主题",
   "topic.empty_title": "清空 {name}？",
   "topic.empty_warning":
-    "所有已提交的记录将被永久删除，包括消费者组尚未读取的记录。主题及其配置保留，offset 从当前位置继续。",
+    "高水位之前的所有记录将被永久删除，包括尚未读取的记录和未结束事务中的记录。主题及其配置保留，offset 从当前位置继续。",
   "topic.compacted": "日志压实",
   "topic.compacted_text": "日志压实只保留每个键的最新记录，因此记录数可能少于 offset 数。",
   "topic.confirm": "输入主题名称以确认",
@@ -680,6 +680,7 @@ export const zh = {
   "subject_of.value": "值的 subject",
   "resend.open": "重新发送",
   "resend.text": "将分区 {partition}、offset {offset} 的键、值和消息头逐字节写成一条新记录。",
+  "resend.partitioner": "“自动”按 Java 客户端的方式对键做哈希。librdkafka 的默认分区器会选择其他分区。",
   "resend.too_large":
     "页面最多发送 {size} 和 {headers} 个消息头。请用 minikafka consume 和 produce 复制这条记录。",
   "format.text": "文本",
@@ -789,7 +790,7 @@ export const zh = {
   "stall_text.waiting": "客户端 {client_id} 对 {name} 的写入已等待 {time}。",
   "stall_text.retried":
     "客户端 {client_id} 对 {name} 的写入在 {time} 内失败了 {count} 次。客户端通常会重试此错误，直到投递超时。",
-  "stall_text.no_leader": "客户端 {client_id} 反复查询 leader，且无法写入 {name}。",
+  "stall_text.no_leader": "客户端 {client_id} 反复查询 leader，且无法读写 {name}。",
   "warning.acks_0": "写入无确认",
   "warning.acks_1": "可能丢失记录",
   "warning.not_idempotent": "可能产生重复记录",

@@ -40,6 +40,7 @@ export function resendRecord(topic, record, onStored) {
           placeholder: String(usualPartition(values.topic) ?? t("produce.automatic")),
         }),
       ),
+      ...(key && values.topic !== topic ? [h("p", {}, t("resend.partitioner"))] : []),
     ],
     action: () => ({ label: t("produce.send") }),
     async submit(values) {
