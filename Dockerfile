@@ -9,18 +9,18 @@ ARG BASE_IMAGE=debian:bookworm-slim
 FROM ${RUST_IMAGE} AS manifests
 WORKDIR /src
 COPY . .
-RUN docker/skeleton /skeleton
+RUN packaging/docker/skeleton /skeleton
 
 FROM ${RUST_IMAGE} AS build
 WORKDIR /src
 # The dependency layer stays cached until a manifest or the lock file changes.
 COPY --from=manifests /skeleton .
-RUN docker/build-static --dependencies
+RUN packaging/docker/build-static --dependencies
 COPY . .
 # For `minikafka --version`; the build context has no repository.
 ARG MINIKAFKA_COMMIT
-RUN touch .touch-sources && docker/build-static /minikafka
-RUN docker/pack /minikafka /slim /full
+RUN touch .touch-sources && packaging/docker/build-static /minikafka
+RUN packaging/docker/pack /minikafka /slim /full
 
 FROM ${BASE_IMAGE} AS full
 COPY --from=build /full /

@@ -55,7 +55,7 @@ x-cluster: &cluster
   # Controllers need this too: the first one stores it as the cluster default, which overrides a broker's
   # static value.
   KAFKA_MIN_INSYNC_REPLICAS: 2
-  # Kafka's defaults. The exercises shorten them with --fast (docs/lesson.en.md).
+  # Kafka's defaults. The exercises shorten them with --fast (docs/guide/lesson.en.md).
   KAFKA_BROKER_SESSION_TIMEOUT_MS: ${MINIKAFKA_SESSION_MS:-9000}
   KAFKA_BROKER_HEARTBEAT_INTERVAL_MS: ${MINIKAFKA_HEARTBEAT_MS:-2000}
   KAFKA_REPLICA_LAG_TIME_MAX_MS: ${MINIKAFKA_LAG_MS:-30000}

@@ -57,7 +57,7 @@ x-cluster: &cluster
   KAFKA_MIN_INSYNC_REPLICAS: 2
   # Controllers need this too, because they place the replicas.
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-  # Kafka's defaults. The exercises shorten them with --fast (docs/lesson.en.md).
+  # Kafka's defaults. The exercises shorten them with --fast (docs/guide/lesson.en.md).
   KAFKA_BROKER_SESSION_TIMEOUT_MS: ${MINIKAFKA_SESSION_MS:-9000}
   KAFKA_BROKER_HEARTBEAT_INTERVAL_MS: ${MINIKAFKA_HEARTBEAT_MS:-2000}
   KAFKA_REPLICA_LAG_TIME_MAX_MS: ${MINIKAFKA_LAG_MS:-30000}

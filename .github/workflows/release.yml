@@ -40,8 +40,8 @@ jobs:
       - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: sudo apt-get update -q && sudo apt-get install -q -y --no-install-recommends kcat
-      - run: tools/release
-      - run: tools/check-wheel target/dist/*.whl
+      - run: packaging/release
+      - run: packaging/check-wheel target/dist/*.whl
       - uses: actions/upload-artifact@v7
         with:
           name: binaries-${{ matrix.runner }}
@@ -72,7 +72,7 @@ jobs:
             container=$(docker create "$image")
             docker cp "$container:/usr/share/doc/minikafka/THIRD-PARTY-NOTICES" - | tar xO | cmp - THIRD-PARTY-NOTICES
             docker cp "$container:/usr/bin/minikafka" "$RUNNER_TEMP/minikafka"
-            tools/check_backtrace.py "$RUNNER_TEMP/minikafka"
+            packaging/check_backtrace.py "$RUNNER_TEMP/minikafka"
             docker save "$image" | gzip >"images/$file"
             (cd images && sha256sum "$file" >"$file.sha256")
           done
@@ -117,8 +117,8 @@ jobs:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: brew install kcat
-      - run: tools/release
-      - run: tools/check-wheel target/dist/*.whl
+      - run: packaging/release
+      - run: packaging/check-wheel target/dist/*.whl
       - run: gh release upload "$GITHUB_REF_NAME" target/dist/minikafka-*
         env:
           GH_TOKEN: ${{ github.token }}

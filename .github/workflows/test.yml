@@ -60,7 +60,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # tools/semver builds earlier releases.
+          # packaging/semver builds earlier releases.
           fetch-depth: 0
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: taiki-e/install-action@v2
@@ -70,9 +70,9 @@ jobs:
       # A new advisory must not fail an unrelated pull request.
       - if: inputs.full
         run: cargo deny check advisories
-      - run: tools/notices.py --check
-      - run: tools/semver
-      - run: tools/package
+      - run: packaging/notices.py --check
+      - run: packaging/semver
+      - run: packaging/package
 
   workflows:
     runs-on: ubuntu-24.04

@@ -1,4 +1,4 @@
-"""Runs third-party clients against one cluster. A run of all clients updates docs/compatibility.md."""
+"""Runs third-party clients against one cluster. A run of all clients updates docs/reference/compatibility.md."""
 
 import argparse
 import contextlib
@@ -39,7 +39,7 @@ CONFIG = {
     # Only closed segments are compacted, and state should be restored from compacted logs.
     "log.roll.ms": 10_000,
 }
-PAGE = ROOT / "docs/compatibility.md"
+PAGE = ROOT / "docs/reference/compatibility.md"
 
 
 def run_checks(scenarios, results, *checks):

@@ -1,4 +1,4 @@
-"""Runs the transactional producers of third-party clients. A run of all updates docs/compatibility.md.
+"""Runs the transactional producers of third-party clients. A run of all updates docs/reference/compatibility.md.
 
 A program takes BOOTSTRAP NAME as its last arguments. NAME is its transactional id, its group, and a topic
 with three partitions. It reads one command per line, and prints `ok` or `error MESSAGE` for each:

@@ -1,4 +1,4 @@
-"""Reads `/metrics` of a node, and the list of names in docs/metrics.md."""
+"""Reads `/metrics` of a node, and the list of names in docs/reference/metrics.md."""
 import re, urllib.request
 
 from cluster import ROOT
@@ -8,9 +8,9 @@ LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 
 
 def listed():
-    """Every metric of docs/metrics.md, as its section tells: name -> (who, kind)."""
+    """Every metric of docs/reference/metrics.md, as its section tells: name -> (who, kind)."""
     who, found = None, {}
-    for line in (ROOT / "docs" / "metrics.md").read_text().splitlines():
+    for line in (ROOT / "docs/reference/metrics.md").read_text().splitlines():
         if line.startswith("## Of "):
             who = line.removeprefix("## Of ")
         elif line.startswith("| `"):

@@ -1,4 +1,4 @@
-"""The measurements run from end to end and tell figures that can be right. What the figures are is docs/performance.md's business."""
+"""The measurements run from end to end and tell figures that can be right. What the figures are is docs/reference/performance.md's business."""
 import json, os, subprocess
 
 import pytest
@@ -160,8 +160,8 @@ def test_the_cost_of_a_setting_is_measured_in_pairs(tmp_path):
 
 
 def test_the_page_on_performance_is_made_of_its_json(tmp_path):
-    found = sorted(map(str, (ROOT / "docs" / "performance").glob("*.json"))) + [ROOT / "docs" / "performance" / "summary.md"]
+    found = sorted(map(str, (ROOT / "docs/reference/performance").glob("*.json"))) + [ROOT / "docs/reference/performance" / "summary.md"]
     told = subprocess.run([BINARY, "bench", "report", "--plots", tmp_path, *found], capture_output=True, text=True, check=True).stdout
-    assert told == (ROOT / "docs" / "performance.md").read_text(), "written by hand? tests/performance/run writes it"
-    drawn, published = ({plot.name: plot.read_text() for plot in d.glob("*.svg")} for d in [tmp_path, ROOT / "docs" / "performance"])
+    assert told == (ROOT / "docs/reference/performance.md").read_text(), "written by hand? tests/performance/run writes it"
+    drawn, published = ({plot.name: plot.read_text() for plot in d.glob("*.svg")} for d in [tmp_path, ROOT / "docs/reference/performance"])
     assert drawn and drawn == published

@@ -216,8 +216,8 @@ def test_what_the_barrier_waits_for_while_broker_3_is_down(leader, follower, pen
     ],
 )
 def test_the_runner_ends_with_what_failed_or_was_skipped(tmp_path, cargo, no_skips, code, ending):
-    (tmp_path / "tests/e2e").mkdir(parents=True)
-    for file in ("Cargo.toml", "tests/run", "tests/e2e/prerequisites.py"):
+    (tmp_path / "tests/harness").mkdir(parents=True)
+    for file in ("Cargo.toml", "tests/run", "tests/harness/prerequisites.py"):
         shutil.copy(ROOT / file, tmp_path / file)
     (tmp_path / "cargo").write_text(f"#!/bin/sh\n{cargo} && echo cargo 1.999.0\n")
     (tmp_path / "cargo").chmod(0o755)

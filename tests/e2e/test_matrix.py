@@ -1,7 +1,7 @@
 """Stop, kill and pause, with the controllers apart from the brokers (isolated) and in the same processes (combined): what the wire, two stock clients,
 a consumer and the metadata say when two of three brokers go, when one goes and all three are needed, and when everything or the last replica is killed.
 
-The expected words are those that Apache Kafka 4.4.0 gave when the same was done to it. Two things are ours on purpose (docs/differences.md): answers 19
+The expected words are those that Apache Kafka 4.4.0 gave when the same was done to it. Two things are ours on purpose (docs/reference/differences.md): answers 19
 and 7 carry a message, and several writes that wait on one connection each hear their own 7. Campaigns: MINIKAFKA_MATRIX_RUNS=3 plays each cell three times."""
 import os, re
 

@@ -1,4 +1,4 @@
-"""`/metrics` of every node: the names of docs/metrics.md and no others, with Kafka's meanings."""
+"""`/metrics` of every node: the names of docs/reference/metrics.md and no others, with Kafka's meanings."""
 import clients
 from cluster import LAB, Cluster, eventually
 from metrics import Metrics, listed

@@ -47,7 +47,7 @@ def archive(root: Path, names: list[str], entry_point: list[str]) -> Path:
 def slim(directory: Path) -> Path:
     """The files of the slim image, with the binary under test, which need not be static."""
     root = directory / "slim"
-    subprocess.run([ROOT / "docker/pack", BINARY, root, directory / "full"], check=True)
+    subprocess.run([ROOT / "packaging/docker/pack", BINARY, root, directory / "full"], check=True)
     copy_libraries(BINARY, root)
     return archive(root, [f"{REPOSITORY}:{tag}" for tag in TAGS], ["/usr/bin/minikafka"])
 

@@ -8,7 +8,7 @@ import tomllib
 import pytest
 from cluster import ROOT
 
-CHART = ROOT / "deploy/helm/minikafka"
+CHART = ROOT / "packaging/helm/minikafka"
 TLS = {"secretName": "tls", "subject": "CN=kafka"}
 
 

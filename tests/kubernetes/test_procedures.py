@@ -1,4 +1,4 @@
-"""The procedures under "On Kubernetes" in docs/deployment.md, on a real Kubernetes."""
+"""The procedures under "On Kubernetes" in docs/operating/deploy.md, on a real Kubernetes."""
 
 import contextlib
 import json
@@ -17,11 +17,11 @@ from local_kubernetes import NODE, Kubernetes, attempt, get, shell
 from test_rolling_upgrade import stock_clients
 from waiting import eventually
 
-MANUAL = ROOT / "docs/deployment.md"
+MANUAL = ROOT / "docs/operating/deploy.md"
 FIRST_TAG, SECOND_TAG = images.TAGS
 DOMAIN = "kafka-nodes.default.svc.cluster.local"
-INSTALL = f"helm install kafka deploy/helm/minikafka --set image.repository={images.REPOSITORY}"
-UPGRADE = "helm upgrade kafka deploy/helm/minikafka --reset-then-reuse-values"
+INSTALL = f"helm install kafka packaging/helm/minikafka --set image.repository={images.REPOSITORY}"
+UPGRADE = "helm upgrade kafka packaging/helm/minikafka --reset-then-reuse-values"
 TIMED_OUT = 5
 
 
@@ -37,7 +37,7 @@ def kubernetes():
 
 @pytest.fixture(autouse=True)
 def clone(kubernetes, tmp_path, monkeypatch):
-    (tmp_path / "deploy").symlink_to(ROOT / "deploy")
+    (tmp_path / "packaging").symlink_to(ROOT / "packaging")
     monkeypatch.chdir(tmp_path)
     yield
     shell(f"kubectl delete statefulsets,services,pdb,configmaps,secrets --all; kubectl uncordon {NODE}")

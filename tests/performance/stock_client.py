@@ -1,6 +1,6 @@
 """How fast confluent-kafka writes to a cluster of ours: one JSON report on standard output, for `minikafka bench report`.
 
-As in `minikafka bench`, nothing counts before every partition has deleted its oldest segment (docs/decisions/0008)."""
+As in `minikafka bench`, nothing counts before every partition has deleted its oldest segment (docs/internals/decisions/0008)."""
 import argparse, json, pathlib, statistics, sys, time
 
 import confluent_kafka

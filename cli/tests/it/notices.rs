@@ -35,13 +35,16 @@ fn every_linked_crate_has_a_notice() {
         tree.lines().filter(|line| !line.starts_with("minikafka-")).filter_map(name_and_version).collect();
     assert!(!linked.is_empty(), "{tree}");
     let missing = &linked - &listed_crates();
-    assert!(missing.is_empty(), "no notice for {missing:?}; run tools/notices.py");
+    assert!(missing.is_empty(), "no notice for {missing:?}; run packaging/notices.py");
 }
 
 #[test]
 fn every_notice_is_for_a_locked_version() {
     for (name, version) in listed_crates() {
         let entry = format!("name = \"{name}\"\nversion = \"{version}\"\n");
-        assert!(LOCK_FILE.contains(&entry), "{name} {version} is not in Cargo.lock; run tools/notices.py");
+        assert!(
+            LOCK_FILE.contains(&entry),
+            "{name} {version} is not in Cargo.lock; run packaging/notices.py"
+        );
     }
 }

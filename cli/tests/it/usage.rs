@@ -11,7 +11,7 @@ fn stderr(output: &Output) -> String {
 
 #[test]
 fn the_version_names_the_commit_and_the_newest_data_format() {
-    let formats = include_str!("../../../docs/formats.md");
+    let formats = include_str!("../../../docs/internals/formats.md");
     let table = formats.lines().skip_while(|line| !line.starts_with("| Format version |"));
     let newest = table.take_while(|line| line.starts_with('|')).last().expect("the table of versions");
     let format = newest.split('|').nth(1).expect("a first column").trim();

@@ -21,7 +21,7 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
     for (id, broker) in view.brokers.iter().filter(|(_, broker)| !broker.blocked_repairs.is_empty()) {
         let text = format!(
             "Broker {id} has the only eligible replica of {}, which is damaged or incomplete (see \"A damaged \
-             broker\" in docs/operations.md).",
+             broker\" in docs/operating/damage.md).",
             some_names(&broker.blocked_repairs)
         );
         problems.push(on_broker(*id, Cause::ReplicaOffline, text));
@@ -96,7 +96,7 @@ impl ClusterView<'_> {
             let text = if controller.rivals(active) {
                 format!(
                     "Controllers {id} and {} are both active, with different voters. If one started empty and lists only \
-                     itself, stop it and see \"Replacing a host\" in docs/deployment.md.",
+                     itself, stop it and see \"Replacing a host\" in docs/operating/deploy.md.",
                     active.id
                 )
             } else if active.doubts(id) && !claims_to_follow {

@@ -207,7 +207,7 @@ impl Image {
         &self.client_quotas
     }
 
-    /// Checks the invariants of the entire image (docs/invariants.md, M2): every partition is valid, and no
+    /// Checks the invariants of the entire image (docs/internals/invariants.md, M2): every partition is valid, and no
     /// leader or ISR member is fenced or unregistered. As in Kafka, without ELR the last ISR member of a
     /// leaderless partition stays listed. Meant for tests and simulations; `apply` checks only what an entry
     /// changes.

@@ -89,7 +89,7 @@ impl PartitionState {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// Checks the invariants of a single partition (docs/invariants.md, M2).
+    /// Checks the invariants of a single partition (docs/internals/invariants.md, M2).
     ///
     /// # Errors
     /// The first rule that is broken.

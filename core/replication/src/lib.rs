@@ -24,7 +24,7 @@
 //! Lines with [`seeded_bug!`](minikafka_model::seeded_bug) break a rule for a test, and can be skipped.
 //!
 //! The rules are Kafka's (KIP-101, KIP-279, KIP-320, KIP-497, KIP-841, KIP-903, KIP-966). The invariants are
-//! listed in docs/invariants.md.
+//! listed in docs/internals/invariants.md.
 
 mod available;
 mod batch_cache;

@@ -1,6 +1,6 @@
 //! The log on disk: segments, indexes, epoch history, checkpoints, producer state, recovery.
 //!
-//! Formats and names are Kafka's (`docs/formats.md`). [`Log`] is one partition's log, [`LogReader`] a
+//! Formats and names are Kafka's (`docs/internals/formats.md`). [`Log`] is one partition's log, [`LogReader`] a
 //! published view of it, [`LogDirectory`] a directory of them; [`Disk`] is their only interface to the
 //! operating system, [`SimDisk`] implements it in memory.
 

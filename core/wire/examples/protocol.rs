@@ -1,4 +1,4 @@
-//! Prints `docs/protocol.md`.
+//! Prints `docs/internals/protocol.md`.
 
 use std::io::{self, Write};
 

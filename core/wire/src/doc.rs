@@ -1,12 +1,12 @@
-//! Generates `docs/protocol.md` from the field tables. A test checks that the page is current. To update it,
-//! run `cargo run -p minikafka-wire --example protocol > docs/protocol.md`.
+//! Generates `docs/internals/protocol.md` from the field tables. A test checks that the page is current. To update it,
+//! run `cargo run -p minikafka-wire --example protocol > docs/internals/protocol.md`.
 
 use std::fmt::{self, Write};
 
 use crate::table::{Field, Table, Type};
 use crate::{APIS, Api, Versions};
 
-/// The text of `docs/protocol.md`.
+/// The text of `docs/internals/protocol.md`.
 pub fn protocol() -> String {
     let mut text = String::new();
     write_all(&mut text).expect("a String takes all text");

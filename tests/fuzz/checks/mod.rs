@@ -1,4 +1,4 @@
-//! What the fuzz targets check. `tests/tests/it/fuzz_checks.rs` runs the same code on seeded mutations.
+//! What the fuzz targets check. `tests/workspace/tests/it/fuzz_checks.rs` runs the same code on seeded mutations.
 
 mod batches;
 mod fixtures;

@@ -60,7 +60,7 @@ def record(answers, seeds):
 
 
 def without_deleted_offsets(kafka, ours):
-    """Corrects an observation in which Kafka has returned offsets below the log start (docs/differences.md)."""
+    """Corrects an observation in which Kafka has returned offsets below the log start (docs/reference/differences.md)."""
     start, theirs = kafka["offsets"][EARLIEST][1], kafka["offsets"]
     if 0 <= theirs[LARGEST_TIMESTAMP][1] < start and not 0 <= ours["offsets"][LARGEST_TIMESTAMP][1] < start:
         theirs[LARGEST_TIMESTAMP] = ours["offsets"][LARGEST_TIMESTAMP]

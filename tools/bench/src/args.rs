@@ -614,7 +614,7 @@ pub struct Transactions {
 /// Generate a Markdown report from the --json output of the benchmarks that start their own clusters.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  minikafka bench report --plots docs/performance docs/performance/*.json > docs/performance.md")]
+  minikafka bench report --plots docs/reference/performance docs/reference/performance/*.json > docs/reference/performance.md")]
 pub struct Report {
     /// JSON result files, and Markdown files (.md) with which the page opens
     #[arg(required = true)]

@@ -1,4 +1,4 @@
-//! The limits on one key or value and on its schema. `docs/records.md` lists them.
+//! The limits on one key or value and on its schema. `docs/using/records.md` lists them.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Descriptions of the keys, for DescribeConfigs and `docs/configuration.md`.
+//! Descriptions of the keys, for DescribeConfigs and `docs/reference/configuration.md`.
 
 use super::effect::{no_effect, topic_no_effect};
 use super::key::{Check, KeyDef};
@@ -34,7 +34,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("compression.zstd.level", "The level used when the broker recompresses a batch with zstd."),
     ("config.providers",
      "The names of the providers that replace ${NAME:[PATH:]KEY} in other values. Each needs \
-      config.providers.NAME.class; see docs/authentication.md."),
+      config.providers.NAME.class; see docs/reference/authentication.md."),
     ("connection.failed.authentication.delay.ms",
      "How long a broker delays its response to a failed SASL authentication."),
     ("connections.max.idle.ms",
@@ -331,7 +331,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
      "The wait after a failure to read the JWKS. It doubles with each further failure."),
     ("sasl.oauthbearer.jwks.endpoint.url",
-     "The https:, http: or file: URL of the JWKS with the keys that verify OAuth tokens; see docs/oauth.md."),
+     "The https:, http: or file: URL of the JWKS with the keys that verify OAuth tokens; see docs/reference/oauth.md."),
     ("sasl.oauthbearer.jwt.validator.class",
      "Kafka's DefaultJwtValidator or BrokerJwtValidator, which do the same. No other class is built in."),
     ("sasl.oauthbearer.sub.claim.name", "The claim of an OAuth token that has the user's name."),
@@ -454,7 +454,7 @@ snappy and lz4.
 const INTRODUCTION: &str = "# Configuration
 
 Generated from the tables in `core/model/src/config`:
-`cargo run -p minikafka-model --example configuration > docs/configuration.md`.
+`cargo run -p minikafka-model --example configuration > docs/reference/configuration.md`.
 
 minikafka uses Kafka's keys. Each of these sources overrides the ones before it:
 
@@ -474,7 +474,7 @@ log of the broker that handles the request, and on stderr of `minikafka topic cr
 On a node that uses TLS, SASL or ACLs, an unsupported [security setting](authentication.md) stops the start.
 ";
 
-/// Generates `docs/configuration.md`.
+/// Generates `docs/reference/configuration.md`.
 pub fn reference() -> String {
     let mut page = String::from(INTRODUCTION);
     page.push_str("\n## minikafka keys\n\n");

@@ -1,6 +1,6 @@
 //! Which of Kafka's keys are implemented. The others are accepted, with a warning that gives the reason.
 //!
-//! `tests/e2e/test_config_coverage.py` requires a behavioural test for every implemented key.
+//! `tests/e2e/configuration/test_config_coverage.py` requires a behavioural test for every implemented key.
 
 use super::group_keys::GroupKey;
 use super::syntax::ListenerKey;

@@ -1,4 +1,4 @@
-//! The names, labels and help texts of all metrics. `/metrics` exports only these, `docs/metrics.md` is
+//! The names, labels and help texts of all metrics. `/metrics` exports only these, `docs/reference/metrics.md` is
 //! generated from them, and the dashboard and alerts in `docs/grafana` are checked against them.
 //!
 //! Metrics that Kafka also has keep their meaning and their JMX exporter name, for example
@@ -75,19 +75,19 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static Metric)> {
     of("every node", node::ALL).chain(of("brokers", broker::ALL)).chain(of("controllers", controller::ALL))
 }
 
-/// Generates `docs/metrics.md`.
+/// Generates `docs/reference/metrics.md`.
 pub fn reference() -> String {
     use std::fmt::Write;
     let mut page = String::from(
         "# Metrics\n\n\
          Generated from the lists in `core/model/src/metric`: `cargo run -p minikafka-model --example \
-         metrics > docs/metrics.md`.\n\n\
+         metrics > docs/reference/metrics.md`.\n\n\
          Every node serves `GET /metrics` in the Prometheus text format. A combined node exports the \
          metrics of both roles. Names and meanings follow Kafka's JMX exporter, except for those that \
          start with `minikafka_`.\n\n\
          Partition state is reported by the leader. When a partition loses its leader, \
          `UnderReplicatedPartitions` therefore *falls*, and only the controllers' \
-         `OfflinePartitionsCount` shows it. See [grafana/](grafana/) for a dashboard and alert rules.\n",
+         `OfflinePartitionsCount` shows it. See [grafana/](../grafana/) for a dashboard and alert rules.\n",
     );
     let mut last = "";
     for (who, metric) in all() {

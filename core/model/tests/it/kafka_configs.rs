@@ -129,10 +129,10 @@ fn error_messages_match_kafka() {
 
 #[test]
 fn the_page_of_keys_is_fresh() {
-    let page = include_str!("../../../../docs/configuration.md");
+    let page = include_str!("../../../../docs/reference/configuration.md");
     assert!(
         page == minikafka_model::config::reference(),
-        "docs/configuration.md is stale: cargo run -p minikafka-model --example configuration > \
-         docs/configuration.md"
+        "docs/reference/configuration.md is stale: cargo run -p minikafka-model --example configuration > \
+         docs/reference/configuration.md"
     );
 }

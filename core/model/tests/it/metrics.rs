@@ -22,9 +22,9 @@ fn names_are_unique_and_follow_the_rules() {
 
 #[test]
 fn the_page_is_fresh() {
-    let page = include_str!("../../../../docs/metrics.md");
+    let page = include_str!("../../../../docs/reference/metrics.md");
     assert!(
         page == metric::reference(),
-        "docs/metrics.md is stale: cargo run -p minikafka-model --example metrics > docs/metrics.md"
+        "docs/reference/metrics.md is stale: cargo run -p minikafka-model --example metrics > docs/reference/metrics.md"
     );
 }

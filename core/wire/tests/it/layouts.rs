@@ -110,9 +110,9 @@ fn tags_ascend_in_the_order_of_the_table() {
 
 #[test]
 fn the_protocol_page_is_fresh() {
-    let page = include_str!("../../../../docs/protocol.md");
+    let page = include_str!("../../../../docs/internals/protocol.md");
     assert!(
         page == minikafka_wire::doc::protocol(),
-        "docs/protocol.md is stale: cargo run -p minikafka-wire --example protocol > docs/protocol.md"
+        "docs/internals/protocol.md is stale: cargo run -p minikafka-wire --example protocol > docs/internals/protocol.md"
     );
 }

@@ -279,7 +279,7 @@ impl Results {
                  socket\n  buffers. It is warmed up {warmup}at the start and again for each workload of \
                  our client.\n\
                  - Both use {mib} MiB segments and a short retention to bound the data\n  \
-                 ([reasons](decisions/0008-what-a-benchmark-measures.md)). The backlog \
+                 ([reasons](../internals/decisions/0008-what-a-benchmark-measures.md)). The backlog \
                  is in the page cache.\n\
                  - `ProducerPerformance` cross-checks our load generator, with one producer and 1 KiB \
                  records in 64 KiB batches."

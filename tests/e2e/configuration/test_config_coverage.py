@@ -1,0 +1,85 @@
+"""Every key that the manual says works names a test of its behaviour.
+
+docs/reference/configuration.md is generated from the key tables, and a Rust test keeps it current.
+"""
+
+import re
+
+import pytest
+import test_acls
+import test_authentication
+import test_compaction
+import test_config_groups
+import test_config_nodes
+import test_config_topics
+import test_fast_failover
+import test_follower_reads
+import test_keys
+import test_node_security
+import test_oauth
+import test_quotas
+import test_secrets
+import test_share_groups
+import test_throttles
+import test_transactions
+from cluster import ROOT
+
+SCRUB = "test_repair.py::test_the_scrub_finds_damage_that_nobody_reads"
+# The keys whose tests are in other files. The rest are declared with @covers.
+ELSEWHERE = {
+    "cordoned.log.dirs": "test_rebalance.py::test_a_cordoned_broker_gets_no_new_replicas",
+    "max.connections": "test_network.py::test_max_connections_follows_dynamic_config",
+    "minikafka.auto.finalize.enable": (
+        "test_rolling_upgrade.py::test_finalizing_needs_every_node_and_cannot_be_undone"
+    ),
+    "minikafka.lab.faults.enable": "test_http.py::test_faults_bite_are_listed_and_expire",
+    "minikafka.log.scrub.bytes.per.second": SCRUB,
+    "minikafka.log.scrub.interval.ms": SCRUB,
+    "num.replica.fetchers": "test_admin.py::test_num_replica_fetchers_changes_live",
+}
+
+
+def working_keys():
+    """Maps each working key to its enumerated values, if it has any."""
+    keys = {}
+    for line in (ROOT / "docs/reference/configuration.md").read_text().splitlines():
+        if line.startswith("| `") and "No effect in minikafka" not in line:
+            key, kind, _, values = (cell.strip(" `") for cell in line.split("|")[1:5])
+            values = "true, false" if kind == "boolean" else values.removeprefix("a list of ")
+            keys[key] = set(values.split(", ")) if re.fullmatch(r"\w+(, \w+)+", values) else set()
+    return keys
+
+
+def test_every_working_key_has_a_test():
+    members = vars(test_config_groups) | vars(test_config_nodes) | vars(test_config_topics)
+    members |= vars(test_acls)
+    members |= vars(test_authentication)
+    members |= vars(test_compaction)
+    members |= vars(test_fast_failover)
+    members |= vars(test_follower_reads)
+    members |= vars(test_keys) | vars(test_secrets)
+    members |= vars(test_node_security)
+    members |= vars(test_oauth)
+    members |= vars(test_quotas)
+    members |= vars(test_share_groups)
+    members |= vars(test_throttles)
+    members |= vars(test_transactions)
+    tests = [test for name, test in members.items() if name.startswith("test_")]
+    covered = {key for test in tests for key in getattr(test, "config_keys", ())}
+    assert set(working_keys()) == covered | set(ELSEWHERE)
+
+
+def test_the_tables_have_every_enumerated_value():
+    keys = working_keys()
+    for case in test_config_topics.CASES:
+        assert keys[case.key] <= set(case.modes), case.key
+    for key, _, modes in test_config_nodes.LIMITS:
+        assert keys[key] <= set(modes), key
+
+
+@pytest.mark.parametrize("key", ELSEWHERE)
+def test_a_named_test_exists(key):
+    file, name = ELSEWHERE[key].split("::")
+    source = (ROOT / "tests" / "e2e" / file).read_text()
+    assert f"\ndef {name}(" in source
+    assert key in source.replace("_", "."), f"{file} never sets {key}"

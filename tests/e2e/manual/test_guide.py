@@ -1,0 +1,137 @@
+"""The guide's links, quoted code and experiments are true in both languages.
+
+core/replication/tests/it/seeded_bugs.rs checks its transcripts.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+
+import pytest
+from cluster import BINARY, ROOT, Cluster, eventually, processes_with
+from lab_client import TIMERS, Lab
+
+GUIDE = ROOT / "docs/guide"
+PAGES = sorted(GUIDE.rglob("*.md"))
+
+
+def blocks(page, kind):
+    """The rest of the first line, and the content, of each fenced block of this kind."""
+    return re.findall(rf"^```{kind}(.*)\n((?s:.*?))^```", page.read_text(), re.MULTILINE)
+
+
+def experiments(directory):
+    found = [
+        text.split("\n", 1) for page in sorted(directory.glob("*.md")) for _, text in blocks(page, "console")
+    ]
+    return {command.removeprefix("$ minikafka lab scenario "): output for command, output in found}
+
+
+def scenario(directory, *words, **options):
+    """Starts the command with its temporary files in the directory."""
+    environment = {**os.environ, "TMPDIR": str(directory)}
+    command = [BINARY, "lab", "scenario", *words]
+    return subprocess.Popen(
+        command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True, **options
+    )
+
+
+def stable(output):
+    """Leaves out what depends on timing: each broker's own view, times, epochs and counts above zero."""
+    output = re.sub(r"(?m)^(   broker \d) .*", r"\1", output)
+    output = re.sub(r"(epoch |ELR \[)[1-9]", r"\1N", output)
+    output = re.sub(r"(after |: |：)\d+ (ms|毫秒)$", r"\1TIME", output, flags=re.MULTILINE)
+    return re.sub(r"(lost: |记录：)[1-9]\d*", r"\1SOME", output)
+
+
+def logs(output, step):
+    """For each broker after a step: its high watermark, its log end offset and the drawing of its log."""
+    text = output.split(f"\n{step}. ")[1].split("\n\n")[0]
+    rows = re.findall(r"broker (\d) +\w+ +HW (\d+) +LEO (\d+) +(\S*)", text)
+    return {int(broker): (int(mark), int(end), drawing) for broker, mark, end, drawing in rows}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(GUIDE)))
+def test_links_and_quoted_code(page):
+    for text, target in re.findall(r"\[([^]]+)\]\(([^)#]+)[^)]*\)", page.read_text()):
+        assert (page.parent / target).is_file(), target
+        if target.endswith(".rs"):
+            assert f"fn {text.strip('`')}(" in (page.parent / target).read_text(), (
+                f"{text} is not in {target}"
+            )
+    for header, quoted in blocks(page, "rust"):
+        source = (ROOT / header.removeprefix(" file=")).read_text().splitlines()
+        source = "\n".join(line.strip() for line in source if "seeded_bug!" not in line)
+        parts = "\n".join(line.strip() for line in quoted.splitlines()).split("\n// ...\n")
+        assert re.search(".*?".join(map(re.escape, parts)), source, re.DOTALL), f"not in{header}:\n{quoted}"
+
+
+def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path):
+    english, chinese = (sorted(directory.glob("*.md")) for directory in (GUIDE, GUIDE / "zh"))
+    assert [page.name for page in english] == [page.name for page in chinese] and len(english) == 9
+    for one, other in zip(english, chinese, strict=True):
+        for kind in ("rust", "text transcript"):
+            assert blocks(one, kind) == blocks(other, kind), one.name
+
+    listed = json.loads(scenario(tmp_path, "-o", "json").communicate()[0])
+    texts = {
+        text["en"]: text["zh"] for it in listed for text in (it["title"], *it["steps"], it["conclusion"])
+    }
+    translated = experiments(GUIDE / "zh")
+    for words, output in experiments(GUIDE).items():
+        lines = zip(
+            stable(output).splitlines(), stable(translated[f"{words} --lang zh"]).splitlines(), strict=True
+        )
+        for line, translation in lines:
+            number, text = re.match(r"(\d\. |)(.*)", line).groups()
+            if text in texts or text.startswith("   "):
+                assert translation == number + texts.get(text, text)
+
+
+@pytest.mark.parametrize("words", experiments(GUIDE))
+def test_an_experiment_prints_what_the_guide_shows(words, tmp_path):
+    process = scenario(tmp_path, *words.split())
+    output = process.communicate()[0]
+    assert (process.returncode, stable(output)) == (0, stable(experiments(GUIDE)[words])), output
+    assert not list(tmp_path.iterdir())
+    if words in ("high-watermark", "min-isr --combined"):
+        mark, end, drawing = logs(output, 2 if words == "high-watermark" else 3)[1]
+        assert mark < end and drawing.endswith("|" + "0" * (end - mark)), output
+    if words == "epoch-truncation":
+        assert len({drawing.count("0") for _, _, drawing in logs(output, 4).values()}) == 1, output
+    if words == "network-partition":
+        assert re.search(r"broker 1  leader .*\n   broker 2  leader ", output), output
+
+
+def test_an_interrupted_experiment_leaves_nothing_behind(tmp_path):
+    process = scenario(tmp_path, "stalled-follower")
+    next(line for line in process.stdout if line.startswith("2. "))
+    process.send_signal(signal.SIGINT)
+    process.communicate()
+    assert process.returncode == 130 and not list(tmp_path.iterdir())
+    eventually("no node runs", lambda: not processes_with("cmdline", tmp_path), 20)
+
+
+def test_an_experiment_uses_a_running_lab_and_shows_in_its_ui(tmp_path):
+    with Cluster("--lab", timers=TIMERS) as cluster:
+        flags = ["--data-dir", str(cluster.brokers[1].data.parent), "-o", "json"]
+        report = json.loads(scenario(tmp_path, "not-enough-replicas", *flags).communicate()[0])
+        last = report["results"][-1]
+        assert (last["isr"], last["write"]["outcome"]) == ([1, 2], "NOT_ENOUGH_REPLICAS")
+        shown = Lab.of(cluster).call("GET", "/v1/snapshot")["tables"]["meta"]["scenario"]
+        assert (shown["name"], shown["status"]) == ("not-enough-replicas", "passed")
+
+
+def test_an_unknown_scenario_is_refused(tmp_path):
+    process = scenario(tmp_path, "../nothing", stderr=subprocess.PIPE)
+    assert "`minikafka lab scenario` lists them" in process.communicate()[1] and process.returncode == 3
+
+
+def test_a_docker_exercise_says_what_is_missing(tmp_path):
+    command = [sys.executable, ROOT / "examples" / "watch_isr.py", "--lang", "en"]
+    result = subprocess.run(command, check=False, env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+    assert (result.returncode, result.stderr) == (1, "")
+    assert "docker command is not installed" in result.stdout and "lab scenario watch-isr" in result.stdout

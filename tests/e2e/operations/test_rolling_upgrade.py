@@ -1,0 +1,275 @@
+"""The procedure under "Upgrading" in docs/operating/damage.md, with nodes of the previous release."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import barrier
+import kafka_tools
+import previous_release
+import pytest
+from cases_share import ACCEPT, results
+from clients import ask, produce_all, read_all
+from cluster import BINARY, Cluster, eventually
+from confluent_kafka import Consumer, Producer
+from upgrade_fixture import (
+    FIXTURES,
+    QUOTA_ENTITY,
+    StoredShareGroup,
+    check_share_updates,
+    fill_quota,
+    fill_share_updates,
+)
+
+FEATURE = "minikafka.version"
+HIGHEST = 1
+FINALIZE = ("features", f"{FEATURE}={HIGHEST}")
+UNSUPPORTED_VERSION = 35
+CONFIG = {
+    "broker.session.timeout.ms": 4000,
+    "replica.lag.time.max.ms": 10000,
+    "offsets.topic.num.partitions": 2,
+    "group.initial.rebalance.delay.ms": 0,
+    # Each release must read the other's snapshots too.
+    "metadata.log.max.record.bytes.between.snapshots": 1024,
+}
+
+
+@pytest.fixture
+def old():
+    if not previous_release.BINARY.exists():
+        pytest.skip("needs MINIKAFKA_TEST_PREVIOUS_BIN, or `tests/run programs` with the full Git history")
+    return previous_release.BINARY
+
+
+def run(c, *words):
+    command = [BINARY, *words, "-b", c.bootstrap]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+
+def level(c):
+    features = json.loads(run(c, "features", "-o", "json").stdout)["features"]
+    return sum(it["level"] for it in features if it["name"] == FEATURE)
+
+
+def await_versions(c, exceptions):
+    """Waits until `cluster info` shows the highest level for all nodes but the given ones."""
+
+    def shows_them():
+        nodes = json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["nodes"]
+        assert {it["node"]: it["max_level"] for it in nodes if it["max_level"] != HIGHEST} == exceptions
+        return len(nodes) == 6
+
+    eventually("the versions", shows_them, 30)
+
+
+def await_refusal(c, reason):
+    def is_refused():
+        done = run(c, *FINALIZE)
+        if done.returncode == 0:
+            pytest.fail(f"finalized although {reason}")
+        assert reason in done.stderr
+        return True
+
+    eventually("the reason for the refusal", is_refused, 30)
+
+
+def finalize(c):
+    eventually("finalizing succeeds", lambda: run(c, *FINALIZE).returncode == 0, 30)
+    barrier.await_metadata(c)
+    assert level(c) == HIGHEST
+
+
+def restart(c, binaries):
+    for node in binaries:
+        if node.alive():
+            node.stop()
+    for node, binary in binaries.items():
+        node.start(binary)
+    for node in binaries:
+        node.ready(60)
+    barrier.await_replicas(c, in_sync=True)
+
+
+@contextlib.contextmanager
+def stock_clients(c, replicas=([1, 2, 3], [2, 3, 1], [3, 1, 2])):
+    """Runs an idempotent producer and a group consumer. Yields a function that waits for more records."""
+    topic = c.create("orders", replicas, min_insync_replicas=2)
+    common = {"bootstrap.servers": c.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 500}
+    producer = Producer(common | {"enable.idempotence": True})
+    consumer = Consumer(common | {"group.id": "reader", "auto.offset.reset": "earliest"})
+    consumer.subscribe([topic])
+    sent, outcomes, received, stop = [], [], [], threading.Event()
+
+    def poll():
+        producer.poll(0)
+        received.extend(int(it.value()) for it in consumer.consume(1000, 0.02) if not it.error())
+        return len(received) >= len(sent)
+
+    def work():
+        while not stop.is_set():
+            n = len(sent)
+            producer.produce(topic, b"%d" % n, partition=n % 3, on_delivery=lambda e, _: outcomes.append(e))
+            sent.append(n)
+            poll()
+
+    def advance():
+        count = len(sent) + 3
+        eventually("the consumer receives new records", lambda: len(received) >= count, 60)
+
+    with contextlib.closing(consumer), ThreadPoolExecutor() as pool:
+        worker = pool.submit(work)
+        try:
+            advance()
+            yield advance
+        finally:
+            stop.set()
+            worker.result()
+        assert producer.flush(60) == 0
+        eventually("the consumer has every record", poll, 60)
+    assert outcomes == [None] * len(sent)
+    for partition in range(3):
+        assert [n for n in received if n % 3 == partition] == sent[partition::3]
+        assert [int(value) for _, value in read_all(c.bootstrap, topic, partition)] == sent[partition::3]
+
+
+def accept_two_jobs(c):
+    """Fails if the share group has forgotten an earlier acknowledgement."""
+    (_, _, first), (_, _, last) = produce_all(c.bootstrap, "jobs", [b"a", b"b"], linger_ms=1000)
+    group = StoredShareGroup(c)
+    member = group.join()
+    assert group.acquire(member) == [[first, last, 1]]
+    for offset in (last, first):
+        assert [it["ErrorCode"] for it in results(member.acknowledge((offset, offset, ACCEPT)))] == [0]
+
+
+def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "release-0.2.0-stopped.tar.gz", "-C", tmp_path], check=True)
+    with Cluster(data=tmp_path, config={"minikafka.auto.finalize.enable": "false"}) as c:
+        assert level(c) == 0
+        down = [c.brokers[3], c.controllers[103]]
+        for node in down:
+            node.stop()
+        await_versions(c, {"broker 3": None, "controller 103": None})
+        await_refusal(c, "Controller 103 is down or has not reported yet. Broker 3 is down")
+        restart(c, dict.fromkeys(down, BINARY))
+        assert f"Finalize {FEATURE}=1 first" in run(c, "features", "kraft.version=1").stderr
+        finalize(c)
+        for flags in ([], ["--downgrade"]):
+            assert "cannot be lowered" in run(c, "features", f"{FEATURE}=0", *flags).stderr
+
+
+def test_up_says_once_that_it_finalizes_old_data(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "release-0.2.0-stopped.tar.gz", "-C", tmp_path], check=True)
+    for is_first_start in (True, False):
+        with Cluster(data=tmp_path) as c:
+            eventually("the highest level", lambda: level(c) == HIGHEST, 30)
+            assert ("that release cannot open" in "".join(c.talk)) == is_first_start
+
+
+def test_a_new_cluster_has_the_highest_level():
+    with Cluster("--combined", config={"minikafka.auto.finalize.enable": "false"}) as c:
+        assert level(c) == HIGHEST
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
+def test_clients_lose_nothing_in_an_upgrade_with_a_rollback(old, layout):
+    with Cluster(*layout, config=CONFIG, binary=old) as c, stock_clients(c) as advance:
+        c.create("jobs", [[1, 2, 3]])
+        StoredShareGroup(c).configure(auto_offset_reset="earliest")
+
+        def replace(node, binary):
+            restart(c, {node: binary})
+            advance()
+            accept_two_jobs(c)
+
+        for node in c.nodes:
+            assert run(c, *FINALIZE).returncode != 0
+            replace(node, BINARY)
+        await_versions(c, {})
+        for node in dict.fromkeys([c.nodes[0], c.brokers[1]]):
+            replace(node, old)
+            roles = ["broker", "controller"] if layout else [node.role]
+            await_versions(c, {f"{role} {node.id}": 0 for role in roles})
+            await_refusal(c, f"{roles[0].title()} {node.id} only supports levels up to 0")
+            quota = {"Entity": QUOTA_ENTITY, "Ops": [{"Key": "producer_byte_rate", "Value": 1024}]}
+            [result] = ask(c.brokers[2], "AlterClientQuotas", 1, {"Entries": [quota]})["Entries"]
+            assert result["ErrorCode"] == UNSUPPORTED_VERSION
+            replace(node, BINARY)
+        assert level(c) == 0
+        finalize(c)
+        fill_quota(c)
+        assert fill_share_updates(c)
+        accept_two_jobs(c)
+        replace(c.brokers[c.partition("jobs")["leader"]], BINARY)
+        check_share_updates(c)
+
+
+@pytest.mark.slow
+def test_all_nodes_can_be_rolled_back_only_before_finalizing(old):
+    with Cluster(config=CONFIG, binary=old) as c:
+        c.create("jobs", [[1, 2, 3]])
+        StoredShareGroup(c).configure(auto_offset_reset="earliest")
+        nodes = [*c.brokers.values(), *c.controllers.values()]
+        restart(c, dict.fromkeys(nodes, BINARY))
+        assert not fill_share_updates(c)
+        restart(c, dict.fromkeys(nodes, old))
+        check_share_updates(c)
+        accept_two_jobs(c)
+        restart(c, dict.fromkeys(nodes, BINARY))
+        finalize(c)
+        accept_two_jobs(c)
+
+        def partition_files(node):
+            return {path: path.read_bytes() for path in node.data.glob("*-[0-9]/*")}
+
+        for node in (c.brokers[1], c.controllers[101]):
+            node.stop()
+            before = partition_files(node)
+            node.start(old)
+            node.gone(30)
+            assert node.child.returncode != 0 and "FeatureLevelRecord" in node.log()
+            assert node.role == "controller" or partition_files(node) == before
+            restart(c, {node: BINARY})
+
+        for node in nodes:
+            node.stop()
+        before = [partition_files(node) for node in c.brokers.values()]
+        for node in nodes:
+            node.start(old)
+        eventually("the old quorum is gone", lambda: sum(it.alive() for it in c.controllers.values()) < 2, 30)
+        assert [partition_files(node) for node in c.brokers.values()] == before
+        for node in nodes:
+            node.child.terminate()
+            node.gone(30)
+        restart(c, dict.fromkeys(nodes, BINARY))
+        accept_two_jobs(c)
+
+
+@pytest.mark.slow
+def test_a_new_cluster_with_an_old_voter_waits_for_kafkas_tool(old):
+    with Cluster("--combined", config=CONFIG) as c:
+        for node in c.nodes:
+            node.kill()
+            shutil.rmtree(node.data)
+            node.data.mkdir()
+        # Delays the old node, so that a new one wins the first election and chooses the level.
+        with open(c.brokers[3].config, "a") as config:
+            config.write("controller.quorum.election.backoff.max.ms=20000\n")
+        restart(c, {c.brokers[1]: BINARY, c.brokers[2]: BINARY, c.brokers[3]: old})
+        with stock_clients(c):
+            assert run(c, *FINALIZE).returncode != 0
+            restart(c, {c.brokers[3]: BINARY})
+        assert level(c) == 0
+        eventually("all have reported", lambda: run(c, *FINALIZE, "--validate-only").returncode == 0, 30)
+
+        def tool(*words):
+            return kafka_tools.tool("kafka-features.sh", "--bootstrap-server", c.bootstrap, *words).stdout
+
+        assert f"{FEATURE} was upgraded to {HIGHEST}." in tool("upgrade", "--feature", FINALIZE[1])
+        [row] = [line for line in tool("describe").splitlines() if FEATURE in line]
+        assert f"FinalizedVersionLevel: {HIGHEST} " in row

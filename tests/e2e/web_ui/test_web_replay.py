@@ -1,0 +1,289 @@
+"""The web UI without a cluster: recordings, bad files, translations, accessibility and layouts."""
+
+import functools
+import http.server
+import re
+import threading
+
+import pytest
+import web
+import web_recordings as rec
+from cluster import ROOT
+from web import button, expect, lane
+
+pytestmark = pytest.mark.slow
+
+
+class Assets(http.server.SimpleHTTPRequestHandler):
+    def do_GET(self):
+        if self.path.startswith("/v1/"):
+            self.send_response(204)
+            self.end_headers()
+        else:
+            super().do_GET()
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture(scope="module")
+def visit():
+    handler = functools.partial(Assets, directory=web.ASSETS)
+    with web.chromium() as browser, http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield functools.partial(web.visit, browser, f"http://127.0.0.1:{server.server_port}/")
+        server.shutdown()
+
+
+@pytest.fixture(scope="module")
+def page(visit):
+    with visit() as opened:
+        yield opened
+
+
+def choose(page, name, text):
+    page.set_input_files("#file", {"name": name, "mimeType": "text/plain", "buffer": text.encode()})
+
+
+def load(page, records):
+    text = rec.lines(records)
+    if page.locator("#past").count():
+        page.click("#past button")
+    choose(page, "incident.jsonl", text)
+    expect(page.locator("#past")).to_contain_text("incident.jsonl")
+
+
+def seek(page, tick):
+    page.get_by_role("slider").fill(str(tick))
+
+
+def test_a_recording_shows_the_state_at_each_time(page):
+    load(page, rec.incident())
+    expect(page.locator("#health")).to_contain_text("healthy")
+    expect(page.locator("#groups td")).to_contain_text(["billing", "Stable", "2", "14"])
+    expect(page.locator("#fetchers td")).to_have_text(["1 → 3 #0", "1", "2.5 MB/s", "40", "35%"])
+    expect(button(page, "Break Broker 1")).to_be_disabled()
+
+    seek(page, 8)
+    expect(page.locator("#health")).to_contain_text("1 partition is waiting for a follower")
+    expect(page.locator(".leo b")).to_have_text(["52", "48", "52"])
+    expect(page.locator(".watermark-label")).to_have_text("High watermark 48")
+    assert "".join(lane(page, 1).locator(".cell text").all_text_contents()).endswith("55666666677777")
+    expect(lane(page, 1).locator(".uncommitted")).to_have_count(4)
+    expect(lane(page, 2)).to_contain_text("4 behind · Paused")
+    expect(page.locator(".countdown")).to_have_text("Fenced in 2.0–3.0 s")
+    seek(page, 12)
+    expect(page.locator(".countdown")).to_have_text("Fenced in 1.0–2.0 s")
+
+    seek(page, 16)
+    expect(page.locator(".who .badge")).to_have_text(["Leader", "Out of sync", "In sync"])
+    expect(page.locator(".lane.stale")).to_contain_text("4.0 s ago")
+    expect(page.locator("#events")).to_contain_text("ISR of orders-0 shrank to 1, 3")
+    expect(page.locator(".prediction b")).to_contain_text(["Met", "Missed"])
+    expect(page.locator("#groups")).not_to_contain_text("billing")
+
+
+def test_playing_and_scrubbing_back_show_the_same(page):
+    load(page, rec.incident()[:4])
+    button(page, "Play").click()
+    expect(page.get_by_role("slider")).to_have_value("3")
+    played = page.inner_text("main")
+    load(page, rec.incident())
+    seek(page, 16)
+    assert page.inner_text("main") != played
+    seek(page, 3)
+    assert page.inner_text("main") == played
+
+
+def test_a_trimmed_recording_saves_and_seeks_across_checkpoints(page):
+    updates = [
+        rec.update(tick, groups={f"g{tick - 1}": None} | rec.group(f"g{tick}")) for tick in range(1, 700)
+    ]
+    load(page, [rec.snapshot(), *updates])
+    page.evaluate("async () => (await import('./store.js')).recording().trim(130_000)")
+    with page.expect_download() as download:
+        button(page, "Save recording").click()
+    choose(page, "saved", download.value.path().read_text())
+    expect(page.locator("#past")).to_contain_text("saved")
+    for tick in (499, 0, 201, 200, 199):
+        seek(page, tick)
+        expect(page.locator("#groups summary")).to_have_text([f"g{200 + tick}"])
+        expect(page.locator(".leo b")).to_have_text(["48"] * 3)
+
+
+def test_gaps_are_named_and_unknown_records_are_skipped(page):
+    load(
+        page, [rec.snapshot(groups=rec.group("old"), future={"a": 1}), {"type": "future"}, rec.snapshot(4000)]
+    )
+    seek(page, 100)
+    expect(page.locator("#past")).to_contain_text("Nothing was recorded")
+    button(page, "Play").click()
+    expect(page.locator("#groups")).to_contain_text("No consumer groups")
+
+
+def test_a_follower_sampled_before_its_leader_is_not_drawn_below_the_high_watermark(page):
+    early = rec.replica(2, 49, 49, leader_sees=50)
+    damaged = rec.replica(3, 20, 20, leader_sees=50, cause="offline")
+    load(page, [rec.snapshot(details={"orders:0": {"replicas": [rec.replica(1, 50, 50), early, damaged]}})])
+    expect(page.locator(".leo b")).to_have_text(["50", "50", "20"])
+
+
+BAD_FILES = {
+    "it contains no records": "\n",
+    "on line 1, the text is not valid JSON": "\x89PNG\x00",
+    "on line 17, the text is not valid JSON": rec.lines(rec.incident())[:-20] + "\n",
+    "the field type is missing": "null",
+    "an update comes before the first snapshot": rec.lines([rec.update(0)]),
+    "the format version is 2": rec.lines([rec.snapshot() | {"version": 2}]),
+    "the field time_ms": rec.lines([rec.snapshot() | {"time_ms": 1e30}]),
+    "the field nodes is": rec.lines([rec.snapshot(nodes=[])]),
+    "the field partitions.a:0.isr": rec.lines([rec.snapshot(partitions={"a:0": rec.partition(isr="1")})]),
+}
+
+
+def test_a_bad_file_is_explained_and_changes_nothing(page, tmp_path):
+    load(page, rec.incident())
+    before = page.inner_text(".dashboard")
+    for problem, text in BAD_FILES.items():
+        choose(page, "bad.txt", text)
+        expect(page.get_by_role("alert")).to_contain_text(re.compile(f"Cannot open bad.txt: .*{problem}"))
+    with open(tmp_path / "huge", "wb") as huge:
+        huge.truncate(65 << 20)
+    page.set_input_files("#file", huge.name)
+    expect(page.get_by_role("alert")).to_contain_text("larger than 64 MiB")
+    assert page.inner_text(".dashboard") == before
+
+
+def test_a_cut_off_file_opens_with_a_warning(page):
+    choose(page, "cut", rec.lines(rec.incident())[:-20])
+    expect(page.get_by_role("alert")).to_contain_text("cut off in line 17")
+    expect(page.get_by_role("slider")).to_have_attribute("max", "15")
+
+
+def test_skipped_lines_are_named_with_any_line_end(page):
+    text = rec.lines([rec.snapshot(), {"type": "updat"}, {"type": "future"}])
+    choose(page, "edited", text.replace("\n", "\r"))
+    expect(page.get_by_role("alert")).to_contain_text(
+        "2 records of an unknown type in edited, starting at line 2"
+    )
+
+
+def test_the_stream_explains_a_rejection_and_follows_a_new_cluster(visit):
+    def serve(record):
+        response.update(status=200, content_type="text/event-stream", body=f"data: {rec.lines([record])}\n")
+
+    response = {"status": 429, "body": '{"error": "too many viewers"}'}
+    with visit(tolerate="429") as page:
+        page.route("**/v1/live", lambda route: route.fulfill(**response))
+        expect(page.locator("#health")).to_contain_text("too many viewers")
+        serve(rec.snapshot())
+        expect(page.locator("#nodes")).to_be_visible()
+        expect(page.locator("#health")).not_to_contain_text("too many viewers")
+        serve(rec.snapshot(8))
+        expect(page.get_by_role("slider")).to_have_attribute("max", "8")
+        fresh = rec.snapshot(16)
+        fresh["tables"]["meta"]["cluster"]["id"] = "another"
+        serve(fresh)
+        expect(page.get_by_role("slider")).to_have_attribute("max", "0")
+
+
+def test_user_text_stays_text(page):
+    name = "<img src=x>\u202e\x07{n}"
+    groups = rec.group(name) | rec.group("__proto__") | rec.group("x" * 5000)
+    load(page, [rec.snapshot(groups=groups, events={1: rec.event(0, "topic_created", topic=name)})])
+    shown = r"<img src=x>\u202e\u0007{n}"
+    expect(page.locator("#groups summary")).to_have_text([shown, "__proto__", "x" * 200 + "…"])
+    expect(page.locator("#events")).to_contain_text(shown)
+    expect(page.locator("main img")).to_have_count(0)
+
+
+def test_a_step_before_its_cause_is_marked_and_reduced_motion_is_respected(page):
+    times = {"received": 0, "replicated": 100, "fetched_by": 300}
+    steps = [
+        {"step": step, "after_us": us, "node": "", "text": "", "follower": 2} for step, us in times.items()
+    ]
+    load(page, [rec.snapshot(meta={"trace": {"write": 1, "complete": True, "end": [], "steps": steps}})])
+    expect(page.locator(".trace p")).to_have_text(
+        ["Leader receives", "Broker 2 appendsClocks differ", "Broker 2 fetches"]
+    )
+    button(page, "Slow motion").click()
+    expect(page.locator(".span span").last).to_have_css("animation-timing-function", "linear")
+    page.emulate_media(reduced_motion="reduce")
+    expect(page.locator(".span span").last).to_have_css("animation-timing-function", "steps(1)")
+
+
+def test_a_large_cluster_keeps_the_page_small_and_searchable(page):
+    load(page, rec.large())
+    assert page.locator("*").count() < 1500
+    expect(lane(page, 2)).to_contain_text("8,000,000 behind")
+    expect(page.locator(".legend")).to_contain_text("1 cell = 500,000 offsets")
+    names = page.locator("#partitions td button")
+    expect(names.first).to_have_text("orders-3000")
+    button(page, "Keep this partition on the page").click()
+    page.fill("#search", "ORDERS-3332")
+    names.click()
+    expect(page.locator(".partition h2")).to_have_text(["orders-3332", "orders-0"])
+    page.fill("#search", "")
+
+
+def test_phone_projector_and_print_layouts(visit):
+    with visit(viewport={"width": 360, "height": 740}) as page:
+        load(page, rec.incident())
+        seek(page, 8)
+        assert page.locator("#replicas").bounding_box()["y"] < page.locator("#nodes").bounding_box()["y"]
+        for width in (360, 700, 900, 1200, 1920):
+            page.set_viewport_size({"width": width, "height": 900})
+            assert page.evaluate("document.documentElement.scrollWidth") <= width
+        height = lane(page, 1).bounding_box()["height"]
+        button(page, "Projector view").click()
+        assert lane(page, 1).bounding_box()["height"] > 1.4 * height
+
+        button(page, "Dark theme").click()
+        page.emulate_media(media="print")
+        expect(page.locator("body")).to_have_css("color", "rgb(0, 0, 0)")
+        expect(page.get_by_text("Cluster test-cluster at 2025-12-24T20:26:42")).to_be_visible()
+        expect(page.locator(".lab-tools")).to_be_hidden()
+        expect(lane(page, 2)).to_be_visible()
+
+
+def test_language_and_theme_follow_the_browser_until_chosen(visit):
+    with visit(locale="zh-CN", color_scheme="dark") as page:
+        load(page, rec.incident())
+        seek(page, 16)
+        expect(page.locator("#events")).to_contain_text("orders-0 的 ISR 收缩为 1, 3")
+        expect(page.locator("#predictions")).to_contain_text("Broker 2 被隔离。")
+        expect(page.locator("html")).to_have_css("color-scheme", "dark")
+        web.assert_accessible(page)
+        button(page, "English").click()
+        button(page, "Dark theme").click()
+        page.reload()
+        expect(page.locator("#health")).to_contain_text("No connection")
+        expect(page.locator("html")).to_have_css("color-scheme", "light")
+
+
+def variants(path, name):
+    """The snake_case variant names of a Rust enum."""
+    body = re.search(rf"enum {name} {{(.*?)\n}}", (ROOT / path).read_text(), re.DOTALL)[1]
+    return {
+        re.sub(r"\B([A-Z])", r"_\1", it).lower() for it in re.findall(r"^    ([A-Z]\w+)", body, re.MULTILINE)
+    }
+
+
+def test_both_languages_cover_every_message_and_server_code(page):
+    en, zh = (page.evaluate(f"async () => (await import('./text/{it}.js')).{it}") for it in ("en", "zh"))
+    assert en.keys() == zh.keys()
+    for key in en:
+        assert set(re.findall(r"{(\w+)}", en[key])) == set(re.findall(r"{(\w+)}", zh[key])), key
+    for path, name, groups in [
+        ("broker/src/event.rs", "NodeEvent", ["event"]),
+        ("core/control/src/event.rs", "ControlEvent", ["event", "change"]),
+        ("core/replication/src/event.rs", "ReplicaEvent", ["event", "change"]),
+        ("core/log-manager/src/event.rs", "LogEvent", ["event", "change"]),
+        ("core/lab/src/view.rs", "Severity", ["health"]),
+        ("core/lab/src/view.rs", "State", ["state"]),
+        ("core/lab/src/view.rs", "LagCause", ["lag"]),
+        ("core/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
+    ]:
+        codes = variants(path, name)
+        missing = [code for code in codes if not any(f"{group}.{code}" in en for group in groups)]
+        assert codes and not missing, f"add {groups[0]}.CODE to tools/ui/web/text for {missing}"

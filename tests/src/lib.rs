@@ -1,1 +1,0 @@
-//! This crate only holds tests; see `docs/testing.md`.

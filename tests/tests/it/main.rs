@@ -1,8 +1,0 @@
-//! Tests of the workspace as a whole, in one binary.
-
-#[path = "../../fuzz/checks/mod.rs"]
-pub mod checks;
-mod fuzz_checks;
-mod grafana;
-mod patterns;
-mod workspace;

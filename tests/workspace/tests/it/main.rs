@@ -1,0 +1,8 @@
+//! Tests of the workspace as a whole, in one binary.
+
+#[path = "../../../fuzz/checks/mod.rs"]
+pub mod checks;
+mod fuzz_checks;
+mod grafana;
+mod patterns;
+mod workspace;
