@@ -408,12 +408,13 @@ pub fn documentation(key: &KeyDef) -> String {
     }
 }
 
-const LOCKOUTS_AND_LIMITS: &str = "
+const LOCKOUTS: &str = "
 ## Undoing a setting
 
 `minikafka configs unset` removes a dynamic value. It needs only a connection to one broker and the controller
 quorum, so no topic or log setting can block it. A static value is undone in the node's file, with a restart.
-Listeners, TLS, SASL, `connections.max.idle.ms` and `socket.request.max.bytes` are always static.
+Listeners, SASL, `connections.max.idle.ms` and `socket.request.max.bytes` are always static. So is TLS, except
+for a listener's [key store and trust store](authentication.md#renewing-a-certificate).
 
 | Locked out by | Way back |
 |---|---|
@@ -427,28 +428,6 @@ the ACLs through it |
 restart it, and set the credential through it |
 | A tiny `message.max.bytes`, which also stops commits, joins and transactions | Unset it, or set \
 `max.message.bytes` on `__consumer_offsets` and `__transaction_state` |
-
-## Fixed limits
-
-| Subject | Limit | Above it |
-|---|---|---|
-| A config's name or value | 32,767 bytes | INVALID_CONFIG. DescribeConfigs abbreviates a longer one that an \
-earlier release stored. Unset it as usual, or replace the resource's configs with AlterConfigs |
-| A broker's listeners and rack together | 32,767 bytes | The broker cannot register |
-| The metadata that one request adds | 16 MiB | POLICY_VIOLATION; nothing changes |
-| All metadata, as a snapshot | 128 MiB | POLICY_VIOLATION for new topics, partitions, configs, ACLs and \
-credentials. Deletions, elections and registrations continue |
-| The topics, partitions, groups or configs in one request | 200,000, or about a million topics in Metadata | \
-The connection is closed |
-| The partitions of a fetch session | 20,000 | The consumer fetches without a session |
-| A batch, decompressed | 128 MiB | UNKNOWN_SERVER_ERROR |
-| The batches of one Produce request, decompressed | 256 MiB plus 64 times their size | MESSAGE_TOO_LARGE for \
-the remaining compressed batches |
-
-A network thread decompresses at most 256 KiB for one request. Larger batches, searches by time, admin requests
-and requests above 64 KiB (Produce: 2 MiB) run on other threads. Only their own connection waits for them.
-Batches are validated as a stream. That takes the codec's window: at most 128 MiB for zstd, and one block for
-snappy and lz4.
 ";
 
 const INTRODUCTION: &str = "# Configuration
@@ -468,6 +447,7 @@ minikafka uses Kafka's keys. Each of these sources overrides the ones before it:
 A misspelled key is an error in a file or on the command line. Any other unknown key causes a warning.
 All problems are reported at once, with file and line. `/v1/config` shows each static value with its source.
 A node ignores the keys of a role that it does not have, so brokers and controllers can share settings.
+[Limits](limits.md) lists the bounds that no key changes.
 
 Setting a key or value that has no effect gives a warning with the reason: in the node's log at start, in the
 log of the broker that handles the request, and on stderr of `minikafka topic create` and `configs set`.
@@ -484,7 +464,7 @@ pub fn reference() -> String {
     rows(&mut page, broker_keys().filter(works));
     page.push_str("\n## Topic keys\n\nA topic that does not set a key uses the broker's default.\n\n");
     rows(&mut page, topic_keys().filter(|key| !key.name.starts_with("internal.")));
-    page.push_str(LOCKOUTS_AND_LIMITS);
+    page.push_str(LOCKOUTS);
     page.push_str("\n## Kafka's keys without effect\n\nThese are accepted with a warning.\n\n");
     for key in broker_keys() {
         if let Some(reason) = no_effect(key.name).filter(|_| !key.name.starts_with("internal.")) {

@@ -82,7 +82,8 @@ pub fn reference() -> String {
         "# Metrics\n\n\
          Generated from the lists in `core/model/src/metric`: `cargo run -p minikafka-model --example \
          metrics > docs/reference/metrics.md`.\n\n\
-         Every node serves `GET /metrics` in the Prometheus text format. A combined node exports the \
+         A node serves `GET /metrics` in the Prometheus text format on its [HTTP port](http.md), which it \
+         has only if `minikafka.http.listen` is set. A combined node exports the \
          metrics of both roles. Names and meanings follow Kafka's JMX exporter, except for those that \
          start with `minikafka_`.\n\n\
          Partition state is reported by the leader. When a partition loses its leader, \
