@@ -36,7 +36,8 @@ impl Draft<'_> {
 
     /// An ACL that matches several filters is reported for each of them.
     pub(crate) fn delete_acls(&mut self, filters: Vec<RawAcl>) -> Response {
-        let (mut left, mut bytes_left) = (MAX_DELETIONS, MAX_ENTRY_BYTES);
+        let mut left = MAX_DELETIONS;
+        let mut bytes_left = MAX_ENTRY_BYTES;
         let max_scans = (MAX_SCANNED / self.image.acls().iter().count().max(1)).max(1);
         let mut scans_left = max_scans;
         let select = |raw: RawAcl| {
@@ -54,12 +55,10 @@ impl Draft<'_> {
                 let message = format!("One request deletes at most {limit} ACLs. Narrow the filter.");
                 Refusal::new(ErrorCode::InvalidRequest, message)
             };
-            (left, bytes_left) = (
-                left.checked_sub(found.len()).ok_or_else(|| too_much(MAX_DELETIONS.to_string()))?,
-                bytes_left
-                    .checked_sub(bytes)
-                    .ok_or_else(|| too_much(format!("{MAX_ENTRY_BYTES} bytes of")))?,
-            );
+            left = left.checked_sub(found.len()).ok_or_else(|| too_much(MAX_DELETIONS.to_string()))?;
+            bytes_left = bytes_left
+                .checked_sub(bytes)
+                .ok_or_else(|| too_much(format!("{MAX_ENTRY_BYTES} bytes of")))?;
             Ok(found.into_iter().cloned().collect())
         };
         let results: Vec<Result<Vec<Acl>, Refusal>> = filters.into_iter().map(select).collect();

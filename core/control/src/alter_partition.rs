@@ -38,7 +38,8 @@ impl Draft<'_> {
         let at = item.at;
         if let Err((code, why)) = self.check_new_isr(sender, item) {
             let topic = self.name(at.topic);
-            let (partition, code_number) = (at.partition, code.code());
+            let partition = at.partition;
+            let code_number = code.code();
             self.emit(ControlEvent::IsrRefused {
                 topic,
                 partition,
@@ -116,7 +117,8 @@ fn check_epochs(
     item: &NewIsr,
     faults: Faults,
 ) -> Result<(), Rejection> {
-    let (leader_epoch, partition_epoch) = (state.leader_epoch, state.partition_epoch);
+    let leader_epoch = state.leader_epoch;
+    let partition_epoch = state.partition_epoch;
     if item.leader_epoch > leader_epoch || item.partition_epoch > partition_epoch {
         return Err((
             ErrorCode::NotController,

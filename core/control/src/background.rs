@@ -56,7 +56,8 @@ impl Control {
     }
 
     fn sweep(&mut self, at: &DecisionContext) -> Option<Decision> {
-        let (now, period) = (at.now.mono, self.sweep_period());
+        let now = at.now.mono;
+        let period = self.sweep_period();
         let active = self.active.as_mut().filter(|active| active.next_sweep <= now)?;
         while let Some((broker, session)) = active.sessions.expired(now, self.config.session_timeout) {
             active.sessions.end(broker);
@@ -81,7 +82,8 @@ impl Control {
         let mut draft = active.draft(&self.config, at);
         for (partition, _) in draft.partitions_where(|state| state.leader.is_none()) {
             if draft.unclean_allowed(partition.topic) {
-                let (kind, exclusion) = (ElectionKind::Unclean, Exclusion::default());
+                let kind = ElectionKind::Unclean;
+                let exclusion = Exclusion::default();
                 draft.edit(partition, PartitionUpdate::default(), kind, exclusion, Reason::UncleanEnabled);
             }
         }

@@ -107,7 +107,8 @@ fn changes(entry: &QuotaAlteration) -> Result<BTreeMap<QuotaType, Option<QuotaVa
 }
 
 fn checked(kind: QuotaType, QuotaValue(value): QuotaValue) -> Result<QuotaValue, Refusal> {
-    let (key, is_bytes) = (kind.key(), matches!(kind, QuotaType::Produce | QuotaType::Fetch));
+    let key = kind.key();
+    let is_bytes = matches!(kind, QuotaType::Produce | QuotaType::Fetch);
     if !value.is_finite() {
         invalid(format!("Quota {key} must be a finite number"))
     } else if value <= 0.0 {

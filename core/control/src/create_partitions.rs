@@ -49,7 +49,9 @@ impl Draft<'_> {
         let Some(known) = self.image.topic_by_name(&topic.topic) else {
             return Err(Refusal::bare(ErrorCode::UnknownTopicOrPartition));
         };
-        let (id, name, has) = (known.id, known.name.clone(), known.partitions.len());
+        let id = known.id;
+        let name = known.name.clone();
+        let has = known.partitions.len();
         let replicas = known.partitions.get(&PartitionIndex::ZERO).map_or(0, |first| first.replicas.len());
         let count = usize::try_from(topic.count).unwrap_or(0);
         if count == has {

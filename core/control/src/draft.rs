@@ -176,7 +176,9 @@ impl<'a> Draft<'a> {
     }
 
     fn emit_change(&mut self, at: TopicPartition, before: &PartitionState, change: &Change, reason: Reason) {
-        let (topic, partition, after) = (self.name(at.topic), at.partition, &change.after);
+        let topic = self.name(at.topic);
+        let partition = at.partition;
+        let after = &change.after;
         if change.completed_reassignment {
             self.emit(ControlEvent::Reassignment {
                 topic: Arc::clone(&topic),
@@ -187,8 +189,10 @@ impl<'a> Draft<'a> {
                 removing: Vec::new(),
             });
         }
-        let (from, to) = (before.isr.clone(), after.isr.clone());
-        let (was, is): (BTreeSet<_>, BTreeSet<_>) = (before.isr_set(), after.isr_set());
+        let from = before.isr.clone();
+        let to = after.isr.clone();
+        let was: BTreeSet<_> = before.isr_set();
+        let is: BTreeSet<_> = after.isr_set();
         let partition_epoch = after.partition_epoch;
         let needed = self.min_isr(at).min(after.replicas.len());
         // Electing a leader from outside the ISR replaces the ISR, which the election event already reports.

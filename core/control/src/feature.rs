@@ -190,7 +190,8 @@ impl Draft<'_> {
     fn empty_isrs_of_the_leaderless(&mut self) {
         for (at, state) in self.partitions_where(|state| state.leader.is_none()) {
             let isr = state.isr.iter().copied().filter(|id| self.image.is_active(*id)).collect();
-            let (update, kind) = (PartitionUpdate::isr(isr), self.default_election_kind(at.topic));
+            let update = PartitionUpdate::isr(isr);
+            let kind = self.default_election_kind(at.topic);
             self.edit(at, update, kind, Exclusion::default(), Reason::ElrOn);
         }
     }

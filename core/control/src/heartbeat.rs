@@ -128,7 +128,8 @@ impl Draft<'_> {
     }
 
     fn enter(&mut self, known: &BrokerRegistration, next: State, session: &Session) {
-        let (broker, broker_epoch) = (known.id, known.epoch);
+        let broker = known.id;
+        let broker_epoch = known.epoch;
         match (State::of(known), next) {
             (State::Fenced | State::ShutdownNow, State::ShutdownNow) => {
                 self.emit(ControlEvent::Shutdown { broker, broker_epoch });
@@ -157,7 +158,8 @@ impl Draft<'_> {
     /// Takes the broker out of every ISR, and then fences it. Without that, writes would wait for a dead
     /// follower until its leader notices the lag, and a dead leader would never be replaced.
     pub(crate) fn fence(&mut self, known: &BrokerRegistration, reason: Reason, silent_ms: Option<u64>) {
-        let (broker, broker_epoch) = (known.id, known.epoch);
+        let broker = known.id;
+        let broker_epoch = known.epoch;
         self.emit(ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms });
         self.remove_from_isrs(broker, Reason::BrokerFenced);
         self.change(known, Some(true), None);

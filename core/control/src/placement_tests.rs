@@ -83,7 +83,8 @@ proptest! {
         }
         let racks: BTreeSet<_> = candidates.iter().map(|c| &c.rack).collect();
         if racks.len() == 1 {
-            let (most, least) = (leads.values().max().unwrap(), unfenced.iter().map(|id| leads.get(id).unwrap_or(&0)).min().unwrap());
+            let most = leads.values().max().unwrap();
+            let least = unfenced.iter().map(|id| leads.get(id).unwrap_or(&0)).min().unwrap();
             prop_assert!(most - least <= 1 + count / unfenced.len(), "leaders are spread: {:?}", leads);
             if count <= unfenced.len() {
                 prop_assert!(*most <= 1, "each leads once before anybody leads twice: {:?}", leads);

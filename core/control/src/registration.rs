@@ -63,7 +63,8 @@ impl Draft<'_> {
         let other = self.image.broker(it.broker).filter(|known| known.incarnation != it.incarnation);
         // A broker in controlled shutdown is about to exit, so its successor need not wait.
         if let Some(known) = other.filter(|known| !known.in_controlled_shutdown) {
-            let (now, timeout) = (self.at.now.mono, self.config.session_timeout);
+            let now = self.at.now.mono;
+            let timeout = self.config.session_timeout;
             let left = sessions.left(it.broker, known.epoch, now, timeout);
             seeded_bug!(self.config.faults, LiveBrokerReplaced => let left = None);
             if let Some(left) = left {
@@ -130,7 +131,8 @@ impl Draft<'_> {
     }
 
     fn register_again(&mut self, it: RegisterBroker) -> Response {
-        let (broker, epoch) = (it.broker, BrokerEpoch(self.at.next.offset.0));
+        let broker = it.broker;
+        let epoch = BrokerEpoch(self.at.next.offset.0);
         self.put_registration(it, epoch, true, false);
         self.move_to_known_dirs(broker);
         self.emit(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });

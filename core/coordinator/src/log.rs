@@ -172,7 +172,9 @@ impl Append {
             return Err(ShardError::AwaitsCheckpoint(Box::new(self)));
         }
         // The ticket and the deadline are unused, because the write does not wait.
-        let (acks, ticket, deadline) = (Acks::None, Ticket(0), now.mono);
+        let acks = Acks::None;
+        let ticket = Ticket(0);
+        let deadline = now.mono;
         let produced = match self.content {
             Content::Records(batch) => {
                 let batch = Batch::<Received>::from_client(batch).and_then(|it| it.check(&RULES, now.wall));

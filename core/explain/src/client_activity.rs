@@ -148,7 +148,8 @@ pub struct FailedWrites {
 impl fmt::Display for FailedWrites {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let FailedWrites { client_id, topic, partition, error, why, count, ms_ago } = self;
-        let (writes, seconds) = (if *count == 1 { "write" } else { "writes" }, *ms_ago as f64 / 1000.0);
+        let writes = if *count == 1 { "write" } else { "writes" };
+        let seconds = *ms_ago as f64 / 1000.0;
         write!(
             f,
             "{count} {writes} of client {client_id:?} to {topic}-{partition} failed with {error}, the last \
@@ -267,7 +268,10 @@ impl ClientActivity {
         self.stalled_writes.extend(other.stalled_writes);
         for error in other.errors {
             match self.errors.iter_mut().find(|it| it.api == error.api && it.error == error.error) {
-                Some(it) => (it.count, it.ms_ago) = (it.count + error.count, it.ms_ago.min(error.ms_ago)),
+                Some(it) => {
+                    it.count = it.count + error.count;
+                    it.ms_ago = it.ms_ago.min(error.ms_ago);
+                }
                 None => self.errors.push(error),
             }
         }
@@ -285,7 +289,8 @@ impl ClientActivity {
         let removals: u64 =
             self.errors.iter().filter(|it| REMOVED.contains(&&*it.error)).map(|it| it.count).sum();
         let uncommitted = self.consumes_from.intersection(transactional).next();
-        let (rejected, producers) = (self.rejected_writes, self.producers_started);
+        let rejected = self.rejected_writes;
+        let producers = self.producers_started;
         let warnings = [
             (
                 self.acks.contains(&0),

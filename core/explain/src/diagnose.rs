@@ -58,7 +58,8 @@ impl ClusterView<'_> {
 
     /// The broker checks the request size before it parses the request.
     fn frame(&self) -> Option<Verdict> {
-        let (size, limit) = (self.query.size?, self.limits()?.request);
+        let size = self.query.size?;
+        let limit = self.limits()?.request;
         (size > limit).then(|| Verdict {
             cause: Cause::TooLarge,
             outcome: Outcome::ConnectionClosed,
@@ -138,10 +139,9 @@ impl ClusterView<'_> {
         let Some((candidate, replica)) = alive.iter().max_by_key(|(_, replica)| replica.log_end) else {
             return "No other replica is reachable, so an unclean election is not possible.".to_owned();
         };
-        let (end, mark) = (
-            replica.log_end.map_or(0, |end| end.0),
-            alive.iter().filter_map(|(_, replica)| replica.high_watermark).max().map_or(0, |mark| mark.0),
-        );
+        let end = replica.log_end.map_or(0, |end| end.0);
+        let mark =
+            alive.iter().filter_map(|(_, replica)| replica.high_watermark).max().map_or(0, |mark| mark.0);
         format!(
             "An unclean election ({}) would choose broker {candidate}, whose log ends at {end}. All \
              records from that offset on would be lost, {}.",
@@ -318,7 +318,8 @@ impl ClusterView<'_> {
 
     /// Checks the batch size and the producer's epoch and sequence.
     fn batch(&self) -> Option<Verdict> {
-        let (size, limits) = (self.query.size.unwrap_or(0), self.limits()?);
+        let size = self.query.size.unwrap_or(0);
+        let limits = self.limits()?;
         for (limit, code, key) in [
             (limits.batch, ErrorCode::MessageTooLarge, "max.message.bytes"),
             (limits.segment, ErrorCode::RecordListTooLarge, "segment.bytes"),
@@ -335,7 +336,8 @@ impl ClusterView<'_> {
 
     /// Detects a replica that the write depends on and that is losing its session.
     fn about_to_be_fenced(&self) -> Option<Verdict> {
-        let (leader, replica) = (self.partition?.leader?, self.leader()?);
+        let leader = self.partition?.leader?;
+        let replica = self.leader()?;
         let (problem, then) = match self.heartbeat_problem(leader) {
             Some(problem) => (problem, "it loses the leadership"),
             None if self.query.acks == Acks::All => (

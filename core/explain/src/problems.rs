@@ -162,7 +162,8 @@ impl ClusterView<'_> {
     }
 
     fn isr_change_problem(&self) -> Option<Problem> {
-        let (id, change) = (self.partition?.leader?, self.stuck_isr_change()?);
+        let id = self.partition?.leader?;
+        let change = self.stuck_isr_change()?;
         let text = format!(
             "Broker {id} proposed the ISR {} and has had no response from the controller for {} ms.",
             names(&change.wanted),

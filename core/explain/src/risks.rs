@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn only_risky_values_warn() {
-        let (min_isr, unclean) = ("min.insync.replicas", "unclean.leader.election.enable");
+        let min_isr = "min.insync.replicas";
+        let unclean = "unclean.leader.election.enable";
         for (key, value, replicas, text) in [
             (min_isr, "2", Some(1), "the effective minimum is 1"),
             (min_isr, " 3", Some(3), "any one replica is down"),

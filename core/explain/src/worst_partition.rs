@@ -16,7 +16,9 @@ pub fn representative_partitions(partitions: impl Iterator<Item = PartitionDiagn
     let mut partitions: Vec<(i32, PartitionDiagnostics)> = (0..).zip(partitions).collect();
     partitions.sort_by_key(|(_, it)| (it.leader.is_some(), it.isr.len() == it.replicas.len(), it.isr.len()));
     // Leaders are covered before links, because a large cluster has more links than representatives.
-    let (mut chosen, mut leaders, mut links) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut chosen = Vec::new();
+    let mut leaders = BTreeSet::new();
+    let mut links = BTreeSet::new();
     for by_link in [false, true] {
         for (index, it) in partitions.iter().filter(|(_, it)| !by_link || it.leader.is_some()) {
             let own = it.isr.iter().map(|follower| (it.leader, *follower));

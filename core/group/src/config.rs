@@ -106,8 +106,8 @@ impl GroupConfig {
             Some(own) => own.min(self.values.int(key.max)).max(self.values.int(key.min)),
             None => {
                 let of = |resource| image.configs(resource).map(|values| &**values);
-                let (broker, all) =
-                    (of(ConfigResource::Broker(self.broker)), of(ConfigResource::ClusterDefault));
+                let broker = of(ConfigResource::Broker(self.broker));
+                let all = of(ConfigResource::ClusterDefault);
                 self.values.int_now(key.default, Dynamic { broker, all })
             }
         }

@@ -67,7 +67,8 @@ struct GroupRecords {
 
 fn decode<T: Codec>(kind: i16, value: Option<Bytes>) -> Result<Option<T>, ReplayError> {
     let Some(value) = value else { return Ok(None) };
-    let (version, newest) = (embedded::version(&value)?, newest_version(kind));
+    let version = embedded::version(&value)?;
+    let newest = newest_version(kind);
     if !(0..=newest).contains(&version) {
         return Err(ReplayError::UnknownVersion { kind, version });
     }

@@ -259,7 +259,8 @@ pub(crate) fn delete_offsets(
         return Err(ErrorCode::NonEmptyGroup);
     }
     let subscribed = group.subscribed_topics();
-    let (mut codes, mut selected) = (Vec::new(), BTreeSet::new());
+    let mut codes = Vec::new();
+    let mut selected = BTreeSet::new();
     for (name, indexes) in topics {
         let known = op.cx.image.topic_by_name(name).map_or(0, |topic| topic.partitions.len() as i32);
         for index in indexes {
@@ -303,7 +304,8 @@ pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offset
         _ => 0,
     };
     let Some(subscribed) = group.subscribed_topics() else { return 0 };
-    let (now, retention) = (now.0, op.config.retention_ms);
+    let now = now.0;
+    let retention = op.config.retention_ms;
     let expiry = |value: &OffsetCommit| match value.expire_timestamp {
         -1 => value.commit_timestamp.max(empty_since).saturating_add(retention),
         explicit => explicit,

@@ -104,7 +104,8 @@ impl Offsets {
         let record = op.cx.next_offset();
         op.write_encoded(Key::Offset(topic, partition), value.as_ref().map(encode).transpose());
         let value = self.apply(op.group_id, topic, partition, value);
-        let (group, topic) = (Arc::clone(op.group_id), Arc::clone(topic));
+        let group = Arc::clone(op.group_id);
+        let topic = Arc::clone(topic);
         self.replaced.push_back(Replaced { record, group, topic, partition, value });
     }
 

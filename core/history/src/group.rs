@@ -104,7 +104,8 @@ mod tests {
 
     /// Continues a history in which member `a` has read offsets 0 to 4 in generation 1 and committed 3.
     fn anomalies(then: impl FnOnce(&mut GroupHistory)) -> Vec<(Anomaly, u64)> {
-        let (mut history, mut report) = (GroupHistory::new("g"), Report::default());
+        let mut history = GroupHistory::new("g");
+        let mut report = Report::default();
         history.owns("a", 1, 0);
         (0..5).for_each(|offset| history.consumed(0, Offset(offset)));
         history.committed(0, Offset(3));

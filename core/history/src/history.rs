@@ -198,9 +198,11 @@ impl History {
             .filter_map(|(offset, entry, gone)| Some((offset, entry.id(), gone?)))
             .peekable();
         while let Some((first, id, reason)) = gone.next() {
-            let (mut last, mut count) = (first, 1);
+            let mut last = first;
+            let mut count = 1;
             while let Some(next) = gone.next_if(|next| next.0.abs_diff(last) <= 1 && next.2 == reason) {
-                (last, count) = (next.0, count + 1);
+                last = next.0;
+                count = count + 1;
             }
             let name = &self.name;
             report.add(kind, count, format_args!("{name}: offsets {first} to {last} (from {id}): {reason}"));
@@ -216,8 +218,8 @@ impl History {
             if gone.is_some() || !self.was_sent(id) || self.not_idempotent.contains(&id.producer) {
                 continue;
             }
-            let (word, bit) =
-                (seen.entry((id.producer, id.sequence / 64)).or_default(), 1 << (id.sequence % 64));
+            let word = seen.entry((id.producer, id.sequence / 64)).or_default();
+            let bit = 1 << (id.sequence % 64);
             let highest = highest.entry(id.producer).or_default();
             let name = &self.name;
             if *word & bit != 0 {

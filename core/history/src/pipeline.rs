@@ -249,7 +249,8 @@ impl PipelineHistory {
 /// The numbers outside a longest ascending subsequence. A replay repeats records but keeps such a sequence.
 fn out_of_order(numbers: &[u32]) -> BTreeSet<u32> {
     // `tails[n]` indexes the lowest end of an ascending subsequence of length n + 1.
-    let (mut tails, mut previous): (Vec<usize>, _) = (Vec::new(), Vec::new());
+    let mut tails: Vec<usize> = Vec::new();
+    let mut previous = Vec::new();
     for (index, number) in numbers.iter().enumerate() {
         let length = tails.partition_point(|tail| numbers[*tail] < *number);
         previous.push(length.checked_sub(1).map(|before| tails[before]));

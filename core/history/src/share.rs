@@ -90,7 +90,8 @@ mod tests {
 
     /// Continues a history in which the record was delivered in epoch 2, and locked from 10 to 20.
     fn anomalies(then: impl FnOnce(&mut ShareHistory)) -> Vec<Anomaly> {
-        let (mut history, mut report) = (ShareHistory::default(), Report::default());
+        let mut history = ShareHistory::default();
+        let mut report = Report::default();
         history.delivered(AT, 1, LeaderEpoch(2), Mono(5));
         history.locked(AT, LeaderEpoch(2), Mono(10)..Mono(20));
         then(&mut history);

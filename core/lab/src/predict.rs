@@ -163,7 +163,8 @@ impl Model<'_> {
     }
 
     fn session(&mut self, before: &Node, quorum_at: Option<u64>) {
-        let (broker, after) = (before.id, &self.after[&before.id]);
+        let broker = before.id;
+        let after = &self.after[&before.id];
         let Timers { session_ms, heartbeat_ms, .. } = self.timers;
         let connected = self.sends_heartbeats(before) && self.view.cluster.quorum.active.is_some();
         let departure = if before.fenced || (self.sends_heartbeats(after) && after.state != State::Starting) {
@@ -252,7 +253,8 @@ impl Model<'_> {
     /// Adds the followers that catch up and removes those that lag. Returns whether the ISR is certain.
     fn replicate(&mut self, row: &PartitionRow, next: &mut Partition) -> bool {
         let Some(leader) = next.leader else { return true };
-        let (start, lag_ms) = (self.settled_at(), self.timers.lag_ms);
+        let start = self.settled_at();
+        let lag_ms = self.timers.lag_ms;
         let interval = self.producer.map_or(1000, ProducerConfig::interval_ms);
         // A leader that cannot append as fast as writes arrive stops serving its followers.
         if 2 * disk_delay(&self.after[&leader]) > interval {
@@ -263,7 +265,8 @@ impl Model<'_> {
         let falls_behind = !same_leader || self.producer.map_or(row.growing, accepts);
         let mut certain = true;
         for &broker in row.state.replicas.iter().filter(|id| **id != leader) {
-            let (node, in_isr) = (&self.after[&broker], next.isr.contains(&broker));
+            let node = &self.after[&broker];
+            let in_isr = next.isr.contains(&broker);
             let delay = disk_delay(node);
             if !fetches(node, &self.after[&leader]) || delay > 2 * lag_ms {
                 if in_isr && (falls_behind || row.waiting_for.contains(&broker)) {
@@ -287,7 +290,9 @@ impl Model<'_> {
 
     /// Predicts what happens to writes before the cluster reacts.
     fn first_writes(&mut self, before: &Partition) -> Option<()> {
-        let (producer, leader, id) = (self.producer?, before.leader?, self.action.node?);
+        let producer = self.producer?;
+        let leader = before.leader?;
+        let id = self.action.node?;
         let id = self.action.peer.filter(|_| id == leader).unwrap_or(id);
         let awaited = match producer.acks {
             Acks::All => before.isr.contains(&id) && before.has_min_isr(),

@@ -62,7 +62,8 @@ pub enum Condition {
 impl Condition {
     /// Evaluates the condition for the partition `key`, counting the writes sent after `since_ms`.
     pub fn holds(self, view: &View, key: &str, writes: &[Write], since_ms: u64) -> bool {
-        let (partition, quorum) = (view.partitions.get(key).map(|row| &row.state), view.cluster.quorum);
+        let partition = view.partitions.get(key).map(|row| &row.state);
+        let quorum = view.cluster.quorum;
         match self {
             Self::Fenced { broker } => view.nodes.get(&broker).is_some_and(|it| it.fenced),
             Self::Unfenced { broker, old_pid } => view

@@ -43,7 +43,8 @@ pub struct WriteResult {
 impl StepResult {
     /// Returns `None` if the partition `key` is not watched.
     pub fn of(view: &View, key: &str, write: Option<&Write>) -> Option<Self> {
-        let (partition, detail) = (&view.partitions.get(key)?.state, view.details.get(key)?);
+        let partition = &view.partitions.get(key)?.state;
+        let detail = view.details.get(key)?;
         let sorted = |brokers: &[i32]| {
             let mut brokers = brokers.to_vec();
             brokers.sort_unstable();

@@ -127,7 +127,8 @@ fn the_error_after_two_crashes_depends_on_the_layout() {
 
 #[test]
 fn a_stalled_follower_leaves_only_if_records_arrive() {
-    let (observed, action) = (cluster(SEPARATE), StopFetching.on(3));
+    let observed = cluster(SEPARATE);
+    let action = StopFetching.on(3);
     assert_eq!(
         conditions(&observed, action),
         [write("REQUEST_TIMED_OUT"), LeavesIsr { broker: 3 }, write("ok")]

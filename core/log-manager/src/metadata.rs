@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn every_way_to_be_elected_prevents_repair() {
-        let (me, other) = (BrokerId(1), BrokerId(2));
+        let me = BrokerId(1);
+        let other = BrokerId(2);
         let out = PartitionState::created(vec![me, other], vec![None, None], vec![other]);
         assert!(Unelectable::of(me, &out, None).is_some());
         assert!(Unelectable::of(me, &out, Some(out.leader_epoch)).is_none());

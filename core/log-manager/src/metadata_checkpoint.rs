@@ -189,7 +189,8 @@ mod tests {
 
     #[test]
     fn a_wrong_history_is_refused_even_after_it_has_grown() {
-        let (disk, dir) = (SimDisk::new(), Path::new("/data"));
+        let disk = SimDisk::new();
+        let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
         let restart = || MetadataCheckpoint::read(&disk, dir, None).unwrap();
         restart().save(&disk, MetadataOffset(40), || 7).unwrap();
@@ -201,7 +202,8 @@ mod tests {
 
     #[test]
     fn only_deleting_the_file_accepts_a_loss() {
-        let (disk, dir) = (SimDisk::new(), Path::new("/data"));
+        let disk = SimDisk::new();
+        let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
         let restart = || MetadataCheckpoint::read(&disk, dir, Some(BrokerEpoch(30))).unwrap();
         restart().save(&disk, MetadataOffset(40), || 7).unwrap();

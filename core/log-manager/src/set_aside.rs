@@ -46,7 +46,8 @@ impl RepairCheckpoint {
 
     fn encode(&self) -> Vec<u8> {
         let RepairCheckpoint { start, recovery_point, high_watermark, end, damaged_at, .. } = self;
-        let (topic, epoch) = (self.topic.0.0, self.source_epoch.map_or(-1, |epoch| epoch.0));
+        let topic = self.topic.0.0;
+        let epoch = self.source_epoch.map_or(-1, |epoch| epoch.0);
         let offsets = format!("{start} {recovery_point} {high_watermark} {end} {damaged_at}");
         checked_line::encode(&format!("{topic:032x} {offsets} {epoch} {}", self.needed_to_commit))
     }

@@ -97,7 +97,8 @@ impl Acls {
             return Ok(());
         }
         let literal = [name, WILDCARD].map(|name| self.get(kind, PatternType::Literal, name));
-        let (mut has_acls, mut allowed) = (false, false);
+        let mut has_acls = false;
+        let mut allowed = false;
         for acl in literal.into_iter().flatten().chain(self.prefixes_of(kind, name)).flatten() {
             has_acls = true;
             if requester.is_subject_of(acl, operation) {
@@ -157,7 +158,8 @@ mod tests {
     use super::*;
 
     fn alice() -> Requester {
-        let (principal, address) = ("User:alice".into(), [10, 1, 2, 3].into());
+        let principal = "User:alice".into();
+        let address = [10, 1, 2, 3].into();
         Requester { principal, address, is_super_user: false, allow_if_no_acl: false }
     }
 

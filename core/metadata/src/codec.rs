@@ -127,7 +127,9 @@ pub fn decode_records(bytes: &Bytes) -> Result<Vec<Record>, CodecError> {
         if rest.len() < HEADER {
             return Err(CodecError::Truncated { position });
         }
-        let (number, version, length) = (rest.get_u16(), rest.get_u8(), rest.get_u32() as usize);
+        let number = rest.get_u16();
+        let version = rest.get_u8();
+        let length = rest.get_u32() as usize;
         if rest.len() < length {
             return Err(CodecError::Truncated { position });
         }
@@ -239,7 +241,8 @@ mod tests {
 
     #[test]
     fn a_record_above_the_write_limit_is_readable() {
-        let (resource, value) = (ConfigResource::ClusterDefault, Some("x".repeat(MAX_RECORD_BYTES + 1)));
+        let resource = ConfigResource::ClusterDefault;
+        let value = Some("x".repeat(MAX_RECORD_BYTES + 1));
         let records = [Record::Config { resource, key: "key".into(), value }];
         let bytes = encode_records(&records);
         assert_eq!(bytes.len(), encoded_len(&records[0]));

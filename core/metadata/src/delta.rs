@@ -138,7 +138,8 @@ impl Delta {
         }
         let ids: BTreeSet<BrokerId> = old.brokers().keys().chain(new.brokers().keys()).copied().collect();
         for id in ids {
-            let (before, after) = (old.broker(id), new.broker(id));
+            let before = old.broker(id);
+            let after = new.broker(id);
             if before != after {
                 delta.broker(id, before.cloned(), after.cloned());
             }

@@ -56,7 +56,8 @@ fn register(broker: i32, offset: i64) -> Record {
 fn records_for(image: &Image, offset: i64, choice: u8, a: u32, b: u32) -> Vec<Record> {
     let topics: Vec<TopicId> = image.topics().keys().copied().collect();
     let topic = topics.get(a as usize % topics.len().max(1)).copied();
-    let (user, mechanism) = (format!("u{}", a % 2), ScramMechanism::VALUES[b as usize % 2]);
+    let user = format!("u{}", a % 2);
+    let mechanism = ScramMechanism::VALUES[b as usize % 2];
     let acl = Acl::allow(&format!("User:{user}"), Operation::Read, ResourceType::Topic, &(b % 2).to_string());
     let entity = QuotaEntity { user: EntityName::Named(user.clone()), client_id: EntityName::Default };
     let quota = |value| Record::ClientQuota { entity, kind: QuotaType::ALL[b as usize % 4], value };
@@ -128,7 +129,8 @@ proptest! {
     #[test]
     fn snapshot_and_delta_agree_with_the_log(steps in prop::collection::vec((any::<u8>(), any::<u32>(), any::<u32>()), 1..60), cut in any::<prop::sample::Index>()) {
         let empty = Image::empty(ClusterId("c".into()));
-        let (mut image, mut middle) = (empty.clone(), empty);
+        let mut image = empty.clone();
+        let mut middle = empty;
         let mut merged = Delta::default();
         let cut = cut.index(steps.len());
         for (n, (choice, a, b)) in steps.iter().enumerate() {

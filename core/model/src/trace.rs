@@ -18,7 +18,10 @@ impl TraceId {
             let is_lower_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
             parts.next().filter(|part| part.len() == digits && part.bytes().all(is_lower_hex))
         };
-        let (version, id, span, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
+        let version = field(2)?;
+        let id = field(32)?;
+        let span = field(16)?;
+        let flags = field(2)?;
         // Only later versions may add fields.
         let invalid_version = version == "ff" || (version == "00" && parts.next().is_some());
         let sampled = u8::from_str_radix(flags, 16).ok()? & 1 == 1;

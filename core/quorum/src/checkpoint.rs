@@ -132,7 +132,8 @@ impl CheckpointFile {
             return Ok(());
         }
         next.sequence += 1;
-        let (line, first) = (next.line(&self.path)?, next.sequence % 2);
+        let line = next.line(&self.path)?;
+        let first = next.sequence % 2;
         self.file.write_at(&line, first * SLOT_BYTES as u64).at(DiskOp::Write, &self.path)?;
         self.file.sync().at(DiskOp::Sync, &self.path)?;
         self.current = next;

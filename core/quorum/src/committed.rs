@@ -39,7 +39,8 @@ impl Committed {
         applied: MetadataOffset,
     ) -> Result<Committed, QuorumError> {
         if image.cluster() != cluster {
-            let (found, configured) = (image.cluster().clone(), cluster.0.clone());
+            let found = image.cluster().clone();
+            let configured = cluster.0.clone();
             return Err(QuorumError::OtherCluster { found, configured });
         }
         Ok(Committed { image, applied, tail: VecDeque::new(), bytes_since_snapshot: 0 })

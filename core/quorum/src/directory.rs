@@ -55,7 +55,8 @@ impl Directory {
         now: WallMs,
         events: &mut Vec<QuorumEvent>,
     ) -> Result<(Store, HardState), QuorumError> {
-        let (disk, root) = (&*self.disk, &self.config.directory);
+        let disk = &*self.disk;
+        let root = &self.config.directory;
         refuse_kafka_log(disk, root)?;
         let checkpoint = catch_damage(Checkpoint::read(disk, root))?.ok().flatten();
         let meta = match &checkpoint {
@@ -80,7 +81,8 @@ impl Directory {
         events
             .extend(scan.repairs().map(|(reason, text)| QuorumEvent::storage(self.config.id, reason, text)));
         let log = MetadataLog::from_scan(&self.disk, scan, now)?;
-        (checkpoint.synced_end, checkpoint.vote) = (log.end(), VoteDigest::of(&vote.state));
+        checkpoint.synced_end = log.end();
+        checkpoint.vote = VoteDigest::of(&vote.state);
         let checkpoint = CheckpointFile::create(disk, root, checkpoint)?;
         let store = Store { log, vote: self.vote_file(), checkpoint };
         if !vote.has_checksum {
@@ -169,7 +171,8 @@ impl Directory {
                     return Err(damaged(META_PROPERTIES, &format!("the file was written with {lines}")));
                 }
                 // After a crash the vote file can be one write ahead of the checkpoint.
-                let (found, synced) = (VoteDigest::of(&vote.state), checkpoint.vote);
+                let found = VoteDigest::of(&vote.state);
+                let synced = checkpoint.vote;
                 if found != synced && !(vote.has_checksum && found.is_newer_than(&synced)) {
                     let what = format!("it does not hold the vote that was synced in term {}", synced.term);
                     return Err(damaged(VOTE_FILE, &what));
@@ -261,7 +264,8 @@ impl Directory {
 
     /// An empty log always gets a new voter id, even if `meta.properties` survived the loss of the rest.
     fn new_identity(&self, old: Option<MetaProperties>, rng: &mut StdRng) -> Result<Checkpoint, QuorumError> {
-        let (node, directory) = (self.config.id.0, DirectoryId(random_uuid(rng)));
+        let node = self.config.id.0;
+        let directory = DirectoryId(random_uuid(rng));
         let mut checkpoint = Checkpoint::new(match old {
             Some(old) if self.config.shared_with_broker => old,
             Some(old) => MetaProperties { directory, ..old },
@@ -271,13 +275,15 @@ impl Directory {
                 MetaProperties { cluster: ClusterId(cluster), node, directory }
             }
         });
-        (checkpoint.voter_id, checkpoint.formatting) = (directory, true);
+        checkpoint.voter_id = directory;
+        checkpoint.formatting = true;
         Ok(checkpoint)
     }
 
     /// Writing the checkpoint commits the new identity. The steps after it can be repeated after a crash.
     fn format(&self, checkpoint: Checkpoint) -> Result<(), MetadataLogError> {
-        let (disk, root) = (&*self.disk, &self.config.directory);
+        let disk = &*self.disk;
+        let root = &self.config.directory;
         disk.create_dir(root).at(DiskOp::CreateDir, root)?;
         if let Some(parent) = root.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             files::sync_dir(disk, parent)?;

@@ -141,7 +141,8 @@ impl Voter {
         events: &mut Vec<QuorumEvent>,
     ) -> Result<Voter, QuorumError> {
         let (store, vote) = directory.open(rng, now.wall, events)?;
-        let (config, checkpoint) = (&directory.config, store.checkpoint.get());
+        let config = &directory.config;
+        let checkpoint = store.checkpoint.get();
         let raft_config = RaftConfig {
             id: config.id,
             directory: checkpoint.voter_id,
@@ -340,7 +341,8 @@ impl<R> Engine<R> {
             self.tasks.push_back(Task::Sync);
             self.run_tasks(now)?;
         }
-        let (config, bytes) = (&self.directory.config, self.voter.committed.bytes_since_snapshot);
+        let config = &self.directory.config;
+        let bytes = self.voter.committed.bytes_since_snapshot;
         let interval = config.snapshot_interval;
         let aged = !interval.is_zero() && now.mono.since(self.last_snapshot) >= interval;
         // Replacing a log that is longer than the snapshot gives space back to the reserve.
@@ -619,7 +621,8 @@ impl<R> Engine<R> {
     }
 
     fn poll_recovery(&mut self, now: Mono) {
-        let (directory, stalled) = (self.directory_id(), self.stall.is_some());
+        let directory = self.directory_id();
+        let stalled = self.stall.is_some();
         let due = |recovery: &&mut Recovery| !stalled && recovery.next_probe <= now;
         let Some(recovery) = self.voter.recovery.as_mut().filter(due) else { return };
         recovery.next_probe = now.after(RETRY_BACKOFF);
@@ -637,7 +640,8 @@ impl<R> Engine<R> {
             Task::Sync => {
                 self.voter.store.sync()?;
                 self.voter.needs_sync = false;
-                let (end, last_term) = (self.log().end(), self.log().last_term());
+                let end = self.log().end();
+                let last_term = self.log().last_term();
                 self.step(now, raft::Input::Persisted { end, last_term });
             }
             Task::Snapshot => self.snapshot(now)?,
@@ -750,11 +754,13 @@ impl<R> Engine<R> {
         store.sync()?;
         let image = encode_snapshot(&committed.image);
         if !self.reserve.can_afford(image.len() as u64) {
-            let (path, wanted) = (self.directory.config.directory.clone(), image.len() as u64);
+            let path = self.directory.config.directory.clone();
+            let wanted = image.len() as u64;
             return Err(MetadataLogError::from(LogError::OutOfSpace { path, wanted }).into());
         }
         store.log.take_snapshot(committed.applied, last.term, voters, &image, now.wall)?;
-        (committed.bytes_since_snapshot, self.last_snapshot) = (0, now.mono);
+        committed.bytes_since_snapshot = 0;
+        self.last_snapshot = now.mono;
         // A timed snapshot leaves a short log, from which forced recovery can replace a damaged snapshot.
         let is_long = store.log.size() > self.directory.config.snapshot_bytes.max(DISK_BLOCK_BYTES);
         let must_trim = is_long || self.stats.disk_full;

@@ -78,7 +78,8 @@ pub fn read_entries(
     let failed = |offset, why: &dyn std::fmt::Display| LogReadError(format!("at offset {offset}: {why}"));
     let limit = ReadLimit { max_bytes, upto: Offset(upto.0), at_least_one: true };
     let mut bytes = log.read(Offset(from.0), limit).map_err(|error| failed(from, &error))?.records;
-    let (mut entries, mut offset) = (Vec::new(), from);
+    let mut entries = Vec::new();
+    let mut offset = from;
     while !bytes.is_empty() {
         let decoded = decode(&bytes, offset).map_err(|error| failed(offset, &error))?;
         bytes.advance(decoded.size);

@@ -103,7 +103,8 @@ pub(crate) struct EventQueue<R> {
 impl<R> EventQueue<R> {
     /// Creates an inactive queue.
     pub(crate) fn new(control: Control, max_entry_bytes: usize) -> EventQueue<R> {
-        let (waiting, pending) = (VecDeque::new(), VecDeque::new());
+        let waiting = VecDeque::new();
+        let pending = VecDeque::new();
         EventQueue { control, replies: Vec::new(), max_entry_bytes, leader_term: None, waiting, pending }
     }
 
@@ -219,7 +220,9 @@ impl<R> EventQueue<R> {
             compare_history(&mut command, feed);
             let before = batch.bytes;
             let response = batch.add(self.control.handle(&at, command));
-            let (end, size, limit) = (batch.next.offset, batch.bytes - before, self.max_entry_bytes);
+            let end = batch.next.offset;
+            let size = batch.bytes - before;
+            let limit = self.max_entry_bytes;
             if size > limit {
                 // Raft refuses the proposal. The other callers retry, but this one never could succeed.
                 let cause =

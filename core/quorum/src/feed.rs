@@ -175,7 +175,8 @@ impl Feed {
         }
         cursor.last_checksum = None;
         if let Some(snapshot) = state.snapshot.as_ref().filter(|snapshot| cursor.next < snapshot.end) {
-            (cursor.next, cursor.last_term) = (snapshot.end, Some(snapshot.term));
+            cursor.next = snapshot.end;
+            cursor.last_term = Some(snapshot.term);
             return Next::Snapshot(snapshot.clone());
         }
         let mut size = 0;

@@ -36,7 +36,8 @@ pub(crate) struct Recovery {
 impl Recovery {
     /// A pre-vote that changes nothing. The refusal tells the voter's directory and whether it has a log.
     pub(crate) fn probe(directory: DirectoryId) -> Message {
-        let (term, log) = (Term(0), LogEnd { last_term: Term(0), end: MetadataOffset::ZERO });
+        let term = Term(0);
+        let log = LogEnd { last_term: Term(0), end: MetadataOffset::ZERO };
         Message::VoteRequest(VoteRequest {
             term,
             pre_vote: true,
@@ -68,7 +69,8 @@ impl Recovery {
         store: &mut Store,
         now: WallMs,
     ) -> Result<QuorumEvent, QuorumError> {
-        let (disk, config) = (&*directory.disk, &directory.config);
+        let disk = &*directory.disk;
+        let config = &directory.config;
         let best = Scan::salvage(disk, &config.directory)?;
         let checkpoint = store.checkpoint.get();
         let mut image = match &best.snapshot {

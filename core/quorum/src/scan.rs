@@ -77,7 +77,8 @@ impl Scan {
         dir: &Path,
         snapshot: Option<Snapshot>,
     ) -> Result<Scan, MetadataLogError> {
-        let (entries, segments) = (Vec::new(), Vec::new());
+        let entries = Vec::new();
+        let segments = Vec::new();
         let mut scan = Scan { dir: dir.to_owned(), snapshot, entries, defect: None, segments, covered: None };
         let bases = segment_bases(disk, dir)?;
         let first = bases.partition_point(|base| *base <= scan.start()).saturating_sub(1);
@@ -129,10 +130,15 @@ impl Scan {
     /// The position of the first entry after the snapshot. `None` if the segment does not lead there, which
     /// happens after a crash while a snapshot from the leader replaces the log.
     fn skip_snapshot(&mut self, path: &Path, base: MetadataOffset, bytes: &Bytes) -> Option<usize> {
-        let (start, mut position, mut term) = (self.start(), 0, self.last_term());
+        let start = self.start();
+        let mut position = 0;
+        let mut term = self.last_term();
         for offset in (base.0..start.0).map(MetadataOffset) {
             match entry::decode(&bytes.slice(position..), offset) {
-                Ok(decoded) => (position, term) = (position + decoded.size, decoded.entry.term),
+                Ok(decoded) => {
+                    position = position + decoded.size;
+                    term = decoded.entry.term;
+                }
                 Err(_) if position == bytes.len() => return None,
                 Err(why) => {
                     self.covered = Some((path.to_owned(), damage(path, position, offset, why)));
@@ -210,7 +216,8 @@ impl Scan {
         let epochs = files::read(disk, &self.dir.join(LEADER_EPOCH_CHECKPOINT))?.unwrap_or_default();
         let contradicts = |line: &str| {
             let (term, offset) = line.split_once(' ')?;
-            let (term, offset) = (Term(term.parse().ok()?), offset.parse::<i64>().ok()?);
+            let term = Term(term.parse().ok()?);
+            let offset = offset.parse::<i64>().ok()?;
             let entry = self.entries.get(usize::try_from(offset.checked_sub(self.start().0)?).ok()?);
             let unexplained = offset > self.end().0 || (self.defect.is_none() && term > self.last_term());
             Some(entry.map_or(unexplained, |entry| entry.term != term))

@@ -59,7 +59,8 @@ impl Snapshot {
         let mut rest = covered.strip_prefix(MAGIC).ok_or_else(|| {
             MetadataLogError::unsupported(&path, "it is not a metadata snapshot that this version reads")
         })?;
-        let (offset, length) = (MetadataOffset(rest.get_i64()), rest.get_u32() as usize);
+        let offset = MetadataOffset(rest.get_i64());
+        let length = rest.get_u32() as usize;
         let (set, image) = rest.split_at_checked(length).ok_or_else(|| damaged("is truncated"))?;
         let voters = VoterSet::decode(set).map_err(|error| MetadataLogError::unsupported(&path, error))?;
         let image = bytes.slice_ref(image);

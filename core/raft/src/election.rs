@@ -53,7 +53,8 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) {
         let node = &mut self.node;
-        let (directory, log) = (node.config.directory, node.view.log_end());
+        let directory = node.config.directory;
+        let log = node.view.log_end();
         let granted = node.counts_itself().then_some((node.config.id, directory)).into_iter().collect();
         self.role = Role::Candidate(Candidate { pre_vote, granted, voted_for_others: Vec::new() });
         node.reset_election_timer(now, node.config.timers.retry);
@@ -126,7 +127,8 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) {
         let refusal = self.check_vote_request(now, from, request).err();
-        let (term, pre_vote) = (request.term, request.pre_vote);
+        let term = request.term;
+        let pre_vote = request.pre_vote;
         // These rejections keep the term, so a candidate cannot depose a leader that a majority can reach.
         if !pre_vote && !matches!(refusal, Some(VoteRefusal::HasLeader | VoteRefusal::OldTerm)) {
             self.adopt_term(now, term, from, out);

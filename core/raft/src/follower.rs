@@ -47,10 +47,12 @@ impl Follower {
         request: AppendRequest,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        let (sequence, sent_at) = (request.sequence, request.sent_at);
+        let sequence = request.sequence;
+        let sent_at = request.sent_at;
         if sequence > self.sequence {
-            (self.sequence, self.sent_at, self.leader_committed) =
-                (sequence, sent_at, Some(request.committed));
+            self.sequence = sequence;
+            self.sent_at = sent_at;
+            self.leader_committed = Some(request.committed);
         }
         let conflict = check_consistency(node, &request);
         if conflict.is_none() {
@@ -131,7 +133,8 @@ impl Node {
     ) -> Message {
         let durable = received.min(self.durable);
         seeded_bug!(self.faults, CountsBeforeSync => let durable = received);
-        let (term, directory) = (self.term(), self.config.directory);
+        let term = self.term();
+        let directory = self.config.directory;
         Message::AppendResponse(AppendResponse {
             term,
             durable,

@@ -147,7 +147,8 @@ impl Leader {
         mut heartbeat: bool,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        let (limits, view) = (node.config.limits, &node.view);
+        let limits = node.config.limits;
+        let view = &node.view;
         // The transport may report a connection to an observer before it is listed.
         let Some(progress) = self.progress.get_mut(&to) else { return Ok(()) };
         loop {
@@ -172,8 +173,11 @@ impl Leader {
             if pipelined {
                 progress.next = MetadataOffset(start.0 + entries.len() as i64);
             }
-            (progress.last_sent, heartbeat) = (now, false);
-            let (term, committed, sequence) = (node.term(), node.committed, self.sequence);
+            progress.last_sent = now;
+            heartbeat = false;
+            let term = node.term();
+            let committed = node.committed;
+            let sequence = self.sequence;
             let request =
                 AppendRequest { term, start, start_term, entries, committed, sequence, sent_at: now };
             out.push(Effect::Send { to, message: Message::AppendRequest(request) });

@@ -39,7 +39,8 @@ impl Node {
     /// Enters a later term. The effect makes it durable before any message of that term is sent.
     pub(crate) fn enter_term(&mut self, term: Term, voted_for: Option<ControllerId>, out: &mut Vec<Effect>) {
         assert!(term > self.hard.term, "the term would go from {} to {term}", self.hard.term);
-        (self.hard.term, self.hard.voted_for) = (term, voted_for);
+        self.hard.term = term;
+        self.hard.voted_for = voted_for;
         out.push(Effect::SaveVote(self.hard.clone()));
     }
 

@@ -19,7 +19,8 @@ impl Random {
 
     /// A time from the span, both ends included.
     pub(crate) fn draw(&mut self, span: Span) -> Duration {
-        let (min, max) = (span.min.as_micros() as u64, span.max.as_micros() as u64);
+        let min = span.min.as_micros() as u64;
+        let max = span.max.as_micros() as u64;
         Duration::from_micros(min + self.0.next_u64() % (max.saturating_sub(min) + 1))
     }
 }

@@ -25,7 +25,8 @@ impl Leader {
         to: ControllerId,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        let (term, chunk_bytes) = (node.term(), node.config.limits.snapshot_chunk_bytes);
+        let term = node.term();
+        let chunk_bytes = node.config.limits.snapshot_chunk_bytes;
         let resend = node.config.timers.heartbeat * RESEND_HEARTBEATS;
         let progress = self.progress.get_mut(&to).expect("snapshots go to followers");
         progress.last_sent = now;
@@ -87,10 +88,12 @@ impl Leader {
         }
         if response.next_position >= sending.info.size {
             // The follower is installing the snapshot. It responds to a later chunk with `done`.
-            (sending.position, sending.sent) = (0, now);
+            sending.position = 0;
+            sending.sent = now;
             return Ok(());
         }
-        (sending.position, sending.sent) = (response.next_position, Mono(0));
+        sending.position = response.next_position;
+        sending.sent = Mono(0);
         self.send_snapshot_chunk(node, now, log, from, out)
     }
 }
@@ -104,7 +107,9 @@ impl Follower {
         out: &mut Vec<Effect>,
     ) -> (u64, bool) {
         if request.sequence > self.sequence {
-            (self.sequence, self.sent_at, self.leader_committed) = (request.sequence, request.sent_at, None);
+            self.sequence = request.sequence;
+            self.sent_at = request.sent_at;
+            self.leader_committed = None;
         }
         let info = &request.info;
         if self.covers(node, info, out) {
@@ -141,7 +146,8 @@ impl Follower {
     }
 
     pub(crate) fn acknowledge_snapshot(&mut self, node: &Node, info: &SnapshotInfo, out: &mut Vec<Effect>) {
-        (self.receiving, self.verified) = (None, info.end);
+        self.receiving = None;
+        self.verified = info.end;
         let message = node.snapshot_response(info, info.size, true, self.sequence, self.sent_at);
         out.push(Effect::Send { to: self.leader, message });
     }
@@ -155,7 +161,8 @@ impl Node {
     /// The snapshot has replaced the log and the state.
     pub(crate) fn install_snapshot(&mut self, info: &SnapshotInfo, out: &mut Vec<Effect>) {
         self.view.install(info);
-        (self.committed, self.durable) = (info.end, info.end);
+        self.committed = info.end;
+        self.durable = info.end;
         self.hard.voters = Some(info.voters.clone());
         out.push(Effect::SaveVote(self.hard.clone()));
         out.push(Effect::Event(RaftEvent::InstalledSnapshot { end: info.end, last_term: info.last_term }));
@@ -169,7 +176,9 @@ impl Node {
         sequence: u64,
         sent_at: Mono,
     ) -> Message {
-        let (term, end, directory) = (self.term(), info.end, self.config.directory);
+        let term = self.term();
+        let end = info.end;
+        let directory = self.config.directory;
         Message::SnapshotResponse(SnapshotResponse {
             term,
             end,

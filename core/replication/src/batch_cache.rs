@@ -121,7 +121,8 @@ impl BatchCache {
             }
             left = left.saturating_sub(cached.bytes.len());
             read.batches.push(cached.bytes.clone());
-            (read.end, read.last_epoch) = (Some(cached.next), Some(self.epoch));
+            read.end = Some(cached.next);
+            read.last_epoch = Some(self.epoch);
         }
         Some(read)
     }

@@ -89,7 +89,8 @@ impl Follower {
         mut received: Received,
         out: &mut Vec<Effect>,
     ) -> Result<Next, LogError> {
-        let (last_epoch, log_end) = (replica.log.last_epoch(), replica.log.end_offset());
+        let last_epoch = replica.log.last_epoch();
+        let log_end = replica.log.end_offset();
         let known = received.batches.iter().take_while(|it| it.header().leader_epoch <= last_epoch).count();
         let batches: Vec<Batch<Replicated>> = received.batches.drain(..known).collect();
         let result = replica.log.append_fetched(&batches, received.high_watermark, now.wall);
@@ -97,7 +98,8 @@ impl Follower {
         let appended = match result {
             Ok(appended) => appended,
             Err(error) if error.reach() == Reach::Call => {
-                let (reason, at) = (error.to_string(), replica.log.end_offset());
+                let reason = error.to_string();
+                let at = replica.log.end_offset();
                 out.push(Effect::Emit(ReplicaEvent::BadReplicaData { reason, at }));
                 seeded_bug!(replica.config, FailedAppendIgnoresOffsets => return Ok(self.back_off(replica, now.mono)));
                 // The log was restarted at the base of a batch that spans the leader's log start.
@@ -175,7 +177,8 @@ impl Follower {
         code: ErrorCode,
         out: &mut Vec<Effect>,
     ) -> Next {
-        let (leader, leader_epoch) = (self.leader.expect("a leader has responded"), replica.leader_epoch);
+        let leader = self.leader.expect("a leader has responded");
+        let leader_epoch = replica.leader_epoch;
         let event =
             |reason| Effect::Emit(ReplicaEvent::fetch_error(code, reason, Some(leader), leader_epoch));
         match code {
@@ -217,7 +220,8 @@ fn valid_prefix(
     records: Vec<Bytes>,
 ) -> (VecDeque<Batch<Replicated>>, Option<ReplicaEvent>) {
     let mut valid = VecDeque::new();
-    let (mut log_end, mut last_epoch) = (replica.log.end_offset(), replica.log.last_epoch());
+    let mut log_end = replica.log.end_offset();
+    let mut last_epoch = replica.log.last_epoch();
     for bytes in records.into_iter().flat_map(split_batches) {
         // After a full truncation the log may start inside a batch. Accept that entire batch.
         let may_overlap = valid.is_empty() && replica.log.is_empty();
@@ -229,7 +233,8 @@ fn valid_prefix(
             });
         match checked {
             Ok(batch) => {
-                (log_end, last_epoch) = (batch.header().next_offset(), batch.header().leader_epoch);
+                log_end = batch.header().next_offset();
+                last_epoch = batch.header().leader_epoch;
                 valid.push_back(batch);
             }
             Err(reason) => return (valid, Some(ReplicaEvent::BadReplicaData { reason, at: log_end })),

@@ -208,7 +208,9 @@ impl Leader {
         fetch: &FollowerFetch,
         out: &mut Vec<Effect>,
     ) -> FollowerFetchResult {
-        let (bounds, from, limit) = (replica.bounds(), fetch.position, fetch.limit);
+        let bounds = replica.bounds();
+        let from = fetch.position;
+        let limit = fetch.limit;
         if from < bounds.log_end {
             if limit.max_bytes == 0 && !limit.at_least_one {
                 return FollowerFetchResult::Later;

@@ -223,7 +223,8 @@ impl Leader {
             return;
         }
         let rejected = |reason| {
-            let (wanted, partition_epoch) = (proposed.clone(), proposal.partition_epoch);
+            let wanted = proposed.clone();
+            let partition_epoch = proposal.partition_epoch;
             Effect::Emit(ReplicaEvent::IsrRefused { reason, wanted, partition_epoch })
         };
         match response {

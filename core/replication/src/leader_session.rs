@@ -366,7 +366,9 @@ impl LeaderSession {
         let max_bytes = if left == 0 { 0 } else { left.min(request.max_partition_bytes) };
         let limit = ReadLimit { max_bytes, at_least_one: at_least_one && max_bytes > 0 };
         let partition = self.next_partition(left > 0)?;
-        let (stream, broker, broker_epoch) = (self.stream, self.follower, self.broker_epoch);
+        let stream = self.stream;
+        let broker = self.follower;
+        let broker_epoch = self.broker_epoch;
         let window = self.window();
         let entry = self.entries.get_mut(&partition)?;
         let acknowledged = entry.updated.then_some(entry.fetch.position);
@@ -463,8 +465,8 @@ impl LeaderSession {
                 entry.position = end;
                 entry.last_epoch = Some(last_epoch);
                 entry.in_flight.push_back(end);
-                (entry.sent_offsets, entry.offset_update) =
-                    (Some((bounds.high_watermark, bounds.log_start)), OffsetUpdate::Sent);
+                entry.sent_offsets = Some((bounds.high_watermark, bounds.log_start));
+                entry.offset_update = OffsetUpdate::Sent;
                 entry.state = EntryState::Sent;
                 if !entry.is_at_limit(window) {
                     self.response.served.push(partition);
@@ -488,8 +490,8 @@ impl LeaderSession {
                 entry.state = EntryState::Ready;
             }
             Served::News { bounds } => {
-                (entry.sent_offsets, entry.offset_update) =
-                    (Some((bounds.high_watermark, bounds.log_start)), OffsetUpdate::Sent);
+                entry.sent_offsets = Some((bounds.high_watermark, bounds.log_start));
+                entry.offset_update = OffsetUpdate::Sent;
                 entry.state = EntryState::Ready;
             }
             Served::Parked { untold: offsets_changed } => {

@@ -98,7 +98,8 @@ impl ReplicaState {
     ) -> (Batch<Assigned>, Written) {
         let log_append_time = self.config.log_append_time.then_some(now.wall);
         let batch = batch.assign(base_offset, self.leader_epoch, log_append_time);
-        let (last_offset, log_start_offset) = (batch.header().last_offset(), self.log.start_offset());
+        let last_offset = batch.header().last_offset();
+        let log_start_offset = self.log.start_offset();
         (batch, Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
     }
 }
@@ -156,7 +157,8 @@ impl Leader {
             Ok(batch) => batch,
             Err(invalid) => return refuse(ProduceRefusal::Batch(invalid)),
         };
-        let (size, limit) = (batch.header().size, replica.log.config().segment_bytes as usize);
+        let size = batch.header().size;
+        let limit = replica.log.config().segment_bytes as usize;
         let verdict = match origin {
             AppendOrigin::Client if size > limit => {
                 return refuse(ProduceRefusal::LargerThanSegment { size, limit });
@@ -205,8 +207,8 @@ impl Leader {
             }
             Err(error) => return Err(error),
         };
-        let (log_end, assigned) =
-            (replica.log.end_offset(), batches.last().map(|it| it.header().next_offset()));
+        let log_end = replica.log.end_offset();
+        let assigned = batches.last().map(|it| it.header().next_offset());
         invariant!("I7", Some(log_end) == assigned, "the log ends at {log_end}, not at {assigned:?}");
         self.disk_full = None;
         if !self.followers.is_empty() {

@@ -86,7 +86,8 @@ fn produces(writes: &[Write]) -> Vec<Produce> {
 /// `prepare` runs on both leaders first.
 fn assert_same_outcome(isr: &[i32], writes: &[Write], prepare: impl Fn(&mut Replica, &SimDisk)) {
     let outcome = |together: bool| {
-        let ((mut replica, disk), out) = (leader(isr), &mut Vec::new());
+        let (mut replica, disk) = leader(isr);
+        let out = &mut Vec::new();
         prepare(&mut replica, &disk);
         let results = if together {
             replica.produce_all(NOW, produces(writes), out)
@@ -180,7 +181,8 @@ fn pipelined_batches_cost_the_disk_operations_of_one() {
 
 #[test]
 fn a_full_disk_stores_none_of_a_shared_write_and_accepts_the_retry() {
-    let ((mut replica, disk), out) = (leader(&[1, 2]), &mut Vec::new());
+    let (mut replica, disk) = leader(&[1, 2]);
+    let out = &mut Vec::new();
     let writes = [0, 1, 2].map(|sequence| Write::Idempotent(7, 0, sequence));
     disk.set_capacity(Some(disk.used() + 300));
     for result in replica.produce_all(NOW, produces(&writes), out) {

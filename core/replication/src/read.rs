@@ -138,7 +138,8 @@ fn read_for_follower(
         };
         limit.max_bytes = limit.max_bytes.saturating_sub(part.records.len());
         limit.at_least_one = false;
-        (read.end, read.last_epoch) = (part.end, part.last_epoch);
+        read.end = part.end;
+        read.last_epoch = part.last_epoch;
         read.batches.push(part.records);
     }
     Ok(read)
@@ -206,7 +207,8 @@ mod tests {
 
     /// A log with one record in each segment, whose leader epoch equals its offset.
     fn log(segments: i32) -> (Log, SimDisk) {
-        let (sim, now) = (SimDisk::new(), WallMs(1));
+        let sim = SimDisk::new();
+        let now = WallMs(1);
         let disk: Arc<dyn Disk> = Arc::new(sim.clone());
         let opening =
             Opening { clean: false, recovery_point: None, start_offset: None, high_watermark: None, now };

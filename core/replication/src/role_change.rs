@@ -60,7 +60,8 @@ impl Replica {
         }
         self.run_as_leader(out, |leader, replica, _| {
             if leader_epoch == replica.leader_epoch {
-                (leader.accepts_writes, leader.disk_full) = (true, None);
+                leader.accepts_writes = true;
+                leader.disk_full = None;
             }
         });
         self.run_as_follower(now.mono, out, |follower, replica, out| {

@@ -23,7 +23,8 @@ impl Replica {
     /// Whether this leader has waited long enough for a follower with more records than its shortened log.
     pub fn has_most_complete_log(&self, now: Mono) -> bool {
         let Some((leader, replica)) = self.as_leader() else { return false };
-        let (own, waited) = (log_end(replica), now.since(leader.seeking_successor_since));
+        let own = log_end(replica);
+        let waited = now.since(leader.seeking_successor_since);
         let all_reported = leader.followers.keys().all(|id| leader.reported_ends.contains_key(id));
         let limit = if leader.reported_ends.values().any(|end| is_ahead(*end, own)) {
             // That follower is chosen with its next fetch, unless it has failed.
@@ -80,7 +81,8 @@ impl Leader {
             .all(|id| self.reported_ends.get(id).map_or(ignore_silent, |other| *other <= reported));
         if self.isr.is_alone() && best && complete {
             let progress = self.followers.entry(fetch.broker).or_default();
-            (progress.broker_epoch, progress.caught_up) = (Some(fetch.broker_epoch), Some(now));
+            progress.broker_epoch = Some(fetch.broker_epoch);
+            progress.caught_up = Some(now);
             self.propose_expansion(replica, now, fetch.broker, fetch.position, out);
         }
     }

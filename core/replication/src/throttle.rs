@@ -120,7 +120,8 @@ mod tests {
     #[test]
     fn the_rate_holds_for_any_batch_size_and_includes_in_sync_traffic() {
         for (batch, in_sync) in [(7, 0), (900, 0), (20_000, 0), (900, 60)] {
-            let (mut bucket, mut total) = (bucket(1000), 0);
+            let mut bucket = bucket(1000);
+            let mut total = 0;
             for now in (0..10_000).map(|tick| Mono(tick * SECOND / 10)) {
                 bucket.record(now, in_sync, true);
                 total += in_sync;

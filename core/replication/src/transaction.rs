@@ -147,7 +147,8 @@ impl Replica {
         {
             return Ok(());
         }
-        let (producers, epoch) = (replica.log.producers(), batch.producer_epoch);
+        let producers = replica.log.producers();
+        let epoch = batch.producer_epoch;
         if producers.validate(batch) != ProducerVerdict::Accept {
             return Ok(());
         }
@@ -160,7 +161,8 @@ impl Replica {
             Some(VerificationGuard { producer, v2: true, .. })
                 if entry.is_none() && batch.base_sequence != Sequence(0) =>
             {
-                let (first, expected) = (batch.base_sequence, Sequence(0));
+                let first = batch.base_sequence;
+                let expected = Sequence(0);
                 Err(TransactionRefusal::Producer(ProducerRefusal::OutOfOrder {
                     producer,
                     epoch,

@@ -53,7 +53,8 @@ impl Follower {
         leaders: Divergence,
         out: &mut Vec<Effect>,
     ) -> Result<Next, LogError> {
-        let (log_end, last_epoch) = (replica.log.end_offset(), replica.log.last_epoch());
+        let log_end = replica.log.end_offset();
+        let last_epoch = replica.log.last_epoch();
         let target = match replica.end_offset_for_epoch(leaders.epoch) {
             // Both logs have this epoch. They agree as far as the shorter one has it.
             Some(own) if own.epoch == leaders.epoch => own.end_offset.min(leaders.end_offset),
@@ -122,7 +123,8 @@ impl ReplicaState {
         reason: Reason,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        let (old_end, high_watermark) = (self.log.end_offset(), self.high_watermark);
+        let old_end = self.log.end_offset();
+        let high_watermark = self.high_watermark;
         self.truncate_log(to, now, out)?;
         let new_end = self.log.end_offset();
         invariant!("I9", new_end <= old_end, "a truncation moved the log end from {old_end} to {new_end}");

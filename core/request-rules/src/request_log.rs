@@ -141,7 +141,8 @@ mod tests {
 
     #[test]
     fn an_id_is_found_anywhere_and_counts_once() {
-        let (ids, other) = (RecordIds::new(7), RecordIds::new(8));
+        let ids = RecordIds::new(7);
+        let other = RecordIds::new(8);
         let value = format!("{{\"a\":{},\"b\":\"x{}\",\"c\":{}}}", ids.id(12), ids.id(3), other.id(4));
         let header = Header { key: "id".into(), value: Some(ids.id(999_999).into()) };
         let found = ids.find_in_record(Some(ids.id(12).as_bytes()), Some(value.as_bytes()), &[header]);

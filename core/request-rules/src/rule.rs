@@ -146,7 +146,8 @@ impl Rule {
 
     /// Returns the rule with Kafka's spelling of its API and error.
     pub fn validated(self) -> Result<Self, RuleError> {
-        let (api, error) = (self.api_key(), self.error_code().filter(|code| *code != ErrorCode::None));
+        let api = self.api_key();
+        let error = self.error_code().filter(|code| *code != ErrorCode::None);
         if let Some(name) = self.api.as_ref().filter(|_| api.is_none()) {
             return Err(RuleError::UnknownApi(name.clone()));
         }
@@ -162,7 +163,8 @@ impl Rule {
         if let Some(api) = api {
             self.validate_selectors(api)?;
         }
-        let (api, error) = (api.map(|it| it.name().to_owned()), error.map(|it| it.name().to_owned()));
+        let api = api.map(|it| it.name().to_owned());
+        let error = error.map(|it| it.name().to_owned());
         Ok(Self { api, error, ..self })
     }
 

@@ -21,7 +21,8 @@ pub struct AbortedTransaction {
 impl AbortedTransaction {
     /// Reads [`ENTRY_BYTES`] bytes. Also returns the entry's version.
     pub(crate) fn decode(mut bytes: &[u8]) -> (i16, AbortedTransaction) {
-        let (version, producer) = (bytes.get_i16(), ProducerId(bytes.get_i64()));
+        let version = bytes.get_i16();
+        let producer = ProducerId(bytes.get_i64());
         let [first_offset, last_offset, last_stable_offset] = [(); 3].map(|()| Offset(bytes.get_i64()));
         (version, AbortedTransaction { producer, first_offset, last_offset, last_stable_offset })
     }

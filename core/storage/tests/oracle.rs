@@ -95,7 +95,8 @@ fn content(disk: &SimDisk, path: &str) -> Vec<u8> {
 }
 
 fn read_all(log: &Log) -> Vec<Bytes> {
-    let (reader, mut batches) = (log.reader(), Vec::new());
+    let reader = log.reader();
+    let mut batches = Vec::new();
     let mut from = reader.start_offset();
     let limit = ReadLimit { max_bytes: 1 << 20, upto: reader.end_offset(), at_least_one: true };
     loop {

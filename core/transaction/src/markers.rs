@@ -47,7 +47,9 @@ impl Markers {
         transaction: &mut Transaction,
         timeout: Duration,
     ) {
-        let (now, image, v2) = (cx.now.mono, cx.image, transaction.v2);
+        let now = cx.now.mono;
+        let image = cx.image;
+        let v2 = transaction.v2;
         let mut marker = Marker {
             producer: transaction.producer.id,
             epoch: transaction.producer.epoch,

@@ -154,7 +154,8 @@ impl StateMachine for Transactions {
     }
 
     fn tick(&mut self, cx: &mut TransactionContext) {
-        let (now, Schedule { timers, commits, marking }) = (cx.now.mono, &self.schedule);
+        let now = cx.now.mono;
+        let Schedule { timers, commits, marking } = &self.schedule;
         let timers = timers.iter().take_while(|it| it.0 <= now).take(TIMER_STEP).map(|it| &it.1);
         let commits = commits.iter().take_while(|it| it.0 <= cx.high_watermark).map(|it| &it.1);
         let mut due: Vec<_> = timers.chain(commits).cloned().collect();

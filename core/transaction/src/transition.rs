@@ -110,7 +110,9 @@ impl Transaction {
             return Err(ErrorCode::UnknownServerError);
         }
         if self.state != Ongoing {
-            (self.state, self.started, self.previous) = (Ongoing, Some(cx.now.wall), None);
+            self.state = Ongoing;
+            self.started = Some(cx.now.wall);
+            self.previous = None;
         }
         self.v2 = mode == AddMode::Implicit;
         self.partitions.extend(named);
@@ -158,7 +160,8 @@ impl Transaction {
             self.state
         );
         self.state = if self.state == PrepareCommit { CompleteCommit } else { CompleteAbort };
-        (self.producer, self.next_id) = (self.owner(), None);
+        self.producer = self.owner();
+        self.next_id = None;
     }
 
     fn fence(&mut self) {

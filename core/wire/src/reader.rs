@@ -204,10 +204,13 @@ impl<'a> Reader<'a> {
             let tag = self.uvarint()?;
             let size = self.uvarint()? as usize;
             let from = self.advance(size)?;
-            let (after, end) = (self.at, self.end);
-            (self.at, self.end) = (from, after);
+            let after = self.at;
+            let end = self.end;
+            self.at = from;
+            self.end = after;
             known(tag, self)?;
-            (self.at, self.end) = (after, end);
+            self.at = after;
+            self.end = end;
         }
         Ok(())
     }

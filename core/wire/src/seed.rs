@@ -59,7 +59,8 @@ impl Generator {
         let mut tagged: Vec<(u32, Vec<u8>)> = Vec::new();
         for field in table.fields.iter().filter(|f| here(f, version)) {
             let Some(tag) = field.tag else { continue };
-            let (mut value, mut unset) = (Vec::new(), Vec::new());
+            let mut value = Vec::new();
+            let mut unset = Vec::new();
             self.field(field, &mut value);
             self.unset(field, &mut unset);
             let wanted = self.rng.u64(..3) > 0;

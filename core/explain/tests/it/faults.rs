@@ -100,7 +100,8 @@ fn faults_on_an_in_sync_follower_affect_only_acks_all() {
     for (fault, cause) in ON_FOLLOWER {
         let mut cluster = with(fault, FOLLOWER);
         for (needed, timeout_ms) in [(2, 5000), (2, 30_000), (2, 120_000), (3, 30_000)] {
-            (cluster.leader().needed, cluster.query.timeout_ms) = (needed, timeout_ms);
+            cluster.leader().needed = needed;
+            cluster.query.timeout_ms = timeout_ms;
             assert_eq!(cluster.diagnose().cause, cause, "{fault:?} {needed} {timeout_ms}");
             has(&cluster.diagnose().text, &["Broker 3"]);
         }

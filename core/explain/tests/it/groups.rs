@@ -59,7 +59,8 @@ fn check(
 }
 
 fn diagnostics(broker: i32, status: CoordinatorStatus) -> CoordinatorDiagnostics {
-    let (broker, now) = (BrokerId(broker), WallMs(100));
+    let broker = BrokerId(broker);
+    let now = WallMs(100);
     CoordinatorDiagnostics { broker, now, write_timeout_ms: 5000, status, throttled_consumers: Vec::new() }
 }
 
@@ -68,7 +69,8 @@ fn a_member_that_any_broker_throttles_is_the_cause_only_in_a_stable_group() {
     let diagnose = |waits, client_id: &str, host: &str| {
         let status = |state, group| CoordinatorStatus { partition: Some(PartitionIndex(7)), state, group };
         let mut other = diagnostics(2, status(CoordinatorState::NotCoordinator, None));
-        let (client_id, host) = (client_id.to_owned(), host.to_owned());
+        let client_id = client_id.to_owned();
+        let host = host.to_owned();
         other.throttled_consumers.push(ThrottledClient { client_id, host, ..Default::default() });
         let brokers = [diagnostics(1, status(ACTIVE, Some(group(waits)))), other];
         diagnose_group("g", &brokers, &Cluster::healthy().reports())
@@ -83,7 +85,8 @@ fn a_member_that_any_broker_throttles_is_the_cause_only_in_a_stable_group() {
 
 #[test]
 fn a_rebalance_names_its_reason_and_whom_it_waits_for() {
-    let (a, b) = (Some("a-1"), Some("b-1"));
+    let a = Some("a-1");
+    let b = Some("b-1");
     for (waits, cause, text) in [
         (&[][..], Cause::Nothing, "stable with 2 members"),
         (&[(WaitKind::Join, b)], Cause::WaitingForJoin, "is waiting for b-1 (client b at 10.0.0.7) to join"),
@@ -101,7 +104,8 @@ fn a_rebalance_names_its_reason_and_whom_it_waits_for() {
 
 #[test]
 fn silent_empty_missing_and_loading_groups() {
-    let (cluster, mut group) = (Cluster::healthy(), group(&[]));
+    let cluster = Cluster::healthy();
+    let mut group = group(&[]);
     group.members[1].silent_ms = 40_000;
     group.members[1].client_id = "b\n".to_owned();
     check(

@@ -103,13 +103,15 @@ fn both_ends_of_a_stream_identify_the_fault() {
     has(&text, &["appends slowly, 1500 ms"]);
     // The leader has the request, the follower waits for the response.
     let (cause, text) = result(&|it| {
-        (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(1500), Some(2500));
+        it.fetching().asked_ms_ago = Some(1500);
+        it.fetching().unheard_ms = Some(2500);
     });
     assert_eq!(cause, Cause::LinkCut);
     has(&text, &["responses do not reach it"]);
     // The follower has sent a request that the leader does not have.
     let (cause, text) = result(&|it| {
-        (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(1100), Some(1100));
+        it.fetching().asked_ms_ago = Some(1100);
+        it.fetching().unheard_ms = Some(1100);
     });
     assert_eq!(cause, Cause::LinkCut);
     has(&text, &["requests do not reach the leader"]);
@@ -117,14 +119,16 @@ fn both_ends_of_a_stream_identify_the_fault() {
     assert_eq!(cause, Cause::LinkCut);
     // One request alone does not tell which way is cut: the leader may have the one before it.
     let (cause, text) = result(&|it| {
-        (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(1400), Some(1400));
+        it.fetching().asked_ms_ago = Some(1400);
+        it.fetching().unheard_ms = Some(1400);
         it.fetching().trouble = Some("refused".to_owned());
     });
     assert_eq!(cause, Cause::LinkCut);
     has(&text, &["has just lost its connection to the leader (refused)"]);
     // It has its answer and does not ask again: it is busy with something else.
     let (cause, text) = result(&|it| {
-        (it.fetching().asked_ms_ago, it.fetching().unheard_ms) = (Some(2000), None);
+        it.fetching().asked_ms_ago = Some(2000);
+        it.fetching().unheard_ms = None;
     });
     assert_eq!(cause, Cause::FollowerSlow);
     has(&text, &["1500 ms from one fetch to the next"]);
@@ -223,7 +227,8 @@ fn what_refuses_a_write_comes_before_what_makes_it_wait() {
 #[test]
 fn no_node_responds() {
     let mut dark = Cluster::healthy();
-    (dark.brokers, dark.controllers) = (Vec::new(), Vec::new());
+    dark.brokers = Vec::new();
+    dark.controllers = Vec::new();
     let result = dark.diagnose();
     assert_eq!(result.cause, Cause::Unknown);
     has(&result.text, &["No node responded"]);

@@ -196,7 +196,8 @@ impl ClassicGroup {
         response.skip_assignment = is_leader && caller.version >= SKIP_ASSIGNMENT;
         if is_leader && !response.skip_assignment {
             // An older client refrains from assigning only if it believes that it is a follower.
-            (response.leader, response.members) = (old_id, Vec::new());
+            response.leader = old_id;
+            response.members = Vec::new();
         }
         Ok(Outcome::AfterCommit(Response::Join(response)))
     }

@@ -36,7 +36,8 @@ impl ClassicGroup {
     pub(super) fn rebalance(&mut self, op: &mut Operation) {
         if self.state != GroupState::PreparingRebalance {
             self.fail_syncs(op, ErrorCode::RebalanceInProgress);
-            let (timeout, delay) = (self.rebalance_timeout(), op.config.initial_rebalance_delay);
+            let timeout = self.rebalance_timeout();
+            let delay = op.config.initial_rebalance_delay;
             let delayed = self.state == GroupState::Empty && !delay.is_zero();
             self.initial_delay =
                 delayed.then(|| InitialDelay { limit: op.cx.now.mono.after(timeout), grew: false });
@@ -71,7 +72,9 @@ impl ClassicGroup {
         });
         if self.members.is_empty() {
             self.generation += 1;
-            (self.protocol, self.leader, self.deadline) = (None, None, None);
+            self.protocol = None;
+            self.leader = None;
+            self.deadline = None;
             return self.store_empty(op);
         }
         let joined: Vec<_> =
@@ -86,7 +89,8 @@ impl ClassicGroup {
         self.deadline = Some(op.deadline(self.rebalance_timeout()));
         self.enter(op, GroupState::CompletingRebalance);
         for member in self.members.values_mut() {
-            (member.must_sync, member.is_new) = (true, false);
+            member.must_sync = true;
+            member.is_new = false;
             if member.joining.take().is_some() {
                 member.renew(op);
             }

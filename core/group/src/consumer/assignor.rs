@@ -38,7 +38,8 @@ fn range(topics: Topics, members: usize) -> Vec<Partitions> {
     let mut result = vec![Partitions::new(); members];
     for ((id, count), subscribers) in topics {
         let mut partitions = (0..count).map(|index| (id, index));
-        let (share, extra) = (partitions.len() / subscribers.len(), partitions.len() % subscribers.len());
+        let share = partitions.len() / subscribers.len();
+        let extra = partitions.len() % subscribers.len();
         for (rank, member) in subscribers.into_iter().enumerate() {
             result[member].extend(partitions.by_ref().take(share + usize::from(rank < extra)));
         }
@@ -123,7 +124,8 @@ mod tests {
             let mut rng = fastrand::Rng::with_seed(seed);
             let all: BTreeMap<_, _> = (1..5).map(|id| (Uuid(id), rng.i32(1..12))).collect();
             let same = seed % 2 == 0;
-            let (mut topics, mut previous) = (Vec::<BTreeMap<_, _>>::new(), Vec::new());
+            let mut topics = Vec::<BTreeMap<_, _>>::new();
+            let mut previous = Vec::new();
             for size in 1..8 {
                 topics.push(all.clone().into_iter().filter(|_| same || rng.bool()).collect());
                 previous.push(Partitions::new());

@@ -189,7 +189,8 @@ impl ConsumerGroup {
 
     /// Checks the sender's identity and epoch. Returns the static member that it replaces, if any.
     fn admit(&mut self, request: &Request, owned: Option<&Partitions>) -> Result<Option<String>, ErrorCode> {
-        let (epoch, instance) = (request.member_epoch, request.instance_id.as_deref());
+        let epoch = request.member_epoch;
+        let instance = request.instance_id.as_deref();
         if epoch == JOIN {
             let replaced = holder(&self.members, instance);
             // Classic static members do not announce that they leave.
@@ -215,7 +216,8 @@ impl ConsumerGroup {
         if !member.is_classic() && caller.version < COMMIT_WITH_EPOCH {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let (epoch, progress) = (request.generation_id_or_member_epoch, &member.progress);
+        let epoch = request.generation_id_or_member_epoch;
+        let progress = &member.progress;
         let held = |it| {
             progress.assigned.get(&it).or(progress.revoking.get(&it)).is_some_and(|since| *since <= epoch)
         };

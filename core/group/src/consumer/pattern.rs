@@ -75,7 +75,8 @@ impl Pattern {
 
     pub(super) fn set_subscriber(&mut self, id: &str, requester: &Requester) {
         if self.subscriber.as_ref().is_none_or(|(_, old)| old != requester) {
-            (self.matched, self.pass) = (None, None);
+            self.matched = None;
+            self.pass = None;
         }
         self.subscriber = Some((id.to_owned(), requester.clone()));
     }
@@ -121,7 +122,8 @@ impl Pattern {
             };
             op.write(Key::Item(REGEX, source), &record);
         }
-        (self.topics, self.matched) = (pass.found, Some((pass.version, pass.image)));
+        self.topics = pass.found;
+        self.matched = Some((pass.version, pass.image));
         changed
     }
 }

@@ -211,7 +211,8 @@ impl ConsumerGroup {
         op.check_size(value.len() + id.len())?;
         if let Some((old_id, mut member)) = replaced.and_then(|old| self.members.remove_entry(old)) {
             Member::erase(op, &old_id);
-            (member.progress.epoch, member.progress.previous_epoch) = (JOIN, JOIN);
+            member.progress.epoch = JOIN;
+            member.progress.previous_epoch = JOIN;
             member.store(op, id);
             self.members.insert(id.to_owned(), member);
         }

@@ -14,7 +14,8 @@ pub(super) fn assign(members: &[Vec<(Uuid, i32)>]) -> Vec<Partitions> {
     for (member, subscribed) in members.iter().enumerate() {
         subscribed.iter().for_each(|topic| topics.entry(*topic).or_default().push(member));
     }
-    let (mut assignments, mut dealt) = (vec![Partitions::new(); members.len()], 0);
+    let mut assignments = vec![Partitions::new(); members.len()];
+    let mut dealt = 0;
     for ((id, count), subscribers) in topics {
         let sharing = subscribers.len().div_ceil(count.max(1) as usize);
         for index in (0..count).flat_map(|index| std::iter::repeat_n(index, sharing)) {

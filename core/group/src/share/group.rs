@@ -108,7 +108,8 @@ impl ShareGroup {
         caller: &Caller,
         request: Request,
     ) -> Result<Response, Rejection> {
-        let (id, epoch) = (request.member_id.clone(), request.member_epoch);
+        let id = request.member_id.clone();
+        let epoch = request.member_epoch;
         if epoch != JOIN && !self.members.contains_key(&id) {
             let text = format!("Member {id} is not a member of group {}.", op.group_id);
             return Err((ErrorCode::UnknownMemberId, text));
@@ -144,7 +145,8 @@ impl ShareGroup {
     }
 
     fn upsert(&mut self, op: &mut Operation, caller: &Caller, request: Request) -> Result<(), Rejection> {
-        let (id, limit) = (request.member_id, op.config.share_max_size);
+        let id = request.member_id;
+        let limit = op.config.share_max_size;
         let old = self.members.get(&id).map(|it| &it.metadata);
         let topics = request.subscribed_topic_names.or_else(|| Some(old?.subscribed_topic_names.clone()));
         let metadata = ShareMemberMetadata {

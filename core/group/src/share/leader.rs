@@ -129,7 +129,8 @@ impl<W> ShareLeader<W> {
         if ![OPEN_SESSION, CLOSE_SESSION, session.next_epoch].contains(&epoch) {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        (session.connection, session.next_epoch) = (key.connection, epoch.checked_add(1).unwrap_or(1));
+        session.connection = key.connection;
+        session.next_epoch = epoch.checked_add(1).unwrap_or(1);
         if epoch == OPEN_SESSION {
             let old = Vec::from_iter(session.partitions.iter().copied());
             self.change_session(now, key, &[], &old)?;
@@ -176,7 +177,8 @@ impl<W> ShareLeader<W> {
         self.shared.outputs.extend(session.parked.map(|it| ShareOutput::Complete(it, ErrorCode::None)));
         for at in Vec::from_iter(group.partitions.keys().copied()) {
             self.update(now, &key.group, at, |partition, shared| {
-                let (window, settings) = (partition.window.as_mut()?, &partition.settings);
+                let window = partition.window.as_mut()?;
+                let settings = &partition.settings;
                 Some(window.release_where(|member, _| *member == *key.member, settings, &mut shared.counts))
             });
         }
@@ -406,7 +408,8 @@ impl<W> ShareLeader<W> {
         change: impl FnOnce(&mut SharePartition<W>, &mut Shared<W>) -> T,
     ) -> Option<T> {
         let Group { sessions, partitions } = self.groups.get_mut(id)?;
-        let (partition, shared) = (partitions.get_mut(&at)?, &mut self.shared);
+        let partition = partitions.get_mut(&at)?;
+        let shared = &mut self.shared;
         let before = partition.position();
         partition.expire_locks(now, &mut shared.counts);
         let result = change(partition, shared);

@@ -226,7 +226,8 @@ impl<W> SharePartition<W> {
                     self.unload(ErrorCode::InvalidRecordState, shared);
                     self.window.insert(Window::restore(&state)).truncate_to_divergence(epochs);
                     self.refused = 0;
-                    (self.state_epoch, self.committed) = (state.state_epoch, state.sequence);
+                    self.state_epoch = state.state_epoch;
+                    self.committed = state.sequence;
                 }
                 self.is_current = true;
             }
@@ -250,7 +251,8 @@ impl<W> SharePartition<W> {
 
     /// Drops the window with its locks, and fails the waiting acknowledgements.
     fn unload(&mut self, code: ErrorCode, shared: &mut Shared<W>) {
-        (self.window, self.is_current) = (None, false);
+        self.window = None;
+        self.is_current = false;
         shared.outputs.extend(self.waiters.drain(..).map(|it| ShareOutput::Complete(it.request, code)));
     }
 
@@ -273,7 +275,8 @@ impl<W> SharePartition<W> {
         if matches!(self.link, Link::Idle) && (must_load || changed.is_some()) {
             let write = changed.map(|window| {
                 let (start_offset, ranges) = window.snapshot();
-                let (state_epoch, leader_epoch) = (self.state_epoch, self.leader_epoch.0);
+                let state_epoch = self.state_epoch;
+                let leader_epoch = self.leader_epoch.0;
                 SharePartitionState {
                     state_epoch,
                     leader_epoch,
@@ -286,9 +289,11 @@ impl<W> SharePartition<W> {
             self.last_call_was_write = write.is_some();
             let keeps_failing = self.backoff == MAX_BACKOFF;
             shared.last_call += 1;
-            let (id, written) = (shared.last_call, write.as_ref().map(|it| it.sequence));
+            let id = shared.last_call;
+            let written = write.as_ref().map(|it| it.sequence);
             self.link = Link::Calling { id, written, deadline: now.after(shared.write_timeout) };
-            let (group, leader_epoch) = (Arc::clone(group), self.leader_epoch);
+            let group = Arc::clone(group);
+            let leader_epoch = self.leader_epoch;
             shared.outputs.push(ShareOutput::Call(StateCall {
                 id,
                 group,

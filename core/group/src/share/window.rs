@@ -77,7 +77,8 @@ impl Acknowledgements {
     /// # Errors
     /// INVALID_REQUEST if they are malformed.
     pub fn new(batches: &[AcknowledgementBatch], is_renew: bool) -> Result<Acknowledgements, ErrorCode> {
-        let (mut runs, mut next) = (Vec::new(), 0);
+        let mut runs = Vec::new();
+        let mut next = 0;
         let known = GAP..=if is_renew { RENEW } else { REJECT };
         for AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types } in
             batches
@@ -220,7 +221,9 @@ impl Window {
         settings: &ShareSettings,
     ) -> Acquisition {
         let lock = State::Acquired { member: Arc::clone(member), expires: now.after(settings.lock_duration) };
-        let (mut acquired, mut next, mut left) = (Acquisition::default(), from.0, limits.max_records);
+        let mut acquired = Acquisition::default();
+        let mut next = from.0;
+        let mut left = limits.max_records;
         for batch in batches {
             self.last_fetched_epoch = self.last_fetched_epoch.max(batch.leader_epoch);
             // Compaction has removed the records between two batches.
@@ -260,7 +263,8 @@ impl Window {
                     break;
                 }
                 for (_, span) in self.spans_in(first..first + len) {
-                    (span.state, span.deliveries) = (lock.clone(), deliveries);
+                    span.state = lock.clone();
+                    span.deliveries = deliveries;
                 }
                 acquired.add(first..first + len, deliveries, limits.batch_size);
                 left -= len;
@@ -355,10 +359,13 @@ impl Window {
     /// will take those above it.
     pub(super) fn fit(&mut self, log: Range<Offset>) {
         let fitted = |offset: i64| offset.max(log.start.0).min(log.end.0);
-        let (start, end) = (fitted(self.start), fitted(self.end));
+        let start = fitted(self.start);
+        let end = fitted(self.end);
         if (start, end) != (self.start, self.end) {
             self.spans = self.spans_in(start..end).map(|(first, span)| (first, span.clone())).collect();
-            (self.start, self.end, self.sequence) = (start, end, self.sequence + 1);
+            self.start = start;
+            self.end = end;
+            self.sequence = self.sequence + 1;
             self.tidy();
         }
     }

@@ -51,7 +51,8 @@ fn a_new_leader_with_a_lagging_high_watermark_does_not_return_an_older_offset() 
     let mut f = Fixture::new(&[]);
     f.commit(commit("", -1, 0, 5));
     f.commit(commit("", -1, 0, 6));
-    (f.log.frozen_at, f.log.epoch) = (Some(1), 1);
+    f.log.frozen_at = Some(1);
+    f.log.epoch = 1;
     f.poll();
     assert_eq!(f.commit(commit("", -1, 0, 7)), ErrorCode::CoordinatorLoadInProgress);
     let call = f.send(fetch(false));

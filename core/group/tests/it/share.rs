@@ -76,7 +76,8 @@ struct Leader {
 
 impl Leader {
     fn new(epoch: i32, log: &[(i64, i64)]) -> Leader {
-        let (shares, log) = (ShareLeader::new(3, Duration::from_secs(5), None), log.to_vec());
+        let shares = ShareLeader::new(3, Duration::from_secs(5), None);
+        let log = log.to_vec();
         Leader {
             shares,
             epoch: LeaderEpoch(epoch),
@@ -123,7 +124,8 @@ impl Leader {
 
     /// Returns the first offset, the last offset and the delivery count of each acquired range.
     fn fetch(&mut self, member: &str, max_records: i64) -> Vec<(i64, i64, i16)> {
-        let (key, epoch) = (key(member), self.epoch);
+        let key = key(member);
+        let epoch = self.epoch;
         let Ok(Some((from, _))) = self.shares.position(self.now, (&key, AT), (epoch, &SETTINGS)) else {
             return Vec::new();
         };
@@ -192,7 +194,8 @@ fn a_group_and_a_broker_have_limits() {
 
 #[test]
 fn a_lock_expires_unless_it_is_renewed() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 4)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 4)]);
     ["a", "b"].iter().for_each(|member| leader.open(&mut coordinator, member));
     assert_eq!(leader.fetch("a", 10), [(0, 3, 1)]);
     leader.advance(29);
@@ -211,8 +214,10 @@ fn a_lock_expires_unless_it_is_renewed() {
 
 #[test]
 fn a_new_leader_resumes_from_what_was_confirmed_and_fences_the_old_one() {
-    let (mut coordinator, log) = (coordinator(), [(0, 10)]);
-    let (mut old, mut new) = (Leader::new(0, &log), Leader::new(1, &log));
+    let mut coordinator = coordinator();
+    let log = [(0, 10)];
+    let mut old = Leader::new(0, &log);
+    let mut new = Leader::new(1, &log);
     old.open(&mut coordinator, "a");
     old.fetch("a", 10);
     old.acknowledge("a", 0, 1, ACCEPT);
@@ -230,7 +235,8 @@ fn a_new_leader_resumes_from_what_was_confirmed_and_fences_the_old_one() {
 
 #[test]
 fn a_late_write_does_not_replace_a_newer_one() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 10)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 10)]);
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     leader.acknowledge("a", 0, 1, ACCEPT);
@@ -245,7 +251,8 @@ fn a_late_write_does_not_replace_a_newer_one() {
 
 #[test]
 fn a_repeated_acknowledgement_waits_for_the_first_to_be_stored() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 2)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 2)]);
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     (0..2).for_each(|_| leader.acknowledge("a", 0, 1, ACCEPT));
@@ -262,7 +269,8 @@ fn a_coordinator_that_the_sender_knows_to_be_deposed_does_not_respond() {
 
 #[test]
 fn a_reset_applies_although_an_old_session_lingers() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 10)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 10)]);
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     leader.acknowledge("a", 0, 7, ACCEPT);
@@ -281,7 +289,8 @@ fn a_reset_applies_although_an_old_session_lingers() {
 
 #[test]
 fn a_record_that_always_fails_is_isolated_before_it_is_archived() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 1), (1, 5), (6, 2)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 1), (1, 5), (6, 2)]);
     leader.open(&mut coordinator, "a");
     let mut deliveries = Vec::new();
     while let [range @ (first, last, _)] = leader.fetch("a", 10)[..] {
@@ -298,10 +307,12 @@ fn a_record_that_always_fails_is_isolated_before_it_is_archived() {
 
 #[test]
 fn gaps_are_archived_and_a_huge_batch_is_acquired_in_parts() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(1 << 40, 30_000)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(1 << 40, 30_000)]);
     coordinator.log.max_batch_bytes = Some(65_536);
     leader.open(&mut coordinator, "a");
-    let (first, last) = (1 << 40, (1 << 40) + 19_999);
+    let first = 1 << 40;
+    let last = (1 << 40) + 19_999;
     assert_eq!(leader.fetch("a", 10), [(first, last, 1)]);
     assert_eq!(leader.fetch("a", 10), []);
     let alternating = [ACCEPT, RELEASE].repeat(10_000);
@@ -325,7 +336,8 @@ fn gaps_are_archived_and_a_huge_batch_is_acquired_in_parts() {
 
 #[test]
 fn the_position_follows_a_log_that_has_lost_its_end() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 10)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 10)]);
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     leader.acknowledge("a", 0, 7, ACCEPT);
@@ -336,7 +348,8 @@ fn the_position_follows_a_log_that_has_lost_its_end() {
 
 #[test]
 fn nothing_remains_of_a_closed_connection_a_deleted_topic_and_a_deleted_group() {
-    let (mut coordinator, mut leader) = (coordinator(), Leader::new(0, &[(0, 10)]));
+    let mut coordinator = coordinator();
+    let mut leader = Leader::new(0, &[(0, 10)]);
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     leader.shares.disconnect(leader.now, b'a'.into());

@@ -94,7 +94,8 @@ fn lag_expiry(leader: &ObservedNode, key: &str, follower: i32) -> Option<Window>
     let progress =
         diagnostics.followers.iter().find(|it| it.id.0 == follower && it.log_end != diagnostics.log_end)?;
     let left = progress.caught_up_ms_ago.map_or(0, |ago| diagnostics.lag_limit_ms.saturating_sub(ago));
-    let (next_check, period) = (log(leader, key)?.isr_check_in_ms?, (diagnostics.lag_limit_ms / 2).max(1));
+    let next_check = log(leader, key)?.isr_check_in_ms?;
+    let period = (diagnostics.lag_limit_ms / 2).max(1);
     let wait = left.saturating_sub(next_check).next_multiple_of(period);
     Some([(leader.seen_at? + next_check).saturating_add(wait); 2])
 }

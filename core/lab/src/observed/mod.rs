@@ -142,7 +142,8 @@ impl Observed {
     }
 
     fn fencing_time(&self, id: i32, state: State, cluster: &Cluster) -> Option<Window> {
-        let (active, timers) = (&self.nodes[&cluster.quorum.active?], cluster.timers);
+        let active = &self.nodes[&cluster.quorum.active?];
+        let timers = cluster.timers;
         let &(_, left) = active.controller()?.sessions_ms.iter().find(|(broker, _)| *broker == id)?;
         let overdue = !state.responds() || left + timers.heartbeat_ms * 3 / 2 < timers.session_ms;
         let expiry = active.seen_at? + left;

@@ -102,9 +102,11 @@ impl ObservedNode {
             let grown: BTreeMap<_, _> = led.iter().filter_map(grown).collect();
             self.growing = grown.keys().filter(|_| elapsed < MAX_AGE_MS).cloned().collect();
             self.average_rates(grown, elapsed);
-            (self.led, self.groups) = (led, std::mem::take(&mut broker.groups));
+            self.led = led;
+            self.groups = std::mem::take(&mut broker.groups);
             self.rates = broker.fetchers.iter().map(|fetcher| self.rate(now, fetcher)).collect();
-            (self.counters, self.counted_at) = (broker.fetchers.clone(), now);
+            self.counters = broker.fetchers.clone();
+            self.counted_at = now;
         }
         self.role = match (&report.roles.broker, &report.roles.controller) {
             (Some(_), Some(_)) => Role::Combined,
@@ -112,7 +114,9 @@ impl ObservedNode {
             (_, None) => Role::Broker,
         };
         self.seen_pid = self.process.as_ref().and_then(Process::pid);
-        (self.report, self.seen_at, self.error) = (report, Some(now), None);
+        self.report = report;
+        self.seen_at = Some(now);
+        self.error = None;
     }
 
     /// Folds the records of the last `elapsed` milliseconds into moving averages.

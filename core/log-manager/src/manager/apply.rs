@@ -78,7 +78,8 @@ impl<H: Clone> LogManager<H> {
         let begun = rt.now().mono;
         events.into_iter().for_each(|event| rt.emit(event));
         let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
-        let (mut sources, mut wiped_leaders) = (Vec::new(), Vec::new());
+        let mut sources = Vec::new();
+        let mut wiped_leaders = Vec::new();
         let mut copying = BTreeMap::<_, Copying>::new();
         for (at, state) in
             image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
@@ -220,7 +221,9 @@ impl<H: Clone> LogManager<H> {
             });
             renamed.inspect_err(|error| self.directory_error(rt, error)).is_err()
         });
-        let (mut deleted, mut delays, mut strays) = (Vec::new(), Vec::new(), Vec::new());
+        let mut deleted = Vec::new();
+        let mut delays = Vec::new();
+        let mut strays = Vec::new();
         logs.closing.retain(|hosted| rt.is_stalled(&hosted.handle));
         let in_use: BTreeSet<_> = logs.closing.iter().map(Hosted::name).collect();
         for (name, departure) in logs.leaving.iter().filter(|(name, _)| !in_use.contains(name)) {
@@ -243,7 +246,8 @@ impl<H: Clone> LogManager<H> {
         let dropped = self.store.update_checkpoints(&strays);
         let results = dropped.and_then(|()| directory.set_strays(&with_random_ids(rt, &strays)));
         for (index, path) in self.renamed(rt, results) {
-            let ((topic, partition), path) = (strays[index].clone(), path.display().to_string());
+            let (topic, partition) = strays[index].clone();
+            let path = path.display().to_string();
             rt.emit(LogEvent::StrayLog { topic, partition: partition.0, path });
             logs.leaving.remove(&strays[index]);
         }
@@ -298,7 +302,9 @@ impl<H: Clone> LogManager<H> {
             Some(ToOpen { at, topic, source, config: settings.log_config(rt.random()), settings })
         });
         let to_open: Vec<ToOpen> = to_open.collect();
-        let (store, leaving, now) = (&self.store, &logs.leaving, rt.now());
+        let store = &self.store;
+        let leaving = &logs.leaving;
+        let now = rt.now();
         let spare = store.reserve_descriptors(self.config.spare_descriptors);
         let results = rt.parallel(&to_open, threads, |it| {
             let free = !leaving.contains_key(&(it.topic.to_string(), it.at.partition));
@@ -354,10 +360,12 @@ impl<H: Clone> LogManager<H> {
         let (log, severity, reason) = match opened {
             Opened::Healthy { log, change, cut_batches, .. } => {
                 if let Some(reason) = change {
-                    let (topic, partition) = (it.topic.to_string(), it.at.partition.0);
+                    let topic = it.topic.to_string();
+                    let partition = it.at.partition.0;
                     rt.emit(LogEvent::LogRecovered { topic, partition, reason });
                 }
-                let (end, committed) = (log.end_offset(), high_watermark.unwrap_or(Offset::ZERO));
+                let end = log.end_offset();
+                let committed = high_watermark.unwrap_or(Offset::ZERO);
                 let reason = format!("the log ends at offset {end}, below its high watermark {committed}");
                 // Followers would truncate to it, although they may have kept more.
                 let state = logs.image.partition(it.at);
@@ -443,7 +451,8 @@ impl<H: Clone> Logs<H> {
     ) {
         let brokers = Arc::new(brokers_of(&self.image));
         let effects = partitions.into_iter().filter_map(|at| {
-            let (handle, state) = (&self.hosted.get(at)?.handle, self.image.partition(*at)?);
+            let handle = &self.hosted.get(at)?.handle;
+            let state = self.image.partition(*at)?;
             if state.leader == Some(self.broker) && self.has_set_aside(*at) {
                 return None;
             }

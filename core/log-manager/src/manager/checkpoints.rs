@@ -87,7 +87,8 @@ impl<H: Clone> LogManager<H> {
     /// Closes every log even if one fails, and returns whether all were open and writable.
     fn close_logs(&self, rt: &impl Runtime<Handle = H>, all: &[Hosted<H>]) -> Result<bool, LogError> {
         let mut result = self.checkpoint_high_watermarks(rt, all);
-        let (mut points, mut starts) = (Vec::new(), Vec::new());
+        let mut points = Vec::new();
+        let mut starts = Vec::new();
         for hosted in all.chunks(CLOSE_BATCH) {
             let logs = hosted.iter().filter_map(|hosted| {
                 let log = hosted.take_log(rt)?;

@@ -232,7 +232,8 @@ impl<H: Clone> LogManager<H> {
         let compacted: Vec<_> =
             self.with_logs(|logs| logs.compacted().cloned().collect()).unwrap_or_default();
         cleaner.failed.retain(|at, _| compacted.binary_search_by_key(at, |hosted| hosted.at).is_ok());
-        let (mut due, mut max_ratio) = (Vec::new(), 0.0);
+        let mut due = Vec::new();
+        let mut max_ratio = 0.0;
         let now = rt.now().mono;
         let only_urgent = limits.disk_full
             && !cleaner.behind
@@ -401,7 +402,8 @@ impl<H: Clone> LogManager<H> {
         let count = cleaner.failed.get(&hosted.at).map_or(1, |failures| failures.count.saturating_add(1));
         cleaner.failed.insert(hosted.at, Failures { count, last: rt.now().mono });
         if count == 1 {
-            let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+            let topic = hosted.topic.to_string();
+            let partition = hosted.at.partition.0;
             rt.emit(LogEvent::CompactionFailed { topic, partition, reason: error.to_string() });
         }
     }
@@ -429,7 +431,8 @@ mod tests {
 
     #[test]
     fn the_delay_of_a_retry_doubles_up_to_a_limit() {
-        let (last, backoff) = (Mono::default(), Duration::from_secs(1));
+        let last = Mono::default();
+        let backoff = Duration::from_secs(1);
         let delay =
             |count| (0..100).find(|n| Failures { count, last }.may_retry(backoff, last.after(backoff * *n)));
         assert_eq!([1, 2, 3, 7, u32::MAX].map(delay), [1, 2, 4, 64, 64].map(Some));

@@ -189,8 +189,9 @@ impl<H: Clone> LogManager<H> {
         set_aside: &mut SetAside,
         upto: Option<Offset>,
     ) -> Result<Appended, LogError> {
-        let (now, log_start, high_watermark) =
-            (rt.now().wall, set_aside.lineage.start, set_aside.committed_end());
+        let now = rt.now().wall;
+        let log_start = set_aside.lineage.start;
+        let high_watermark = set_aside.committed_end();
         let (reads, max_bytes) = if upto.is_some() { (READS_PER_STEP, READ_BYTES) } else { (1, 0) };
         let limit = ReadLimit { max_bytes, upto: upto.unwrap_or(set_aside.lineage.end), at_least_one: true };
         let reader = match set_aside.open(&self.store, &hosted.settings.log, now) {
@@ -235,7 +236,9 @@ impl<H: Clone> LogManager<H> {
         let SetAside { path, checkpoint: Some(checkpoint), .. } = &copying.set_aside[index] else {
             return Ok(());
         };
-        let (path, checkpoint, directory) = (path.clone(), *checkpoint, &self.store.directory);
+        let path = path.clone();
+        let checkpoint = *checkpoint;
+        let directory = &self.store.directory;
         let save_offsets = || {
             [
                 (Checkpoint::RecoveryPoint, checkpoint.recovery_point),
@@ -304,7 +307,8 @@ impl<H: Clone> LogManager<H> {
             self.replica_error(rt, &hosted.handle, &error);
             copying.caught_up = false;
         }
-        let (healthy, clean) = (!logs.unhealthy.contains_key(&hosted.at), copying.clean_until.is_some());
+        let healthy = !logs.unhealthy.contains_key(&hosted.at);
+        let clean = copying.clean_until.is_some();
         let mut reason = reason.to_owned();
         while let Some(set_aside) = copying.set_aside.last_mut() {
             let replaced = healthy

@@ -314,7 +314,8 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn warn(&self, rt: &impl Runtime, reason: String) {
-        let (now, mut last) = (rt.now().mono, lock(&self.last_warning));
+        let now = rt.now().mono;
+        let mut last = lock(&self.last_warning);
         if last.is_none_or(|last| now.since(last) >= WARNING_INTERVAL) {
             *last = Some(now);
             rt.emit(LogEvent::StorageUnavailable { reason });
@@ -329,7 +330,8 @@ impl<H: Clone> LogManager<H> {
 
     /// The earliest and the latest time that it may be.
     fn clock_range(&self, rt: &impl Runtime) -> (WallMs, WallMs) {
-        let (mut clock, now) = (lock(&self.clock), rt.now());
+        let mut clock = lock(&self.clock);
+        let now = rt.now();
         clock.get_or_insert_with(|| SteadyClock::new(now)).observe(now)
     }
 

@@ -34,8 +34,8 @@ impl<H: Clone> LogManager<H> {
         self.push(rt, Task::SyncAll, at);
         lock(&self.timers).checkpoint_recovery_points_next();
 
-        let (severity, fetched_in) =
-            (hosted.severity(rt), logs.image.partition(at).map(|it| it.leader_epoch));
+        let severity = hosted.severity(rt);
+        let fetched_in = logs.image.partition(at).map(|it| it.leader_epoch);
         self.record_damage(rt, logs, at, reason, severity, fetched_in);
         self.advance_repairs(rt, logs, |it| it == at);
     }
@@ -157,7 +157,8 @@ impl<H: Clone> LogManager<H> {
                 self.repaired(rt, hosted, "the damaged records are below the log start offset");
             }
             _ if self.set_stage(rt, hosted.at, RepairStage::Blocked, &reason) => {
-                let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+                let topic = hosted.topic.to_string();
+                let partition = hosted.at.partition.0;
                 rt.emit(LogEvent::RepairBlocked { topic, partition, reason });
             }
             _ => {}
@@ -196,7 +197,8 @@ impl<H: Clone> LogManager<H> {
         reason: &str,
         _: Unelectable,
     ) -> Result<(), LogError> {
-        let (at, dir) = (hosted.at, self.store.path_of(&hosted.topic, hosted.at.partition));
+        let at = hosted.at;
+        let dir = self.store.path_of(&hosted.topic, hosted.at.partition);
         let exists = self.store.exists(&dir)?;
         if exists {
             self.run_task(rt, hosted, Task::SyncAll)?;
@@ -261,7 +263,8 @@ impl<H: Clone> LogManager<H> {
     }
 
     pub(super) fn repaired(&self, rt: &impl Runtime, hosted: &Hosted<H>, reason: &str) {
-        let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+        let topic = hosted.topic.to_string();
+        let partition = hosted.at.partition.0;
         rt.emit(LogEvent::RepairCompleted { topic, partition, reason: reason.to_owned() });
         lock(&self.repairs).remove(&hosted.at);
     }

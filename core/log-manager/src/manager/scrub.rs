@@ -74,7 +74,8 @@ impl<H: Clone> LogManager<H> {
         let hosted = self.hosted(at)?;
         let reader = hosted.with_log(rt, |log| log.reader())?;
         let (from, end) = resumed.unwrap_or((reader.start_offset(), reader.end_offset()));
-        let (from, end) = (from.max(reader.start_offset()), end.min(reader.end_offset()));
+        let from = from.max(reader.start_offset());
+        let end = end.min(reader.end_offset());
         if from >= end {
             return None;
         }

@@ -62,7 +62,8 @@ impl<H: Clone> LogManager<H> {
     }
 
     pub(super) fn manage_space(&self, rt: &impl Runtime<Handle = H>) {
-        let (now, space) = (rt.now().mono, &mut *lock(&self.space));
+        let now = rt.now().mono;
+        let space = &mut *lock(&self.space);
         if let Some(replicas) = self.with_logs(|logs| logs.hosted.len()) {
             self.scale_reserve(rt, space, replicas);
         }

@@ -114,7 +114,9 @@ mod tests {
 
     /// The rate of a client that waits as it is told, after the burst. `send` returns the amount that passed.
     fn rate(mut send: impl FnMut(&mut Bucket) -> (f64, Duration)) -> f64 {
-        let (mut bucket, mut now, mut total) = (bucket(1000.0), Mono(0), 0.0);
+        let mut bucket = bucket(1000.0);
+        let mut now = Mono(0);
+        let mut total = 0.0;
         while total < 200_000.0 {
             bucket.advance(now);
             let (amount, wait) = send(&mut bucket);

@@ -102,7 +102,8 @@ mod tests {
     /// The default quota of client ids, for one of them.
     fn quota(client_id: &str, rate: f64) -> Quota {
         let entity = |client_id| QuotaEntity { user: EntityName::Absent, client_id };
-        let (entity, group) = (entity(EntityName::Default), entity(EntityName::Named(client_id.to_owned())));
+        let group = entity(EntityName::Named(client_id.to_owned()));
+        let entity = entity(EntityName::Default);
         Quota { kind: QuotaType::Produce, value: QuotaValue(rate), entity, group }
     }
 

@@ -56,7 +56,8 @@ impl BatchBuilder {
     /// Adds a record; `timestamp` in milliseconds.
     pub fn push(&mut self, timestamp: i64, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) {
         if self.count == 0 {
-            (self.base_timestamp, self.max_timestamp) = (timestamp, timestamp);
+            self.base_timestamp = timestamp;
+            self.max_timestamp = timestamp;
         }
         self.max_timestamp = self.max_timestamp.max(timestamp);
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);

@@ -101,7 +101,8 @@ impl Batch<Received> {
         header.verify(&bytes).map_err(|_| BatchRefusal::BadChecksum)?;
         let codec = header.compression().map_err(|number| BatchRefusal::UnknownCodec { number })?;
         check_header(&header)?;
-        let (packed, limit) = (&bytes[HEADER_BYTES..header.size], MAX_DECOMPRESSED_BYTES.min(*budget));
+        let packed = &bytes[HEADER_BYTES..header.size];
+        let limit = MAX_DECOMPRESSED_BYTES.min(*budget);
         let decompress = || Decompressor::new(codec, packed, limit).map_err(BatchRefusal::Undecompressable);
         let (max_timestamp, trace) = if codec == CompressionType::None {
             check_records(&header, &mut &*packed, rules, now)?

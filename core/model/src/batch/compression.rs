@@ -155,7 +155,8 @@ fn copy<W: Write>(mut from: impl BufRead, mut to: W) -> io::Result<W> {
 fn xerial_compress<W: Write>(mut plain: impl BufRead, mut out: W) -> io::Result<W> {
     use std::io::Read;
     out.write_all(&[XERIAL_MAGIC, &1i32.to_be_bytes(), &1i32.to_be_bytes()].concat())?;
-    let (mut encoder, mut block) = (snap::raw::Encoder::new(), Vec::new());
+    let mut encoder = snap::raw::Encoder::new();
+    let mut block = Vec::new();
     while plain.by_ref().take(XERIAL_BLOCK).read_to_end(&mut block)? > 0 {
         let packed = encoder.compress_vec(&block).map_err(io::Error::other)?;
         out.write_all(&(packed.len() as u32).to_be_bytes())?;

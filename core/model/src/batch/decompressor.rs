@@ -101,7 +101,8 @@ impl<'a> Decompressor<'a> {
 
     /// Appends the next bytes to the chunk. An error ends the source.
     fn extend_chunk(&mut self) -> Result<(), DecompressError> {
-        let (codec, before) = (self.codec, self.chunk.len());
+        let codec = self.codec;
+        let before = self.chunk.len();
         match std::mem::replace(&mut self.source, Source::Ended) {
             Source::Stream(mut stream) => {
                 let read = stream.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.chunk);
@@ -187,8 +188,8 @@ mod tests {
         {
             let plain: Vec<u8> = (0..size).map(|at: usize| (at % 251) as u8).collect();
             let packed = codec.compress(&plain).expect("compressed");
-            let (mut stream, mut read) =
-                (Decompressor::new(codec, &packed, size).expect("built in"), Vec::new());
+            let mut stream = Decompressor::new(codec, &packed, size).expect("built in");
+            let mut read = Vec::new();
             stream.read_to_end(&mut read).expect("errors are held back");
             assert!(read == plain && stream.chunk.capacity() <= 2 * CHUNK_BYTES, "{codec}");
             let mut budget = size + 5;

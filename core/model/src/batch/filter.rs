@@ -52,8 +52,10 @@ pub fn filter_batch(
     records: Records,
     mut decide: impl FnMut(&Record) -> Verdict,
 ) -> Result<Filtered, FilterError> {
-    let (original, plain) = (records.header, records.plain().clone());
-    let (mut header, mut kept) = (BatchHeader { count: 0, ..original }, Vec::new());
+    let original = records.header;
+    let plain = records.plain().clone();
+    let mut header = BatchHeader { count: 0, ..original };
+    let mut kept = Vec::new();
     let mut max_timestamp = -1;
     for record in records.without_headers() {
         let record = record?;
@@ -98,7 +100,8 @@ pub fn filter_batch(
 /// Returns space for a batch header and then the kept records, with `shift` added to their timestamp deltas.
 fn copy_records(plain: &[u8], kept: &[bool], shift: i64) -> Vec<u8> {
     const VALID: &str = "the records were decoded before";
-    let (mut out, mut cursor) = (vec![0; HEADER_BYTES], Cursor { bytes: plain, at: 0 });
+    let mut out = vec![0; HEADER_BYTES];
+    let mut cursor = Cursor { bytes: plain, at: 0 };
     for keep in kept {
         let length = cursor.varint().expect(VALID) as usize;
         let end = cursor.at + length;

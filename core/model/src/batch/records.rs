@@ -265,7 +265,8 @@ mod tests {
 
     #[test]
     fn a_record_set_is_cut_into_its_batches() {
-        let (first, second) = (batch(&["a"]), batch(&["b", "c"]));
+        let first = batch(&["a"]);
+        let second = batch(&["b", "c"]);
         let mut set = first.to_vec();
         set.extend(&second[..]);
         set.extend(&second[..second.len() - 1]);

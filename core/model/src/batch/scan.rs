@@ -49,7 +49,8 @@ pub(super) fn scan(
             parsed
         } else {
             let mut record = plain.by_ref().take(length as u64);
-            let (summary, unread) = (parse_record(header, &mut record), record.limit() as usize);
+            let summary = parse_record(header, &mut record);
+            let unread = record.limit() as usize;
             if skip(plain, unread) < unread {
                 return Err(fewer());
             }
@@ -80,7 +81,8 @@ fn parse_record(header: &BatchHeader, record: &mut impl BufRead) -> Result<Recor
     // Each iteration consumes at least two bytes or fails, so a huge count is harmless.
     let mut trace = None;
     for _ in 0..headers {
-        let (mut name, mut parent) = ([0; TraceId::HEADER.len()], [0; TRACE_BYTES]);
+        let mut name = [0; TraceId::HEADER.len()];
+        let mut parent = [0; TRACE_BYTES];
         let key =
             field(record, &mut name).ok_or("a header's key is cut short")?.ok_or("a header has no key")?;
         let names_trace = key == name.len() && name == TraceId::HEADER.as_bytes();
@@ -160,7 +162,8 @@ mod tests {
         builder.push(1, Some(b"key"), Some(&[7; 200]), &headers);
         builder.push(2, None, None, &[]);
         let batch = builder.build(CompressionType::None, None).expect("built");
-        let (header, good) = (BatchHeader::parse(&batch).expect("a header"), &batch[HEADER_BYTES..]);
+        let header = BatchHeader::parse(&batch).expect("a header");
+        let good = &batch[HEADER_BYTES..];
         let run = |plain: &[u8], buffer: usize| {
             let mut seen = Vec::new();
             let result = scan(&header, &mut BufReader::with_capacity(buffer, plain), |_, it| seen.push(it));

@@ -78,7 +78,8 @@ impl Batch<Checked> {
         let mut bytes = self.bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         let mut header = self.header;
         set_offset_and_epoch(&mut bytes, base, epoch);
-        (header.base_offset, header.leader_epoch) = (base, Some(epoch));
+        header.base_offset = base;
+        header.leader_epoch = Some(epoch);
         if let Some(WallMs(now)) = log_append_time {
             set_max_timestamp(&mut bytes, TimestampType::LogAppendTime, now);
             header = BatchHeader::parse(&bytes).unwrap_or(header);

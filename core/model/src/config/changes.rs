@@ -10,7 +10,8 @@ pub const EACH_ONCE: &str = "Each resource must appear at most once.";
 /// # Errors
 /// Kafka's message for INVALID_REQUEST.
 pub fn check_changed_keys<'a>(keys: impl IntoIterator<Item = (&'a str, bool)>) -> Result<(), String> {
-    let (mut seen, mut lacking) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut lacking = Vec::new();
     for (key, lacks) in keys {
         if !seen.insert(key) {
             return Err("Error due to duplicate config keys".to_owned());

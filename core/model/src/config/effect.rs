@@ -363,7 +363,8 @@ pub(super) fn ignored_value(key: &str, value: &str) -> Option<&'static str> {
     if key == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&value.trim()) {
         return Some("only org.apache.kafka.metadata.authorizer.StandardAuthorizer is built in");
     }
-    let (name, class) = (ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key), value.trim());
+    let name = ListenerKey::parse(key).map_or(key, |prefixed| prefixed.key);
+    let class = value.trim();
     if name == "sasl.server.callback.handler.class"
         && !["", UNSECURED_VALIDATOR].iter().chain(&SIGNATURE_HANDLERS).any(|it| *it == class)
     {

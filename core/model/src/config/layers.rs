@@ -163,7 +163,8 @@ fn check_security(
     let known = resolved.entries().map(|(key, value)| (key.name, value));
     let given = known.filter(|(key, _)| resolved.is_given(key));
     for (key, value) in given.chain(others.iter().map(|(key, value)| (key.as_str(), value))) {
-        let (text, source) = (value.text().unwrap_or_default(), value.source());
+        let text = value.text().unwrap_or_default();
+        let source = value.source();
         let overridden = ListenerKey::parse(key).and_then(|prefixed| broker_key(prefixed.key));
         if is_secured && let Some(Err(error)) = overridden.map(|definition| definition.check(text)) {
             problems.push(Problem::BadValue { error, source: source.clone() });

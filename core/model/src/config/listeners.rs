@@ -385,7 +385,8 @@ impl Resolved {
             ("broker.heartbeat.interval.ms", "broker.session.timeout.ms"),
             ("replica.fetch.wait.max.ms", "replica.lag.time.max.ms"),
         ] {
-            let (a, b) = (self.int(smaller), self.int(larger));
+            let a = self.int(smaller);
+            let b = self.int(larger);
             if a > b {
                 found.push(format!("{smaller} ({a}) must not be more than {larger} ({b})"));
             }

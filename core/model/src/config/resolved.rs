@@ -155,7 +155,8 @@ impl Resolved {
             let effective =
                 [dynamic.broker, dynamic.all].into_iter().flatten().find_map(|it| it.get(name))?;
             let applied = setting_warning(Scope::ClusterDefault, name, effective).is_none();
-            let (configured, effective) = (key.canonical(value.text()?), key.canonical(effective));
+            let configured = key.canonical(value.text()?);
+            let effective = key.canonical(effective);
             (applied && configured != effective).then(|| {
                 Note(format!(
                     "{}: {name}={configured} has no effect: the dynamic value {effective} overrides it; \

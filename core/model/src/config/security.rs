@@ -282,7 +282,8 @@ mod tests {
             "listener.name.ssl.plain.ssl.client.auth=required",
             "listener.name.ssl.super.users=User:a",
         ] {
-            let (open, secured) = (load("", line), load(SECURED, line));
+            let open = load("", line);
+            let secured = load(SECURED, line);
             assert!(open.problems.is_empty() && !open.notes.is_empty(), "{line}: {:?}", open.problems);
             assert_eq!(secured.problems.len(), 1, "{line}: {:?}", secured.problems);
         }

@@ -70,11 +70,13 @@ impl TopicKey {
 
 const fn find(mut table: &'static [KeyDef], name: &str) -> Option<&'static KeyDef> {
     while let [key, rest @ ..] = table {
-        let (mut a, mut b) = (key.name.as_bytes(), name.as_bytes());
+        let mut a = key.name.as_bytes();
+        let mut b = name.as_bytes();
         while let ([x, more_a @ ..], [y, more_b @ ..]) = (a, b)
             && *x == *y
         {
-            (a, b) = (more_a, more_b);
+            a = more_a;
+            b = more_b;
         }
         if a.is_empty() && b.is_empty() {
             return Some(key);

@@ -164,7 +164,8 @@ impl Scanner {
         }
         let negated = self.eat("^");
         // The operands of Java's `&&`. One without items does not count.
-        let (mut operands, mut current) = (Vec::new(), None::<CharSet>);
+        let mut operands = Vec::new();
+        let mut current = None::<CharSet>;
         loop {
             self.skip_comments();
             if (current.is_some() || !operands.is_empty()) && self.eat("]") {

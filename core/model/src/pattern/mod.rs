@@ -232,7 +232,8 @@ impl Translator {
         if self.open.len() == MAX_DEPTH {
             return self.scanner.error("groups are nested too deeply");
         }
-        let (outer_flags, is_java) = (self.scanner.flags, self.scanner.is_java());
+        let outer_flags = self.scanner.flags;
+        let is_java = self.scanner.is_java();
         let mut special = ["(?=", "(?!", "(?<=", "(?<!", "(?>"].into_iter().filter(|_| is_java);
         let opening = if let Some(opening) = special.find(|it| self.scanner.eat(&it[1..])) {
             opening
@@ -263,7 +264,8 @@ impl Translator {
         };
         let consumes = atom.consumes && !is_look_around;
         self.push(")", consumes);
-        (self.last, self.scanner.flags) = (Some(Atom { consumes, ..atom }), outer_flags);
+        self.last = Some(Atom { consumes, ..atom });
+        self.scanner.flags = outer_flags;
         Ok(())
     }
 }

@@ -89,14 +89,18 @@ impl Scanner {
 
     /// Reads the rest of `(?flags)` or `(?flags:`. Returns whether it opens a group.
     pub(super) fn set_flags(&mut self) -> Result<bool, SyntaxError> {
-        let (mut on, mut previous) = (true, '?');
+        let mut on = true;
+        let mut previous = '?';
         loop {
             let flag = self.next().unwrap_or('?');
             match (flag, self.is_java()) {
                 ('i', _) => self.flags.ignore_case = on,
                 ('s', _) => self.flags.dot_matches_all = on,
                 ('u', true) => self.flags.unicode_case = on,
-                ('U', true) => (self.flags.unicode_case, self.flags.unicode_classes) = (on, on),
+                ('U', true) => {
+                    self.flags.unicode_case = on;
+                    self.flags.unicode_classes = on;
+                }
                 ('x', true) => self.flags.comments = on,
                 // RE2's `U` changes which match is preferred, not whether a whole name matches.
                 ('m' | 'U', _) | ('d', true) => {}

@@ -35,7 +35,8 @@ pub(crate) fn copy(disk: &SimDisk) -> SimDisk {
 }
 
 pub(crate) fn registration(broker: i32) -> Command {
-    let (name, uuid) = ("PLAINTEXT".to_owned(), Uuid(1000 + broker as u128));
+    let name = "PLAINTEXT".to_owned();
+    let uuid = Uuid(1000 + broker as u128);
     Command::RegisterBroker(RegisterBroker {
         broker: BrokerId(broker),
         cluster: ClusterId("test".to_owned()),
@@ -122,7 +123,8 @@ impl Cluster {
 
     fn call(&mut self, node: usize, call: impl FnOnce(&mut Engine<()>, Now) -> Result<(), QuorumError>) {
         let Some(engine) = self.engines.get_mut(&node) else { return };
-        let (result, outputs) = (call(engine, self.now), engine.take_outputs());
+        let result = call(engine, self.now);
+        let outputs = engine.take_outputs();
         if let Err(error) = result {
             self.failures.push(error);
             self.kill(node);

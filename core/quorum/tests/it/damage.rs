@@ -34,11 +34,14 @@ fn damaged_copies(disk: &SimDisk, cuts: bool, mut check: impl FnMut(SimDisk, Str
 fn sweep(cluster: &mut Cluster, version_1: bool) {
     let start = cluster.engines[&0].log().start();
     let state = |engine: &Engine<()>| {
-        let (log, raft) = (engine.log(), engine.raft());
+        let log = engine.log();
+        let raft = engine.raft();
         (log.end(), log.entries(start, 1 << 20), raft.committed_voters().cloned())
     };
     let engine = &cluster.engines[&0];
-    let (id, term, intact) = (engine.directory_id(), engine.raft().term(), state(engine));
+    let id = engine.directory_id();
+    let term = engine.raft().term();
+    let intact = state(engine);
     let mut detected = 0;
     damaged_copies(&cluster.disks[0].clone(), !version_1, |disk, what| {
         let before = files(&disk);

@@ -94,7 +94,8 @@ fn sweep_repair(size: usize, snapshot_bytes: u64, damage: impl Fn(&Cluster), kee
         for unsynced in [Unsynced::Lost, Unsynced::Torn(op)] {
             println!("{unsynced:?} at operation {op}");
             let mut cluster = Cluster::new(size, snapshot_bytes);
-            let (id, disk) = (cluster.engines[&0].directory_id(), cluster.disks[0].clone());
+            let id = cluster.engines[&0].directory_id();
+            let disk = cluster.disks[0].clone();
             damage(&cluster);
             let segment = disk.content(&path(SEGMENT)).unwrap();
             disk.fail_op(op, SimFault::Crash);
@@ -142,7 +143,8 @@ fn a_voter_that_cannot_write_does_not_vote() {
 #[test]
 fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
     let mut cluster = Cluster::new(1, NO_SNAPSHOTS);
-    let (broker, image) = (BrokerId(0), cluster.engines[&0].image());
+    let broker = BrokerId(0);
+    let image = cluster.engines[&0].image();
     let heartbeat = Command::Heartbeat(Heartbeat {
         from: BrokerIdentity { broker, epoch: image.broker(broker).unwrap().epoch },
         metadata_offset: image.offset(),

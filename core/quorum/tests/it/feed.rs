@@ -12,7 +12,8 @@ fn a_new_broker_gets_the_snapshot_and_then_entries_in_order() {
     cluster.config.snapshot_bytes = NO_SNAPSHOTS;
     cluster.start_all();
     (3..7).for_each(|broker| assert!(cluster.register(broker)));
-    let (feed, mut cursor) = (cluster.engines[&0].feed(), Cursor::after(None, cluster.now.mono));
+    let feed = cluster.engines[&0].feed();
+    let mut cursor = Cursor::after(None, cluster.now.mono);
     assert!(matches!(feed.next(&mut cursor, 9, 999), Next::Snapshot(snapshot) if snapshot.end.0 == 5));
     for (max_entries, max_bytes, offsets) in [(2, 999, 5..7), (9, 1, 7..8), (9, 999, 8..10)] {
         let Next::Entries(entries) = feed.next(&mut cursor, max_entries, max_bytes) else { panic!() };
@@ -49,10 +50,12 @@ fn only_a_leader_with_a_current_majority_says_that_metadata_went_backwards() {
 fn a_follower_that_lags_or_has_no_leader_is_not_caught_up() {
     let mut cluster = Cluster::new(3, NO_SNAPSHOTS);
     let leader = cluster.leader().unwrap();
-    let (node, now) = ((leader + 1) % 3, cluster.now);
+    let node = (leader + 1) % 3;
+    let now = cluster.now;
     assert!(cluster.engines.values().all(|engine| engine.raft().is_caught_up()));
     let follower = cluster.engines.get_mut(&node).unwrap();
-    let (term, start) = (follower.raft().term(), follower.raft().log_end());
+    let term = follower.raft().term();
+    let start = follower.raft().log_end();
     let message = Message::AppendRequest(AppendRequest {
         term,
         start,

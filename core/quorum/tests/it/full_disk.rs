@@ -45,9 +45,11 @@ fn a_power_loss_while_the_log_is_shortened_loses_nothing() {
     let is_shortened =
         |cluster: &Cluster| cluster.engines.get(&0).is_none_or(|it| it.log().snapshot_image().is_some());
     let mut plain = full_cluster(1);
-    let (mut rounds, mut before) = (0, 0);
+    let mut rounds = 0;
+    let mut before = 0;
     while !is_shortened(&plain) {
-        (rounds, before) = (rounds + 1, plain.disks[0].ops());
+        rounds = rounds + 1;
+        before = plain.disks[0].ops();
         assert!(churn(&mut plain));
     }
     for op in 1..=plain.disks[0].ops() - before {

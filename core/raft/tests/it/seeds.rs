@@ -17,7 +17,8 @@ const SEEDS_WITH_VOTER_CHANGES: u64 = 150;
 fn disturb(world: &mut World) {
     let size = world.nodes.len() as u64;
     let one = |world: &mut World| ControllerId(1 + world.rng.below(size) as i32);
-    let (id, other) = (one(world), one(world));
+    let id = one(world);
+    let other = one(world);
     let running = world.nodes[&id].raft.is_some();
     match world.rng.below(16) {
         0 | 1 => world.crash(id, false),

@@ -35,7 +35,9 @@ struct Follower {
 impl Follower {
     /// A follower that has the committed offsets 0 to 19.
     fn new() -> Follower {
-        let (disk, me, leader) = (SimDisk::new(), BrokerId(2), BrokerId(1));
+        let disk = SimDisk::new();
+        let me = BrokerId(2);
+        let leader = BrokerId(1);
         let opening = Opening {
             clean: true,
             recovery_point: None,
@@ -67,7 +69,9 @@ impl Follower {
 
     /// Fetches one batch from a leader whose log runs from `log_start` to 100.
     fn fetch(&mut self, log_start: i64) {
-        let (log_start, log_end, out) = (Offset(log_start), Offset(100), &mut Vec::new());
+        let log_start = Offset(log_start);
+        let log_end = Offset(100);
+        let out = &mut Vec::new();
         let Some(fetch) = self.replica.restart_fetch() else { return };
         let response = if fetch.position < log_start {
             FetchResponse::Error(ErrorCode::OffsetOutOfRange)

@@ -76,8 +76,8 @@ fn the_guide_quotes_real_transcripts() {
                     (file, Some(*bug.expect("a seeded bug")))
                 });
                 let script = fs::read_to_string(root.join("tests/data").join(file)).expect("a transcript");
-                let (excerpt, actual) =
-                    (rest.split("\n```").next().unwrap_or(rest), world::run_with(&script, bug));
+                let excerpt = rest.split("\n```").next().unwrap_or(rest);
+                let actual = world::run_with(&script, bug);
                 assert!(is_excerpt(excerpt, &actual), "{}:\n{excerpt}\nis not in:\n{actual}", page.display());
                 excerpts += 1;
             }

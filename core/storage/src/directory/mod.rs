@@ -421,7 +421,8 @@ impl LogDirectory {
         partitions: &[(&str, PartitionIndex, Uuid)],
         suffix: &str,
     ) -> Result<Vec<Result<PathBuf, LogError>>, LogError> {
-        let (mut results, mut renamed) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut renamed = Vec::new();
         for &(topic, partition, id) in partitions {
             let result = self.rename_aside(topic, partition, id, suffix);
             renamed.extend(result.is_ok().then_some((topic, partition)));

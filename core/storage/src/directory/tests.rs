@@ -185,7 +185,9 @@ fn work_on_a_deleted_log_leaves_its_successor_alone() {
         let (mut log, _) = directory.open_partition(&contents.partitions[0], config.clone(), NOW).unwrap();
         log.append(&[batch(60, 1, 3, 100)], NOW).unwrap();
         let sync = log.sync_plan(SyncUpto::End).unwrap();
-        let (epochs, next, reader) = (log.epoch_checkpoint(), log.next_segment(), log.reader());
+        let epochs = log.epoch_checkpoint();
+        let next = log.next_segment();
+        let reader = log.reader();
         drop(log);
         directory.delete_partition("t", PartitionIndex(0), Uuid(1)).unwrap();
         let log = successor.then(|| create(6).unwrap());
@@ -230,7 +232,8 @@ fn syncs_and_checkpoint_writes_do_not_grow_with_the_partitions_set_aside() {
             let (sim, directory, partitions) = with_partitions(count);
             let start = sim.ops();
             directory.rename_aside("t", PartitionIndex::ZERO, Uuid(1), suffix).unwrap();
-            let (rename, start) = (sim.ops() - start, sim.ops());
+            let rename = sim.ops() - start;
+            let start = sim.ops();
             let renamed = directory.set_all_aside(&partitions[1..], suffix).unwrap();
             assert!(renamed.iter().all(Result::is_ok));
             sim.ops() - start - rename * renamed.len() as u64

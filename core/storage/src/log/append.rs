@@ -119,7 +119,8 @@ impl Log {
         let may_roll = |rolls: usize, header: &BatchHeader| {
             rolls < MAX_ROLLS_BY_AGE_OR_INDEX + usize::from(header.max_timestamp >= recent_from)
         };
-        let (mut rest, mut rolls) = (batches, 0);
+        let mut rest = batches;
+        let mut rolls = 0;
         while let Some(first) = rest.first() {
             let mut pending = PendingWrite::default();
             let fits = self.fits(&pending, first.header());
@@ -173,7 +174,8 @@ impl Log {
         batches: &[Batch<S>],
         high_watermark: Offset,
     ) -> Result<(), LogError> {
-        let (mut end, mut extent) = (self.end, None);
+        let mut end = self.end;
+        let mut extent = None;
         for header in batches.iter().map(Batch::header) {
             let lacks_records = header.count <= header.last_offset_delta;
             if header.base_offset > end || lacks_records {
@@ -208,7 +210,8 @@ impl Log {
         log_append_time: bool,
         now: WallMs,
     ) -> bool {
-        let (mut pending, mut base_offset) = (PendingWrite::default(), self.end);
+        let mut pending = PendingWrite::default();
+        let mut base_offset = self.end;
         batches.all(|header| {
             let max_timestamp = if log_append_time { now.0 } else { header.max_timestamp };
             let header = BatchHeader { base_offset, max_timestamp, ..*header };
@@ -305,7 +308,8 @@ impl Log {
     /// Starts a new segment for a batch at offset `next`. Syncing the old one is left to [`Log::sync_plan`].
     pub(super) fn roll(&mut self, next: Offset, now: WallMs) -> Result<(), LogError> {
         self.discard_partial_write()?;
-        let (old, base) = (Arc::clone(self.newest()), next.max(self.end));
+        let old = Arc::clone(self.newest());
+        let base = next.max(self.end);
         let segment = create_segment(&self.disk, &self.dir, base, &self.config, self.prepared.take())?;
         Arc::make_mut(&mut self.segments).push(segment);
         self.activate(Tail::new(now))?;

@@ -66,7 +66,8 @@ impl LogReader {
     /// Follows a run of empty batches that starts with all of `records`, and returns its last.
     fn last_empty_batch(&self, mut records: Bytes, upto: Offset) -> Result<(BatchHeader, Bytes), LogError> {
         let limit = ReadLimit { max_bytes: SKIP_STEP_BYTES, upto, at_least_one: false };
-        let (mut last, mut skipped) = (None, 0);
+        let mut last = None;
+        let mut skipped = 0;
         loop {
             let empty = batches(&records).take_while(|(header, _)| header.count == 0);
             let Some((index, (header, bytes))) = empty.enumerate().last() else { break };
@@ -99,7 +100,8 @@ pub(super) fn batches(mut records: &[u8]) -> impl Iterator<Item = (BatchHeader, 
 }
 
 fn join<'a>(batches: impl IntoIterator<Item = (BatchHeader, &'a [u8])>) -> ReadRecords {
-    let (mut records, mut last) = (Vec::new(), None);
+    let mut records = Vec::new();
+    let mut last = None;
     for (header, bytes) in batches {
         match expired_marker(&header) {
             Some(marker) => records.extend_from_slice(&marker),

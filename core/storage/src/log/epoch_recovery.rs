@@ -119,7 +119,8 @@ fn check_single_mismatch(
     segments: &[Arc<Segment>],
     synced: Offset,
 ) -> Result<(), LogError> {
-    let (mut suspect, mut history_is_wrong) = (None, false);
+    let mut suspect = None;
+    let mut history_is_wrong = false;
     each_header(segments, Offset::ZERO, |segment, position, header| {
         if header.base_offset < synced && !history.matches(header) {
             segment.batches_from(Place::of(position, header)).next()?;

@@ -246,7 +246,9 @@ impl Log {
     /// Opening a log establishes this order whatever its files hold, and each change keeps it. The active segment
     /// may begin above the log end: it is rolled for a far batch, whose append can then fail.
     fn assert_offset_order(&self) {
-        let (start, end, recovery_point) = (self.start, self.end, self.recovery_point);
+        let start = self.start;
+        let end = self.end;
+        let recovery_point = self.recovery_point;
         assert!(start <= end, "the log starts at {start}, above its end {end}");
         assert!(recovery_point <= end, "the recovery point {recovery_point} is above the log end {end}");
     }

@@ -80,7 +80,8 @@ impl Log {
         let mut report = RecoveryReport { clean: opening.clean, ..RecoveryReport::default() };
         remove_leftovers(&**disk, dir)?;
         let found = Found::list(disk, dir, &config)?;
-        let (extent, saved_start) = (found.extent, found.saved_start);
+        let extent = found.extent;
+        let saved_start = found.saved_start;
         let opening = Opening { start_offset: saved_start.or(opening.start_offset), ..opening };
         let Checked { mut segments, end, epochs, epochs_changed } =
             found.check(dir, &config, &opening, recovery_point, &mut report)?;
@@ -92,7 +93,8 @@ impl Log {
         segments[..segments.len() - 1].iter().for_each(|segment| segment.log.release_ahead());
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
-        (log.extent, log.saved_start) = (extent, saved_start);
+        log.extent = extent;
+        log.saved_start = saved_start;
         log.superseding_below = extent.map_or(Offset::ZERO, |extent| extent.superseding_below);
         let cleaned = extent.map(|extent| extent.cleaned).filter(|it| it.first_dirty <= log.newest().base);
         log.cleaned = cleaned.unwrap_or(Cleaned::NOTHING);
@@ -234,7 +236,9 @@ impl Found {
         config: &LogConfig,
     ) -> Result<Found, LogError> {
         let mode = if dir.is_read_only() { OpenMode::Read } else { OpenMode::ReadWrite };
-        let (mut segments, mut extents, mut starts) = (Vec::new(), Vec::new(), Vec::new());
+        let mut segments = Vec::new();
+        let mut extents = Vec::new();
+        let mut starts = Vec::new();
         let mut with_aborts = BTreeSet::new();
         for entry in disk.list(dir).at(DiskOp::List, dir)? {
             let file = SegmentFile::parse(&entry.name);

@@ -146,7 +146,8 @@ impl LogReader {
         if bytes.len() < first.size {
             return Err(segment.unreadable(place, "the file ends"));
         }
-        let (gaps_until, end) = (segment.dir.gaps_until(), position + bytes.len() as u64);
+        let gaps_until = segment.dir.gaps_until();
+        let end = position + bytes.len() as u64;
         let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, gaps_until, end, place)
             .with_buffer(bytes.clone());
         let mut len = 0;
@@ -154,7 +155,8 @@ impl LogReader {
             match self.next_batch(segment, &mut scan) {
                 Ok(Some((_, header, _))) if header.last_offset() < limit.upto => {
                     len += header.size;
-                    (read.end, read.last_epoch) = (Some(header.next_offset()), header.leader_epoch);
+                    read.end = Some(header.next_offset());
+                    read.last_epoch = header.leader_epoch;
                 }
                 Err(error) if len == 0 => return Err(error),
                 // The limit cut the batch, or it is damaged and the next read reports that.

@@ -50,7 +50,8 @@ impl fmt::Display for TornTail {
             [] => Ok(()),
             [only] => write!(f, ". The batches that followed are kept in {}", only.display()),
             [first, rest @ ..] => {
-                let (first, count) = (first.display(), rest.len());
+                let first = first.display();
+                let count = rest.len();
                 write!(f, ". The batches that followed are kept in {first} and {count} more *.torn files")
             }
         }

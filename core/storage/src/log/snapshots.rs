@@ -134,14 +134,16 @@ impl Log {
         let (mut from, mut producers) = pending.unwrap_or((segments[0].base, ProducerStates::default()));
         let mut files = self.snapshot_files(|at| (from..=start).contains(&at))?;
         files.dedup_by_key(|(at, _)| *at);
-        let (mut unusable, mut complete) = (Vec::new(), true);
+        let mut unusable = Vec::new();
+        let mut complete = true;
         for (at, _) in files.into_iter().rev() {
             if let Some(saved) = self.read_snapshot(at)? {
                 // Compaction may have removed the marker of a transaction that was open at the time.
                 if at < self.cleaned.first_dirty.min(end) && saved.0.transactions.oldest_open().is_some() {
                     continue;
                 }
-                (from, (producers, complete)) = (at, saved);
+                from = at;
+                (producers, complete) = saved;
                 break;
             }
             unusable.push(at);

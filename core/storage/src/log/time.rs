@@ -85,10 +85,12 @@ impl LogReader {
 
     /// Searches a segment whose largest timestamp belonged to a record that was compacted or deleted.
     fn largest_remaining(&self, segment: &Arc<Segment>) -> Result<Option<TimeHit>, LogError> {
-        let (mut largest, mut from) = (-1, None);
+        let mut largest = -1;
+        let mut from = None;
         each_header(std::slice::from_ref(segment), self.start, |_, _, header| {
             if header.count > 0 && header.base_offset < self.end && header.max_timestamp > largest {
-                (largest, from) = (header.max_timestamp, Some(header.base_offset));
+                largest = header.max_timestamp;
+                from = Some(header.base_offset);
             }
             Ok(true)
         })?;
@@ -115,7 +117,8 @@ impl LogReader {
             for record in Records::of(&bytes).map_err(|error| damaged(error.to_string()))?.without_headers() {
                 let record = record.map_err(|error| damaged(error.to_string()))?;
                 if record.offset >= self.start && wanted(record.timestamp) {
-                    let (timestamp, offset) = (WallMs(record.timestamp), record.offset);
+                    let timestamp = WallMs(record.timestamp);
+                    let offset = record.offset;
                     return Ok(Some(TimeHit { timestamp, offset, leader_epoch: header.leader_epoch }));
                 }
             }

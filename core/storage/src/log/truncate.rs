@@ -73,7 +73,8 @@ impl Log {
     pub fn truncate_to(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
         self.check_online()?;
         if to >= self.end {
-            let (from, end) = (self.end, self.end);
+            let from = self.end;
+            let end = self.end;
             let epochs = self.drop_empty_epochs().then(|| self.epoch_checkpoint());
             return Ok(Truncated { from, end, bytes: 0, removal: Removal::default(), epochs });
         }
@@ -94,7 +95,8 @@ impl Log {
     }
 
     fn cut(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
-        let (from, size) = (self.end, self.size());
+        let from = self.end;
+        let size = self.size();
         let keep = self.segments.partition_point(|segment| segment.base <= to);
         assert!(keep > 0 && to < from, "offset {to} is not in a segment");
         let segment = Arc::clone(&self.segments[keep - 1]);
@@ -148,7 +150,8 @@ impl Log {
     }
 
     fn drop_all(&mut self, at: Offset, now: WallMs) -> Result<Truncated, LogError> {
-        let (from, bytes) = (self.end, self.size());
+        let from = self.end;
+        let bytes = self.size();
         let mut files: Vec<PathBuf> = self.extent.iter().map(|extent| extent.path(&self.dir)).collect();
         let snapshots = self.snapshot_files(|_| true)?;
         files.extend(self.segments.iter().rev().flat_map(|segment| segment_files(segment)));
@@ -166,13 +169,16 @@ impl Log {
             segment.disk.rename(&temporary, &segment.path).at(DiskOp::Rename, &segment.path)
         })?;
         self.segments = Arc::new(vec![Arc::new(segment)]);
-        (self.start, self.end) = (at, at);
+        self.start = at;
+        self.end = at;
         // The old state would reject the next batch of every producer that wrote between `from` and `at`.
         self.producers.clear();
-        (self.extent, self.pending_snapshot) = (None, None);
+        self.extent = None;
+        self.pending_snapshot = None;
         self.dir.limit_gaps(Offset::ZERO);
         self.last_round = None;
-        (self.cleaned, self.superseding_below) = (Cleaned::NOTHING, Offset::ZERO);
+        self.cleaned = Cleaned::NOTHING;
+        self.superseding_below = Offset::ZERO;
         self.activate(Tail::new(now))?;
         let changed = self.epochs.clear();
         if changed {

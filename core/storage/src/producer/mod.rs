@@ -150,7 +150,9 @@ impl ProducerStates {
         let Some(producer) = batch.producer_id.filter(|_| !batch.is_control()) else {
             return ProducerVerdict::Accept;
         };
-        let (epoch, first, last) = (batch.producer_epoch, batch.base_sequence, batch.last_sequence());
+        let epoch = batch.producer_epoch;
+        let first = batch.base_sequence;
+        let last = batch.last_sequence();
         let Some(entry) = self.entries.get(&producer) else {
             return match self.overtaken(ProducerStamp { id: producer, epoch, sequence: first }) {
                 Some(expected) => {

@@ -72,7 +72,8 @@ pub fn snapshot_from_bytes(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotE
     if version != SNAPSHOT_VERSION {
         return Err(SnapshotError::Version(version));
     }
-    let (stored, computed) = (u32::from_be_bytes(take(bytes, 2)), crc32c(&bytes[CRC_FROM..]));
+    let stored = u32::from_be_bytes(take(bytes, 2));
+    let computed = crc32c(&bytes[CRC_FROM..]);
     if stored != computed {
         return Err(SnapshotError::Crc { stored, computed });
     }

@@ -49,7 +49,8 @@ pub(super) struct ReservingDisk(pub(super) Arc<Reserve>);
 
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let (reserve, priority) = (&self.0, self.0.priority(path));
+        let reserve = &self.0;
+        let priority = self.0.priority(path);
         let open = || reserve.disk.open(path, mode);
         let opened = match (mode, priority) {
             (OpenMode::Read, _) => return open(),

@@ -348,7 +348,8 @@ impl Reserve {
 
     /// Extends the file as far as possible, with bytes that a file system cannot compress.
     fn grow(&self, file: &dyn File, mut size: u64, target: u64) -> io::Result<()> {
-        let (mut limit, mut filler) = (MAX_WRITE_BYTES, Vec::new());
+        let mut limit = MAX_WRITE_BYTES;
+        let mut filler = Vec::new();
         while size < target {
             let bytes = limit.min(target - size);
             filler.resize(bytes as usize, 0);

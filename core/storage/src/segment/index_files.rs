@@ -121,7 +121,8 @@ impl Segment {
             Some(old) => old.offsets.clone(),
             None => self.stored_offsets()?.unwrap_or_default(),
         };
-        let (mut indexes, mut since) = (Indexes::default(), 0);
+        let mut indexes = Indexes::default();
+        let mut since = 0;
         let mut scan = self.batches_from(self.start());
         loop {
             match scan.next() {
@@ -192,7 +193,8 @@ impl Segment {
                     }
                     _ => (self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?, 0),
                 };
-                let (at, bytes) = ((kept * entry_bytes) as u64, encode(kept));
+                let at = (kept * entry_bytes) as u64;
+                let bytes = encode(kept);
                 if !bytes.is_empty() {
                     file.write_at(&bytes, at).at(DiskOp::Write, &path)?;
                 }

@@ -118,7 +118,8 @@ impl Segment {
     /// Looks at the batches after the last time entry, because the index may have lost its end.
     fn find_largest(&self, indexes: &Indexes) -> Result<Option<TimeEntry>, LogError> {
         indexes.check_intact()?;
-        let (mut largest, mut found_at) = (indexes.times.last().copied(), None);
+        let mut largest = indexes.times.last().copied();
+        let mut found_at = None;
         let mut walk = self.headers_from(self.place_of_time(indexes, largest)?);
         while let Some((position, header)) = walk.next()? {
             if header.max_timestamp > largest.map_or(-1, |known| known.timestamp) {

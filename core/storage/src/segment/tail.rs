@@ -92,7 +92,8 @@ pub(crate) fn create_segment(
     config: &LogConfig,
     prepared: Option<PreparedSegment>,
 ) -> Result<Arc<Segment>, LogError> {
-    let (from, path) = (dir.join(PREPARED_LOG), SegmentFile::Log.path(dir, base));
+    let from = dir.join(PREPARED_LOG);
+    let path = SegmentFile::Log.path(dir, base);
     let file = match prepared.map(|_| disk.open(&from, OpenMode::ReadWrite)) {
         Some(Ok(file)) => disk.rename(&from, &path).at(DiskOp::Rename, &path).map(|()| file)?,
         Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
@@ -158,7 +159,8 @@ impl Tail {
         headers: impl Iterator<Item = &'a BatchHeader>,
     ) -> Result<(), LogError> {
         segment.change_indexes(|indexes| {
-            let (mut position, before) = (segment.size(), indexes.offsets.len());
+            let mut position = segment.size();
+            let before = indexes.offsets.len();
             let mut recent = segment.recent();
             for header in headers {
                 if self.first_timestamp.is_none() && header.max_timestamp >= 0 {
@@ -211,7 +213,8 @@ mod tests {
     #[test]
     fn allocations_are_contiguous_and_bounded_by_the_size_and_the_segment() {
         const SEGMENT: u32 = 100 << 20;
-        let (mut tail, mut ranges) = (Tail::new(WallMs(0)), Vec::new());
+        let mut tail = Tail::new(WallMs(0));
+        let mut ranges = Vec::new();
         for size in (0..u64::from(SEGMENT) + (1 << 20)).step_by(60_000) {
             if let Some(range) = tail.next_allocation(size, SEGMENT) {
                 assert!(size >= 4 << 20 && size <= range.start && range.end - size <= size / 8, "{range:?}");

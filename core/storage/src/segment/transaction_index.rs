@@ -47,7 +47,8 @@ impl TransactionIndex {
 
     pub(crate) fn push(&mut self, entry: AbortedTransaction) {
         self.entries.push(entry);
-        (self.has_files, self.unsynced) = (true, true);
+        self.has_files = true;
+        self.unsynced = true;
     }
 
     pub(crate) fn needs_sync(&self) -> bool {
@@ -76,7 +77,8 @@ impl Segment {
         if stored != checksum.to_be_bytes() || entries.last().is_none_or(|it| it.last_offset >= end) {
             return Ok(false);
         }
-        (index.written, index.entries) = (Some((entries.len(), checksum)), entries);
+        index.written = Some((entries.len(), checksum));
+        index.entries = entries;
         Ok(true)
     }
 
@@ -112,7 +114,8 @@ impl Segment {
             return Ok(());
         }
         let file = self.write_file(SegmentFile::TransactionChecksum, 0, &[])?;
-        (index.has_files, index.invalidated) = (true, true);
+        index.has_files = true;
+        index.invalidated = true;
         drop(index);
         self.sync_files(&[file])
     }

@@ -53,7 +53,8 @@ impl Content {
     fn apply(&mut self, change: &Change) {
         match change {
             Change::Write { at, bytes } => {
-                let (at, end) = (*at as usize, *at as usize + bytes.len());
+                let at = *at as usize;
+                let end = at + bytes.len();
                 if self.bytes.len() < end {
                     self.bytes.resize(end, 0);
                 }

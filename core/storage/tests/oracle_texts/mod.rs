@@ -125,7 +125,8 @@ fn record_line(batch: &BatchDump, it: &RecordDump) -> String {
         it.header_keys.join(",")
     );
     if let Some(control) = &it.control {
-        let (marker, epoch) = (control.end_txn_marker, control.coordinator_epoch);
+        let marker = control.end_txn_marker;
+        let epoch = control.coordinator_epoch;
         line.push_str(&format!(" endTxnMarker: {marker} coordinatorEpoch: {epoch}"));
     }
     if let Some(key) = &it.key {

@@ -44,7 +44,8 @@ impl MemoryLog {
 
 impl PartitionLog for MemoryLog {
     fn leader(&self) -> Option<LeaderLog> {
-        let (end, high_watermark) = (Offset(self.end), Offset(self.frozen_at.unwrap_or(self.end)));
+        let end = Offset(self.end);
+        let high_watermark = Offset(self.frozen_at.unwrap_or(self.end));
         Some(LeaderLog {
             epoch: LeaderEpoch(self.epoch),
             current_leader: (BrokerId(1), LeaderEpoch(self.epoch)),
@@ -160,7 +161,8 @@ impl Fixture {
 
     /// Lets time pass. Later polls happen only when the shard asks for them.
     pub(crate) fn advance(&mut self, seconds: u64) {
-        let (end, mut next) = (self.clock.after(Duration::from_secs(seconds)), Some(self.clock));
+        let end = self.clock.after(Duration::from_secs(seconds));
+        let mut next = Some(self.clock);
         while let Some(wake) = next.filter(|wake| *wake <= end) {
             self.clock = self.clock.max(wake);
             self.shard.poll(self.now(), &self.image, &mut self.log);

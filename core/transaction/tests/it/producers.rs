@@ -70,7 +70,8 @@ fn an_idle_id_expires() {
 #[test]
 fn the_last_epoch_ends_with_a_new_producer_id() {
     let (mut f, _) = Fixture::new(true);
-    let (last, new) = (f.exhaust_epochs(), Producer::new(2, 0));
+    let last = f.exhaust_epochs();
+    let new = Producer::new(2, 0);
     f.add(last, &[0]).unwrap();
     assert_eq!(f.end(last, true), Ok(new));
     f.fail_over();

@@ -143,7 +143,8 @@ fn records_of_a_request_are_a_slice_of_its_frame() {
     let request: ProduceRequest =
         RequestFrame::parse(frame.clone()).expect("a header").decode().expect("a body");
     let records = request.topic_data[0].partition_data[0].records.clone().expect("records");
-    let (first, last) = (frame.as_ptr() as usize, frame.as_ptr() as usize + frame.len());
+    let first = frame.as_ptr() as usize;
+    let last = frame.as_ptr() as usize + frame.len();
     assert!((first..last).contains(&(records.as_ptr() as usize)), "copied");
     assert_eq!(records.len(), 4000);
 }

@@ -442,7 +442,8 @@ fn response(response: &Response) -> Vec<String> {
         Response::Reassignments(all) => all
             .iter()
             .map(|it| {
-                let (adding, removing) = (list(&it.adding), list(&it.removing));
+                let adding = list(&it.adding);
+                let removing = list(&it.removing);
                 format!("{}-{}: adding {adding} removing {removing}", it.topic, it.partition)
             })
             .collect(),

@@ -98,7 +98,8 @@ fn endpoints(ids: impl IntoIterator<Item = ControllerId>) -> Endpoints {
 impl World {
     pub fn new(size: i32, seed: u64, bug: Option<SeededBug>) -> World {
         let nodes = (1..=size).map(ControllerId).map(|id| {
-            let (disk, directory) = (Disk::default(), directory(id, 0));
+            let disk = Disk::default();
+            let directory = directory(id, 0);
             let node =
                 Node { id, directory, disk, raft: None, persist_at: None, pending_snapshot: None, starts: 0 };
             (id, node)
@@ -158,7 +159,9 @@ impl World {
     }
 
     pub fn start(&mut self, id: ControllerId) {
-        let (now, seed, bug) = (Mono(self.now), self.seed, self.bug);
+        let now = Mono(self.now);
+        let seed = self.seed;
+        let bug = self.bug;
         let voters = if self.founders.contains(&id) { self.founders.clone() } else { BTreeSet::new() };
         let connected = endpoints(self.ids());
         let node = self.node(id);
@@ -180,7 +183,8 @@ impl World {
         let mut raft = Raft::new(config, node.disk.hard.clone(), &node.disk, now).expect("starts");
         raft.set_connected(now, &connected);
         node.raft = Some(plant(raft, bug));
-        (node.persist_at, node.pending_snapshot) = (None, None);
+        node.persist_at = None;
+        node.pending_snapshot = None;
     }
 
     /// Ends the process and loses what was not synced, or a part of it. A process that ends closes its
@@ -354,7 +358,8 @@ impl World {
                 let offsets = (one.start.max(other.start)..end).rev();
                 let mut same = false;
                 for offset in offsets {
-                    let (a, b) = (one.get(offset).expect("there"), other.get(offset).expect("there"));
+                    let a = one.get(offset).expect("there");
+                    let b = other.get(offset).expect("there");
                     same |= a.term == b.term;
                     assert!(!same || a == b, "logs that meet at an entry differ before it: {a:?} and {b:?}");
                 }
@@ -487,7 +492,8 @@ impl World {
         if !asleep && node.persist_at.is_some_and(|at| at <= now) {
             node.persist_at = None;
             node.disk.synced = node.disk.entries.len();
-            let (end, last_term) = (node.disk.log_end(), node.disk.last_term());
+            let end = node.disk.log_end();
+            let last_term = node.disk.last_term();
             self.input(id, Input::Persisted { end, last_term });
         }
     }

@@ -320,7 +320,8 @@ impl World {
 
     fn metadata(&mut self, metadata: &PartitionMetadata, to: &[BrokerId]) {
         for id in to {
-            let (now, brokers) = (self.at(), self.brokers.clone());
+            let now = self.at();
+            let brokers = self.brokers.clone();
             let mut out = Vec::new();
             self.replica(*id).metadata(now, metadata, &brokers, &mut out);
             self.sent_offsets.remove(id);
@@ -350,7 +351,8 @@ impl World {
     fn brokers_changed(&mut self) {
         let ids: Vec<BrokerId> = self.replicas.keys().copied().collect();
         for id in ids {
-            let (now, brokers) = (self.now, self.brokers.clone());
+            let now = self.now;
+            let brokers = self.brokers.clone();
             let mut out = Vec::new();
             self.replica(id).brokers_changed(now, &brokers, &mut out);
             self.perform(id, out);

@@ -169,7 +169,9 @@ impl World {
                 }
             }
             "end-sync" => {
-                let (plan, now, mut out) = (self.sync.take().expect("a sync"), self.now, Vec::new());
+                let plan = self.sync.take().expect("a sync");
+                let now = self.now;
+                let mut out = Vec::new();
                 let replica = self.replica(line.broker(1));
                 replica.with_log(&mut out, |log, _| plan.run().map(|synced| log.synced(synced)));
                 replica.log_synced(now, &mut out);
@@ -214,7 +216,8 @@ impl World {
         change(&mut self.config);
         let ids: Vec<BrokerId> = self.replicas.keys().copied().collect();
         for id in ids {
-            let (now, config) = (self.now, self.config.clone());
+            let now = self.now;
+            let config = self.config.clone();
             let mut out = Vec::new();
             self.replica(id).reconfigure(now, config, &mut out);
             self.perform(id, out);
@@ -293,7 +296,8 @@ impl World {
     /// `tick 1 500`: time passes by so many milliseconds, then broker 1 is given a tick.
     fn tick(&mut self, line: &Line<'_>) {
         self.now = self.now.after(Duration::from_millis(number(line.word(2))));
-        let (id, now) = (line.broker(1), self.now);
+        let id = line.broker(1);
+        let now = self.now;
         let mut out = Vec::new();
         self.replica(id).tick(now, &mut out);
         self.perform(id, out);

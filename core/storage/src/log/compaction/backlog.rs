@@ -159,11 +159,14 @@ impl Candidate {
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
         let unvisited = self.last_round_end.map_or(first_dirty, |end| end.max(first_dirty));
-        let (mut sources, mut total, mut dirty) = (Vec::new(), 0, 0);
+        let mut sources = Vec::new();
+        let mut total = 0;
+        let mut dirty = 0;
         let mut overdue = false;
         let expired = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
         for pair in segments.windows(2).take_while(|pair| pair[1].base <= limit) {
-            let (segment, end) = (Arc::clone(&pair[0]), pair[1].base);
+            let segment = Arc::clone(&pair[0]);
+            let end = pair[1].base;
             if end > unvisited {
                 if self.is_too_recent(&segment)? {
                     break;

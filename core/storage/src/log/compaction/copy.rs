@@ -118,7 +118,8 @@ impl SegmentCopy {
     }
 
     fn push(&mut self, header: &BatchHeader, bytes: &[u8]) {
-        let (contents, interval) = (&mut self.contents, self.config.index_interval_bytes);
+        let contents = &mut self.contents;
+        let interval = self.config.index_interval_bytes;
         contents.indexes.batch(self.base, contents.size, header, &mut contents.since_index_entry, interval);
         if header.count > 0 {
             contents.first_timestamp.get_or_insert(header.max_timestamp);

@@ -315,7 +315,8 @@ impl Round {
             }
             Scanned::Stopped => {}
         }
-        let (count, first) = (copy.sources, &*self.sources[0].segment);
+        let count = copy.sources;
+        let first = &*self.sources[0].segment;
         self.stats.removed_records += copy.removed_records();
         let segment = copy.finish(first)?;
         self.merge_aborted(count, &segment)?;
@@ -333,7 +334,8 @@ impl Round {
 
     /// Gives a copy the transaction index of its sources. The files are written after the swap.
     fn merge_aborted(&self, count: usize, copy: &Segment) -> Result<(), LogError> {
-        let (mut entries, mut has_files) = (Vec::new(), false);
+        let mut entries = Vec::new();
+        let mut has_files = false;
         for source in self.sources.range(..count) {
             let index = source.segment.aborted();
             has_files |= index.has_files;

@@ -120,8 +120,8 @@ fn assert_rolls_ignore_grouping(config: &LogConfig) {
     let bases = |batches_per_append| {
         let (mut log, _) = open_with(&new_disk(), config.clone(), unclean(0)).unwrap();
         for group in batches.chunks(batches_per_append) {
-            let (fits, segments) =
-                (log.fits_active_segment(group.iter().map(Batch::header), false, now()), log.segment_count());
+            let fits = log.fits_active_segment(group.iter().map(Batch::header), false, now());
+            let segments = log.segment_count();
             log.append(group, now()).unwrap();
             assert!(!fits || log.segment_count() == segments, "batches that fit have rolled the segment");
         }

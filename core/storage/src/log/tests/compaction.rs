@@ -45,9 +45,11 @@ struct Writer {
 impl Writer {
     /// Appends a batch with one record per letter. A capital is a tombstone, and `_` has no key.
     fn put(self, log: &mut Log, keys: &str) {
-        let (mut builder, base) = (BatchBuilder::new(), log.end_offset().0);
+        let mut builder = BatchBuilder::new();
+        let base = log.end_offset().0;
         for (offset, letter) in (base..).zip(keys.bytes()) {
-            let (key, value) = ([letter.to_ascii_lowercase()], format!("{offset:040}"));
+            let key = [letter.to_ascii_lowercase()];
+            let value = format!("{offset:040}");
             builder.push(
                 EPOCH_MS + offset + self.later_ms,
                 (letter != b'_').then_some(&key[..]),
@@ -259,7 +261,8 @@ fn the_ratio_and_the_lags_decide_what_is_due() {
 fn any_buffer_size_reaches_the_same_result() {
     for buffer in [0, 50, 200, BUFFER] {
         let (_, mut log) = busy_log();
-        let (expected, segments) = (table(&log), log.segment_count());
+        let expected = table(&log);
+        let segments = log.segment_count();
         for at in (0..100).map(|round| after(round * 100)) {
             let backlog = backlog(&log, EAGER, at);
             if backlog.due {
@@ -309,7 +312,8 @@ fn followers_and_recovery_derive_the_same_producers_and_epochs() {
 #[test]
 fn uncommitted_batches_do_not_displace_a_producers_committed_headers() {
     let (_, mut log) = busy_log();
-    let (before, committed) = (log.producers().entries().clone(), log.end_offset());
+    let before = log.producers().entries().clone();
+    let committed = log.end_offset();
     for sequence in 8..13 {
         Writer { epoch: 3, sequence: Some(sequence), ..Writer::default() }.put(&mut log, "a");
     }
@@ -322,9 +326,11 @@ fn uncommitted_batches_do_not_displace_a_producers_committed_headers() {
 #[test]
 fn reads_and_lookups_in_a_gap_find_the_next_record() {
     let (disk, mut log) = busy_log();
-    let (old_reader, everything) = (log.reader(), records(&log));
+    let old_reader = log.reader();
+    let everything = records(&log);
     compact_fully(&mut log).unwrap();
-    let (reader, left) = (log.reader(), records(&log));
+    let reader = log.reader();
+    let left = records(&log);
     for Record { offset, timestamp, .. } in everything {
         let found = |reader: &LogReader| reader.lookup_time(WallMs(timestamp)).unwrap().map(|hit| hit.offset);
         let next = left.iter().map(|it| it.offset).find(|next| *next >= offset);
@@ -360,7 +366,8 @@ fn a_lost_or_shortened_segment_is_still_damage() {
     for (disk, log) in [copy_to_follower(&log), (disk, log)] {
         for segment in log.segments.iter().filter(|it| it.size() > 0) {
             let last = split_batches(disk.content(&segment.path).unwrap().into()).last().unwrap().unwrap();
-            let (lost, shortened) = (disk.copy(), disk.copy());
+            let lost = disk.copy();
+            let shortened = disk.copy();
             lost.lose_file(&segment.path).unwrap();
             shortened.cut_file(&segment.path, segment.size() - last.len() as u64).unwrap();
             for disk in [lost, shortened] {
@@ -478,7 +485,8 @@ fn other_changes_of_the_log_may_come_between_any_two_steps() {
             let complete = (0..steps).any(|_| step(&mut log, &mut round).unwrap());
             change(&mut log);
             Writer { epoch: 4, ..Writer::default() }.segment(&mut log, "a D v v");
-            let (expected, size) = (table(&log), log.size());
+            let expected = table(&log);
+            let size = log.size();
             if !complete {
                 assert!(matches!(finish(&mut log, round), Ok(_) | Err(CompactionError::Interrupted)));
                 assert_no_leftovers(&disk);
@@ -515,7 +523,8 @@ fn a_round_leaves_the_directory_alone_once_the_log_is_deleted_or_set_aside() {
 
 /// Appends a compressed batch with a value of zeros and a tombstone, both under new keys.
 fn put_zeros(log: &mut Log, zeros: usize) {
-    let (mut builder, base) = (BatchBuilder::new(), log.end_offset().0);
+    let mut builder = BatchBuilder::new();
+    let base = log.end_offset().0;
     builder.push(EPOCH_MS, Some(&[base as u8]), Some(&vec![0; zeros]), &[]);
     builder.push(EPOCH_MS, Some(&[base as u8 + 1]), None, &[]);
     let codec =
@@ -648,7 +657,8 @@ fn the_recovered_high_watermark_covers_the_compacted_batches() {
 fn a_sync_waits_for_the_outcome_of_a_concurrent_one() {
     let (_, mut log) = new_log();
     Writer::default().put(&mut log, "a");
-    let (plan, dir) = (log.sync_plan(SyncUpto::End).unwrap(), Arc::clone(&log.dir));
+    let plan = log.sync_plan(SyncUpto::End).unwrap();
+    let dir = Arc::clone(&log.dir);
     let first = dir.lock_sync();
     let (sender, outcome) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {

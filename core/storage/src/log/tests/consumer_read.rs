@@ -100,7 +100,8 @@ fn an_expired_marker_at_the_end_is_sent_as_a_marker() {
 fn one_read_passes_over_a_bounded_number_of_batches() {
     let mut log = log_like("");
     log.set_config(LogConfig::default());
-    let (empty, count) = (header(0, 1, None), MAX_SKIPPED_BATCHES as i64 + 1000);
+    let empty = header(0, 1, None);
+    let count = MAX_SKIPPED_BATCHES as i64 + 1000;
     (0..count).for_each(|at| append_empty(&mut log, &BatchHeader { base_offset: Offset(at), ..empty }));
     fill(&mut log, 0, 1, 10);
     let (batches, stop) = consume(&log, 0, limit(&log, 100));

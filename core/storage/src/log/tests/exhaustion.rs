@@ -64,9 +64,11 @@ fn every_operation_can_be_retried_whichever_disk_call_meets_exhaustion() {
     let recovered = |disk: &SimDisk| observe(&open(&disk.copy(), unclean(0)).0);
     let mut retried = 0;
     for (at, step) in steps.iter().enumerate() {
-        let (before, after) = (run(at), run(at + 1));
+        let before = run(at);
+        let after = run(at + 1);
         let calls = after.0.ops() - before.0.ops();
-        let (before, after) = (observe(&before.1), observe(&after.1));
+        let before = observe(&before.1);
+        let after = observe(&after.1);
         for (nth, fault) in (1..=calls).flat_map(|nth| FAULTS.map(|fault| (nth, fault))) {
             let case = format!("step {at}, {fault:?} at call {nth}");
             let (disk, mut log) = run(at);

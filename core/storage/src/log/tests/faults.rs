@@ -127,7 +127,8 @@ fn whichever_operation_fails_nothing_acknowledged_is_lost() {
             let disk = new_disk();
             let start = disk.ops();
             disk.fail_op(nth, fault);
-            let (mut acked, mut durable) = (Offset(0), Offset(0));
+            let mut acked = Offset(0);
+            let mut durable = Offset(0);
             let outcome = live(&disk, &mut acked, &mut durable);
             let finished = disk.ops() - start < nth;
             if finished {
@@ -157,7 +158,8 @@ fn whichever_operation_fails_nothing_synced_is_lost_with_the_power() {
             let disk = new_disk();
             let start = disk.ops();
             disk.fail_op(nth, SimFault::Crash);
-            let (mut acked, mut durable) = (Offset(0), Offset(0));
+            let mut acked = Offset(0);
+            let mut durable = Offset(0);
             let _ = live(&disk, &mut acked, &mut durable);
             if disk.ops() - start < nth {
                 return;

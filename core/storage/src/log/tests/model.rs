@@ -155,7 +155,8 @@ impl World {
     }
 
     fn act(&mut self, step: &Step) -> Result<(), LogError> {
-        let (start, end) = (self.log().start_offset().0, self.log().end_offset().0);
+        let start = self.log().start_offset().0;
+        let end = self.log().end_offset().0;
         let at = |percent: i64| Offset(start + (end - start) * percent / 100);
         match step {
             Step::Append { batches, count, value, epoch } => {

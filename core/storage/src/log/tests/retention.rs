@@ -41,8 +41,8 @@ fn expired_segments_are_deleted_only_below_the_high_watermark() {
 #[test]
 fn a_log_that_is_too_large_loses_whole_segments() {
     let (_, mut log) = filled(config());
-    let (sizes, before): (Vec<u64>, _) =
-        (log.segments.iter().map(|segment| segment.size()).collect(), bases(&log));
+    let sizes: Vec<u64> = log.segments.iter().map(|segment| segment.size()).collect();
+    let before = bases(&log);
     let limit = log.size() - sizes[0] - sizes[1] - 1;
     log.set_config(LogConfig { retention_bytes: Some(limit), ..config() });
     let retained = log.retain(now(), log.end_offset()).unwrap();

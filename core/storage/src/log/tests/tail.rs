@@ -47,7 +47,8 @@ fn readers_share_the_bytes_that_they_have_in_common() {
 fn truncated_records_are_not_served_from_the_cache() {
     let (mut log, _) = one_segment(4);
     let cache = TailCache::default();
-    let (old, reader) = (shared(&log, 6, 12, &cache).unwrap(), log.reader());
+    let old = shared(&log, 6, 12, &cache).unwrap();
+    let reader = log.reader();
     log.truncate_to(Offset(6), now()).unwrap();
     fill(&mut log, 1, 2, 10);
     assert_ne!(shared(&log, 6, 12, &cache).unwrap(), old);

@@ -21,7 +21,8 @@ fn write(log: &mut Log, script: &str) -> Result<(), LogError> {
             log.sync()?;
             continue;
         };
-        let (producer, epoch) = (ProducerId((digit - b'0').into()), ProducerEpoch(0));
+        let producer = ProducerId((digit - b'0').into());
+        let epoch = ProducerEpoch(0);
         let batch = if b"+-".contains(&key) {
             Marker { producer, epoch, commit: key == b'+', coordinator_epoch: 0 }.to_batch(now())
         } else {
@@ -68,12 +69,15 @@ fn expected(words: &[&str]) -> (i64, Vec<i64>) {
 
 /// Reads with the algorithm of Kafka's consumer.
 fn consume(log: &Log, max_bytes: usize) -> Result<Vec<i64>, LogError> {
-    let (reader, upto) = (log.reader(), log.last_stable_offset(log.end_offset()));
-    let (mut from, mut visible) = (log.start_offset(), Vec::new());
+    let reader = log.reader();
+    let upto = log.last_stable_offset(log.end_offset());
+    let mut from = log.start_offset();
+    let mut visible = Vec::new();
     loop {
         let read = reader.read(from, ReadLimit { max_bytes, upto, at_least_one: true })?;
         let Some(end) = read.end else { return Ok(visible) };
-        let (mut aborted, mut skipping) = (reader.aborted_transactions(&read)?, BTreeSet::new());
+        let mut aborted = reader.aborted_transactions(&read)?;
+        let mut skipping = BTreeSet::new();
         for batch in split_batches(read.records).map(Result::unwrap) {
             let header = BatchHeader::parse(&batch).unwrap();
             skipping.extend(
@@ -126,7 +130,8 @@ fn compact(log: &mut Log, keep_markers: bool) -> Result<(), CompactionError> {
 
 #[test]
 fn a_transaction_is_unstable_until_the_high_watermark_passes_its_marker() {
-    let ((_, mut log), words) = (log_of(INTERLEAVED), words(INTERLEAVED));
+    let (_, mut log) = log_of(INTERLEAVED);
+    let words = words(INTERLEAVED);
     assert_eq!(seen(&log), (20, vec![0, 4, 7, 10, 16]));
     for mark in 0..=words.len() {
         let stable = log.last_stable_offset(Offset(mark as i64));
@@ -306,7 +311,8 @@ fn no_fault_during_compaction_changes_the_committed_values() {
         )
     };
     let (disk, mut log) = log_of(INTERLEAVED);
-    let (before, first) = (table(&log), disk.ops());
+    let before = table(&log);
+    let first = disk.ops();
     compact(&mut log, false).unwrap();
     for nth in 1..=disk.ops() - first {
         for fault in [SimFault::Crash, SimFault::NoSpace] {

@@ -155,7 +155,8 @@ fn a_scrub_that_races_with_changes_raises_no_alarm() {
         let writer = scope.spawn(|| {
             for round in 1..1000 {
                 let mut log = log.lock().unwrap();
-                let (earlier, end) = (log.reader(), log.end_offset());
+                let earlier = log.reader();
+                let end = log.end_offset();
                 match round % 20 {
                     0 => log.truncate_to(Offset(end.0 - 20), now()).unwrap().removal.run(&disk).unwrap(),
                     10 => log.retain(now(), end).unwrap().removal.run(&disk).unwrap(),
