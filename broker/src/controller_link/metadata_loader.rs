@@ -79,7 +79,7 @@ pub(crate) enum LoadError {
     #[error(
         "the cluster metadata went backwards or diverged: this broker has applied it up to offset {applied}, \
          but {evidence}. The broker applied none of it and deleted nothing. Restore the controllers' \
-         latest metadata, or see \"older metadata\" in docs/operating/damage.md"
+         latest metadata, or see \"Older metadata\" in docs/operating/lost-quorum.md"
     )]
     Diverged { applied: MetadataOffset, evidence: String },
 }

@@ -87,7 +87,7 @@ impl Draft<'_> {
             return Err(Refusal::new(
                 ErrorCode::InvalidRegistration,
                 "the lost leader epochs are too many to skip while minikafka.version is 0; force a recovery of \
-                 the controllers (\"lost quorum\" in docs/operating/damage.md)",
+                 the controllers (\"Forcing a recovery\" in docs/operating/lost-quorum.md)",
             ));
         }
         for (at, state) in behind {

@@ -249,7 +249,7 @@ impl ClusterView<'_> {
                 };
                 let text = format!(
                     "Broker {leader} leads {}, but {why}. A smaller write may fit. Leadership moves once an \
-                     in-sync replica has space; see \"A full disk\" in docs/operating/damage.md.",
+                     in-sync replica has space; see docs/operating/full-disk.md.",
                     self.at()
                 );
                 Some(Verdict::refused(cause, ErrorCode::KafkaStorageError, text))

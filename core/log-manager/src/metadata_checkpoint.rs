@@ -22,7 +22,7 @@ const UNKNOWN_TERM: Term = Term(-1);
      history. No log was changed. Restore the controllers' latest data. Or accept the loss: delete {} on each \
      broker whose log says so, and start them together. That can lose records: logs of unknown topics are renamed to \
      *-stray, older retention settings apply, and a replica that was out of sync may lead. Controllers of release \
-     0.2.0 need a forced recovery first (\"older metadata\" in docs/operating/damage.md)",
+     0.2.0 need a forced recovery first (\"Older metadata\" in docs/operating/lost-quorum.md)",
     path.display()
 )]
 pub struct MetadataWentBack {

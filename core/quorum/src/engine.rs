@@ -432,7 +432,7 @@ impl<R> Engine<R> {
         (was_damaged && !self.raft().is_admitted() && !is_observer).then(|| {
             format!(
                 "its metadata was damaged, and it waits for a majority of intact voters to admit it again; \
-                 without such a majority, see \"lost quorum\" in docs/operating/damage.md ({FORCE_RECOVERY_FILE})"
+                 without such a majority, see docs/operating/lost-quorum.md ({FORCE_RECOVERY_FILE})"
             )
         })
     }

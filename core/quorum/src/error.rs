@@ -62,7 +62,7 @@ pub enum QuorumError {
          copy. The damaged files were not changed. To keep the metadata before the damage and lose every \
          later change, run `touch {}` and start again. Or restore __cluster_metadata-0, quorum-state and \
          quorum-checkpoint from a backup, which loses every change since then. Either way the records of lost \
-         topics are no longer served (see docs/operating/damage.md)",
+         topics are no longer served (see docs/operating/lost-quorum.md)",
         marker.display()
     )]
     SoleVoterDamaged {

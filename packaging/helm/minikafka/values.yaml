@@ -1,4 +1,4 @@
-# docs/operating/deploy.md has the procedures. An upgrade that changes a value marked "fixed" fails.
+# docs/operating/kubernetes.md has the procedures. An upgrade that changes a value marked "fixed" fails.
 
 image:
   # Either target of the Dockerfile. No image is published, so name your own.

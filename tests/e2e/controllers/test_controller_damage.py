@@ -138,7 +138,7 @@ def test_damaged_voters_are_readmitted_and_a_lost_quorum_is_recovered(flags):
             node.start()
         eventually(
             "the damaged voters say what they wait for",
-            lambda: all("lost quorum" in node.get("/v1/state")["raft"]["waiting_for"] for node in others),
+            lambda: all("lost-quorum" in node.get("/v1/state")["raft"]["waiting_for"] for node in others),
             WAIT,
         )
         (survivor.data / "force-recovery").touch()

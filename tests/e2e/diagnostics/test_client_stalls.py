@@ -106,7 +106,7 @@ def test_a_full_disk(request: pytest.FixtureRequest, tmp_path: pathlib.Path) -> 
         with application(c) as producer:
             c.brokers[1].fill()
             producer.produce("t", b"x" * 900_000)
-            assert "A full disk" in explained(c, error="KAFKA_STORAGE_ERROR")
+            assert "full-disk.md" in explained(c, error="KAFKA_STORAGE_ERROR")
             c.brokers[1].unfill()
             assert producer.flush(60) == 0
             eventually("the reason goes away", lambda: not stalls(c), 30)

@@ -1,4 +1,4 @@
-"""The procedures of docs/operating/deploy.md, while stock clients run."""
+"""The procedures of docs/operating/deploy.md and docs/operating/resize.md, while stock clients run."""
 
 import shutil
 
@@ -6,7 +6,7 @@ import pytest
 from clients import ask, produce_all, read_all
 from cluster import eventually
 from deployment import Deployment
-from test_rolling_upgrade import stock_clients
+from maintenance import stock_clients
 
 pytestmark = pytest.mark.slow
 

@@ -1,20 +1,17 @@
-"""The procedure under "Upgrading" in docs/operating/damage.md, with nodes of the previous release."""
+"""The procedure in docs/operating/upgrade.md, with nodes of the previous release."""
 
-import contextlib
 import json
 import shutil
 import subprocess
-import threading
-from concurrent.futures import ThreadPoolExecutor
 
 import barrier
 import kafka_tools
 import previous_release
 import pytest
 from cases_share import ACCEPT, results
-from clients import ask, produce_all, read_all
+from clients import ask, produce_all
 from cluster import BINARY, Cluster, eventually
-from confluent_kafka import Consumer, Producer
+from maintenance import FEATURE, HIGHEST, level, run, stock_clients
 from upgrade_fixture import (
     FIXTURES,
     QUOTA_ENTITY,
@@ -24,8 +21,6 @@ from upgrade_fixture import (
     fill_share_updates,
 )
 
-FEATURE = "minikafka.version"
-HIGHEST = 1
 FINALIZE = ("features", f"{FEATURE}={HIGHEST}")
 UNSUPPORTED_VERSION = 35
 CONFIG = {
@@ -43,16 +38,6 @@ def old():
     if not previous_release.BINARY.exists():
         pytest.skip("needs MINIKAFKA_TEST_PREVIOUS_BIN, or `tests/run programs` with the full Git history")
     return previous_release.BINARY
-
-
-def run(c, *words):
-    command = [BINARY, *words, "-b", c.bootstrap]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-
-
-def level(c):
-    features = json.loads(run(c, "features", "-o", "json").stdout)["features"]
-    return sum(it["level"] for it in features if it["name"] == FEATURE)
 
 
 def await_versions(c, exceptions):
@@ -92,48 +77,6 @@ def restart(c, binaries):
     for node in binaries:
         node.ready(60)
     barrier.await_replicas(c, in_sync=True)
-
-
-@contextlib.contextmanager
-def stock_clients(c, replicas=([1, 2, 3], [2, 3, 1], [3, 1, 2])):
-    """Runs an idempotent producer and a group consumer. Yields a function that waits for more records."""
-    topic = c.create("orders", replicas, min_insync_replicas=2)
-    common = {"bootstrap.servers": c.bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 500}
-    producer = Producer(common | {"enable.idempotence": True})
-    consumer = Consumer(common | {"group.id": "reader", "auto.offset.reset": "earliest"})
-    consumer.subscribe([topic])
-    sent, outcomes, received, stop = [], [], [], threading.Event()
-
-    def poll():
-        producer.poll(0)
-        received.extend(int(it.value()) for it in consumer.consume(1000, 0.02) if not it.error())
-        return len(received) >= len(sent)
-
-    def work():
-        while not stop.is_set():
-            n = len(sent)
-            producer.produce(topic, b"%d" % n, partition=n % 3, on_delivery=lambda e, _: outcomes.append(e))
-            sent.append(n)
-            poll()
-
-    def advance():
-        count = len(sent) + 3
-        eventually("the consumer receives new records", lambda: len(received) >= count, 60)
-
-    with contextlib.closing(consumer), ThreadPoolExecutor() as pool:
-        worker = pool.submit(work)
-        try:
-            advance()
-            yield advance
-        finally:
-            stop.set()
-            worker.result()
-        assert producer.flush(60) == 0
-        eventually("the consumer has every record", poll, 60)
-    assert outcomes == [None] * len(sent)
-    for partition in range(3):
-        assert [n for n in received if n % 3 == partition] == sent[partition::3]
-        assert [int(value) for _, value in read_all(c.bootstrap, topic, partition)] == sent[partition::3]
 
 
 def accept_two_jobs(c):

@@ -1,5 +1,5 @@
 {{- $values := .Values }}
-{{- $repository := required "set image.repository to your image (see docs/operating/deploy.md)" $values.image.repository }}
+{{- $repository := required "set image.repository to your image (see docs/operating/kubernetes.md)" $values.image.repository }}
 {{- $annotations := dict "checksum/config" (include "minikafka.sharedProperties" . | sha256sum) }}
 {{- if $values.metrics.annotations }}
   {{- $_ := set $annotations "prometheus.io/scrape" "true" }}

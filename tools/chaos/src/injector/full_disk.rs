@@ -1,4 +1,4 @@
-//! Fills disks, and frees them with the steps that `docs/operating/damage.md` gives an operator.
+//! Fills disks, and frees them with the steps that `docs/operating/full-disk.md` gives an operator.
 
 use std::time::Duration;
 
