@@ -57,7 +57,7 @@ def test_an_image_has_the_licences_and_a_binary_that_prints_backtraces(image, tm
     for file in ("LICENSE", "THIRD-PARTY-NOTICES"):
         assert (tmp_path / "doc" / file).read_bytes() == (ROOT / file).read_bytes()
     assert list((tmp_path / "doc" / "glibc").iterdir())
-    subprocess.run([sys.executable, ROOT / "tools" / "check_backtrace.py", tmp_path / "minikafka"], check=True)
+    subprocess.run([sys.executable, ROOT / "packaging" / "check_backtrace.py", tmp_path / "minikafka"], check=True)
 
 
 def test_process_one_reaps(node):

@@ -4,7 +4,7 @@ import pathlib
 import sys
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / it) for it in ("compatibility", "oracle/sequences", "oracle/probe")]
+sys.path[:0] = [str(TESTS / it) for it in ("e2e", "compatibility", "oracle/sequences", "oracle/probe")]
 
 import check_apps
 import check_frameworks

@@ -12,7 +12,7 @@ import statistics
 import sys
 import tempfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "compatibility"))
+sys.path[:0] = [str(pathlib.Path(__file__).parents[1] / it) for it in ("e2e", "compatibility")]
 import check_apps
 import check_frameworks
 

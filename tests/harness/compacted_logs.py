@@ -2,7 +2,7 @@
 
 As a script, it writes them into the data directory that test_compacted_reads.py opens:
 
-    MINIKAFKA_BIN=<binary of a release> PYTHONPATH=tests/oracle/sequences python tests/harness/compacted_logs.py
+    MINIKAFKA_BIN=<binary of a release> PYTHONPATH=tests/e2e:tests/oracle/sequences python tests/harness/compacted_logs.py
 """
 
 import contextlib

@@ -1,6 +1,6 @@
 """Cases for the claims in docs/reference/differences.md that one node can show. They run against Kafka and minikafka.
 
-PYTHONPATH=tests/oracle/sequences python tests/harness/departure_cases.py   # starts Kafka and records its results
+PYTHONPATH=tests/e2e:tests/oracle/sequences python tests/harness/departure_cases.py   # starts Kafka and records its results
 """
 
 import contextlib

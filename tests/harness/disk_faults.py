@@ -9,6 +9,7 @@ from typing import Any, Literal
 
 from cluster import BINARY, Node
 
+STORAGE_ERROR = 56
 WRITES = "pwrite64,pwritev,pwritev2"
 
 
@@ -75,3 +76,12 @@ def injected_calls(pid: int, path: Path, calls: str, fault: str, trace: Path) ->
             with contextlib.suppress(subprocess.TimeoutExpired):
                 strace.wait(5)
             strace.kill()
+
+
+def write_until_refused(raw, topic):
+    for written in range(10000):
+        code, _, message = raw.produce(topic, b"x" * 1000)
+        if code:
+            assert code == STORAGE_ERROR, message
+            return written
+    raise AssertionError("no write was refused")

@@ -2,9 +2,11 @@
 
 import argparse
 import collections
+import pathlib
 import random
 import sys
 
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "e2e"))
 from cluster import Cluster
 from lab_client import TIMERS, Lab
 

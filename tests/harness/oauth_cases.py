@@ -1,6 +1,6 @@
 """An OAuth provider for tests, and logins with good and bad tokens. The same cases run against Kafka and minikafka.
 
-    PYTHONPATH=tests/compatibility python tests/harness/oauth_cases.py     # starts Kafka and records its responses
+    PYTHONPATH=tests/e2e:tests/compatibility python tests/harness/oauth_cases.py     # starts Kafka and records its responses
 
 OpenSSL signs the tokens, so they do not depend on the code under test.
 """

@@ -1,6 +1,6 @@
 """Writes the data directory of a cluster whose controllers exited at a 17 MiB config value.
 
-MINIKAFKA_BIN=<binary of a release that accepts the value> python tests/harness/oversized_fixture.py
+MINIKAFKA_BIN=<binary of a release that accepts the value> PYTHONPATH=tests/e2e python tests/harness/oversized_fixture.py
 """
 
 import subprocess

@@ -11,7 +11,6 @@ from clients import ask, codec
 from cluster import BINARY, LAB, Cluster, Node, eventually
 
 KIB, MIB = 1 << 10, 1 << 20
-STORAGE_ERROR = 56
 
 
 class SmallDiskNode(Node):

@@ -1,6 +1,6 @@
 """Reads the batch headers that consumers hide."""
 
-from clients import codec
+from clients import ask, codec
 from cluster import eventually, probe
 
 
@@ -25,3 +25,18 @@ def producer_epochs(client, topic, partition):
                     return epochs
 
     return eventually("the leader serves the partition", read, 60)
+
+
+def stored(log, node=None):
+    """The offsets of the records that a broker serves."""
+    found, position = [], 0
+    while True:
+        partition = {"Partition": 0, "FetchOffset": position, "PartitionMaxBytes": 1 << 20}
+        request = {"SessionEpoch": -1, "Topics": [{"Topic": log.name, "Partitions": [partition]}]}
+        response = ask(node or log.broker, "Fetch", 12, request)["Responses"][0]["Partitions"][0]
+        assert response["ErrorCode"] == 0
+        if not response["Records"]:
+            return found
+        for batch in codec.batches(response["Records"]):
+            found += [batch["base"] + record[0] for record in batch["records"]]
+            position = batch["base"] + batch["lastOffsetDelta"] + 1

@@ -1,6 +1,6 @@
 """Writes the data directories that test_upgrade.py opens.
 
-MINIKAFKA_BIN=<binary of the release> python tests/harness/upgrade_fixture.py <format version> [<release>]
+MINIKAFKA_BIN=<binary of the release> PYTHONPATH=tests/e2e python tests/harness/upgrade_fixture.py <format version> [<release>]
 
 With a release such as 0.2.0, the archives are named after it and also hold the state of `fill_release`.
 """

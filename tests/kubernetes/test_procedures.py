@@ -1,4 +1,4 @@
-"""The procedures under "On Kubernetes" in docs/operating/deploy.md, on a real Kubernetes."""
+"""The procedures in docs/operating/kubernetes.md, on a real Kubernetes."""
 
 import contextlib
 import json
@@ -14,10 +14,10 @@ import pytest
 from cluster import BINARY, ROOT
 from confluent_kafka.admin import AdminClient
 from local_kubernetes import NODE, Kubernetes, attempt, get, shell
-from test_rolling_upgrade import stock_clients
+from maintenance import stock_clients
 from waiting import eventually
 
-MANUAL = ROOT / "docs/operating/deploy.md"
+MANUAL = ROOT / "docs/operating/kubernetes.md"
 FIRST_TAG, SECOND_TAG = images.TAGS
 DOMAIN = "kafka-nodes.default.svc.cluster.local"
 INSTALL = f"helm install kafka packaging/helm/minikafka --set image.repository={images.REPOSITORY}"
@@ -58,7 +58,7 @@ class Release:
 
 
 def blocks(heading):
-    section = MANUAL.read_text().split(f"\n### {heading}\n")[1].split("\n##")[0]
+    section = MANUAL.read_text().split(f"\n## {heading}\n")[1].split("\n##")[0]
     found = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     assert found, f"no commands under {heading}"
     return found

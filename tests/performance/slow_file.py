@@ -9,7 +9,7 @@ import time
 
 import confluent_kafka
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "e2e"))
+sys.path[:0] = [str(pathlib.Path(__file__).parents[1] / it) for it in ("harness", "e2e")]
 from clients import Writer
 from cluster import Cluster
 from disk_faults import WRITES, failing_calls, segment

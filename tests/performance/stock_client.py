@@ -6,7 +6,7 @@ import argparse, json, pathlib, statistics, sys, time
 import confluent_kafka
 from confluent_kafka.admin import AdminClient, NewTopic
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "e2e"))
+sys.path[:0] = [str(pathlib.Path(__file__).parents[1] / it) for it in ("harness", "e2e")]
 import cluster as lab  # noqa: E402
 
 TOPIC, PARTITIONS, RECORD_BYTES = "load", range(6), 1024

@@ -17,11 +17,11 @@ import pytest
 from check_apps import TOPICS, check, variant
 from cluster import BINARY, Cluster
 from lab_client import Lab
+from record_commands import SMALL, consume, framed, objects, run, stored
 from registry_server import serve
 from secured import Setup
-from test_web_console import TIMERS, scan, write
+from web_console import TIMERS, scan, write
 
-SMALL = ["--brokers", "1", "--controllers", "1"]
 NODE = {"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}
 PROTO = """syntax = "proto3"; import "google/protobuf/any.proto"; import "confluent/meta.proto";
 message Node { Node next = 1; google.protobuf.Any any = 2; repeated int32 all = 3 [(confluent.field_meta) = {doc: "}"}]; }"""
@@ -33,31 +33,8 @@ def c() -> Iterator[Cluster]:
         yield running
 
 
-def run(c: Cluster, *words: str, stdin: str = "", code: int = 0) -> subprocess.CompletedProcess[str]:
-    command = [BINARY, *words, "-b", c.bootstrap]
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == code, done.stderr
-    return done
-
-
-def consume(c: Cluster, topic: str, *flags: str) -> subprocess.CompletedProcess[str]:
-    return run(c, "consume", topic, "--from=beginning", "--to=end", *flags)
-
-
-def objects(c: Cluster, topic: str, *flags: str) -> list[dict[str, Any]]:
-    return [json.loads(it) for it in consume(c, topic, "-ojson", *flags).stdout.split("\n")[:-1]]
-
-
-def stored(record: dict[str, Any]) -> bytes:
-    return record["value"].encode() if "value" in record else base64.b64decode(record["value_base64"])
-
-
 def fill(c: Cluster, topic: str, *values: bytes) -> None:
     write(c, c.create(topic, [[1]]), [{"value": it} for it in values])
-
-
-def framed(schema_id: int, payload: bytes) -> bytes:
-    return struct.pack(">bi", 0, schema_id) + payload
 
 
 def varint(number: int) -> bytes:

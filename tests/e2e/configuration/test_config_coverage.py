@@ -4,27 +4,14 @@ docs/reference/configuration.md is generated from the key tables, and a Rust tes
 """
 
 import re
+import runpy
 
 import pytest
-import test_acls
-import test_authentication
-import test_compaction
-import test_config_groups
 import test_config_nodes
 import test_config_topics
-import test_fast_failover
-import test_follower_reads
-import test_keys
-import test_node_security
-import test_oauth
-import test_quotas
-import test_secrets
-import test_share_groups
-import test_throttles
-import test_transactions
 from cluster import ROOT
 
-SCRUB = "test_repair.py::test_the_scrub_finds_damage_that_nobody_reads"
+TEST_FILES = {it.name: it for it in (ROOT / "tests/e2e").rglob("test_*.py")}
 # The keys whose tests are in other files. The rest are declared with @covers.
 ELSEWHERE = {
     "cordoned.log.dirs": "test_rebalance.py::test_a_cordoned_broker_gets_no_new_replicas",
@@ -33,8 +20,6 @@ ELSEWHERE = {
         "test_rolling_upgrade.py::test_finalizing_needs_every_node_and_cannot_be_undone"
     ),
     "minikafka.lab.faults.enable": "test_http.py::test_faults_bite_are_listed_and_expire",
-    "minikafka.log.scrub.bytes.per.second": SCRUB,
-    "minikafka.log.scrub.interval.ms": SCRUB,
     "num.replica.fetchers": "test_admin.py::test_num_replica_fetchers_changes_live",
 }
 
@@ -51,20 +36,10 @@ def working_keys():
 
 
 def test_every_working_key_has_a_test():
-    members = vars(test_config_groups) | vars(test_config_nodes) | vars(test_config_topics)
-    members |= vars(test_acls)
-    members |= vars(test_authentication)
-    members |= vars(test_compaction)
-    members |= vars(test_fast_failover)
-    members |= vars(test_follower_reads)
-    members |= vars(test_keys) | vars(test_secrets)
-    members |= vars(test_node_security)
-    members |= vars(test_oauth)
-    members |= vars(test_quotas)
-    members |= vars(test_share_groups)
-    members |= vars(test_throttles)
-    members |= vars(test_transactions)
-    tests = [test for name, test in members.items() if name.startswith("test_")]
+    files = [it for it in TEST_FILES.values() if "\n@covers(" in it.read_text()]
+    tests = [
+        test for it in files for name, test in runpy.run_path(str(it)).items() if name.startswith("test_")
+    ]
     covered = {key for test in tests for key in getattr(test, "config_keys", ())}
     assert set(working_keys()) == covered | set(ELSEWHERE)
 
@@ -80,6 +55,6 @@ def test_the_tables_have_every_enumerated_value():
 @pytest.mark.parametrize("key", ELSEWHERE)
 def test_a_named_test_exists(key):
     file, name = ELSEWHERE[key].split("::")
-    source = (ROOT / "tests" / "e2e" / file).read_text()
+    source = TEST_FILES[file].read_text()
     assert f"\ndef {name}(" in source
     assert key in source.replace("_", "."), f"{file} never sets {key}"

@@ -7,9 +7,9 @@ import pytest
 from clients import BROKER, TOPIC, ask, configure, described
 from cluster import BINARY, ROOT, eventually, probe
 from config_support import DAY, Log, launch, restart, small_cluster, wait
+from connections import must_wait
 from group_support import Group, configs
 from standalone import Standalone
-from test_network import must_wait
 
 INT, LONG = 2**31, 2**63
 EXTREMES = {

@@ -4,24 +4,20 @@ import collections
 import concurrent.futures
 import contextlib
 import json
-import pathlib
 import subprocess
-import sys
 import threading
 import time
 import urllib.request
 import uuid
 
+import cases_share as share
 import confluent_kafka
+import programs
 import pytest
+from cases_share import ACCEPT, RELEASE, batch, ranges, results
 from clients import TOPIC, ask, configure, elect
 from cluster import BINARY, Cluster, eventually, probe
 from config_support import covers
-
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "compatibility"))
-import cases_share as share
-import programs
-from cases_share import ACCEPT, RELEASE, batch, ranges, results
 
 BOUNDS = {
     "heartbeat.interval.ms": (100, 200, 300),

@@ -12,7 +12,7 @@ import pytest
 from clients import BROKER, TOPIC, ask, configure, produce_all, read_all
 from cluster import BINARY, HTTP_ACCESS, Cluster, eventually
 from config_support import restart, small_cluster
-from test_rolling_upgrade import stock_clients
+from maintenance import stock_clients
 
 NOT_FOUND = 3
 REFUSED = 6

@@ -8,7 +8,7 @@ from acl_cases import EVERY_ACL
 from clients import BROKER, TOPIC, ask, configure, produce_all, read_all
 from confluent_kafka import OFFSET_BEGINNING
 from group_support import Group, configs
-from test_rolling_upgrade import HIGHEST, level
+from maintenance import HIGHEST, level
 from upgrade_fixture import (
     AUTHORIZER,
     COMPACTED,

@@ -107,4 +107,5 @@ def test_every_difference_has_evidence_and_its_tests_exist():
     assert [row[0] for row in evidence] == [row[0] for row in listed]
     for row in evidence:
         for file, test in re.findall(r"`([\w/-]+\.(?:py|rs|txt))(?:::(\w+))?`", row[2]):
-            assert test in (ROOT / ("" if "/" in file else "tests/e2e") / file).read_text(), row
+            (path,) = ROOT.glob(file if "/" in file else f"tests/e2e/**/{file}")
+            assert test in path.read_text(), row

@@ -8,24 +8,11 @@ import time
 import pytest
 from clients import BROKER, DELETE, SET, Raw, ask, codec, produce_all, read_all
 from cluster import eventually, probe
+from connections import admitted, must_wait
 from prerequisites import has
 from standalone import Standalone
 
 needs_ipv6 = pytest.mark.skipif(not has("IPv6"), reason="needs IPv6")
-
-
-def admitted(address, within=30):
-    """A connection on which the broker has answered a request, or None if it lets the client wait."""
-    connection = probe.Conn(address, 30)
-    response = connection.call("ApiVersions", 0, timeout=within)
-    if response == f"no answer within {within} s":
-        return connection.s.close()
-    assert response["ErrorCode"] == 0
-    return connection
-
-
-def must_wait(address):
-    return not admitted(address, 0.3)
 
 
 def fill(address, count):

@@ -5,15 +5,15 @@ import json
 import select
 import socket
 import ssl
-import subprocess
 import time
 
 import confluent_kafka.admin
 import pytest
 from clients import ask, codec, configure
-from cluster import BINARY, HTTP_ACCESS, probe
+from cluster import HTTP_ACCESS
 from config_support import covers, wait
-from secured import LOGINS, MECHANISMS, NEW_KEY, PASSWORD, SCRAM_USERS, Setup, jaas, write_properties
+from logins import connect, fails, log_in, logs, refused_start, succeeds, token
+from secured import LOGINS, MECHANISMS, NEW_KEY, PASSWORD, SCRAM_USERS, Setup, jaas
 from standalone import Standalone
 
 DELAY, SESSION = 0.15, 3.0
@@ -94,43 +94,10 @@ def s(tmp_path_factory):
         yield s
 
 
-def connect(s, listener="SASL_PLAINTEXT"):
-    return probe.Conn(("127.0.0.1", s.port(listener)), 30)
-
-
-def token(user="alice", password=PASSWORD):
-    return f"\0{user}\0{password}".encode()
-
-
-def log_in(connection, **credentials):
-    assert connection.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})["ErrorCode"] == 0
-    return connection.call("SaslAuthenticate", 2, {"AuthBytes": token(**credentials)})
-
-
 def is_served(connection):
     response = connection.call("Metadata", 12, {"Topics": []})
     assert response == "closed" or response["Brokers"]
     return response != "closed"
-
-
-def succeeds(s, config, command="topic list", stdin=""):
-    result = s.run(config, command, stdin)
-    assert result.returncode == 0, result.stderr
-    return result.stdout
-
-
-def fails(s, config, command="topic list"):
-    result = s.run(config, command)
-    assert result.returncode not in (0, 101), result.stderr
-    assert PASSWORD not in result.stdout + result.stderr
-    return result.stdout + result.stderr
-
-
-@contextlib.contextmanager
-def logs(s, text):
-    before = len(s.node.log())
-    yield
-    wait(f"the broker logs {text!r}", lambda: text in s.node.log()[before:])
 
 
 @covers("sasl.jaas.config", "ssl.keystore.location", "ssl.keystore.password", "ssl.truststore.location")
@@ -380,27 +347,6 @@ def test_a_bad_setting_stops_node_and_client(s, tmp_path, key, value, message):
     change = {key: s / value if key.endswith("location") else value}
     assert message in fails(s, s.java("MTLS") | change)
     assert message in refused_start(s, tmp_path, change)
-
-
-def refused_start(s, directory, change):
-    node = {
-        "process.roles": "broker",
-        "node.id": 2,
-        "log.dirs": directory / "data",
-        "minikafka.cluster.id": "a",
-    }
-    node |= {
-        "controller.listener.names": "CONTROLLER",
-        "controller.quorum.voters": f"1@localhost:{s.base + 101}",
-    }
-    listeners = ",".join(f"{name}://127.0.0.1:0" for name in ("PLAINTEXT", "MTLS", "SASL_SSL"))
-    node |= {"listeners": listeners, "advertised.listeners": None}
-    file = write_properties(directory / "server.properties", s.server() | node | change)
-    result = subprocess.run(
-        [BINARY, "broker", "--config", file], capture_output=True, text=True, timeout=60, check=False
-    )
-    assert result.returncode in (1, 2) and PASSWORD not in result.stdout + result.stderr
-    return result.stderr
 
 
 def test_incomplete_settings_are_named(s, tmp_path):

@@ -11,10 +11,10 @@ from clients import ask, configure
 from cluster import BINARY
 from config_support import covers, wait
 from isolation import require
+from logins import fails, logs, refused_start, succeeds
 from prerequisites import has
 from secured import NEW_KEY, PASSWORD, Setup
 from standalone import Standalone
-from test_authentication import fails, logs, refused_start, succeeds
 
 KEY_PASSWORD = "schlüssel-secret"
 EXTENSIONS = {

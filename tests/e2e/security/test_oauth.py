@@ -15,6 +15,7 @@ import urllib.request
 
 import oauth_cases
 import pytest
+import security
 from check_apps import TOKEN_APPS, judge
 from clients import codec
 from cluster import BINARY, Cluster, eventually
@@ -22,8 +23,6 @@ from config_support import covers, wait
 from oauth_cases import AUDIENCE, ISSUER, PACKAGE, Provider, connect, is_served, log_in, message, module
 from secured import PASSWORD, Setup, write_properties
 from standalone import Standalone
-
-import security
 
 JWKS = "sasl.oauthbearer.jwks.endpoint"
 TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"

@@ -8,9 +8,9 @@ import pytest
 from clients import ask, configure
 from cluster import BINARY, free_base
 from config_support import covers, wait
+from logins import connect, fails, log_in, refused_start, succeeds
 from secured import PASSWORD, Setup, jaas
 from standalone import Standalone
-from test_authentication import connect, fails, log_in, refused_start, succeeds
 
 PROVIDERS = {"config.providers": "env,file,dir"} | {
     f"config.providers.{name}.class": f"org.apache.kafka.common.config.provider.{kind}ConfigProvider"

@@ -9,11 +9,12 @@ import subprocess
 import confluent_kafka
 import kafka
 import pytest
-from clients import BROKER, TOPIC, ask, codec, configure, read_all
+from clients import BROKER, TOPIC, ask, configure, read_all
 from cluster import BINARY, eventually
 from config_support import DAY, HOUR, Log, covers, restart, small_cluster
 from group_support import OFFSETS, Group
 from metrics import Metrics
+from stored_batches import stored
 
 BACKOFF, BUFFER = "log.cleaner.backoff.ms", "log.cleaner.dedupe.buffer.size"
 RATE = "log.cleaner.io.max.bytes.per.second"
@@ -48,21 +49,6 @@ def settle(node):
     """Waits until the cleaner has done everything that is due now."""
     before = metric(node, "searches_total")
     wait("three searches", lambda: metric(node, "searches_total") >= before + 3)
-
-
-def stored(log, node=None):
-    """The offsets of the records that a broker serves."""
-    found, position = [], 0
-    while True:
-        partition = {"Partition": 0, "FetchOffset": position, "PartitionMaxBytes": 1 << 20}
-        request = {"SessionEpoch": -1, "Topics": [{"Topic": log.name, "Partitions": [partition]}]}
-        response = ask(node or log.broker, "Fetch", 12, request)["Responses"][0]["Partitions"][0]
-        assert response["ErrorCode"] == 0
-        if not response["Records"]:
-            return found
-        for batch in codec.batches(response["Records"]):
-            found += [batch["base"] + record[0] for record in batch["records"]]
-            position = batch["base"] + batch["lastOffsetDelta"] + 1
 
 
 def wait_for(log, offsets, node=None):

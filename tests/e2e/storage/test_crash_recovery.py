@@ -9,9 +9,8 @@ import pytest
 from clients import TOPIC, ask, codec, elect, read_all
 from config_support import Log, now, restart
 from confluent_kafka import Producer
-from test_compaction import stored
-from test_repair import fetch, kinds, start, write
-from test_repair_faults import reassign, wait
+from damaged_logs import fetch, kinds, reassign, start, wait, write
+from stored_batches import stored
 
 PAGE = 4096
 CONFIG = {

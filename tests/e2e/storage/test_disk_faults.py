@@ -6,8 +6,8 @@ import subprocess
 import cluster as lab
 import disk_faults
 from clients import Raw, read_all
+from disk_faults import STORAGE_ERROR, write_until_refused
 from standalone import Standalone
-from test_exhaustion import STORAGE_ERROR, write_until_refused
 
 
 def test_a_limited_disk_stays_full_across_a_restart(tmp_path):

@@ -9,21 +9,12 @@ import sys
 import cluster as lab
 import pytest
 from clients import TOPIC, Raw, configure, produce_all, read_all
+from disk_faults import STORAGE_ERROR, write_until_refused
 from namespaces import in_namespaces
 from standalone import Standalone
 
 SMALL = ("--brokers", "1", "--controllers", "1")
-STORAGE_ERROR = 56
 CONFIG = {"log.flush.offset.checkpoint.interval.ms": 200, "broker.session.timeout.ms": 20000}
-
-
-def write_until_refused(raw, topic):
-    for written in range(10000):
-        code, _, message = raw.produce(topic, b"x" * 1000)
-        if code:
-            assert code == STORAGE_ERROR, message
-            return written
-    raise AssertionError("no write was refused")
 
 
 def assert_recovered(c, topic, written):

@@ -1,4 +1,4 @@
-"""A full disk is freed by the steps in docs/operating/damage.md, and stops nothing that other brokers can do."""
+"""docs/operating/full-disk.md frees a full disk, which stops nothing that other brokers can do."""
 
 import contextlib
 import os
@@ -12,9 +12,10 @@ import confluent_kafka
 import pytest
 from clients import TOPIC, Raw, configure, elect, produce_all, read_all
 from cluster import BINARY, ROOT, Cluster, eventually
+from disk_faults import STORAGE_ERROR
 from metrics import Metrics
 from namespaces import in_namespaces
-from small_disks import KIB, MIB, STORAGE_ERROR, SmallDisks
+from small_disks import KIB, MIB, SmallDisks
 
 SEGMENT = 256 * KIB
 HOUR_MS = 3_600_000
@@ -83,8 +84,8 @@ def test_delete_records_frees_a_full_follower(request, tmp_path, segment):
 
 
 def documented_steps():
-    section = (ROOT / "docs/operating/damage.md").read_text().split("\n## A full disk\n")[1].split("\n## ")[0]
-    return [textwrap.dedent(block).strip() for block in re.findall(r"```sh\n(.*?)```", section, re.DOTALL)]
+    page = (ROOT / "docs/operating/full-disk.md").read_text()
+    return [textwrap.dedent(block).strip() for block in re.findall(r"```sh\n(.*?)```", page, re.DOTALL)]
 
 
 def follow(c, commands):

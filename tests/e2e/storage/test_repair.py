@@ -5,13 +5,24 @@ import shutil
 
 import cluster as lab
 import pytest
-from clients import Raw, ask, described, elect, produce_all, read_all
+from clients import ask, described, elect, produce_all, read_all
+from config_support import covers
+from damaged_logs import (
+    RECORDS,
+    SCRUB_INTERVAL,
+    SCRUB_RATE,
+    VALUES,
+    blocked,
+    contents,
+    fetch,
+    flip,
+    kinds,
+    segments,
+    start,
+    write,
+)
+from disk_faults import STORAGE_ERROR
 from metrics import Metrics
-
-VALUES = [b"%04d" % n + b"." * 200 for n in range(400)]
-RECORDS = list(enumerate(VALUES))
-STORAGE_ERROR = 56
-SCRUB_RATE, SCRUB_INTERVAL = "minikafka.log.scrub.bytes.per.second", "minikafka.log.scrub.interval.ms"
 
 
 @pytest.fixture
@@ -30,40 +41,8 @@ def fill(c, topic, replicas=(1, 2, 3)):
     return c.brokers[replicas[0]].data / f"{topic}-0"
 
 
-def segments(directory):
-    return sorted(directory.glob("[0-9]*.log"))
-
-
-def contents(directory):
-    return b"".join(path.read_bytes() for path in segments(directory))
-
-
-def flip(path, position=None):
-    with open(path, "r+b") as file:
-        position = path.stat().st_size // 2 + 300 if position is None else position
-        byte = os.pread(file.fileno(), 1, position)[0]
-        os.pwrite(file.fileno(), bytes([byte ^ 1]), position)
-
-
 def halve(path):
     os.truncate(path, path.stat().st_size // 2)
-
-
-def start(node):
-    node.start()
-    node.ready()
-
-
-def kinds(c, topic, broker):
-    return [event["kind"] for event in c.kinds(c.brokers[broker]) if event.get("topic") == topic]
-
-
-def blocked(c, topic, broker):
-    def condition():
-        state = c.state(topic, 0, broker)
-        return state["leader"] == broker and (state["repair"] or {}).get("stage") == "blocked"
-
-    lab.eventually("the damaged replica leads for lack of another", condition, 30)
 
 
 def repaired(c, topic, broker):
@@ -73,20 +52,6 @@ def repaired(c, topic, broker):
     lab.eventually("the old files are removed", lambda: not list(data.glob(f"{topic}-0.*")), 30)
     assert len({contents(node.data / f"{topic}-0") for node in c.brokers.values()}) == 1
     assert read_all(c.bootstrap, topic, count=len(VALUES)) == RECORDS
-
-
-def fetch(node, topic, offset):
-    partition = {"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}
-    body = {"ReplicaId": -1, "MaxBytes": 1 << 20, "Topics": [{"Topic": topic, "Partitions": [partition]}]}
-    return ask(node, "Fetch", 4, body)["Responses"][0]["Partitions"][0]
-
-
-def write(node, topic):
-    raw = Raw(node)
-    try:
-        return raw.produce(topic, b"more", acks=1)[:2]
-    finally:
-        raw.close()
 
 
 DAMAGE = {
@@ -240,6 +205,7 @@ def test_the_damaged_copy_of_an_unassigned_replica_becomes_a_stray(c):
     assert [path.name for path in node.data.glob(f"{name}-*")] == [f"{name}-stray"]
 
 
+@covers(SCRUB_RATE, SCRUB_INTERVAL)
 def test_the_scrub_finds_damage_that_nobody_reads(c, topic):
     with lab.Cluster("--controllers", "1", config={SCRUB_INTERVAL: 100, SCRUB_RATE: 200000}) as scrubbed:
         fill(scrubbed, topic)

@@ -8,21 +8,23 @@ import disk_faults
 import pytest
 from clients import BROKER, TOPIC, Raw, ask, codec, configure, produce_all, read_all
 from config_support import Log, restart
-from test_compaction import stored
-from test_repair import (
+from damaged_logs import (
     RECORDS,
     SCRUB_RATE,
-    STORAGE_ERROR,
     VALUES,
     blocked,
     contents,
     fetch,
     flip,
     kinds,
+    reassign,
     segments,
     start,
+    wait,
     write,
 )
+from disk_faults import STORAGE_ERROR
+from stored_batches import stored
 
 END = len(VALUES)
 THROTTLED = "leader_replication_throttled_replicas"
@@ -41,10 +43,6 @@ def cluster():
 def c():
     with cluster() as running:
         yield running
-
-
-def wait(what, condition):
-    return lab.eventually(what, condition, 60)
 
 
 def fill(c, topic, replicas=(1, 2), **config):
@@ -201,13 +199,6 @@ def test_moving_the_replica_away_keeps_its_old_files(c, topic):
     start_slow_repair(c, topic, -2)
     reassign(c, topic, [2])
     wait("the files are a stray", lambda: list(c.brokers[1].data.glob(f"{topic}-0.*-stray")))
-
-
-def reassign(c, topic, replicas):
-    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Replicas": replicas}]}]
-    node = next(it for it in c.brokers.values() if it.alive())
-    response = ask(node, "AlterPartitionReassignments", 0, {"TimeoutMs": 10000, "Topics": topics})
-    assert response["Responses"][0]["Partitions"][0]["ErrorCode"] == 0
 
 
 def test_a_damaged_leader_does_not_resign_to_a_new_replica_where_unclean_elections_are_on(c, topic):

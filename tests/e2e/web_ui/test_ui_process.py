@@ -9,7 +9,7 @@ import pytest
 from clients import produce_all
 from cluster import BINARY, Cluster, eventually, processes_with
 from lab_client import Lab, request
-from test_web_console import scan
+from web_console import scan
 
 ONE_NODE = ("--lab", "--combined", "--brokers", "1")
 

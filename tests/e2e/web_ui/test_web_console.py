@@ -13,20 +13,13 @@ import clients
 import pytest
 import web
 from barrier import await_replicas
-from cluster import BINARY, LAB, Cluster, eventually
+from cluster import BINARY, Cluster, eventually
 from confluent_kafka import Consumer, Producer, TopicPartition
 from group_support import Group, configs
 from lab_client import Lab, request
 from web import button, expect
+from web_console import REJECTED, TIMERS, column, go, row, scan, write
 
-TIMERS = LAB | {
-    "broker.session.timeout.ms": 4000,
-    "replica.lag.time.max.ms": 300_000,
-    "offsets.topic.num.partitions": 1,
-    "transaction.state.log.num.partitions": 1,
-    "group.initial.rebalance.delay.ms": 0,
-}
-REJECTED = "Failed to load resource"
 MARKUP = "<img src=x onerror=alert(1)>\u202e"
 SHOWN_MARKUP = r"<img src=x onerror=alert(1)>\u202e"
 
@@ -55,38 +48,11 @@ def page(browser, lab):
         expect(opened.locator("main img[src=x]")).to_have_count(0)
 
 
-def go(page, route):
-    page.evaluate("route => void (location.hash = route)", route)
-
-
-def write(c, topic, records, **settings):
-    producer = Producer({"bootstrap.servers": c.bootstrap, "sticky.partitioning.linger.ms": 0, **settings})
-    for record in records:
-        producer.produce(topic, **record)
-    assert producer.flush(60) == 0
-
-
 def commit(c, group, topic, offset):
     with contextlib.closing(Consumer({"bootstrap.servers": c.bootstrap, "group.id": group})) as consumer:
         if offset is not None:
             consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
         return consumer.committed([TopicPartition(topic, 0)], 30)[0].offset
-
-
-def scan(lab, **body):
-    """Returns the records and the last line of a scan."""
-    with lab.open("POST", "/v1/records", body) as response:
-        assert response.status == 200, response.read()
-        lines = [json.loads(line) for line in response]
-    return [it for it in lines if it["type"] == "record"], lines[-1]
-
-
-def row(page, partition, offset):
-    return page.locator(f'[data-record="{partition}:{offset}"]')
-
-
-def column(page, number):
-    return page.locator(f"tr.record td:nth-child({number})")
 
 
 @pytest.mark.slow

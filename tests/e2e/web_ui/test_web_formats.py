@@ -12,9 +12,9 @@ import web
 from cluster import Cluster
 from confluent_kafka.serialization import MessageField, SerializationContext
 from lab_client import Lab
-from test_record_formats import SMALL, framed, objects, run, stored
-from test_web_console import REJECTED, TIMERS, column, go, row, write
+from record_commands import SMALL, framed, objects, run, stored
 from web import button, expect
+from web_console import REJECTED, TIMERS, column, go, row, write
 
 pytestmark = pytest.mark.slow
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [
+    str(HERE.parents[1] / "harness"),
     str(HERE.parents[1] / "e2e"),
     str(HERE.parents[1] / "compatibility"),
     str(HERE.parent / "probe"),

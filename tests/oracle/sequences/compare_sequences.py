@@ -8,6 +8,7 @@ import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [
+    str(HERE.parents[1] / "harness"),
     str(HERE.parents[1] / "e2e"),
     str(HERE.parents[1] / "compatibility"),
     str(HERE.parent / "probe"),

@@ -1,0 +1,42 @@
+"""Writes records, and finds them through the web console's API and pages."""
+
+import json
+
+from cluster import LAB
+from confluent_kafka import Producer
+
+TIMERS = LAB | {
+    "broker.session.timeout.ms": 4000,
+    "replica.lag.time.max.ms": 300_000,
+    "offsets.topic.num.partitions": 1,
+    "transaction.state.log.num.partitions": 1,
+    "group.initial.rebalance.delay.ms": 0,
+}
+REJECTED = "Failed to load resource"
+
+
+def go(page, route):
+    page.evaluate("route => void (location.hash = route)", route)
+
+
+def write(c, topic, records, **settings):
+    producer = Producer({"bootstrap.servers": c.bootstrap, "sticky.partitioning.linger.ms": 0, **settings})
+    for record in records:
+        producer.produce(topic, **record)
+    assert producer.flush(60) == 0
+
+
+def scan(lab, **body):
+    """Returns the records and the last line of a scan."""
+    with lab.open("POST", "/v1/records", body) as response:
+        assert response.status == 200, response.read()
+        lines = [json.loads(line) for line in response]
+    return [it for it in lines if it["type"] == "record"], lines[-1]
+
+
+def row(page, partition, offset):
+    return page.locator(f'[data-record="{partition}:{offset}"]')
+
+
+def column(page, number):
+    return page.locator(f"tr.record td:nth-child({number})")
