@@ -93,6 +93,15 @@ def test_a_fetch_with_a_followers_id_commits_nothing():
         assert log.state()["high_watermark"] == 0
 
 
+def test_the_first_producer_gets_an_id_without_a_controller() -> None:
+    with Cluster("--controllers=1", "--brokers=1", timers=LONG_SESSION) as c:
+        # The broker asked for its ids when it registered, so they precede this topic in the metadata log.
+        log = Log(c)
+        c.controllers[101].kill()
+        request = {"TransactionalId": None, "ProducerId": -1, "ProducerEpoch": -1}
+        assert ask(log.broker, "InitProducerId", 4, request)["ErrorCode"] == 0
+
+
 def rows(file, start, end):
     """The cells of the tables between two headings, without their header rows."""
     text = (ROOT / file).read_text().split(start, 1)[1].split(end)[0]
@@ -100,9 +109,7 @@ def rows(file, start, end):
 
 
 def test_every_difference_has_evidence_and_its_tests_exist():
-    listed = rows("docs/reference/differences.md", "## Requests", "## Recorded requests")
-    for page in ("transactions", "oauth", "acls"):
-        listed += rows(f"docs/{page}.md", "## Differences from Kafka", "\n## ")
+    listed = rows("docs/reference/differences.md", "## Requests", "## Quotas")
     evidence = rows("tests/oracle/departures/README.md", "## Differences", "\n## ")
     assert [row[0] for row in evidence] == [row[0] for row in listed]
     for row in evidence:
