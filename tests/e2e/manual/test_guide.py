@@ -70,7 +70,7 @@ def test_links_and_quoted_code(page):
 
 
 def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path):
-    english, chinese = (sorted(directory.glob("*.md")) for directory in (GUIDE, GUIDE / "zh"))
+    english, chinese = ([it / "README.md", *sorted(it.glob("[0-9]*.md"))] for it in (GUIDE, GUIDE / "zh"))
     assert [page.name for page in english] == [page.name for page in chinese] and len(english) == 9
     for one, other in zip(english, chinese, strict=True):
         for kind in ("rust", "text transcript"):
