@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn every_supported_key_is_documented() {
-        let page = include_str!("../../../docs/using/client.md");
+        let page = include_str!("../../../docs/reference/client.md");
         for key in super::supported() {
             assert!(page.contains(&format!("| `{key}` |")), "{key}");
         }

@@ -238,8 +238,8 @@ def test_wrong_usage(tmp_path, flags, message):
 
 
 def test_the_guide_shows_the_examples_as_they_are():
-    guide = (ROOT / "docs/using/check.md").read_text()
-    blocks = re.findall(r"\]\(\.\./(examples/check/\S+?)\)[^`]*?:\n\n```\w+\n(.*?)```", guide, re.DOTALL)
+    guide = "".join((ROOT / "docs/using" / page).read_text() for page in ["check.md", "tests.md"])
+    blocks = re.findall(r"\]\(\.\./\.\./(examples/check/\S+?)\)[^`]*?:\n\n```\w+\n(.*?)```", guide, re.DOTALL)
     assert len(blocks) >= 5
     for path, code in blocks:
         source = [line.strip() for line in (ROOT / path).read_text().splitlines()]

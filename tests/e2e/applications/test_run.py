@@ -131,4 +131,4 @@ def test_the_example_survives_its_leader_kill(start, name, tool):
 
 def test_the_manual_shows_the_tested_example():
     source = (run_examples.EXAMPLES / "junit/src/test/java/FailoverTest.java").read_text()
-    assert source in (ROOT / "docs/using/check.md").read_text()
+    assert source in (ROOT / "docs/using/tests.md").read_text()

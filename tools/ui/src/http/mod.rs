@@ -1,4 +1,4 @@
-//! The HTTP routes. `docs/using/lab.md` and `docs/using/web-ui.md` describe them.
+//! The HTTP routes. `docs/reference/http.md` describes them.
 
 mod assets;
 mod console;
