@@ -29,7 +29,7 @@ TOKEN_URL = "sasl.oauthbearer.token.endpoint.url"
 HANDLER = "sasl.server.callback.handler.class"
 ORIGIN = {"sasl.oauthbearer.expected.issuer": ISSUER, "sasl.oauthbearer.expected.audience": AUDIENCE}
 AUTHENTICATED_AGAIN = "minikafka_broker::kafka::authentication=debug"
-# The cases in which minikafka differs from Kafka, and whether it serves the client. See docs/reference/oauth.md.
+# Where minikafka differs from Kafka (docs/reference/differences.md), and whether it serves the client.
 DIFFERENCES = {
     "empty scope": "served",
     "key for another algorithm": "closed",
