@@ -29,7 +29,7 @@ pub struct DirectoryIdentity {
     /// The cluster that the directory belongs to.
     pub cluster: ClusterId,
     pub directory: DirectoryId,
-    /// The broker epoch of the last process, if it shut down cleanly.
+    /// The broker epoch of the last process, if it shut down cleanly and left logs.
     pub previous_epoch: Option<BrokerEpoch>,
 }
 
@@ -103,10 +103,14 @@ impl Store {
             }
         };
         let clean = contents.clean.filter(|_| trusted);
+        // The previous epoch keeps this broker eligible to lead. A clean shutdown leaves a recovery point for
+        // each log, which reveals its loss. The hidden marker alone proves nothing: it survives `rm -r DIR/*`,
+        // and the other replicas would truncate to the empty logs of their new leader.
+        let can_detect_loss = directory.has_entries(Checkpoint::RecoveryPoint);
         let identity = DirectoryIdentity {
             cluster: directory.meta().cluster.clone(),
             directory: directory.meta().directory,
-            previous_epoch: clean.as_ref().and_then(|marker| marker.broker_epoch),
+            previous_epoch: clean.as_ref().and_then(|marker| marker.broker_epoch).filter(|_| can_detect_loss),
         };
         let partitions = contents.partitions.into_iter().map(|it| ((it.topic.clone(), it.partition), it));
         let inventory = Inventory {
@@ -220,17 +224,25 @@ impl Store {
         self.disk.exists(path).map_err(io_error(DiskOp::List, path))
     }
 
-    /// Durably sets whether the log in `dir` opens as [`Severity::Restored`].
-    pub(crate) fn set_restored(&self, dir: &Path, restored: bool) -> Result<(), LogError> {
+    /// Durably makes the log in `dir`, if there is one, open as [`Severity::Restored`].
+    pub(crate) fn mark_restored(&self, dir: &Path) -> Result<(), LogError> {
         let marker = dir.join(RESTORED);
-        match (self.exists(&marker)?, restored) {
-            (false, true) if self.exists(dir)? => {
-                self.disk.open(&marker, OpenMode::Create).map_err(io_error(DiskOp::Create, &marker))?;
+        if !self.exists(&marker)? {
+            if !self.exists(dir)? {
+                return Ok(());
             }
-            (true, false) => self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?,
-            (true, true) => {}
-            (false, _) => return Ok(()),
+            self.disk.open(&marker, OpenMode::Create).map_err(io_error(DiskOp::Create, &marker))?;
         }
+        self.disk.sync_dir(dir).map_err(io_error(DiskOp::SyncDir, dir))
+    }
+
+    /// Durably undoes [`Store::mark_restored`].
+    pub(crate) fn clear_restored(&self, dir: &Path) -> Result<(), LogError> {
+        let marker = dir.join(RESTORED);
+        if !self.exists(&marker)? {
+            return Ok(());
+        }
+        self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?;
         self.disk.sync_dir(dir).map_err(io_error(DiskOp::SyncDir, dir))
     }
 
@@ -286,7 +298,7 @@ impl Store {
             // The operator accepts the loss of what the source had added, which needs no truncation.
             (true, true) => {
                 remove_marker()?;
-                self.set_restored(&dir.path, false)?;
+                self.clear_restored(&dir.path)?;
                 self.open_existing(dir, at, config, now)
             }
             (false, true) => Ok(match self.open_existing(dir, at, config, now)? {

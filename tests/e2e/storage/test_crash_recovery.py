@@ -6,7 +6,7 @@ import subprocess
 import cluster as lab
 import disk_faults
 import pytest
-from clients import TOPIC, ask, codec, elect, read_all
+from clients import TOPIC, ask, codec, elect, produce_all, read_all
 from config_support import Log, now, restart
 from confluent_kafka import Producer
 from damaged_logs import fetch, kinds, reassign, start, wait, write
@@ -208,3 +208,17 @@ def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(c, missed):
     assert elect(log.broker, log.name) == 0
     wait("it leads", lambda: log.state(2)["role"] == "leader")
     assert {value for _, value in read_all(returning.kafka, log.name)} == {b"fresh"}
+
+
+@pytest.mark.parametrize("removed", ["*", "*-*", "*-0 *-offset-checkpoint", "*-0"])
+def test_a_broker_that_was_emptied_after_a_clean_stop_erases_no_other_replica(c, topic, removed):
+    c.create(topic, [[1, 2]], min_insync_replicas=2)
+    produce_all(c.bootstrap, topic, [b"kept"], acks="all")
+    emptied, intact = c.brokers[1], c.brokers[2]
+    intact.stop()
+    emptied.stop()
+    subprocess.run(f"rm -r {removed}", shell=True, cwd=emptied.data, check=True)
+    start(emptied)
+    start(intact)
+    wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
+    assert read_all(c.bootstrap, topic) == [(0, b"kept")]

@@ -221,6 +221,12 @@ impl LogDirectory {
         &self.meta
     }
 
+    /// Whether a checkpoint lists any partition.
+    pub fn has_entries(&self, checkpoint: Checkpoint) -> bool {
+        let checkpoints = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        checkpoints.get(&checkpoint).is_some_and(|it| !it.offsets.is_empty())
+    }
+
     /// Looks up a checkpointed offset.
     pub fn checkpointed(
         &self,
