@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use minikafka_broker::{Broker, BrokerSettings, RequestFaults};
 use minikafka_client::{Client, ClientBuilder};
 use minikafka_controller::{Controller, ControllerSettings};
 use minikafka_node::net::ReservedPort;
-use minikafka_node::{Faults, PanicScope, Shutdown, block_on_thread, load_config_text, platform};
+use minikafka_node::{Faults, PanicScope, Proxy, load_config_text, platform};
 use minikafka_wire::ApiKey;
 use tempfile::TempDir;
 
-use crate::proxy::{Proxy, Upstream};
 use crate::script::When;
 
 /// The timeout for all brokers to become ready.
@@ -106,9 +104,8 @@ struct Running {
 
 struct Node {
     config: String,
-    upstream: Upstream,
-    /// Clients connect here.
-    proxy: String,
+    /// Clients connect here, so that the broker's address stays the same across restarts.
+    proxy: Proxy,
     faults: Arc<Faults>,
     running: Option<Running>,
     /// Shared by the broker and the controller, which fail together as in a real process.
@@ -121,8 +118,6 @@ pub struct TestCluster {
     set: Vec<(String, String)>,
     /// Shared by all brokers, so that a rule counts requests over the entire cluster.
     rules: Arc<RequestFaults>,
-    stop_proxies: Shutdown,
-    proxies: Option<JoinHandle<()>>,
     _controller_ports: Vec<ReservedPort>,
     /// Removed last.
     _directory: TempDir,
@@ -147,36 +142,23 @@ impl TestCluster {
         let directory = TempDir::with_prefix("minikafka-testing-")?;
         let ports = (0..requested.nodes).map(|_| ReservedPort::new()).collect::<io::Result<Vec<_>>>()?;
         let voters: BTreeMap<i32, u16> = (1..).zip(ports.iter().map(ReservedPort::port)).collect();
-        let stop_proxies = Shutdown::new();
         let mut nodes = BTreeMap::new();
-        let mut proxies = Vec::new();
         for id in voters.keys().copied() {
-            let proxy = Proxy::bind(id)?;
+            let proxy = Proxy::start()?;
             let config = properties(id, &voters, &directory, proxy.address().port());
             let node = Node {
                 config,
-                upstream: proxy.upstream(),
-                proxy: proxy.address().to_string(),
+                proxy,
                 faults: Arc::default(),
                 running: None,
                 panics: PanicScope::current_or_new(),
             };
             nodes.insert(id, node);
-            proxies.push(proxy);
         }
-        let closing = stop_proxies.clone();
-        let proxies = block_on_thread("test-proxies", move || async move {
-            for proxy in proxies {
-                tokio::spawn(proxy.open(closing.clone()));
-            }
-            closing.wait().await;
-        })?;
         let mut cluster = TestCluster {
             nodes,
             set: requested.set.clone(),
             rules: Arc::default(),
-            stop_proxies,
-            proxies: Some(proxies),
             _controller_ports: ports,
             _directory: directory,
         };
@@ -209,7 +191,7 @@ impl TestCluster {
             match started.await.map_err(|panic| StartError::Node { id, reason: panic.to_string() }) {
                 Ok(Ok(running)) => {
                     let node = self.nodes.get_mut(&id).expect("it was there a moment ago");
-                    *node.upstream.lock() = running.broker.addresses().listeners.get("INSIDE").copied();
+                    node.proxy.set_target(running.broker.addresses().listeners.get("INSIDE").copied());
                     node.running = Some(running);
                 }
                 Ok(Err(error)) | Err(error) => failed = failed.or(Some(error)),
@@ -267,7 +249,7 @@ impl TestCluster {
 
     /// `bootstrap.servers` for any Kafka client.
     pub fn bootstrap(&self) -> String {
-        let proxies: Vec<&str> = self.nodes.values().map(|node| node.proxy.as_str()).collect();
+        let proxies: Vec<String> = self.nodes.values().map(|node| node.proxy.address().to_string()).collect();
         proxies.join(",")
     }
 
@@ -341,7 +323,7 @@ impl TestCluster {
             running.broker.controlled_shutdown().await;
             running.controller.hand_over().await;
         }
-        *node.upstream.lock() = None;
+        node.proxy.set_target(None);
         let panics = node.panics.clone();
         let stopped = tokio::task::spawn_blocking(move || running.stop(&panics)).await;
         if let Err(panic) = stopped {
@@ -380,7 +362,7 @@ impl TestCluster {
     }
 
     fn shut_down(&mut self) {
-        self.stop_proxies.request();
+        self.nodes.values_mut().for_each(|node| node.proxy.stop());
         // Stopping blocks, so it must run outside the test's runtime.
         std::thread::scope(|scope| {
             let running =
@@ -390,9 +372,6 @@ impl TestCluster {
                 let _recorded_in_its_scope = thread.join();
             }
         });
-        if self.proxies.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the proxy thread of the test cluster panicked");
-        }
     }
 }
 

@@ -28,7 +28,6 @@
 #![warn(missing_docs)]
 
 mod cluster;
-mod proxy;
 mod script;
 
 pub use cluster::{ClusterBuilder, NodePanic, StartError, TestCluster};

@@ -28,6 +28,7 @@ mod os_disk;
 mod panics;
 mod placeholders;
 pub mod platform;
+mod proxy;
 mod ready_file;
 mod security;
 mod shutdown;
@@ -63,6 +64,7 @@ pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;
 pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
 pub use platform::{end_with_parent, raise_malloc_thresholds};
+pub use proxy::Proxy;
 pub use ready_file::{ReadyFile, ReadyFileError};
 pub use security::{
     NodeSecurity, SecurityError, http_access, keep_files_private, protect_files, restricts_http,

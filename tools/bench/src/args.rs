@@ -319,9 +319,11 @@ impl FetchSize {
 }
 
 /// How partitions are spread over threads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum ThreadSpread {
     /// Evenly over the threads of each leader
+    #[default]
     Even,
     /// By Kafka's hash
     Kafka,

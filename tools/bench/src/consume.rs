@@ -7,12 +7,11 @@ use minikafka_client::{Client, Consumer, ConsumerRecord, Error, Start};
 use minikafka_command::{
     ClientKind, Failure, Kind, Outcome, connect_as, describe_permitted, print_line, run,
 };
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::args::Consume;
 use crate::brokers::BrokerProcesses;
-use crate::metrics::{CpuClock, Metrics, format_metric, spread};
+use crate::metrics::{CpuClock, Figure, Metrics, Runs, Spread};
 use crate::produce::MIB;
 
 /// The columns of `kafka-consumer-perf-test.sh` after the first two.
@@ -36,15 +35,12 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
             if !args.target.json {
                 print_line(&line(&metrics, started))?;
             }
-            runs.push(serde_json::to_value(metrics).map_err(Failure::error)?);
+            runs.push(metrics);
         }
         if args.target.json {
-            let spread = spread(&runs);
-            print_line(
-                &json!({"schema": 1, "bench": "consume", "runs": runs, "spread": spread}).to_string(),
-            )?;
+            print_line(&serde_json::to_string(&Runs::new("consume", &runs)).map_err(Failure::error)?)?;
         } else if runs.len() > 1 {
-            print_line(&to_text(&spread(&runs), runs.len()))?;
+            print_line(&to_text(&Spread::of(&runs), runs.len()))?;
         }
         Ok(())
     })
@@ -146,14 +142,14 @@ fn clock(at: SystemTime) -> String {
     minikafka_node::log_time(at).replace(',', ":")
 }
 
-fn to_text(spread: &Value, runs: usize) -> String {
-    let of = |path: &str, digits| format_metric(spread, path, digits);
+fn to_text(spread: &Spread, runs: usize) -> String {
+    let of = |figure, digits| spread.text(figure, digits);
     format!(
         "median (min-max) of {runs} runs: {} records/s, {} MB/s (10^6 bytes); CPU seconds per GB: brokers \
          {}, client {}",
-        of("/records_per_s", 0),
-        of("/mb_per_s", 1),
-        of("/cpu_s_per_gb/brokers", 2),
-        of("/cpu_s_per_gb/client", 2),
+        of(Figure::RecordRate, 0),
+        of(Figure::Throughput, 1),
+        of(Figure::BrokersCpu, 2),
+        of(Figure::ClientCpu, 2),
     )
 }

@@ -7,13 +7,15 @@ use minikafka_client::{Client, NewTopic, Producer, Record};
 use minikafka_cluster::Signal;
 use minikafka_command::{Failure, Kind, Outcome, errln, explained, print_line};
 use minikafka_model::{ErrorCode, PartitionIndex};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::args::{Event, Failover, borrow_keys};
 use crate::cluster::{self, BenchCluster};
-use crate::metrics::median;
+use crate::machine::Machine;
+use crate::paired::median;
+use crate::table::{Entry, Table};
 use crate::{machine, topic};
 
 const TOPIC: &str = "failover";
@@ -27,6 +29,44 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The timeout of each step of a trial.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Results {
+    schema: u8,
+    bench: String,
+    machine: Machine,
+    #[serde(default)]
+    command: String,
+    #[serde(default)]
+    node_config: Vec<(String, String)>,
+    results: Vec<EventResult>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EventResult {
+    event: String,
+    without_writes_ms: Distribution,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_created_ms: Option<Distribution>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Distribution {
+    trials: usize,
+    median: f64,
+    p90: f64,
+    p99: f64,
+    min: f64,
+    max: f64,
+    values: Vec<f64>,
+}
+
+#[derive(Serialize)]
+struct Trial {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_created_ms: Option<f64>,
+    without_writes_ms: f64,
+}
+
 pub(crate) fn failover(args: &Failover) -> Outcome {
     let watch = machine::CpuBaseline::begin();
     cluster::run(async {
@@ -37,21 +77,21 @@ pub(crate) fn failover(args: &Failover) -> Outcome {
         drop(cluster);
         let results = measured?;
         if args.json {
-            let report = json!({
-                "schema": 1,
-                "bench": "failover",
-                "machine": machine::describe(watch),
-                "command": machine::command_line(),
-                "node_config": args.node_config,
-                "results": results
-            });
-            return print_line(&report.to_string());
+            let report = Results {
+                schema: 1,
+                bench: "failover".to_owned(),
+                machine: machine::describe(watch),
+                command: machine::command_line(),
+                node_config: args.node_config.clone(),
+                results,
+            };
+            return print_line(&serde_json::to_string(&report).map_err(Failure::error)?);
         }
         Ok(())
     })
 }
 
-async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<Value>> {
+async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<EventResult>> {
     let mut builder = Client::builder().bootstrap(&cluster.bootstrap);
     for (key, value) in [("linger.ms", "0"), ("delivery.timeout.ms", "60000")] {
         builder = builder.set(key, value).map_err(Failure::usage)?;
@@ -75,7 +115,8 @@ async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<Val
         let mut trials = Vec::new();
         for number in 1..=args.trials {
             let trial = one_trial(cluster, &client, &writers, *event, number).await?;
-            errln!("{}, {number} of {}: {trial}", event.to_text(), args.trials);
+            let figures = serde_json::to_string(&trial).map_err(Failure::error)?;
+            errln!("{}, {number} of {}: {figures}", event.to_text(), args.trials);
             trials.push(trial);
         }
         let result = summary(*event, &trials);
@@ -193,7 +234,7 @@ async fn one_trial(
     writers: &Writers,
     event: Event,
     number: u16,
-) -> Outcome<Value> {
+) -> Outcome<Trial> {
     writers.wait_for_writes(WRITES_AFTER).await?;
     let victim = match event {
         Event::Stop | Event::Kill => leader(client).await?,
@@ -205,13 +246,13 @@ async fn one_trial(
             cluster.signal(victim, if event == Event::Stop { Signal::TERM } else { Signal::KILL })?;
             cluster.wait_for_exit(victim).await?;
             writers.wait_for_writes(WRITES_AFTER).await?;
-            json!({"without_writes_ms": millis(writers.longest())})
+            Trial { topic_created_ms: None, without_writes_ms: millis(writers.longest()) }
         }
         Event::KillController => {
             cluster.signal(victim, Signal::KILL)?;
             let elapsed = create(client, &format!("made-at-kill-{number}")).await?;
             writers.wait_for_writes(WRITES_AFTER).await?;
-            json!({"topic_created_ms": millis(elapsed), "without_writes_ms": millis(writers.longest())})
+            Trial { topic_created_ms: Some(millis(elapsed)), without_writes_ms: millis(writers.longest()) }
         }
     };
     cluster.wait_for_exit(victim).await?;
@@ -252,40 +293,70 @@ async fn create(client: &Client, name: &str) -> Outcome<Duration> {
 }
 
 /// Computes the distribution of each metric over the trials.
-fn summary(event: Event, trials: &[Value]) -> Value {
-    let mut fields = serde_json::Map::new();
-    fields.insert("event".to_owned(), event.name().into());
-    for name in trials.first().and_then(Value::as_object).into_iter().flat_map(serde_json::Map::keys) {
-        let mut values: Vec<f64> = trials.iter().filter_map(|trial| trial[name].as_f64()).collect();
-        values.sort_by(f64::total_cmp);
-        let part = |part: f64| {
-            let rank = (values.len() as f64 * part).ceil() as usize;
-            values.get(rank.max(1) - 1)
-        };
-        let distribution = json!({
-            "trials": values.len(), "median": median(&values), "p90": part(0.9), "p99": part(0.99),
-            "min": values.first(), "max": values.last(), "values": values,
-        });
-        fields.insert(name.clone(), distribution);
+fn summary(event: Event, trials: &[Trial]) -> EventResult {
+    let created: Option<Vec<f64>> = trials.iter().map(|trial| trial.topic_created_ms).collect();
+    EventResult {
+        event: event.name().to_owned(),
+        without_writes_ms: Distribution::of(trials.iter().map(|trial| trial.without_writes_ms).collect()),
+        topic_created_ms: created.map(Distribution::of),
     }
-    Value::Object(fields)
 }
 
-fn to_text(event: Event, result: &Value) -> String {
-    let of = |name: &str| {
-        let number = |which: &str| result[name][which].as_f64().unwrap_or(0.0);
-        format!(
-            "median {:.0}, p90 {:.0}, p99 {:.0}, max {:.0}",
-            number("median"),
-            number("p90"),
-            number("p99"),
-            number("max")
-        )
-    };
+impl Distribution {
+    fn of(mut values: Vec<f64>) -> Distribution {
+        values.sort_by(f64::total_cmp);
+        let quantile = |part: f64| {
+            let rank = (values.len() as f64 * part).ceil() as usize;
+            values.get(rank.max(1) - 1).copied().unwrap_or_default()
+        };
+        Distribution {
+            trials: values.len(),
+            median: median(&values),
+            p90: quantile(0.9),
+            p99: quantile(0.99),
+            min: quantile(0.0),
+            max: quantile(1.0),
+            values,
+        }
+    }
+
+    fn text(&self) -> String {
+        let Distribution { median, p90, p99, max, .. } = self;
+        format!("median {median:.0}, p90 {p90:.0}, p99 {p99:.0}, max {max:.0}")
+    }
+}
+
+fn to_text(event: Event, result: &EventResult) -> String {
     let mut text =
-        format!("{}: ms without an acknowledged write: {}", event.to_text(), of("without_writes_ms"));
-    if event == Event::KillController {
-        text.push_str(&format!("; ms to create a topic after the kill: {}", of("topic_created_ms")));
+        format!("{}: ms without an acknowledged write: {}", event.to_text(), result.without_writes_ms.text());
+    if let Some(times) = &result.topic_created_ms {
+        text.push_str(&format!("; ms to create a topic after the kill: {}", times.text()));
     }
     text
+}
+
+/// One section for the results of several commands.
+pub(crate) fn markdown(all: &[Results]) -> String {
+    let mut rows = Vec::new();
+    for Results { node_config, results, .. } in all {
+        let configs: String = node_config.iter().map(|(key, value)| format!(", `{key}={value}`")).collect();
+        for result in results {
+            let gap = ("longest gap between writes", &result.without_writes_ms);
+            let creation = result.topic_created_ms.as_ref().map(|times| ("time to create a topic", times));
+            for (name, times) in std::iter::once(gap).chain(creation) {
+                let mut row =
+                    vec![Entry::Name(format!("{}{configs}", result.event)), Entry::Name(name.to_owned())];
+                let figures = [times.trials as f64, times.median, times.p90, times.max];
+                row.extend(figures.map(|it| Entry::figure(Some(it), 0)));
+                rows.push(row);
+            }
+        }
+    }
+    let header = vec!["event", "metric", "trials", "median ms", "p90 ms", "max ms"];
+    format!(
+        "## Failover\n\n\
+         A leader or the active controller fails while three partitions receive single records with \
+         acks=all.\n\n{}",
+        Table { header, rows }.markdown()
+    )
 }

@@ -21,6 +21,7 @@ mod page_reserve;
 mod paired;
 mod produce;
 mod report;
+mod scripts;
 mod side_by_side;
 mod system;
 mod table;

@@ -1,7 +1,39 @@
 //! Describes the machine that a benchmark ran on, and its command.
 
 use minikafka_node::platform;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+
+use crate::table::optional;
+
+/// Where, when and with which build a result was measured.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Machine {
+    processor: Option<String>,
+    cores: usize,
+    memory_gib: Option<u64>,
+    kernel: String,
+    version: String,
+    commit: Option<String>,
+    pub(crate) stolen_percent: Option<f64>,
+    /// The end of the benchmark, in UTC.
+    at: String,
+}
+
+impl Machine {
+    /// The build and the hardware, which comparable results share.
+    pub(crate) fn setup(&self) -> String {
+        let Machine { cores, kernel, version, .. } = self;
+        let commit = self.commit.as_ref().map(|commit| format!(" (commit {commit})")).unwrap_or_default();
+        let processor = self.processor.as_deref().unwrap_or("an unknown processor");
+        let memory = optional(self.memory_gib, 0);
+        format!("minikafka {version}{commit} on {processor}, {cores} cores, {memory} GiB, kernel {kernel}")
+    }
+
+    pub(crate) fn date(&self) -> &str {
+        self.at.split(' ').next().unwrap_or_default()
+    }
+}
 
 /// The machine's CPU counters at the start of a benchmark.
 #[derive(Debug, Clone, Copy)]
@@ -29,19 +61,19 @@ fn processor_time() -> (f64, f64) {
 }
 
 /// Returns the processor, memory, kernel and steal time, as far as the platform reports them.
-pub(crate) fn describe(watch: CpuBaseline) -> Value {
+pub(crate) fn describe(watch: CpuBaseline) -> Machine {
     let machine = platform::machine();
     let memory = machine.memory_bytes.map(|bytes| (bytes as f64 / f64::from(1 << 30)).round() as u64);
-    json!({
-        "processor": machine.processor,
-        "cores": std::thread::available_parallelism().map_or(0, usize::from),
-        "memory_gib": memory,
-        "kernel": machine.kernel.unwrap_or_default(),
-        "version": env!("CARGO_PKG_VERSION"),
-        "commit": commit(),
-        "stolen_percent": watch.stolen_percent(),
-        "at": minikafka_node::log_time(std::time::SystemTime::now()),
-    })
+    Machine {
+        processor: machine.processor,
+        cores: std::thread::available_parallelism().map_or(0, usize::from),
+        memory_gib: memory,
+        kernel: machine.kernel.unwrap_or_default(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: commit(),
+        stolen_percent: Some(watch.stolen_percent()),
+        at: minikafka_node::log_time(std::time::SystemTime::now()),
+    }
 }
 
 /// The commit that `--version` of the measured program shows.

@@ -1,24 +1,26 @@
 //! The metrics of a run, and their median and range over several runs.
+//!
+//! Both have the same fields: `F` is a number for one run, and a [`Summary`] for several.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::brokers::{BrokerProcesses, cpu_seconds};
 use crate::latency::Latencies;
+use crate::paired::Summary;
 
 /// Latencies in milliseconds.
-#[derive(Debug, Clone, Copy, Serialize)]
-pub(crate) struct LatencyMs {
-    pub(crate) mean: f64,
-    pub(crate) p50: f64,
-    pub(crate) p95: f64,
-    pub(crate) p99: f64,
-    pub(crate) p999: f64,
-    pub(crate) max: f64,
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct LatencyMs<F = f64> {
+    pub(crate) mean: F,
+    pub(crate) p50: F,
+    pub(crate) p95: F,
+    pub(crate) p99: F,
+    pub(crate) p999: F,
+    pub(crate) max: F,
 }
 
 impl From<&Latencies> for LatencyMs {
@@ -35,42 +37,42 @@ impl From<&Latencies> for LatencyMs {
 }
 
 /// CPU seconds for each gigabyte (10^9 bytes) of values.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct CpuPerGb {
-    pub(crate) client: f64,
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct CpuPerGb<F = f64> {
+    pub(crate) client: F,
     /// The total of all local brokers.
-    pub(crate) brokers: f64,
+    pub(crate) brokers: F,
     /// By broker id.
-    pub(crate) broker: BTreeMap<i32, f64>,
+    pub(crate) broker: BTreeMap<i32, F>,
 }
 
 /// The metrics of one run.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct Metrics {
-    pub(crate) records: u64,
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Metrics<F = f64, Count = u64> {
+    pub(crate) records: Count,
     /// The total size of the values.
-    pub(crate) bytes: u64,
-    pub(crate) seconds: f64,
-    pub(crate) records_per_s: f64,
+    pub(crate) bytes: Count,
+    pub(crate) seconds: F,
+    pub(crate) records_per_s: F,
     /// Throughput of values, in 10^6 bytes per second.
-    pub(crate) mb_per_s: f64,
+    pub(crate) mb_per_s: F,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) latency_ms: Option<LatencyMs>,
+    pub(crate) latency_ms: Option<LatencyMs<F>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cpu_s_per_gb: Option<CpuPerGb>,
+    pub(crate) cpu_s_per_gb: Option<CpuPerGb<F>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) per_batch: Option<PerBatch>,
+    pub(crate) per_batch: Option<PerBatch<F>>,
     /// The CPU time of all brokers, in percent of one core.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) brokers_cpu_percent: Option<f64>,
+    pub(crate) brokers_cpu_percent: Option<F>,
 }
 
 /// The mean size of a batch, and the CPU microseconds that it costs.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct PerBatch {
-    records: f64,
-    client_cpu_us: f64,
-    brokers_cpu_us: f64,
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct PerBatch<F = f64> {
+    records: F,
+    client_cpu_us: F,
+    brokers_cpu_us: F,
 }
 
 impl Metrics {
@@ -151,38 +153,99 @@ impl CpuClock<'_> {
     }
 }
 
-/// Replaces each number by its median, minimum and maximum. All runs must have the same fields.
-pub(crate) fn spread(runs: &[Value]) -> Value {
-    match runs.first() {
-        Some(Value::Object(fields)) => {
-            let field = |name: &String| {
-                let values: Vec<Value> = runs.iter().filter_map(|run| run.get(name).cloned()).collect();
-                (name.clone(), spread(&values))
-            };
-            Value::Object(fields.keys().map(field).collect::<Map<String, Value>>())
+/// The median and range of every metric.
+pub(crate) type Spread = Metrics<Summary, Summary>;
+
+impl Spread {
+    pub(crate) fn of(runs: &[Metrics]) -> Spread {
+        let latencies: Vec<_> = runs.iter().filter_map(|run| run.latency_ms).collect();
+        let cpu: Vec<_> = runs.iter().filter_map(|run| run.cpu_s_per_gb.as_ref()).collect();
+        let batches: Vec<_> = runs.iter().filter_map(|run| run.per_batch.as_ref()).collect();
+        let percents: Vec<_> = runs.iter().filter_map(|run| run.brokers_cpu_percent).collect();
+        let of_broker = |id: &i32| {
+            let times: Vec<_> = cpu.iter().filter_map(|it| it.broker.get(id).copied()).collect();
+            Some((*id, Summary::of(&times)?))
+        };
+        Spread {
+            records: Summary::by(runs, |run| run.records as f64),
+            bytes: Summary::by(runs, |run| run.bytes as f64),
+            seconds: Summary::by(runs, |run| run.seconds),
+            records_per_s: Summary::by(runs, |run| run.records_per_s),
+            mb_per_s: Summary::by(runs, |run| run.mb_per_s),
+            latency_ms: (!latencies.is_empty()).then(|| LatencyMs::spread(&latencies)),
+            cpu_s_per_gb: cpu.first().map(|first| CpuPerGb {
+                client: Summary::by(&cpu, |it| it.client),
+                brokers: Summary::by(&cpu, |it| it.brokers),
+                broker: first.broker.keys().filter_map(of_broker).collect(),
+            }),
+            per_batch: (!batches.is_empty()).then(|| PerBatch {
+                records: Summary::by(&batches, |it| it.records),
+                client_cpu_us: Summary::by(&batches, |it| it.client_cpu_us),
+                brokers_cpu_us: Summary::by(&batches, |it| it.brokers_cpu_us),
+            }),
+            brokers_cpu_percent: Summary::of(&percents),
         }
-        Some(Value::Number(_)) => {
-            let mut numbers: Vec<f64> = runs.iter().filter_map(Value::as_f64).collect();
-            numbers.sort_by(f64::total_cmp);
-            json!({"median": median(&numbers), "min": numbers.first(), "max": numbers.last()})
-        }
-        _ => Value::Null,
+    }
+
+    /// Formats one figure as `median (min-max)`.
+    pub(crate) fn text(&self, figure: Figure, digits: usize) -> String {
+        self.get(figure).unwrap_or_default().with_range(digits)
     }
 }
 
-/// Formats one metric as `median (min-max)`.
-pub(crate) fn format_metric(spread: &Value, path: &str, digits: usize) -> String {
-    let number =
-        |which: &str| spread.pointer(&format!("{path}/{which}")).and_then(Value::as_f64).unwrap_or(0.0);
-    format!("{:.digits$} ({:.digits$}-{:.digits$})", number("median"), number("min"), number("max"))
+impl LatencyMs<Summary> {
+    pub(crate) fn spread(runs: &[LatencyMs]) -> Self {
+        LatencyMs {
+            mean: Summary::by(runs, |run| run.mean),
+            p50: Summary::by(runs, |run| run.p50),
+            p95: Summary::by(runs, |run| run.p95),
+            p99: Summary::by(runs, |run| run.p99),
+            p999: Summary::by(runs, |run| run.p999),
+            max: Summary::by(runs, |run| run.max),
+        }
+    }
 }
 
-pub(crate) fn median(sorted: &[f64]) -> f64 {
-    let (half, odd) = (sorted.len() / 2, sorted.len() % 2 == 1);
-    match sorted {
-        [] => 0.0,
-        _ if odd => sorted[half],
-        _ => f64::midpoint(sorted[half - 1], sorted[half]),
+/// A metric that tables show.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Figure {
+    RecordRate,
+    Throughput,
+    P50,
+    P99,
+    BrokersCpu,
+    ClientCpu,
+    BatchCpu,
+    BrokersCpuPercent,
+}
+
+impl<F: Copy, Count> Metrics<F, Count> {
+    pub(crate) fn get(&self, figure: Figure) -> Option<F> {
+        Some(match figure {
+            Figure::RecordRate => self.records_per_s,
+            Figure::Throughput => self.mb_per_s,
+            Figure::P50 => self.latency_ms?.p50,
+            Figure::P99 => self.latency_ms?.p99,
+            Figure::BrokersCpu => self.cpu_s_per_gb.as_ref()?.brokers,
+            Figure::ClientCpu => self.cpu_s_per_gb.as_ref()?.client,
+            Figure::BatchCpu => self.per_batch.as_ref()?.brokers_cpu_us,
+            Figure::BrokersCpuPercent => self.brokers_cpu_percent?,
+        })
+    }
+}
+
+/// The results of `bench produce` and `bench consume`.
+#[derive(Serialize)]
+pub(crate) struct Runs<'a> {
+    schema: u8,
+    bench: &'static str,
+    runs: &'a [Metrics],
+    spread: Spread,
+}
+
+impl<'a> Runs<'a> {
+    pub(crate) fn new(bench: &'static str, runs: &'a [Metrics]) -> Self {
+        Runs { schema: 1, bench, runs, spread: Spread::of(runs) }
     }
 }
 
@@ -192,16 +255,10 @@ mod tests {
 
     #[test]
     fn every_number_has_its_own_median() {
-        let runs = [
-            json!({"a": 3.0, "b": {"c": 1}}),
-            json!({"a": 1.0, "b": {"c": 5}}),
-            json!({"a": 2.0, "b": {"c": 3}}),
-        ];
-        let wanted = json!({
-            "a": {"median": 2.0, "min": 1.0, "max": 3.0},
-            "b": {"c": {"median": 3.0, "min": 1.0, "max": 5.0}},
-        });
-        assert_eq!(spread(&runs), wanted);
-        assert!((median(&[1.0, 2.0]) - 1.5).abs() < f64::EPSILON);
+        let runs = [(3, 1), (1, 5), (2, 2), (9, 3)]
+            .map(|(records, mb)| Metrics::new(records, mb * 1_000_000, Duration::from_secs(1)));
+        assert_eq!(Spread::of(&runs[..3]).text(Figure::RecordRate, 0), "2 (1-3)");
+        assert_eq!(Spread::of(&runs).text(Figure::Throughput, 1), "2.5 (1.0-5.0)");
+        assert!(Spread::of(&runs).latency_ms.is_none());
     }
 }

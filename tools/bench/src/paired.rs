@@ -4,8 +4,6 @@ use std::fmt;
 
 use minikafka_command::Outcome;
 
-use crate::metrics::median;
-
 /// A ratio is inconclusive if a pair differs from the median by more than this fraction.
 const NOISE: f64 = 0.25;
 /// Two sides are equal if every pair is within this fraction of 1.
@@ -30,8 +28,17 @@ pub(crate) async fn alternate<S, T>(
     Ok(results)
 }
 
+pub(crate) fn median(sorted: &[f64]) -> f64 {
+    let (half, odd) = (sorted.len() / 2, sorted.len() % 2 == 1);
+    match sorted {
+        [] => 0.0,
+        _ if odd => sorted[half],
+        _ => f64::midpoint(sorted[half - 1], sorted[half]),
+    }
+}
+
 /// The median and range of several runs. It is displayed with the formatter's precision.
-#[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Summary {
     pub(crate) median: f64,
     pub(crate) min: f64,
@@ -43,6 +50,16 @@ impl Summary {
         let mut sorted = runs.to_vec();
         sorted.sort_by(f64::total_cmp);
         Some(Summary { median: median(&sorted), min: *sorted.first()?, max: *sorted.last()? })
+    }
+
+    /// Summarizes one figure of each run. Without runs, everything is zero.
+    pub(crate) fn by<T>(runs: &[T], figure: impl Fn(&T) -> f64) -> Summary {
+        Summary::of(&runs.iter().map(figure).collect::<Vec<_>>()).unwrap_or_default()
+    }
+
+    /// Shows the range even if all runs are equal.
+    pub(crate) fn with_range(self, digits: usize) -> String {
+        format!("{:.digits$} ({:.digits$}-{:.digits$})", self.median, self.min, self.max)
     }
 }
 
@@ -79,6 +96,38 @@ impl Ratio {
         let near =
             |center: f64, margin: f64| min >= center * (1.0 - margin) && max <= center * (1.0 + margin);
         !near(median, NOISE) || (min < 1.0 && max > 1.0 && !near(1.0, TIE))
+    }
+
+    /// Returns `None` if the ratio is inconclusive and the pairs disagree on the winner.
+    pub(crate) fn claim(self) -> Option<Claim> {
+        let Summary { min, max, .. } = self.0;
+        if !self.is_inconclusive() {
+            Some(Claim::Median(self.0))
+        } else if min > 1.0 {
+            Some(Claim::AtLeast((min * 100.0).floor() / 100.0))
+        } else if max < 1.0 {
+            Some(Claim::AtMost((max * 100.0).ceil() / 100.0))
+        } else {
+            None
+        }
+    }
+}
+
+/// What a report may say of a ratio. A bound is that of the closest pair, rounded towards 1.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Claim {
+    Median(Summary),
+    AtLeast(f64),
+    AtMost(f64),
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Claim::Median(ratios) => write!(f, "{ratios:.2}"),
+            Claim::AtLeast(bound) => write!(f, "at least {bound:.2}"),
+            Claim::AtMost(bound) => write!(f, "at most {bound:.2}"),
+        }
     }
 }
 

@@ -9,13 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use minikafka_client::{Client, Producer};
 use minikafka_command::{ClientKind, Failure, Outcome, connect, connect_as, errln, print_line, run};
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::args::Produce;
 use crate::brokers::BrokerProcesses;
 use crate::load::{Amount, Collector, Load, Results, Values, send, send_each};
-use crate::metrics::{CpuClock, LatencyMs, Metrics, format_metric, spread};
+use crate::metrics::{CpuClock, Figure, LatencyMs, Metrics, Runs, Spread};
 use crate::{topic, warmup};
 
 /// Kafka's tools print MiB as "MB".
@@ -32,12 +31,9 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         created.set(topic::create_if_missing(&client, args.topic(), &args.shape, rolling).await?);
         let runs = measure(args, &client, &load).await?;
         if args.target.json {
-            let spread = spread(&runs);
-            print_line(
-                &json!({"schema": 1, "bench": "produce", "runs": runs, "spread": spread}).to_string(),
-            )?;
+            print_line(&serde_json::to_string(&Runs::new("produce", &runs)).map_err(Failure::error)?)?;
         } else if runs.len() > 1 {
-            print_line(&to_text(&spread(&runs), runs.len()))?;
+            print_line(&to_text(&Spread::of(&runs), runs.len()))?;
         }
         Ok(())
     });
@@ -94,7 +90,7 @@ pub fn payloads(path: &Path, delimiter: &str) -> Outcome<Vec<Bytes>> {
     if values.is_empty() { Err(Failure::usage("the payload file contains no values")) } else { Ok(values) }
 }
 
-async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Value>> {
+async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Metrics>> {
     let producer = client.producer();
     if args.warmup {
         warmup::warm_up(client, &producer, load)
@@ -115,7 +111,7 @@ async fn measure(args: &Produce, client: &Client, load: &Load) -> Outcome<Vec<Va
         } else {
             print_line(&line)?;
         }
-        runs.push(serde_json::to_value(metrics).map_err(Failure::error)?);
+        runs.push(metrics);
     }
     Ok(runs)
 }
@@ -248,16 +244,16 @@ fn summary_line(metrics: &Metrics) -> String {
 }
 
 /// Formats the median and range of several runs.
-fn to_text(spread: &Value, runs: usize) -> String {
-    let of = |path: &str, digits| format_metric(spread, path, digits);
+fn to_text(spread: &Spread, runs: usize) -> String {
+    let of = |figure, digits| spread.text(figure, digits);
     format!(
         "median (min-max) of {runs} runs: {} records/s, {} MB/s (10^6 bytes), ms 50th {}, 99th {}; CPU \
          seconds per GB: brokers {}, client {}",
-        of("/records_per_s", 0),
-        of("/mb_per_s", 1),
-        of("/latency_ms/p50", 2),
-        of("/latency_ms/p99", 2),
-        of("/cpu_s_per_gb/brokers", 2),
-        of("/cpu_s_per_gb/client", 2),
+        of(Figure::RecordRate, 0),
+        of(Figure::Throughput, 1),
+        of(Figure::P50, 2),
+        of(Figure::P99, 2),
+        of(Figure::BrokersCpu, 2),
+        of(Figure::ClientCpu, 2),
     )
 }

@@ -1,17 +1,17 @@
 //! The results of the group and transaction benchmarks, with one row per metric.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::args::System;
+use crate::machine::Machine;
 use crate::paired::{Ratio, Summary};
-use crate::table::{Table, optional};
+use crate::table::{Entry, Table};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Results {
     pub(crate) schema: u8,
     pub(crate) bench: String,
-    pub(crate) machine: Value,
+    pub(crate) machine: Machine,
     pub(crate) kafka_version: String,
     pub(crate) command: String,
     pub(crate) metrics: Vec<Metric>,
@@ -42,10 +42,10 @@ impl Metric {
         }
     }
 
-    pub(crate) fn row(&self) -> Vec<String> {
-        let [ours, kafka] = [&self.minikafka, &self.kafka].map(|runs| optional(Summary::of(runs), 0));
+    pub(crate) fn row(&self) -> Vec<Entry> {
+        let [ours, kafka] = [&self.minikafka, &self.kafka].map(|runs| Entry::figure(Summary::of(runs), 0));
         let ratio = Ratio::lead(&self.minikafka, &self.kafka, self.higher_is_better);
-        vec![self.name.clone(), ours, kafka, optional(ratio, 2)]
+        vec![Entry::Name(self.name.clone()), ours, kafka, Entry::Ratio(ratio)]
     }
 }
 

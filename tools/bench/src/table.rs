@@ -1,10 +1,47 @@
 //! A result table, for the terminal or for Markdown.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
+
+use crate::paired::Ratio;
+
+/// The content of one cell.
+pub(crate) enum Entry {
+    /// Identifies the row, together with its other names.
+    Name(String),
+    Text(String),
+    Ratio(Option<Ratio>),
+}
+
+impl Entry {
+    pub(crate) fn figure(figure: Option<impl Display>, digits: usize) -> Entry {
+        Entry::Text(optional(figure, digits))
+    }
+
+    fn markdown(&self) -> String {
+        match self {
+            Entry::Ratio(ratio) => optional(ratio.and_then(Ratio::claim), 2),
+            _ => self.to_string(),
+        }
+    }
+}
+
+impl Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Entry::Name(text) | Entry::Text(text) => f.write_str(text),
+            Entry::Ratio(ratio) => f.write_str(&optional(*ratio, 2)),
+        }
+    }
+}
+
+/// Formats entries for the terminal.
+pub(crate) fn texts<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Vec<String> {
+    entries.into_iter().map(Entry::to_string).collect()
+}
 
 pub(crate) struct Table {
     pub(crate) header: Vec<&'static str>,
-    pub(crate) rows: Vec<Vec<String>>,
+    pub(crate) rows: Vec<Vec<Entry>>,
 }
 
 impl Table {
@@ -12,17 +49,77 @@ impl Table {
         comfy_table::Table::new()
             .load_style(comfy_table::presets::NOTHING)
             .set_header(&self.header)
-            .add_rows(&self.rows)
+            .add_rows(self.rows.iter().map(texts))
             .trim_fmt()
     }
 
+    /// Leaves out empty columns, and the ratios that support no claim, which a remark names.
     pub(crate) fn markdown(&self) -> String {
-        let rows: String = self.rows.iter().map(|row| format!("| {} |\n", row.join(" | "))).collect();
-        format!("| {} |\n|{}\n{rows}", self.header.join(" | "), "---|".repeat(self.header.len()))
+        let is_used =
+            |column: &usize| self.rows.iter().any(|row| !matches!(&*row[*column].markdown(), "" | "-"));
+        let columns: Vec<usize> = (0..self.header.len()).filter(is_used).collect();
+        if columns.is_empty() {
+            return String::new();
+        }
+        let line = |cell: &dyn Fn(usize) -> String| {
+            format!("| {} |\n", columns.iter().copied().map(cell).collect::<Vec<_>>().join(" | "))
+        };
+        let header = line(&|column| self.header[column].to_owned());
+        let rows: String = self.rows.iter().map(|row| line(&|column| row[column].markdown())).collect();
+        format!("{header}|{}\n{rows}{}", "---|".repeat(columns.len()), self.remark())
+    }
+
+    fn remark(&self) -> String {
+        let mut left_out = Vec::new();
+        for row in &self.rows {
+            let name = texts(row.iter().filter(|entry| matches!(entry, Entry::Name(_)))).join(", ");
+            let is_ambiguous = row.iter().filter(|entry| matches!(entry, Entry::Ratio(_))).count() > 1;
+            for (column, entry) in self.header.iter().zip(row) {
+                if matches!(entry, Entry::Ratio(Some(ratio)) if ratio.claim().is_none()) {
+                    left_out.push(if is_ambiguous { format!("{name} ({column})") } else { name.clone() });
+                }
+            }
+        }
+        if left_out.is_empty() {
+            return String::new();
+        }
+        format!(
+            "\nThese ratios are left out, because their pairs disagree on the winner:\n{}.\n",
+            left_out.join(";\n")
+        )
     }
 }
 
 /// Formats a figure with `digits` decimals, or a dash if it was not measured.
 pub(crate) fn optional(figure: Option<impl Display>, digits: usize) -> String {
     figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.digits$}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn markdown_shows_only_what_the_runs_support() {
+        let ratios = [
+            ("steady", [2.0, 2.2]),
+            ("ahead", [1.839, 5.0]),
+            ("behind", [0.2, 0.811]),
+            ("split", [0.9, 1.2]),
+        ];
+        let row = |(name, ratios): (&str, [f64; 2])| {
+            vec![
+                Entry::Name(name.to_owned()),
+                Entry::figure(None::<f64>, 0),
+                Entry::Ratio(Ratio::of(&ratios, &[1.0; 2])),
+            ]
+        };
+        let table = Table { header: vec!["name", "empty", "ratio"], rows: ratios.map(row).into() };
+        assert_eq!(
+            table.markdown(),
+            "| name | ratio |\n|---|---|\n| steady | 2.10 (2.00-2.20) |\n| ahead | at least 1.83 |\n\
+             | behind | at most 0.82 |\n| split | - |\n\n\
+             These ratios are left out, because their pairs disagree on the winner:\nsplit.\n"
+        );
+    }
 }

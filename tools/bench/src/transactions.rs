@@ -12,7 +12,7 @@ use minikafka_command::{Failure, Outcome, errln, explained, print_line};
 use crate::args::{System, TopicShape, Transactions};
 use crate::side_by_side::{Metric, Results};
 use crate::system::{self, Running};
-use crate::{cluster, kafka, machine, paired, topic};
+use crate::{cluster, kafka, machine, paired, table, topic};
 
 const TOPIC: &str = "transactions";
 const PARTITIONS: i32 = 6;
@@ -94,7 +94,7 @@ async fn measure(args: &Transactions) -> Outcome<Vec<Metric>> {
         for ((system, _), rates) in subjects.iter().zip(runs) {
             rates.into_iter().for_each(|rate| metric.add(*system, rate));
         }
-        errln!("{}", metric.row().join("  "));
+        errln!("{}", table::texts(&metric.row()).join("  "));
         metrics.push(metric);
     }
     Ok(metrics)

@@ -18,7 +18,6 @@ mod fault;
 mod health;
 mod injector;
 mod options;
-mod proxy;
 mod recorder;
 mod replica_log;
 mod run;

@@ -142,7 +142,7 @@ async fn supervise(
     let workload = &Workload::new(options, cluster, recorder.clone());
     let admin = workload.client(&[])?.admin();
     let monitor = Monitor { cluster, workload, recorder, admin, timeout: options.recovery_timeout };
-    let injector = Injector::new(&monitor, report).await?;
+    let injector = Injector::new(&monitor, report)?;
     let stop = SetOnce::new();
     let phases = async {
         injector.start_all(cluster).await?;

@@ -8,16 +8,16 @@ use std::time::Duration;
 use minikafka_command::{Failure, Outcome, errln, explained, print_line};
 use minikafka_node::platform;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::workload::{Mode, SINGLE, SMALL_BATCHES, Settings, TOP_RATE, Workload};
 use crate::args::{Compare, Cost, System, TopicShape, borrow_keys};
 use crate::load::{Amount, Collector, Load, RoundRobin, send, send_all};
+use crate::machine::Machine;
 use crate::page_reserve::PageReserve;
 use crate::paired::{Ratio, Summary, alternate};
 use crate::system::{Running, client, first_write};
-use crate::table::{Table, optional};
-use crate::{cluster, machine, topic};
+use crate::table::{Entry, Table};
+use crate::{cluster, machine, table, topic};
 
 const TOPIC: &str = "cost";
 const REPLICAS: u64 = 3;
@@ -37,7 +37,7 @@ pub(crate) struct Results {
     schema: u8,
     bench: String,
     command: String,
-    machine: Value,
+    machine: Machine,
     volume_mb: u64,
     #[serde(default)]
     tmpfs: bool,
@@ -101,7 +101,7 @@ async fn measure(args: &Compare) -> Outcome<Vec<Metric>> {
             .await?;
             let metric =
                 Metric { setting: setting.to_owned(), name, with: runs.remove(0), without: runs.remove(0) };
-            errln!("  => {}", metric.row().join(" | "));
+            errln!("  => {}", table::texts(&metric.row()).join(" | "));
             metrics.push(metric);
         }
     }
@@ -156,10 +156,10 @@ async fn run(
 }
 
 impl Metric {
-    fn row(&self) -> Vec<String> {
-        let [with, without] = [&self.with, &self.without].map(|runs| optional(Summary::of(runs), 0));
-        let ratio = optional(Ratio::of(&self.with, &self.without), 2);
-        vec![self.setting.clone(), self.name.clone(), with, without, ratio]
+    fn row(&self) -> Vec<Entry> {
+        let [with, without] = [&self.with, &self.without].map(|runs| Entry::figure(Summary::of(runs), 0));
+        let ratio = Entry::Ratio(Ratio::of(&self.with, &self.without));
+        vec![Entry::Name(self.setting.clone()), Entry::Name(self.name.clone()), with, without, ratio]
     }
 }
 

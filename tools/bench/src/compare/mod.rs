@@ -15,8 +15,8 @@ use minikafka_command::{Failure, Outcome, errln, print_line};
 use minikafka_node::platform;
 
 use crate::args::{Compare, System};
-use crate::metrics::{Metrics, spread};
-use crate::{cluster, kafka, machine, paired};
+use crate::metrics::{Figure, Metrics, Spread};
+use crate::{cluster, kafka, machine, paired, table};
 pub(crate) use results::Results;
 use storage::Storage;
 use subject::Subject;
@@ -84,8 +84,7 @@ async fn measure(args: &Compare, workloads: &[Workload]) -> Outcome<Results> {
     for system in [System::Minikafka, System::Kafka].into_iter().filter(|it| args.systems.contains(it)) {
         errln!("starting {}", system.to_text());
         let subject = Subject::start(system, args).await?;
-        let startup = serde_json::to_value(&subject.startup).map_err(Failure::error)?;
-        results.system(system).start = spread(&[startup]);
+        results.system(system).start = subject.startup;
         warm_up(&subject, if system == System::Kafka { args.warmup } else { args.duration / 5 }).await?;
         subjects.push(subject);
     }
@@ -127,7 +126,7 @@ async fn measure_workload(
     let mut time = args.duration;
     if workload.mode == Mode::HalfRate {
         let reference = subjects.iter().find(|it| it.system == System::Kafka).unwrap_or(&subjects[0]);
-        let top = match results.summary(reference.system, TOP_RATE.name, "/records_per_s") {
+        let top = match results.summary(reference.system, TOP_RATE.name, Figure::RecordRate) {
             Some(rate) => rate.median,
             None => reference.run(&TOP_RATE, time).await?.records_per_s,
         };
@@ -143,16 +142,16 @@ async fn measure_workload(
     let run = async |subject: &Subject| {
         let metrics: Metrics = subject.run(&workload, time).await?;
         errln!("  {:>12}: {metrics}", subject.system.to_text());
-        serde_json::to_value(metrics).map_err(Failure::error)
+        Ok(metrics)
     };
     for (subject, runs) in subjects.iter().zip(paired::alternate(subjects, args.repeat.into(), run).await?) {
         let system = results.system(subject.system);
-        system.rows.insert(workload.name.to_owned(), spread(&runs));
+        system.rows.insert(workload.name.to_owned(), Spread::of(&runs));
         system.runs.insert(workload.name.to_owned(), runs);
         subject.tear_down(&workload).await?;
     }
     for row in results.rows(workload.name) {
-        errln!("  => {}", row.cells().join(" | "));
+        errln!("  => {}", table::texts(&row.cells()).join(" | "));
     }
     Ok(())
 }

@@ -3,21 +3,35 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::storage::Storage;
 use super::tls::CIPHER_SUITE;
 use super::workload::{Mode, WORKLOADS, Workload};
 use crate::args::System;
 use crate::chart;
+use crate::machine::Machine;
+use crate::metrics::{Figure, Metrics, Spread};
 use crate::paired::{Ratio, Summary};
-use crate::table::{Table, optional};
+use crate::table::{Entry, Table, optional};
 
 /// The order of the columns.
 const SYSTEMS: [System; 2] = [System::Minikafka, System::Kafka];
 /// A system that is slower by this factor has not sustained a fixed rate, so its latency is meaningless.
 const BEHIND: f64 = 1.1;
 const CPU_NOTE: &str = "Broker CPU time is the sum of all three.";
+/// What the report says of a workload, by its id.
+const WORKLOAD_NOTES: [(&str, &str); 2] = [
+    (
+        "half-rate",
+        "- Half of Kafka's top rate with 64 KiB batches runs four times as long, and its latency counts from\n  \
+         each record's scheduled time.\n",
+    ),
+    (
+        "java",
+        "- `ProducerPerformance` cross-checks our load generator, with one producer and 1 KiB records in \
+         64 KiB batches.\n",
+    ),
+];
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,7 +39,7 @@ pub(crate) struct Results {
     pub(super) schema: u8,
     pub(super) bench: String,
     pub(super) command: Option<String>,
-    pub(super) machine: Value,
+    pub(super) machine: Machine,
     pub(super) repeat: u16,
     pub(super) seconds: f64,
     /// Absent from results whose runs did not alternate.
@@ -41,11 +55,17 @@ pub(crate) struct Results {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct SystemResults {
-    pub(super) start: Value,
+    pub(super) start: Startup,
     /// The median and range of every metric, by workload.
-    pub(super) rows: BTreeMap<String, Value>,
+    pub(super) rows: BTreeMap<String, Spread>,
     /// The metrics of every run, by workload. The systems' runs with the same index are a pair.
-    pub(super) runs: BTreeMap<String, Vec<Value>>,
+    pub(super) runs: BTreeMap<String, Vec<Metrics>>,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Startup {
+    pub(super) first_write_s: Option<Summary>,
+    pub(super) idle_broker_mb: Option<Summary>,
 }
 
 /// One metric of one workload.
@@ -58,9 +78,17 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn cells(self) -> Vec<String> {
-        [&[self.name][..], &self.figures, &[optional(self.ratio, 2)], &self.cpu].concat()
+    pub(super) fn cells(self) -> Vec<Entry> {
+        let mut cells = vec![Entry::Name(self.name)];
+        cells.extend(self.figures.map(Entry::Text));
+        cells.push(Entry::Ratio(self.ratio));
+        cells.extend(self.cpu.map(Entry::Text));
+        cells
     }
+}
+
+fn is_read(workload: &str) -> bool {
+    WORKLOADS.iter().any(|it| it.name == workload && it.reads())
 }
 
 impl Results {
@@ -68,47 +96,47 @@ impl Results {
         self.systems.entry(system.name().to_owned()).or_default()
     }
 
-    pub(super) fn summary(&self, system: System, workload: &str, path: &str) -> Option<Summary> {
-        Summary::deserialize(self.systems.get(system.name())?.rows.get(workload)?.pointer(path)?).ok()
+    pub(super) fn summary(&self, system: System, workload: &str, figure: Figure) -> Option<Summary> {
+        self.systems.get(system.name())?.rows.get(workload)?.get(figure)
     }
 
     /// Returns a metric of every run, or only its median if the runs were not recorded.
-    fn runs(&self, system: System, workload: &str, path: &str) -> Vec<f64> {
+    fn runs(&self, system: System, workload: &str, figure: Figure) -> Vec<f64> {
         match self.systems.get(system.name()).and_then(|results| results.runs.get(workload)) {
-            Some(runs) => runs.iter().filter_map(|run| run.pointer(path)?.as_f64()).collect(),
-            None => self.summary(system, workload, path).map(|it| it.median).into_iter().collect(),
+            Some(runs) => runs.iter().filter_map(|run| run.get(figure)).collect(),
+            None => self.summary(system, workload, figure).map(|it| it.median).into_iter().collect(),
         }
     }
 
     pub(super) fn rows(&self, name: &str) -> Vec<Row> {
-        let medians = |path| SYSTEMS.map(|system| Some(self.summary(system, name, path)?.median));
-        let row = |unit: &str, path: &str, is_rate: bool| {
-            let [ours, kafka] = SYSTEMS.map(|system| self.runs(system, name, path));
+        let medians = |figure| SYSTEMS.map(|system| Some(self.summary(system, name, figure)?.median));
+        let row = |unit: &str, figure: Figure, is_rate: bool| {
+            let [ours, kafka] = SYSTEMS.map(|system| self.runs(system, name, figure));
             let digits = if is_rate { 0 } else { 2 };
             Row {
                 name: format!("{name}, {unit}"),
-                figures: SYSTEMS.map(|system| optional(self.summary(system, name, path), digits)),
+                figures: SYSTEMS.map(|system| optional(self.summary(system, name, figure), digits)),
                 ratio: Ratio::lead(&ours, &kafka, is_rate),
                 ..Row::default()
             }
         };
-        let p99 = row("p99 ms", "/latency_ms/p99", false);
+        let p99 = row("p99 ms", Figure::P99, false);
         let workload = WORKLOADS.iter().find(|it| it.name == name);
         match workload.map_or(Mode::FullSpeed, |it| it.mode) {
             mode @ (Mode::FullSpeed | Mode::Producers(_) | Mode::JavaProducer | Mode::Backlog) => {
-                let cpu = [
-                    ("/cpu_s_per_gb/brokers", 1),
-                    ("/per_batch/brokers_cpu_us", 0),
-                    ("/cpu_s_per_gb/client", 1),
-                ]
-                .map(|(path, digits)| {
-                    let time =
-                        |system| optional(self.summary(system, name, path).map(|it| it.median), digits);
-                    self.measured().into_iter().map(time).collect::<Vec<_>>().join(" / ")
-                });
-                let mut row = Row { cpu, ..row("MB/s", "/mb_per_s", true) };
+                let cpu = [(Figure::BrokersCpu, 1), (Figure::BatchCpu, 0), (Figure::ClientCpu, 1)].map(
+                    |(figure, digits)| {
+                        if medians(figure) == [None, None] {
+                            return String::new();
+                        }
+                        let time =
+                            |system| optional(self.summary(system, name, figure).map(|it| it.median), digits);
+                        self.measured().into_iter().map(time).collect::<Vec<_>>().join(" / ")
+                    },
+                );
+                let mut row = Row { cpu, ..row("MB/s", Figure::Throughput, true) };
                 let stores_all = mode != Mode::Backlog && !workload.is_some_and(Workload::is_compressed);
-                for (figure, rate) in row.figures.iter_mut().zip(medians("/mb_per_s")) {
+                for (figure, rate) in row.figures.iter_mut().zip(medians(Figure::Throughput)) {
                     if stores_all
                         && self.storage.zip(rate).is_some_and(|(storage, rate)| storage.limits(rate))
                     {
@@ -118,15 +146,15 @@ impl Results {
                 vec![row]
             }
             Mode::ColdRead => {
-                vec![row("p50 ms", "/latency_ms/p50", false), p99, row("MB/s read", "/mb_per_s", true)]
+                vec![row("p50 ms", Figure::P50, false), p99, row("MB/s read", Figure::Throughput, true)]
             }
             Mode::Tail(_) => vec![
-                row("brokers' CPU in % of a core", "/brokers_cpu_percent", false),
-                row("p50 ms to a reader", "/latency_ms/p50", false),
+                row("brokers' CPU in % of a core", Figure::BrokersCpuPercent, false),
+                row("p50 ms to a reader", Figure::P50, false),
             ],
-            Mode::OneAtATime | Mode::EndToEnd => vec![row("p50 ms", "/latency_ms/p50", false), p99],
+            Mode::OneAtATime | Mode::EndToEnd => vec![row("p50 ms", Figure::P50, false), p99],
             Mode::Paced(_) | Mode::HalfRate => {
-                let rates = medians("/mb_per_s");
+                let rates = medians(Figure::Throughput);
                 let fastest = rates.into_iter().flatten().fold(0.0, f64::max);
                 let mut row = Row { name: format!("{} at {fastest:.0} MB/s", p99.name), ..p99 };
                 for (figure, rate) in row.figures.iter_mut().zip(rates) {
@@ -140,16 +168,16 @@ impl Results {
         }
     }
 
-    fn workload_rows(&self) -> impl Iterator<Item = Row> {
+    fn workload_rows(&self, include: fn(&str) -> bool) -> impl Iterator<Item = Row> {
         let mut names: Vec<&String> = self.systems.values().flat_map(|system| system.rows.keys()).collect();
         names.sort_by_key(|name| (WORKLOADS.iter().position(|it| it.name == *name), *name));
         names.dedup();
+        names.retain(|name| include(name));
         names.into_iter().flat_map(|name| self.rows(name))
     }
 
-    fn startup_row(&self, name: &str, field: &str, digits: usize) -> Row {
-        let [ours, kafka] =
-            SYSTEMS.map(|system| self.systems.get(system.name())?.start[field]["median"].as_f64());
+    fn startup_row(&self, name: &str, field: fn(Startup) -> Option<Summary>, digits: usize) -> Row {
+        let [ours, kafka] = SYSTEMS.map(|system| Some(field(self.systems.get(system.name())?.start)?.median));
         Row {
             name: name.to_owned(),
             figures: [optional(ours, digits), optional(kafka, digits)],
@@ -159,9 +187,13 @@ impl Results {
     }
 
     pub(super) fn table(&self) -> Table {
+        self.table_of(|_| true)
+    }
+
+    fn table_of(&self, include: fn(&str) -> bool) -> Table {
         let startup = [
-            self.startup_row("start to the first acknowledged write, s", "first_write_s", 2),
-            self.startup_row("memory of an idle broker, MB", "idle_broker_mb", 0),
+            self.startup_row("start to the first acknowledged write, s", |it| it.first_write_s, 2),
+            self.startup_row("memory of an idle broker, MB", |it| it.idle_broker_mb, 0),
         ];
         let mut table = Table {
             header: vec![
@@ -173,7 +205,7 @@ impl Results {
                 "broker CPU µs/batch",
                 "client CPU s/GB",
             ],
-            rows: self.workload_rows().chain(startup).map(Row::cells).collect(),
+            rows: self.workload_rows(include).chain(startup).map(Row::cells).collect(),
         };
         if let [only] = self.measured()[..] {
             // The other system's column goes, and the ratio.
@@ -223,13 +255,13 @@ impl Results {
 
     pub(crate) fn has_only_reads(&self) -> bool {
         let mut names = self.systems.values().flat_map(|system| system.rows.keys());
-        names.all(|name| WORKLOADS.iter().any(|it| it.name == name && it.reads()))
+        names.all(|name| is_read(name))
     }
 
     /// A section that refers to the method of the comparison of writes.
     pub(crate) fn reads_markdown(&self) -> String {
         let Results { repeat, seconds, kafka_version, .. } = self;
-        let table = Table { rows: self.workload_rows().map(Row::cells).collect(), ..self.table() };
+        let table = Table { rows: self.workload_rows(is_read).map(Row::cells).collect(), ..self.table() };
         format!(
             "## Reading, compared with Apache Kafka {kafka_version}\n\n{}\n\
              - Each workload has {repeat} pairs of {seconds} s runs.\n\
@@ -242,7 +274,8 @@ impl Results {
     }
 
     pub(crate) fn plot(&self) -> String {
-        let bars: Vec<_> = self.workload_rows().filter_map(|row| Some((row.name, row.ratio?))).collect();
+        let bars: Vec<_> =
+            self.workload_rows(|_| true).filter_map(|row| Some((row.name, row.ratio?))).collect();
         chart::ratio_bars("times better than Apache Kafka", &bars)
     }
 
@@ -265,6 +298,13 @@ impl Results {
             ),
         };
         let warmup = self.warmup_seconds.map_or(String::new(), |seconds| format!("for {seconds} s "));
+        let has = |id: &str| {
+            let workload = WORKLOADS.iter().find(|it| it.id == id);
+            workload.is_some_and(|it| self.systems.values().any(|system| system.rows.contains_key(it.name)))
+        };
+        let notes: String = WORKLOAD_NOTES.iter().filter(|(id, _)| has(id)).map(|(_, note)| *note).collect();
+        let has_reads = self.workload_rows(is_read).next().is_some();
+        let reads = if has_reads { format!("\n{}", self.reads_markdown()) } else { String::new() };
         let method = match self.segment_mib {
             None => format!(
                 "- The systems ran one after the other, {repeat} times for {seconds} s, with \
@@ -272,28 +312,23 @@ impl Results {
                  These runs are not paired, so the ratios are those of the medians."
             ),
             Some(mib) => format!(
-                "- Each workload has {repeat} pairs of {seconds} s runs. Half of Kafka's top rate with \
-                 64 KiB batches runs four\n  times as long, and its latency counts from each record's \
-                 scheduled time. Start-up is measured once.\n\
+                "- Each workload has {repeat} pairs of {seconds} s runs. Start-up is measured once.\n\
                  - Kafka has a 1 GiB heap, the JVM flags of its start script, WARN logging and kernel-sized \
                  socket\n  buffers. It is warmed up {warmup}at the start and again for each workload of \
                  our client.\n\
                  - Both use {mib} MiB segments and a short retention to bound the data\n  \
-                 ([reasons](../internals/decisions/0008-what-a-benchmark-measures.md)). The backlog \
-                 is in the page cache.\n\
-                 - `ProducerPerformance` cross-checks our load generator, with one producer and 1 KiB \
-                 records in 64 KiB batches."
+                 ([reasons](../internals/decisions/0008-what-a-benchmark-measures.md))."
             ),
         };
         format!(
             "## Compared with Apache Kafka {kafka_version}{}\n\n\
              {plot}\n{}\n\
              - Each cluster has three controllers and three brokers. The topic has six partitions, \
-             three\n  replicas and min.insync.replicas=2. Writes use acks=all, from {producers}. \
+             three\n  replicas and min.insync.replicas=2. Writes use acks=all, from {producers}.\n  \
              CPU time is given as minikafka / Kafka. {CPU_NOTE}\n\
-             {method}\n{}",
+             {method}\n{notes}{}{reads}",
             if self.is_on_tmpfs() { ", on tmpfs" } else { "" },
-            self.table().markdown(),
+            self.table_of(|name| !is_read(name)).markdown(),
             self.storage.map(|it| format!("- {}\n", it.describe())).unwrap_or_default()
         )
     }
@@ -301,19 +336,26 @@ impl Results {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::metrics::spread;
+    use crate::metrics::LatencyMs;
+    use crate::table::texts;
+
+    fn run(mb_per_s: f64) -> Metrics {
+        Metrics {
+            mb_per_s,
+            latency_ms: Some(LatencyMs { p99: 1.0, ..LatencyMs::default() }),
+            ..Metrics::default()
+        }
+    }
 
     fn cells(workload: &str, rates: [[f64; 3]; 2], paired: bool) -> Vec<String> {
         let mut results = Results::default();
         for (system, rates) in SYSTEMS.into_iter().zip(rates) {
-            let runs = rates.map(|rate| json!({"mb_per_s": rate, "latency_ms": {"p99": 1.0}}));
-            results.system(system).rows.insert(workload.to_owned(), spread(&runs));
+            let runs = rates.map(run);
+            results.system(system).rows.insert(workload.to_owned(), Spread::of(&runs));
             results.system(system).runs.extend(paired.then(|| (workload.to_owned(), runs.to_vec())));
         }
-        results.table().rows.remove(0)
+        texts(&results.table().rows[0])
     }
 
     #[test]
@@ -328,9 +370,9 @@ mod tests {
         let on = |storage, workload: &str| {
             let mut results = Results { storage: Some(storage), ..Results::default() };
             for (system, rate) in SYSTEMS.into_iter().zip([270.0, 260.0]) {
-                results.system(system).rows.insert(workload.to_owned(), spread(&[json!({"mb_per_s": rate})]));
+                results.system(system).rows.insert(workload.to_owned(), Spread::of(&[run(rate)]));
             }
-            results.table().rows.remove(0)[1..3].to_vec()
+            texts(&results.table().rows[0])[1..3].to_vec()
         };
         let disk = Storage::Disk { mb_per_s: 1000.0 };
         assert_eq!(on(disk, "any"), ["270, disk-bound", "260"]);

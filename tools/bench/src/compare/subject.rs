@@ -6,11 +6,11 @@ use futures::StreamExt;
 use minikafka_client::{Client, Producer, Record, Start};
 use minikafka_command::{Failure, Kind, Outcome, explained};
 use minikafka_node::Clock;
-use serde::Serialize;
 use tokio::time::Instant;
 
 use super::java;
 use super::reads::{self, Backlog, PARTITIONS, READ_TIMEOUT};
+use super::results::Startup;
 use super::storage::records_per_batch;
 use super::tls::Tls;
 use super::workload::{Mode, SINGLE, TOP_RATE, Workload};
@@ -19,6 +19,7 @@ use crate::brokers::BrokerProcesses;
 use crate::latency::Latencies;
 use crate::load::{Amount, Load, RoundRobin, send_all};
 use crate::metrics::{LatencyMs, Metrics};
+use crate::paired::Summary;
 use crate::produce::one_run;
 use crate::system::{Running, client, first_write};
 use crate::{consume, topic};
@@ -40,12 +41,6 @@ const LEAD_IN: Duration = Duration::from_millis(100);
 const BUFFER_MEMORY: usize = 32 << 20;
 /// Between the writes beside a cold read.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
-
-#[derive(Serialize)]
-pub(super) struct Startup {
-    first_write_s: f64,
-    idle_broker_mb: Option<f64>,
-}
 
 pub(super) struct Subject {
     pub(super) system: System,
@@ -72,7 +67,10 @@ impl Subject {
             tokio::time::sleep(IDLE.min(args.duration)).await;
             let idle_broker_mb = BrokerProcesses::of(&client).await?.resident_mb();
             create_staggered(&client, args.segment_mib << 20).await?;
-            Ok(Startup { first_write_s, idle_broker_mb })
+            Ok(Startup {
+                first_write_s: Summary::of(&[first_write_s]),
+                idle_broker_mb: Summary::of(idle_broker_mb.as_slice()),
+            })
         };
         let startup = explained(prepare.await, running.bootstrap()).await?;
         let backlog = Backlog { records: args.volume * 1_000_000 / TOP_RATE.record_bytes as u64 };

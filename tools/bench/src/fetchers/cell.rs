@@ -3,8 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::args::{FetchSize, System, ThreadSpread};
 use crate::cluster::Overrides;
@@ -36,17 +35,6 @@ impl fmt::Display for Cell {
 }
 
 impl Cell {
-    pub(super) fn to_json(self) -> Value {
-        json!({
-            "threads": self.threads,
-            "in_flight": self.in_flight,
-            "rtt_ms": self.rtt_ms,
-            "partitions": self.partitions,
-            "response_bytes": self.size.response_bytes(),
-            "spread": self.spread.value(),
-        })
-    }
-
     /// Returns the follower's settings that take a restart to change.
     pub(super) fn static_settings(self, system: System) -> Overrides {
         // Kafka has one fetch in flight, so it gets the same bytes in a larger one.
@@ -68,7 +56,7 @@ impl Cell {
 }
 
 /// A fetcher thread of the follower.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Thread {
     pub(super) thread: String,
     pub(super) partitions: u64,
@@ -97,14 +85,12 @@ impl CatchUp {
         slope(&progress.collect::<Vec<_>>()) / 1e6
     }
 
-    pub(super) fn figures(&self) -> Value {
-        json!({
-            "mb_per_s": self.mb_per_s(),
-            "volume_mb": self.samples.last().map(|(_, bytes)| (bytes[0] + bytes[1]) / 1_000_000),
-            "cpu_percent": self.cpu_percent,
-            "busiest_thread_percent": self.threads.iter().map(|it| it.busy_percent).fold(0.0, f64::max),
-            "threads_with_partitions": self.threads.len(),
-        })
+    pub(super) fn volume_mb(&self) -> u64 {
+        self.samples.last().map_or(0, |(_, bytes)| (bytes[0] + bytes[1]) / 1_000_000)
+    }
+
+    pub(super) fn busiest_thread_percent(&self) -> f64 {
+        self.threads.iter().map(|it| it.busy_percent).fold(0.0, f64::max)
     }
 }
 

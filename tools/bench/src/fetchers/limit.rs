@@ -3,10 +3,8 @@
 //! A fetcher thread transfers at most one response for each request in flight, per round trip plus service
 //! time. More of either raise the rate until a resource is saturated.
 
-use serde_json::{Value, json};
-
-use super::advice::in_flight;
 use super::cell::PARTITION_BYTES;
+use super::results::{CellResult, Limit};
 
 /// The utilization at which a resource counts as saturated.
 const FULL_PERCENT: f64 = 88.0;
@@ -27,20 +25,18 @@ struct Measured {
 }
 
 impl Measured {
-    fn of(cell: &Value) -> Measured {
-        let figure = |name: &str| cell["figures"][name]["median"].as_f64().unwrap_or(0.0);
-        let number = |name: &str| cell[name].as_f64().unwrap_or(0.0);
-        let holding = figure("threads_with_partitions").max(1.0);
-        let of_one_thread = (number("partitions") / holding).max(1.0);
+    fn of(cell: &CellResult) -> Measured {
+        let holding = cell.figures.threads_with_partitions.median.max(1.0);
+        let of_one_thread = (cell.partitions as f64 / holding).max(1.0);
         Measured {
-            threads: number("threads"),
+            threads: cell.threads as f64,
             holding,
-            rtt_s: number("rtt_ms") / 1000.0,
-            in_flight: in_flight(cell) as f64
-                * number("response_bytes").min(of_one_thread * PARTITION_BYTES as f64),
-            rate: figure("mb_per_s") * 1e6,
-            cpu_percent: figure("cpu_percent"),
-            busiest_percent: figure("busiest_thread_percent"),
+            rtt_s: cell.rtt_ms as f64 / 1000.0,
+            in_flight: cell.in_flight as f64
+                * (cell.response_bytes as f64).min(of_one_thread * PARTITION_BYTES as f64),
+            rate: cell.figures.mb_per_s.median * 1e6,
+            cpu_percent: cell.figures.cpu_percent.median,
+            busiest_percent: cell.figures.busiest_thread_percent.median,
         }
     }
 
@@ -81,38 +77,30 @@ impl Measured {
     }
 }
 
-/// Adds the bottleneck to each cell.
-pub(super) fn explain(cells: &mut [Value]) {
-    for cell in cells {
-        let measured = Measured::of(cell);
-        let (short, mut sentence) = measured.limit();
-        if measured.idle_threads() > 0.0 {
-            sentence.push_str(&format!(
-                "; {} of {} threads hold no partition",
-                measured.idle_threads(),
-                2.0 * measured.threads
-            ));
-        }
-        cell["limit"] = json!({"short": short, "sentence": sentence});
+pub(super) fn explain(cell: &CellResult) -> Limit {
+    let measured = Measured::of(cell);
+    let (short, mut sentence) = measured.limit();
+    if measured.idle_threads() > 0.0 {
+        sentence.push_str(&format!(
+            "; {} of {} threads hold no partition",
+            measured.idle_threads(),
+            2.0 * measured.threads
+        ));
     }
+    Limit { short: short.to_owned(), sentence }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn limit(threads: u16, holding: u16, rtt_ms: u16, mb_per_s: f64, cpu: f64) -> (String, String) {
-        let one = |value: f64| json!({"median": value});
-        let mut cells = [json!({
-            "threads": threads, "rtt_ms": rtt_ms, "partitions": 96, "response_bytes": 262_144,
-            "figures": {
-                "mb_per_s": one(mb_per_s), "cpu_percent": one(cpu), "busiest_thread_percent": one(20.0),
-                "threads_with_partitions": one(f64::from(holding)),
-            },
-        })];
-        explain(&mut cells);
-        let text = |name: &str| cells[0]["limit"][name].as_str().expect("a text").to_owned();
-        (text("short"), text("sentence"))
+    fn limit(threads: u64, holding: u16, rtt_ms: u64, mb_per_s: f64, cpu: f64) -> (String, String) {
+        let mut cell = CellResult::example(threads, rtt_ms, mb_per_s);
+        cell.figures.cpu_percent.median = cpu;
+        cell.figures.busiest_thread_percent.median = 20.0;
+        cell.figures.threads_with_partitions.median = holding.into();
+        let Limit { short, sentence } = explain(&cell);
+        (short, sentence)
     }
 
     #[test]

@@ -3,26 +3,25 @@
 
 mod advice;
 mod cell;
-mod in_flight;
 mod limit;
-mod link;
+mod markdown;
 mod page;
+mod results;
 mod subject;
 mod threads;
 
 use std::time::{Duration, Instant};
 
 use minikafka_command::{Failure, Outcome, errln, print_line};
-use serde_json::{Value, json};
 
 use crate::args::{FetchSize, Fetchers, System, ThreadSpread};
-use crate::metrics::{format_metric, spread};
+use crate::metrics::LatencyMs;
 use crate::paired::{Summary, alternate};
 use crate::{cluster, kafka, machine};
-pub(crate) use advice::overview;
 use cell::{CatchUp, Cell};
-pub(crate) use in_flight::in_flight_table;
-pub(crate) use page::{charts, page};
+pub(crate) use page::page;
+pub(crate) use results::Results;
+use results::{CellResult, Figures, LeaderRates, Limit, Rates, SlowSource};
 use subject::Subject;
 
 /// Without `--volume`, the first runs of a cell copy as much as they can in this time.
@@ -39,24 +38,24 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
     }
     let baseline = machine::CpuBaseline::begin();
     let (cells, slow_source) = cluster::run(Box::pin(measure(args)))?;
-    let document = json!({
-        "schema": 1,
-        "bench": "fetchers",
-        "command": machine::command_line(),
-        "machine": machine::describe(baseline),
-        "kafka_version": args.kafka.then_some(kafka::VERSION),
-        "volume_mb": args.topic_mb(),
-        "repeat": args.repeat,
-        "cells": cells,
-        "slow_source": slow_source,
-        "recommendations": advice::advise(&cells, System::Minikafka),
-        "kafka_recommendations": advice::advise(&cells, System::Kafka),
-    });
+    let document = Results {
+        schema: 1,
+        bench: "fetchers".to_owned(),
+        command: Some(machine::command_line()),
+        machine: machine::describe(baseline),
+        kafka_version: args.kafka.then(|| kafka::VERSION.to_owned()),
+        volume_mb: args.topic_mb(),
+        repeat: args.repeat,
+        recommendations: advice::advise(&cells, System::Minikafka),
+        kafka_recommendations: advice::advise(&cells, System::Kafka),
+        cells,
+        slow_source,
+    };
     if args.json {
-        print_line(&document.to_string())?;
+        print_line(&serde_json::to_string(&document).map_err(Failure::error)?)?;
     } else {
-        print_line(&format!("{}\n{}", table(&cells), slow_source_text(&slow_source)))?;
-        for (heading, advice) in advice::by_system(&cells) {
+        print_line(&format!("{}\n{}", table(&document.cells), slow_source_text(&document.slow_source)))?;
+        for (heading, advice) in advice::by_system(&document.cells) {
             print_line(&format!("\n{heading}:"))?;
             advice.iter().try_for_each(|advice| print_line(&advice.sentence))?;
         }
@@ -70,7 +69,7 @@ pub(crate) fn fetchers(args: &Fetchers) -> Outcome {
 }
 
 /// Returns the results of the cells and of the slow leader.
-async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
+async fn measure(args: &Fetchers) -> Outcome<(Vec<CellResult>, SlowSource)> {
     let (cells, started) = (cells(args), Instant::now());
     let budget = args.time_budget.unwrap_or(Duration::from_secs(if args.kafka { 480 } else { 300 }));
     let mut subjects = Vec::new();
@@ -98,7 +97,7 @@ async fn measure(args: &Fetchers) -> Outcome<(Vec<Value>, Value)> {
             index + 1,
             cells.len(),
             advice::rate_text(&result),
-            result["limit"]["short"].as_str().unwrap_or_default(),
+            result.limit.short,
         );
         results.push(result);
     }
@@ -130,7 +129,7 @@ async fn measure_cell(
     cell: &Cell,
     time_left: Duration,
     later_cells: u32,
-) -> Outcome<Value> {
+) -> Outcome<CellResult> {
     let rates = |runs: &[CatchUp]| runs.iter().map(CatchUp::mb_per_s).collect::<Vec<_>>();
     let needs_more = |runs: &Vec<CatchUp>| {
         !Summary::of(&rates(runs)).is_some_and(advice::agree) && runs.iter().any(|run| !run.is_complete)
@@ -143,10 +142,8 @@ async fn measure_cell(
     let mut runs = pairs(args.volume.is_none().then_some(FIRST_WINDOW)).await?;
     // The threads hardly change the latency, so only a comparison of windows needs its spread.
     let steady_runs = if args.in_flight.len() > 1 { args.repeat.into() } else { 1 };
-    let steady = alternate(subjects, steady_runs, async |it: &Subject| {
-        Ok(json!(it.explained(it.steady().await).await?))
-    })
-    .await?;
+    let steady =
+        alternate(subjects, steady_runs, async |it: &Subject| it.explained(it.steady().await).await).await?;
     let cell_time = started.elapsed();
     for factor in [2, 4] {
         if runs.iter().any(needs_more) && started.elapsed() + cell_time * (factor + later_cells) < time_left {
@@ -154,30 +151,35 @@ async fn measure_cell(
             runs = pairs(Some(FIRST_WINDOW * factor)).await?;
         }
     }
-    let mut result = cell.to_json();
-    result["figures"] = spread(&runs[0].iter().map(CatchUp::figures).collect::<Vec<_>>());
-    result["figures"]["steady_latency_ms"] = spread(&steady[0]);
-    if let Some(kafka) = steady.get(1) {
-        result["kafka_steady_latency_ms"] = spread(kafka);
-    }
-    result["threads_of"] = json!(runs[0].last().map(|run| &run.threads));
-    for (subject, runs) in subjects.iter().zip(&runs) {
-        result["runs"][subject.system.name()] = rates(runs).into();
-    }
-    limit::explain(std::slice::from_mut(&mut result));
-    Ok(result)
+    // minikafka is the first subject.
+    let result = CellResult {
+        threads: cell.threads.into(),
+        in_flight: cell.in_flight.into(),
+        rtt_ms: cell.rtt_ms,
+        partitions: cell.partitions as u64,
+        response_bytes: cell.size.response_bytes(),
+        spread: cell.spread,
+        figures: Figures::of(&runs[0], &steady[0]),
+        kafka_steady_latency_ms: steady.get(1).map(|runs| LatencyMs::spread(runs)),
+        threads_of: runs[0].last().map(|run| run.threads.clone()).unwrap_or_default(),
+        runs: Rates {
+            minikafka: rates(&runs[0]),
+            kafka: runs.get(1).map(|runs| rates(runs)).unwrap_or_default(),
+        },
+        limit: Limit::default(),
+    };
+    Ok(CellResult { limit: limit::explain(&result), ..result })
 }
 
 /// Measures the catch-up rate per leader with and without a delay on the first leader.
-async fn slow_source(args: &Fetchers, subject: &mut Subject, last: Cell) -> Outcome<Value> {
+async fn slow_source(args: &Fetchers, subject: &mut Subject, last: Cell) -> Outcome<SlowSource> {
     let cell = Cell { threads: 2, in_flight: 1, size: FetchSize::Small, spread: ThreadSpread::Even, ..last };
     subject.configure(&cell, args.topic_mb()).await?;
-    let mut result = json!({"rtt_ms": SLOW_RTT_MS});
-    for (name, delays) in [("near", [0, 0]), ("slow", [SLOW_RTT_MS, 0])] {
+    let rates = async |delays| {
         let run = subject.catch_up(delays, Some(SLOW_TIME)).await?;
-        result[name] = json!({"1": run.mb_per_s_of(|it| it[0]), "2": run.mb_per_s_of(|it| it[1])});
-    }
-    Ok(result)
+        Outcome::Ok(LeaderRates { first: run.mb_per_s_of(|it| it[0]), second: run.mb_per_s_of(|it| it[1]) })
+    };
+    Ok(SlowSource { rtt_ms: SLOW_RTT_MS, near: rates([0, 0]).await?, slow: rates([SLOW_RTT_MS, 0]).await? })
 }
 
 /// Returns every combination of the flag values.
@@ -212,7 +214,7 @@ fn cells(args: &Fetchers) -> Vec<Cell> {
     cells
 }
 
-fn table(cells: &[Value]) -> String {
+fn table(cells: &[CellResult]) -> String {
     let mut table = comfy_table::Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     table.set_header([
@@ -230,34 +232,28 @@ fn table(cells: &[Value]) -> String {
         "limited by",
     ]);
     for cell in cells {
-        let figure = |path: &str, digits| format_metric(&cell["figures"], path, digits);
         table.add_row([
-            cell["threads"].to_string(),
-            advice::in_flight(cell).to_string(),
-            format!("{} ms", cell["rtt_ms"]),
-            cell["partitions"].to_string(),
-            format!("{} KiB", cell["response_bytes"].as_u64().unwrap_or(0) / 1024),
-            cell["spread"].as_str().unwrap_or_default().to_owned(),
+            cell.threads.to_string(),
+            cell.in_flight.to_string(),
+            format!("{} ms", cell.rtt_ms),
+            cell.partitions.to_string(),
+            format!("{} KiB", cell.response_bytes / 1024),
+            cell.spread.value().to_owned(),
             advice::rate_text(cell),
-            figure("/cpu_percent", 0),
-            figure("/busiest_thread_percent", 0),
-            figure("/threads_with_partitions", 0),
+            cell.figures.cpu_percent.with_range(0),
+            cell.figures.busiest_thread_percent.with_range(0),
+            cell.figures.threads_with_partitions.with_range(0),
             advice::steady_text(cell),
-            cell["limit"]["short"].as_str().unwrap_or_default().to_owned(),
+            cell.limit.short.clone(),
         ]);
     }
     table.to_string()
 }
 
-fn slow_source_text(found: &Value) -> String {
-    let rate = |path: &str| found.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
+fn slow_source_text(found: &SlowSource) -> String {
     format!(
         "with a {} ms delay on broker 1: partitions of broker 2 catch up at {:.0} MB/s ({:.0} without the \
          delay), those of broker 1 at {:.0} MB/s ({:.0} without); 2 threads, 1 in flight, 256 KiB responses",
-        found["rtt_ms"],
-        rate("/slow/2"),
-        rate("/near/2"),
-        rate("/slow/1"),
-        rate("/near/1"),
+        found.rtt_ms, found.slow.second, found.near.second, found.slow.first, found.near.first,
     )
 }

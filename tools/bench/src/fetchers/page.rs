@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use serde_json::Value;
-
-use super::advice::{agree, by_system, in_flight, kafka_rate, rate, ratio, steady_text};
+use super::advice::{agree, by_system, steady_text};
+use super::results::{CellResult, Results, SlowSource};
+use crate::args::System;
 use crate::chart::{Chart, Curve, Line, Point, escape};
 use crate::paired::Summary;
 use crate::table::optional;
@@ -13,20 +13,16 @@ use crate::table::optional;
 const STYLE: &str = include_str!("../page.css");
 
 /// Splits the cells by partition count and response size, and draws each part.
-pub(crate) fn charts(cells: &[Value]) -> impl Iterator<Item = (Chart, &[Value])> {
+pub(super) fn charts(cells: &[CellResult]) -> impl Iterator<Item = (Chart, &[CellResult])> {
     cells.chunk_by(|a, b| title(a) == title(b)).map(|cells| (chart(cells), cells))
 }
 
-fn title(cell: &Value) -> String {
-    format!(
-        "{} partitions, responses of at most {}",
-        number(cell, "partitions"),
-        size(number(cell, "response_bytes"))
-    )
+fn title(cell: &CellResult) -> String {
+    format!("{} partitions, responses of at most {}", cell.partitions, size(cell.response_bytes))
 }
 
-pub(crate) fn page(report: &Value) -> String {
-    let cells = report["cells"].as_array().map_or(&[][..], Vec::as_slice);
+pub(crate) fn page(report: &Results) -> String {
+    let cells = &report.cells;
     let mut body = String::new();
     for (chart, cells) in charts(cells) {
         let mut advice = String::new();
@@ -41,8 +37,7 @@ pub(crate) fn page(report: &Value) -> String {
             chart.svg(),
         );
     }
-    let machine = &report["machine"];
-    let text = |name: &str| escape(&machine[name].to_string().replace('"', ""));
+    let machine = &report.machine;
     format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>How many fetcher \
@@ -54,43 +49,31 @@ pub(crate) fn page(report: &Value) -> String {
          threads are needed. num.replica.fetchers counts the threads for each leader.</p><p>Here a follower with \
          an empty disk copies up to {} MB from two leaders. The advice names the fewest threads within 15 % of \
          the best rate. Where the CPU is the limit, a machine with more cores may use more threads. {} Bars span \
-         the minimum and maximum of the runs ({}).</p>{body}{}{}<p class=\"machine\">{}, {} cores, {} \
-         GiB, kernel {}; {} % CPU steal time; minikafka {}; {} UTC. Leaders, follower and controller share \
+         the minimum and maximum of the runs ({}).</p>{body}{}{}<p class=\"machine\">{}; {} % CPU \
+         steal time; {}. Leaders, follower and controller share \
          the machine; a proxy adds the round-trip time.</p></main></html>\n",
-        number(report, "volume_mb"),
+        report.volume_mb,
         line_styles(cells),
-        number(report, "repeat"),
-        slow_source(&report["slow_source"]),
+        report.repeat,
+        slow_source(&report.slow_source),
         table(cells),
-        text("processor"),
-        text("cores"),
-        text("memory_gib"),
-        text("kernel"),
-        text("stolen_percent"),
-        text("version"),
-        text("at").split(',').next().unwrap_or_default(),
+        escape(&machine.setup()),
+        optional(machine.stolen_percent, 0),
+        escape(machine.date()),
     )
 }
 
 /// Explains only the line styles that the charts use.
-fn line_styles(cells: &[Value]) -> String {
+fn line_styles(cells: &[CellResult]) -> String {
     let mut text = "Solid lines are minikafka.".to_owned();
-    if cells.iter().any(|cell| cell["spread"] == "kafka") {
+    if cells.iter().any(|cell| cell.is_hashed()) {
         text +=
             " Dashed lines are minikafka assigning partitions by Kafka's hash, which can leave threads idle.";
     }
-    if cells.iter().any(|cell| kafka_rate(cell).is_some()) {
+    if cells.iter().any(|cell| cell.rate(System::Kafka).is_some()) {
         text += " Dotted lines are Apache Kafka.";
     }
     text
-}
-
-fn number(cell: &Value, name: &str) -> u64 {
-    cell[name].as_u64().unwrap_or(0)
-}
-
-fn figure(cell: &Value, path: &str) -> f64 {
-    cell.pointer(&format!("/figures/{path}")).and_then(Value::as_f64).unwrap_or(0.0)
 }
 
 fn size(bytes: u64) -> String {
@@ -113,22 +96,22 @@ impl std::fmt::Display for Group {
 
 /// Builds one curve per round-trip time, assignment strategy and system. If the fetches in flight vary,
 /// they take the x-axis, and each thread count has its own curves.
-fn chart(cells: &[Value]) -> Chart {
-    let by_window = cells.iter().any(|cell| in_flight(cell) != in_flight(&cells[0]));
+fn chart(cells: &[CellResult]) -> Chart {
+    let by_window = cells.iter().any(|cell| cell.in_flight != cells[0].in_flight);
     let mut curves: BTreeMap<(Group, Line), Vec<Point>> = BTreeMap::new();
     for cell in cells {
-        let line = if cell["spread"] == "kafka" { Line::Dashed } else { Line::Solid };
-        let kafka = kafka_rate(cell).filter(|_| cell["spread"] == cells[0]["spread"]);
-        for (line, rate) in [(line, rate(cell)), (Line::Dotted, kafka)] {
+        let line = if cell.is_hashed() { Line::Dashed } else { Line::Solid };
+        let kafka = cell.rate(System::Kafka).filter(|_| cell.spread == cells[0].spread);
+        for (line, rate) in [(line, cell.rate(System::Minikafka)), (Line::Dotted, kafka)] {
             if let Some(Summary { median, min, max }) = rate {
-                let threads = number(cell, "threads");
+                let threads = cell.threads;
                 let point = Point {
-                    x: if by_window { in_flight(cell) } else { threads },
+                    x: if by_window { cell.in_flight } else { threads },
                     y: median,
                     least: min,
                     most: max,
                 };
-                let group = Group { rtt_ms: number(cell, "rtt_ms"), threads: by_window.then_some(threads) };
+                let group = Group { rtt_ms: cell.rtt_ms, threads: by_window.then_some(threads) };
                 curves.entry((group, line)).or_default().push(point);
             }
         }
@@ -161,30 +144,25 @@ fn chart(cells: &[Value]) -> Chart {
     }
 }
 
-fn slow_source(found: &Value) -> String {
-    let rate = |path: &str| found.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
+fn slow_source(found: &SlowSource) -> String {
     format!(
         "<section><h2>One slow source</h2><p>Each leader has fetcher threads of its own. With leader 1 {} \
          ms away, its partitions catch up with {:.0} MB/s instead of {:.0}; those of leader 2 with {:.0}, \
          compared with {:.0} without the delay.</p></section>",
-        number(found, "rtt_ms"),
-        rate("/slow/1"),
-        rate("/near/1"),
-        rate("/slow/2"),
-        rate("/near/2"),
+        found.rtt_ms, found.slow.first, found.near.first, found.slow.second, found.near.second,
     )
 }
 
-fn table(cells: &[Value]) -> String {
-    let has_kafka = cells.iter().any(|cell| kafka_rate(cell).is_some());
+fn table(cells: &[CellResult]) -> String {
+    let has_kafka = cells.iter().any(|cell| cell.rate(System::Kafka).is_some());
     let rate_text = |rate: Option<Summary>| {
         format!("{}{}", optional(rate, 0), if rate.is_none_or(agree) { "" } else { " ?" })
     };
     let mut rows = String::new();
     for cell in cells {
-        let spread = escape(cell["spread"].as_str().unwrap_or_default());
+        let spread = escape(cell.spread.value());
         let kafka = if has_kafka {
-            format!("<td>{}<td>{}", rate_text(kafka_rate(cell)), optional(ratio(cell), 2))
+            format!("<td>{}<td>{}", rate_text(cell.rate(System::Kafka)), optional(cell.ratio(), 2))
         } else {
             String::new()
         };
@@ -192,18 +170,18 @@ fn table(cells: &[Value]) -> String {
             rows,
             "<tr><td>{}<td>{}<td>{} ms<td>{}<td>{}<td>{spread}<td>{}{kafka}<td>{:.0}<td>{:.0}<td>{:.0} of {}\
              <td>{}<td class=\"text\">{}",
-            number(cell, "threads"),
-            in_flight(cell),
-            number(cell, "rtt_ms"),
-            number(cell, "partitions"),
-            size(number(cell, "response_bytes")),
-            rate_text(rate(cell)),
-            figure(cell, "cpu_percent/median"),
-            figure(cell, "busiest_thread_percent/median"),
-            figure(cell, "threads_with_partitions/median"),
-            2 * number(cell, "threads"),
+            cell.threads,
+            cell.in_flight,
+            cell.rtt_ms,
+            cell.partitions,
+            size(cell.response_bytes),
+            rate_text(cell.rate(System::Minikafka)),
+            cell.figures.cpu_percent.median,
+            cell.figures.busiest_thread_percent.median,
+            cell.figures.threads_with_partitions.median,
+            cell.threads.saturating_mul(2),
             steady_text(cell),
-            escape(cell["limit"]["sentence"].as_str().unwrap_or_default()),
+            escape(&cell.limit.sentence),
         );
     }
     let kafka = if has_kafka { "<th>Kafka MB/s<th>ratio" } else { "" };
@@ -219,26 +197,13 @@ fn table(cells: &[Value]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn the_page_is_self_contained() {
-        let one = |value: f64| json!({"median": value, "min": value, "max": value});
-        let cell = |threads: u64, rate: f64| {
-            json!({
-                "threads": threads,
-                "rtt_ms": 20,
-                "partitions": 96,
-                "response_bytes": 262_144,
-                "spread": "even",
-                "figures": {"mb_per_s": one(rate), "threads_with_partitions": one(2.0 * threads as f64)},
-                "limit": {"short": "round trip", "sentence": "a < b"},
-            })
-        };
-        let report =
-            json!({"cells": [cell(1, 21.0), cell(8, 160.0)], "machine": {}, "volume_mb": 256, "repeat": 1});
+        let mut cells = vec![CellResult::example(1, 20, 21.0), CellResult::example(8, 20, 160.0)];
+        cells[0].limit.sentence = "a < b".to_owned();
+        let report = Results { cells, ..Results::default() };
         let page = page(&report);
         assert!(page.contains("use num.replica.fetchers=8") && page.contains("a &lt; b"));
         assert!(

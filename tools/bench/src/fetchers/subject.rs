@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use minikafka_client::{BrokerId, Client, ConfigChange, ConfigResource, ErrorCode, NewTopic, PartitionIndex};
 use minikafka_command::{Failure, Kind, Outcome, errln, explained};
+use minikafka_node::Proxy;
 use tokio::time::Instant;
 
 use super::cell::{CatchUp, Cell, Thread};
-use super::link::Link;
 use super::threads::{fetcher_cpu, machine_cpu};
 use crate::args::{Fetchers, System, borrow_keys};
 use crate::cluster::{Overrides, wait_for};
@@ -45,8 +45,8 @@ pub(super) struct Subject {
     pub(super) system: System,
     running: Running,
     client: Client,
-    /// The proxy of each leader.
-    links: Vec<Link>,
+    /// The proxy before each leader's replication listener, which adds the same delay to either system.
+    links: Vec<Proxy>,
     follower_listeners: Overrides,
     follower_settings: Overrides,
     /// Whether each leader has consecutive partitions, which Kafka's hash spreads evenly over the threads.
@@ -69,8 +69,8 @@ impl Subject {
                 follower_listeners = listeners(port, port + 1);
                 return Ok([&follower_listeners[..], &follower_settings].concat());
             }
-            let link = Link::open(port + 1).map_err(Failure::error)?;
-            let overrides = listeners(port, link.port);
+            let link = Proxy::to_port(port + 1).map_err(Failure::error)?;
+            let overrides = listeners(port, link.address().port());
             links.push(link);
             Ok(overrides)
         })
@@ -231,7 +231,7 @@ impl Subject {
         let total = self.bytes_by_source(&self.directories(None)?);
         let logs = self.directories(Some(FOLLOWER))?;
         self.reserve.refill()?;
-        self.links.iter().for_each(Link::hold);
+        self.links.iter().for_each(Proxy::hold);
         self.reassign(Some(FOLLOWER)).await?;
         wait_for("the follower to fetch every partition", async || {
             let fetched: u64 = self.threads().await?.iter().map(|thread| thread.partitions).sum();
@@ -242,11 +242,11 @@ impl Subject {
         tokio::time::sleep(SETTLE).await;
         // A stream that gained partitions after its first request keeps two requests in flight until it has
         // caught up, which would double the rate of some runs. New streams start with all partitions.
-        self.links.iter().for_each(Link::disconnect);
+        self.links.iter().for_each(Proxy::disconnect);
         tokio::time::sleep(SETTLE).await;
         let (threads_before, machine_before) = (self.threads().await?, machine_cpu());
         let started = Instant::now();
-        self.links.iter().zip(rtt_ms).for_each(|(link, rtt)| link.set_rtt(rtt));
+        self.links.iter().zip(rtt_ms).for_each(|(link, rtt)| link.set_rtt(Duration::from_millis(rtt)));
         let (mut samples, mut copied, mut first_byte) = (vec![(Duration::ZERO, [0, 0])], [0, 0], started);
         while copied != total && window.is_none_or(|window| first_byte.elapsed() < window) {
             if started.elapsed() > TIMEOUT {

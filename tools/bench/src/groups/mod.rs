@@ -12,7 +12,7 @@ use minikafka_command::{Failure, Outcome, errln, print_line};
 
 use crate::args::{Groups, System};
 use crate::side_by_side::{Metric, Results};
-use crate::{cluster, kafka, machine, paired};
+use crate::{cluster, kafka, machine, paired, table};
 use subject::{HEARTBEAT_MS, Subject};
 
 /// Unmeasured runs of the short workloads. Three leader moves warm up every broker.
@@ -126,7 +126,7 @@ impl Runs<'_> {
         for (subject, values) in self.subjects.iter().zip(runs) {
             values[warmup..].iter().for_each(|value| metric.add(subject.system, *value));
         }
-        errln!("{}", metric.row().join("  "));
+        errln!("{}", table::texts(&metric.row()).join("  "));
         self.metrics.push(metric);
         Ok(())
     }

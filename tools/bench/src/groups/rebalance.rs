@@ -8,7 +8,7 @@ use minikafka_command::{Failure, Outcome};
 use tokio::sync::watch;
 
 use super::subject::{HEARTBEAT_MS, Subject, TOPIC, group_ids, in_time};
-use crate::metrics::median;
+use crate::paired::median;
 
 /// A run is the median of this many rebalances, because each depends on the phase of the heartbeats.
 const REBALANCES: usize = 5;

@@ -18,7 +18,7 @@ use minikafka_cluster::state::Replica;
 use minikafka_cluster::{
     Cluster, Error as ClusterError, HOST, Health, HttpError, LaunchedCluster, Node, Role, Signal,
 };
-use minikafka_node::{Action, Direction, DiskFaults, FaultKind as Traffic, FaultSpec};
+use minikafka_node::{Action, Direction, DiskFaults, FaultKind as Traffic, FaultSpec, Proxy};
 use parking_lot::Mutex;
 
 use crate::damage::{self, Damage};
@@ -26,7 +26,6 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::fault::{AdminOperation, Fault, Shutdown};
 use crate::health::{Monitor, Pending, fetch_state, poll, require};
-use crate::proxy::Proxy;
 use crate::scratch::Scratch;
 use crate::topics::{BROKERS, COMPACTED, OPERATED, PAIR};
 
@@ -44,7 +43,8 @@ pub(crate) struct Injector<'a> {
     monitor: &'a Monitor<'a>,
     report: &'a dyn Fn(&Event<'_>),
     started: Instant,
-    /// The links between controllers, by source and destination.
+    /// The links between controllers, by source and destination. A controller sends Raft messages only on
+    /// connections that it opened, so cutting one proxy is a one-way partition.
     proxies: BTreeMap<(i32, i32), Proxy>,
     /// The nodes that are expected to be running.
     running: Mutex<BTreeSet<i32>>,
@@ -52,12 +52,12 @@ pub(crate) struct Injector<'a> {
 }
 
 impl<'a> Injector<'a> {
-    pub(crate) async fn new(monitor: &'a Monitor<'a>, report: &'a dyn Fn(&Event<'_>)) -> Result<Self, Error> {
+    pub(crate) fn new(monitor: &'a Monitor<'a>, report: &'a dyn Fn(&Event<'_>)) -> Result<Self, Error> {
         let cluster = monitor.cluster;
         let mut proxies = BTreeMap::new();
         for (from, _) in voters(cluster) {
             for (to, port) in voters(cluster).filter(|(to, _)| *to != from) {
-                proxies.insert((from, to), Proxy::start(port).await.map_err(Error::Proxy)?);
+                proxies.insert((from, to), Proxy::to_port(port).map_err(Error::Proxy)?);
             }
         }
         Ok(Self {
@@ -74,7 +74,10 @@ impl<'a> Injector<'a> {
     /// Routes a controller's links to the other voters through the proxies.
     fn overrides(&self, node: &Node) -> Vec<(&'static str, String)> {
         let voters = voters(self.cluster).map(|(id, port)| {
-            format!("{id}@{HOST}:{}", self.proxies.get(&(node.id, id)).map_or(port, |proxy| proxy.port))
+            format!(
+                "{id}@{HOST}:{}",
+                self.proxies.get(&(node.id, id)).map_or(port, |proxy| proxy.address().port())
+            )
         });
         vec![("controller.quorum.voters", voters.collect::<Vec<_>>().join(","))]
     }
