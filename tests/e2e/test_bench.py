@@ -165,3 +165,24 @@ def test_the_page_on_performance_is_made_of_its_json(tmp_path):
     assert told == (ROOT / "docs/reference/performance.md").read_text(), "written by hand? tests/performance/run writes it"
     drawn, published = ({plot.name: plot.read_text() for plot in d.glob("*.svg")} for d in [tmp_path, ROOT / "docs/reference/performance"])
     assert drawn and drawn == published
+
+
+def test_the_published_results_share_one_commit_and_machine() -> None:
+    fields = ["commit", "version", "processor", "cores", "memory_gib", "kernel"]
+    setups = {}
+    for path in (ROOT / "docs/reference/performance").glob("*.json"):
+        machine = json.loads(path.read_text())["machine"]
+        setups[path.name] = tuple(machine[field] for field in fields)
+    assert len(set(setups.values())) == 1, setups
+    commit = setups["compare.json"][0]
+    assert commit not in (None, "unknown")
+    assert (ROOT / "docs/reference/performance.md").read_text().count(commit) == 1
+
+
+def test_results_of_earlier_releases_are_reported() -> None:
+    """The files are excerpts, which lack the fields that later versions added."""
+    files = list((ROOT / "tools/bench/tests/released").glob("*.json"))
+    page = subprocess.check_output([BINARY, "bench", "report", *files], text=True)
+    assert page.count("\n## ") == len(files) + 1
+    assert "| kill | longest gap between writes | 20 | 8720 |" in page
+    assert "| measured with |" in page and "All figures" not in page

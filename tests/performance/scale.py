@@ -282,6 +282,21 @@ def compare(small: list[float], large: list[float]) -> dict[str, Any]:
     return {"small": spread(small), "large": spread(large), "ratio": ratio}
 
 
+def machine(version: str) -> dict[str, Any]:
+    """Describes the build and the machine with the fields that `minikafka bench` uses."""
+    processor = re.search(r"^model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    commit = re.search(r"commit ([^,]+),", version)
+    return {
+        "processor": processor and processor[1].strip(),
+        "cores": len(os.sched_getaffinity(0)),
+        "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
+        "kernel": os.uname().release,
+        "version": version.split()[1],
+        "commit": commit and commit[1],
+        "at": time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime()),
+    }
+
+
 def growth(sizes: dict[str, int], config: dict[str, Any], repeat: int, seconds: float) -> dict[str, Any]:
     samples: dict[tuple[str, int], list[Sample]] = {}
     started, rounds = time.monotonic(), 0
@@ -297,6 +312,8 @@ def growth(sizes: dict[str, int], config: dict[str, Any], repeat: int, seconds: 
             break
     report: dict[str, Any] = {"schema": 1, "bench": "growth", "rounds": rounds}
     report["version"] = subprocess.check_output([BINARY, "--version"], text=True).strip()
+    report["machine"] = machine(report["version"])
+    report["command"] = " ".join(["tests/performance/scale.py", *sys.argv[1:]])
     for name, size in sizes.items():
         smaller, larger = samples[name, size // GROWTH], samples[name, size]
         figures = {key: compare([it[key] for it in smaller], [it[key] for it in larger]) for key in larger[0]}
