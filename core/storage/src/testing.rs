@@ -7,10 +7,6 @@ use minikafka_model::{ProducerEpoch, ProducerId, Sequence};
 /// Timestamp of the first record of a batch at offset 0; each offset adds one.
 pub(crate) const EPOCH_MS: i64 = 1_700_000_000_000;
 
-fn stamp((id, epoch, sequence): (i64, i16, i32)) -> ProducerStamp {
-    ProducerStamp { id: ProducerId(id), epoch: ProducerEpoch(epoch), sequence: Sequence(sequence) }
-}
-
 /// The bytes of a batch in a log: `count` records with values of `value` bytes.
 pub(crate) fn raw(
     base: i64,
@@ -24,7 +20,12 @@ pub(crate) fn raw(
         let value = vec![b'a' + (base + i64::from(record)).rem_euclid(26) as u8; value];
         builder.push(EPOCH_MS + base + i64::from(record), Some(b"k"), Some(&value), &[]);
     }
-    let bytes = builder.build(CompressionType::None, producer.map(stamp)).expect("nothing to compress");
+    let stamp = producer.map(|(id, epoch, sequence)| ProducerStamp {
+        id: ProducerId(id),
+        epoch: ProducerEpoch(epoch),
+        sequence: Sequence(sequence),
+    });
+    let bytes = builder.build(CompressionType::None, stamp).expect("nothing to compress");
     let mut bytes = bytes.to_vec();
     bytes[0..8].copy_from_slice(&base.to_be_bytes());
     bytes[12..16].copy_from_slice(&epoch.to_be_bytes());

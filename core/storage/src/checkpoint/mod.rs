@@ -26,6 +26,13 @@ use crate::error::{At, DiskOp, LogError};
 /// The size limit for this kind of file, in bytes. A larger file is not read.
 const MOST_BYTES: u64 = 64 << 20;
 
+/// Whether a write waits for the disk.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Durability {
+    Synced,
+    Cached,
+}
+
 /// A file that is to be replaced in one step: temporary file, sync, rename, sync of the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileWrite {
@@ -46,14 +53,17 @@ impl FileWrite {
     /// # Errors
     /// A disk operation fails.
     pub fn stage(&self, disk: &dyn Disk) -> Result<(), LogError> {
-        self.write_temporary(disk, true)
+        self.write_temporary(disk, Durability::Synced)
     }
 
-    pub(crate) fn write_temporary(&self, disk: &dyn Disk, sync: bool) -> Result<(), LogError> {
+    pub(crate) fn write_temporary(&self, disk: &dyn Disk, durability: Durability) -> Result<(), LogError> {
         let path = self.temporary();
         let file = disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
         // A retry writes the whole file again, so a failed sync is no worse than a failed write.
-        let written = file.write_at(&self.bytes, 0).and_then(|()| if sync { file.sync() } else { Ok(()) });
+        let written = file.write_at(&self.bytes, 0).and_then(|()| match durability {
+            Durability::Synced => file.sync(),
+            Durability::Cached => Ok(()),
+        });
         if written.is_err() {
             // Gives the space back. If this fails too, the next start removes the file.
             let _ = disk.remove_file(&path);

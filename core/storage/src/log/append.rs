@@ -1,4 +1,4 @@
-//! Appends batches, and decides where segments roll.
+//! Appends batches, and rolls segments where `roll_plan` says.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -8,16 +8,10 @@ use minikafka_model::batch::{Batch, BatchHeader, Stored};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 
 use super::removal::Removal;
+use super::roll_plan::{ActiveSegment, MAX_SEGMENT_BYTES, RollPlan, segment_base};
 use super::{EpochCheckpoint, Log};
 use crate::error::{At, DiskOp, LogError, best_effort, is_resource_exhaustion};
 use crate::segment::tail::{Tail, create_segment};
-
-/// Largest size of a segment: positions in the index are 31 bits.
-pub(super) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
-/// The limit per append. A follower that copies a compacted log, or one whose `segment.ms` was lowered, could
-/// otherwise get a segment for each of thousands of batches. One more roll keeps older batches out of the active
-/// segment, where they would escape retention and compaction.
-pub(super) const MAX_ROLLS_BY_AGE_OR_INDEX: usize = 32;
 
 /// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,22 +28,6 @@ pub struct Appended {
     pub epochs_changed: bool,
     /// Whether `flush.messages` calls for a sync.
     pub sync_due: bool,
-}
-
-/// Batches that are to be written together at the end of the active segment.
-#[derive(Debug, Default)]
-struct PendingWrite {
-    batches: usize,
-    bytes: u64,
-    first_timestamp: Option<i64>,
-}
-
-impl PendingWrite {
-    fn push(&mut self, header: &BatchHeader) {
-        self.batches += 1;
-        self.bytes += header.size as u64;
-        self.first_timestamp = self.first_timestamp.or(Some(header.max_timestamp).filter(|time| *time >= 0));
-    }
 }
 
 impl Log {
@@ -114,34 +92,22 @@ impl Log {
         self.discard_partial_write()?;
         self.record_gaps(batches, high_watermark)?;
         let sync_due = self.flush_due(batches.iter().map(|it| it.header().count.max(0) as u64).sum());
-        let latest = batches.iter().map(|it| it.header().max_timestamp).max().unwrap_or_default();
-        let recent_from = latest.saturating_sub(self.config.segment_ms);
-        let may_roll = |rolls: usize, header: &BatchHeader| {
-            rolls < MAX_ROLLS_BY_AGE_OR_INDEX + usize::from(header.max_timestamp >= recent_from)
-        };
+        let mut plan = RollPlan::new(batches.iter().map(Batch::header), &self.config, now);
         let mut rest = batches;
-        let mut rolls = 0;
         while let Some(first) = rest.first() {
-            let mut pending = PendingWrite::default();
-            let fits = self.fits(&pending, first.header());
-            if !fits || self.may_be_due_to_roll(&pending, first.header(), now) {
+            let mut segment = self.active_segment();
+            if plan.next_roll(&segment, first.header(), &self.config).is_some() {
                 self.roll(segment_base(self.end, first.header()), now)?;
                 self.rolled = true;
-                rolls += usize::from(fits);
+                segment = self.active_segment();
             }
             // This needs a descriptor and may need space, so it comes while the write can still be refused.
             if sync_due {
                 self.sync_directory()?;
             }
-            pending.push(first.header());
-            while let Some(next) = rest.get(pending.batches)
-                && self.fits(&pending, next.header())
-                && !(may_roll(rolls, next.header()) && self.may_be_due_to_roll(&pending, next.header(), now))
-            {
-                pending.push(next.header());
-            }
-            let (run, later) = rest.split_at(pending.batches);
-            self.write(run, pending.bytes)?;
+            let write = plan.next_write(&segment, rest.iter().map(Batch::header), &self.config);
+            let (run, later) = rest.split_at(write.batches);
+            self.write(run, write.bytes)?;
             self.record_written(run, now)?;
             rest = later;
         }
@@ -210,40 +176,27 @@ impl Log {
         log_append_time: bool,
         now: WallMs,
     ) -> bool {
-        let mut pending = PendingWrite::default();
+        let mut segment = self.active_segment();
         let mut base_offset = self.end;
         batches.all(|header| {
             let max_timestamp = if log_append_time { now.0 } else { header.max_timestamp };
             let header = BatchHeader { base_offset, max_timestamp, ..*header };
-            let fits = self.fits(&pending, &header) && !self.may_be_due_to_roll(&pending, &header, now);
-            pending.push(&header);
+            let fits = segment.roll_for(&header, &self.config, now).is_none();
+            segment.add(&header);
             base_offset = header.next_offset();
-            fits && pending.bytes <= u64::from(self.config.segment_bytes)
+            fits && segment.bytes <= u64::from(self.config.segment_bytes)
         })
     }
 
-    /// Whether the size and the offset range of the active segment allow this batch after the pending ones.
-    fn fits(&self, pending: &PendingWrite, header: &BatchHeader) -> bool {
+    fn active_segment(&self) -> ActiveSegment {
         let newest = self.newest();
-        let size = newest.size() + pending.bytes;
-        let limit = MAX_SEGMENT_BYTES.min(u64::from(self.config.segment_bytes));
-        header.last_offset().since(newest.base) <= i64::from(i32::MAX)
-            && (size == 0 || size + header.size as u64 <= limit)
-    }
-
-    /// Whether the active segment is too old for this batch, or an index is full. The result is exact if no batch
-    /// is pending; otherwise it assumes that each takes an index entry.
-    fn may_be_due_to_roll(&self, pending: &PendingWrite, header: &BatchHeader, now: WallMs) -> bool {
-        let newest = self.newest();
-        if newest.size() + pending.bytes == 0 {
-            return false;
+        ActiveSegment {
+            base: newest.base,
+            bytes: newest.size(),
+            created: self.tail.created,
+            first_timestamp: self.tail.first_timestamp,
+            free_index_entries: self.tail.free_index_entries(newest, &self.config),
         }
-        let age = match self.tail.first_timestamp.or(pending.first_timestamp) {
-            Some(first) if header.max_timestamp >= 0 => header.max_timestamp.saturating_sub(first),
-            _ => now.0.saturating_sub(self.tail.created.0),
-        };
-        age > self.config.segment_ms
-            || pending.batches as u64 >= self.tail.free_index_entries(newest, &self.config)
     }
 
     fn write<S: Stored>(&mut self, run: &[Batch<S>], bytes: u64) -> Result<(), LogError> {
@@ -345,12 +298,6 @@ impl Log {
         self.epoch_file.changed();
         Some(self.epoch_checkpoint())
     }
-}
-
-/// The base of a new segment for a batch: the log end, so that a gap lies inside the segment, unless the
-/// batch is too far from it for the index.
-fn segment_base(end: Offset, header: &BatchHeader) -> Offset {
-    if header.last_offset().since(end) > i64::from(i32::MAX) { header.base_offset } else { end }
 }
 
 fn check<S: Stored>(batches: &[Batch<S>], end: Offset) -> Result<(), LogError> {

@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use minikafka_model::{Offset, WallMs};
+use minikafka_model::Offset;
 
 use super::epoch_recovery::read_epochs;
 use super::open::Found;
@@ -68,7 +68,7 @@ impl Log {
         log.superseding_below = extent.map_or(Offset::ZERO, |extent| extent.superseding_below);
         log.recovery_point = opening.recovery_point.unwrap_or(if opening.clean { end } else { Offset::ZERO });
         if end > start {
-            match log.restore_read_only(opening.clean, opening.now) {
+            match log.restore_read_only(&opening) {
                 Err(LogError::Unreadable(damage)) => log.transactions_lost = Some(Arc::new(damage)),
                 restored => restored?,
             }
@@ -77,11 +77,12 @@ impl Log {
     }
 
     /// Restores the producers and the aborted transactions.
-    fn restore_read_only(&mut self, clean: bool, now: WallMs) -> Result<(), LogError> {
+    fn restore_read_only(&mut self, opening: &Opening) -> Result<(), LogError> {
+        let now = opening.now;
         self.producers = self.replay(&self.segments, self.end..self.end, now)?.producers;
         // A lost segment takes its markers with it.
         self.segments.windows(2).try_for_each(|pair| pair[0].check_reaches(pair[1].base))?;
-        if clean {
+        if opening.clean {
             return self.load_aborted(self.segments.len(), now);
         }
         let synced = self.segments.partition_point(|it| it.base <= self.recovery_point).saturating_sub(1);

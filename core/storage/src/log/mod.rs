@@ -13,6 +13,7 @@ mod read_count;
 mod recovery;
 mod removal;
 mod retention;
+mod roll_plan;
 mod snapshots;
 mod start_file;
 mod swap;

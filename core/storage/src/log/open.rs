@@ -13,7 +13,7 @@ use super::recovery::{RecoveryReport, Scanned, TornTail, scan};
 use super::removal::remove;
 use super::snapshots::Replayed;
 use super::transactions::replace_aborted;
-use super::truncate::{note_path, synced_upto};
+use super::truncate::{note_path, read_truncation_note};
 use super::{Cleaned, Extent, Log, start_file, torn_tail};
 use crate::checkpoint::sync_parent;
 use crate::config::LogConfig;
@@ -43,6 +43,13 @@ pub struct Opening {
     pub high_watermark: Option<Offset>,
     /// The time.
     pub now: WallMs,
+}
+
+/// The offset below which the log must be complete: the checkpointed recovery point, or a later truncation.
+fn synced_upto(disk: &dyn Disk, dir: &Path, opening: &Opening) -> Result<Offset, LogError> {
+    let claimed = opening.recovery_point.unwrap_or(Offset::ZERO).max(Offset::ZERO);
+    let note = if opening.clean { None } else { read_truncation_note(disk, dir)? };
+    Ok(note.map_or(claimed, |note| note.min(claimed)))
 }
 
 impl Log {

@@ -15,7 +15,7 @@ use super::Log;
 use super::read::each_header;
 use super::removal::remove;
 use crate::aborted::AbortedTransaction;
-use crate::checkpoint::{FileWrite, read_derived};
+use crate::checkpoint::{Durability, FileWrite, read_derived};
 use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
 use crate::producer::{ProducerStates, snapshot_from_bytes, snapshot_to_bytes};
 use crate::segment::Segment;
@@ -48,13 +48,18 @@ impl Log {
         self.snapshot_files(wanted)?.iter().try_for_each(|(_, path)| remove(&*self.disk, path))
     }
 
-    fn write_producers(&self, producers: &ProducerStates, at: Offset, sync: bool) -> Result<(), LogError> {
+    fn write_producers(
+        &self,
+        producers: &ProducerStates,
+        at: Offset,
+        durability: Durability,
+    ) -> Result<(), LogError> {
         let snapshot = snapshot_to_bytes(&producers.to_snapshot());
         let window = (!producers.entries().is_empty())
             .then(|| (SegmentFile::Window, producers.window_to_bytes(&snapshot)));
         for (kind, bytes) in window.into_iter().chain([(SegmentFile::Snapshot, snapshot)]) {
             let write = FileWrite { path: kind.path(&self.dir, at), bytes };
-            write.write_temporary(&*self.disk, sync)?;
+            write.write_temporary(&*self.disk, durability)?;
             write.publish(&*self.disk)?;
         }
         Ok(())
@@ -65,7 +70,7 @@ impl Log {
     pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
         self.names_changed += 1;
         let is_stray = |at| self.segments.binary_search_by_key(&at, |it| it.base).is_err();
-        let mut written = self.write_producers(&self.producers, offset, false);
+        let mut written = self.write_producers(&self.producers, offset, Durability::Cached);
         // This lists the directory. If every roll did, rolls would get slower with each segment.
         if self.stray_snapshots || is_stray(offset) {
             written = written.and_then(|()| self.remove_snapshots(|at| at < offset && is_stray(at)));
@@ -90,7 +95,7 @@ impl Log {
 
     pub(super) fn save_pending_snapshot(&mut self) -> Result<(), LogError> {
         if let Some((at, producers)) = &self.pending_snapshot
-            && best_effort(self.write_producers(producers, *at, true))?.is_some()
+            && best_effort(self.write_producers(producers, *at, Durability::Synced))?.is_some()
         {
             self.pending_snapshot = None;
             self.names_changed += 1;

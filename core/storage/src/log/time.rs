@@ -52,7 +52,7 @@ impl LogReader {
                 }
                 continue;
             }
-            let from = segment.before_time(time.0)?.max(self.start);
+            let from = segment.before_time(time)?.max(self.start);
             let found = self.search(segment, from, |timestamp| timestamp >= time.0)?;
             if found.is_some() {
                 return Ok(found);

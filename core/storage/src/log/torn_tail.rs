@@ -15,8 +15,9 @@ use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 
 const CHUNK_BYTES: usize = 1 << 20;
-/// The position of the magic byte in a batch, and its value.
-const MAGIC: (usize, u8) = (16, 2);
+/// The position of the magic byte in a batch.
+const MAGIC_POSITION: usize = 16;
+const MAGIC: u8 = 2;
 
 /// Saves what follows the log end in `segment`, and the `later` segments, as `*.torn` files. Without space for
 /// the copy it is skipped, because a log that does not open cannot be shortened to free the disk.
@@ -48,7 +49,7 @@ fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError
         let chunk = segment.log.read_bytes_at(from, CHUNK_BYTES + HEADER_BYTES);
         let chunk = chunk.at(DiskOp::Read, &segment.path)?;
         let plausible = |(position, bytes): (u64, &[u8])| {
-            bytes[MAGIC.0] == MAGIC.1
+            bytes[MAGIC_POSITION] == MAGIC
                 && BatchHeader::parse_prefix(bytes).is_ok_and(|header| {
                     let distance = header.base_offset.0.saturating_sub(torn.offset.0);
                     (1..=i64::from(i32::MAX)).contains(&distance) && position + header.size as u64 <= end

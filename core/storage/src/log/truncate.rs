@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use minikafka_model::{Offset, WallMs};
 
 use super::removal::{Removal, remove, retire, segment_files};
-use super::{Cleaned, EpochCheckpoint, Log, Opening};
+use super::{Cleaned, EpochCheckpoint, Log};
 use crate::checkpoint::{FileWrite, entries, malformed, numbered, read_text};
 use crate::disk::Disk;
 use crate::error::{At, DiskOp, LogError, best_effort};
@@ -42,7 +42,7 @@ pub(super) fn note_path(dir: &Path) -> PathBuf {
 
 /// The offset in the truncation checkpoint. An unreadable one is ignored, which errs on the safe side: a log
 /// that ends below its recovery point then counts as damaged.
-fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, LogError> {
+pub(super) fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, LogError> {
     let path = note_path(dir);
     let offsets = read_text(disk, &path).and_then(|text| {
         entries(&path, &text.unwrap_or_default(), |line, fields| match fields {
@@ -54,13 +54,6 @@ fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option<Offset>, L
         Err(LogError::Malformed { .. } | LogError::NewerFormat { .. }) => Ok(None),
         offsets => Ok(offsets?.first().copied().filter(|offset| offset.0 >= 0)),
     }
-}
-
-/// The offset below which the log must be complete: the checkpointed recovery point, or a later truncation.
-pub(super) fn synced_upto(disk: &dyn Disk, dir: &Path, opening: &Opening) -> Result<Offset, LogError> {
-    let claimed = opening.recovery_point.unwrap_or(Offset::ZERO).max(Offset::ZERO);
-    let note = if opening.clean { None } else { read_truncation_note(disk, dir)? };
-    Ok(note.map_or(claimed, |note| note.min(claimed)))
 }
 
 impl Log {

@@ -43,6 +43,13 @@ pub enum Shortage {
     Descriptors,
 }
 
+/// How to find out whether space is free.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Probe {
+    Allocate,
+    Write,
+}
+
 /// The reserved space of one directory.
 #[derive(Debug)]
 pub struct Reserve {
@@ -191,7 +198,7 @@ impl Reserve {
 
     /// Whether this many bytes are free. True on a disk that cannot allocate without writing.
     pub fn is_free(&self, bytes: u64) -> bool {
-        self.update(|state| self.probe(state, bytes, false))
+        self.update(|state| self.probe(state, bytes, Probe::Allocate))
     }
 
     /// Whether an essential write of this many bytes would leave at least half of what the file holds.
@@ -212,7 +219,7 @@ impl Reserve {
                 !self.has_recovered(state, now)
             } else if state.incomplete || now >= state.next_probe {
                 state.next_probe = now.after(PROBE_INTERVAL);
-                !(self.refill(state) && self.probe(state, self.headroom(), false))
+                !(self.refill(state) && self.probe(state, self.headroom(), Probe::Allocate))
             } else {
                 false
             };
@@ -233,7 +240,7 @@ impl Reserve {
     /// A shortage ends only when the append that failed would fit with space to spare. Otherwise leadership
     /// would return to a broker that fails again at once.
     fn has_recovered(&self, state: &mut State, now: Mono) -> bool {
-        let writable = self.refill(state) && self.probe(state, self.headroom(), true);
+        let writable = self.refill(state) && self.probe(state, self.headroom(), Probe::Write);
         state.appends = match state.appends {
             Appends::Failed | Appends::Paused(_) if !writable => Appends::Paused(None),
             Appends::Paused(None) => Appends::Paused(Some(now)),
@@ -245,7 +252,7 @@ impl Reserve {
         }
         let needed = state.failed_bytes + 2 * self.headroom();
         state.next_probe = now.after(Duration::from_millis(needed * 1000 / PROBE_BYTES_PER_SECOND));
-        let recovered = self.probe(state, needed, true);
+        let recovered = self.probe(state, needed, Probe::Write);
         if recovered {
             state.failed_bytes = 0;
         }
@@ -299,7 +306,7 @@ impl Reserve {
                     return complete;
                 }
                 if state.appends == Appends::Failed {
-                    let writable = complete && self.probe(state, self.headroom(), true);
+                    let writable = complete && self.probe(state, self.headroom(), Probe::Write);
                     state.appends = if writable { Appends::Allowed } else { Appends::Paused(None) };
                 }
                 complete && state.appends == Appends::Allowed
@@ -335,10 +342,10 @@ impl Reserve {
     }
 
     /// Takes `bytes` and gives them back. Only a write is conclusive, because allocation is a hint.
-    fn probe(&self, state: &mut State, bytes: u64, write: bool) -> bool {
+    fn probe(&self, state: &mut State, bytes: u64, probe: Probe) -> bool {
         let taken = self.with_file(state, |file, size| {
             let mut taken = file.allocate(size + bytes);
-            if write {
+            if probe == Probe::Write {
                 taken = taken.and_then(|()| self.grow(file, size, size + bytes));
             }
             file.set_len(size).and(taken)

@@ -115,8 +115,8 @@ impl Indexes {
     }
 
     /// The greatest entry not above the timestamp.
-    pub(crate) fn before_time(&self, timestamp: i64) -> Option<TimeEntry> {
-        let after = self.times.partition_point(|entry| entry.timestamp <= timestamp);
+    pub(crate) fn before_time(&self, timestamp: WallMs) -> Option<TimeEntry> {
+        let after = self.times.partition_point(|entry| entry.time() <= timestamp);
         after.checked_sub(1).map(|at| self.times[at])
     }
 

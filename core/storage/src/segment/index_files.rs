@@ -100,7 +100,8 @@ impl Segment {
     pub(crate) fn load(&self) -> Result<Option<Indexes>, LogError> {
         let times =
             self.read_index_file(SegmentFile::TimeIndex)?.and_then(|bytes| times_from_bytes(&bytes).ok());
-        let (Some(offsets), Some(times)) = (self.stored_offsets()?, times) else { return Ok(None) };
+        let Some(offsets) = self.stored_offsets()? else { return Ok(None) };
+        let Some(times) = times else { return Ok(None) };
         if (times.is_empty() && self.size() > 0)
             || offsets.last().is_some_and(|last| u64::from(last.position) >= self.size())
         {

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use minikafka_model::Offset;
 use minikafka_model::batch::BatchHeader;
+use minikafka_model::{Offset, WallMs};
 
 use super::Segment;
 use super::index::{Indexes, OffsetEntry, TimeEntry};
@@ -135,7 +135,7 @@ impl Segment {
     }
 
     /// An offset below which all timestamps of the segment are lower than `timestamp`.
-    pub(crate) fn before_time(&self, timestamp: i64) -> Result<Offset, LogError> {
+    pub(crate) fn before_time(&self, timestamp: WallMs) -> Result<Offset, LogError> {
         self.lookup(|indexes| {
             let offset = self.place_of_time(indexes, indexes.before_time(timestamp))?.offset;
             Ok(indexes.holes.first().map_or(offset, |hole| offset.min(hole.damage.offset)))

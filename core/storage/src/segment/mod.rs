@@ -136,9 +136,9 @@ impl Segment {
     }
 
     /// The largest timestamp of the first batch.
-    pub(crate) fn first_timestamp(&self) -> Result<Option<i64>, LogError> {
+    pub(crate) fn first_timestamp(&self) -> Result<Option<WallMs>, LogError> {
         let first = self.headers_from(self.start()).next()?;
-        Ok(first.map(|(_, header)| header.max_timestamp).filter(|time| *time >= 0))
+        Ok(first.map(|(_, header)| header.max_timestamp).filter(|time| *time >= 0).map(WallMs))
     }
 
     fn relative(&self, offset: Offset) -> u32 {

@@ -111,7 +111,7 @@ pub(crate) struct Tail {
     /// Index entries added since the last attempt to write them.
     backlog: usize,
     since_entry: u64,
-    pub(crate) first_timestamp: Option<i64>,
+    pub(crate) first_timestamp: Option<WallMs>,
     pub(crate) created: WallMs,
     /// The file has bytes of a failed write after its last batch.
     pub(crate) partial_write: bool,
@@ -164,7 +164,7 @@ impl Tail {
             let mut recent = segment.recent();
             for header in headers {
                 if self.first_timestamp.is_none() && header.max_timestamp >= 0 {
-                    self.first_timestamp = Some(header.max_timestamp);
+                    self.first_timestamp = Some(WallMs(header.max_timestamp));
                 }
                 indexes.batch(
                     segment.base,

@@ -69,7 +69,7 @@ impl Segment {
         }
         let [bytes, stored] =
             SegmentFile::TRANSACTIONS.map(|kind| read_derived(&*self.disk, &kind.path(&self.dir, self.base)));
-        let (Some(bytes), Some(stored)) = (bytes?, stored?) else { return Ok(false) };
+        let Some((bytes, stored)) = bytes?.zip(stored?) else { return Ok(false) };
         let checksum = crc32c(&bytes);
         let entries: Vec<_> =
             bytes.chunks_exact(ENTRY_BYTES).map(|it| AbortedTransaction::decode(it).1).collect();

@@ -89,7 +89,7 @@ impl Log {
     /// # Errors
     /// As [`Log::roll_now`].
     pub fn roll_for_compaction(&mut self, config: &CompactionConfig, now: WallMs) -> Result<(), LogError> {
-        let since = self.tail.first_timestamp.unwrap_or(self.tail.created.0);
+        let since = self.tail.first_timestamp.unwrap_or(self.tail.created).0;
         if now.0.saturating_sub(since) > config.max_lag_ms { self.roll_now(now) } else { Ok(()) }
     }
 
@@ -195,6 +195,6 @@ impl Candidate {
     fn is_overdue(&self, segment: &Segment) -> Result<bool, LogError> {
         let lag = self.config.max_lag_ms;
         Ok(lag < i64::MAX
-            && segment.first_timestamp()?.is_none_or(|time| self.now.0.saturating_sub(time) > lag))
+            && segment.first_timestamp()?.is_none_or(|time| self.now.0.saturating_sub(time.0) > lag))
     }
 }

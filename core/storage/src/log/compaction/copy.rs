@@ -11,7 +11,7 @@ use super::error::CompactionError;
 use crate::config::LogConfig;
 use crate::disk::{File, OpenMode};
 use crate::error::{At, DiskOp, LogError};
-use crate::log::append::MAX_SEGMENT_BYTES;
+use crate::log::roll_plan::MAX_SEGMENT_BYTES;
 use crate::segment::Segment;
 use crate::segment::index::Indexes;
 

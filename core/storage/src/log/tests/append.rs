@@ -159,7 +159,7 @@ fn a_long_append_rolls_a_limited_number_of_segments_except_by_size() {
         assert_eq!(read_all(&log).len(), batches.len());
         log.segment_count()
     };
-    let limit = crate::log::append::MAX_ROLLS_BY_AGE_OR_INDEX;
+    let limit = roll_plan::MAX_ROLLS_BY_AGE_OR_INDEX;
     assert_eq!(segments(LogConfig { segment_ms: 1, ..LogConfig::default() }), limit + 2);
     assert_eq!(segments(LogConfig { segment_index_bytes: 12, ..LogConfig::default() }), limit + 2);
     assert_eq!(segments(LogConfig { segment_bytes: 100, ..LogConfig::default() }), batches.len());
