@@ -15,6 +15,7 @@ mod history_file;
 mod manager;
 mod metadata;
 mod metadata_checkpoint;
+mod repair;
 mod replica_update;
 mod runtime;
 mod set_aside;

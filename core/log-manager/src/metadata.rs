@@ -85,7 +85,7 @@ impl MetadataLease {
 }
 
 /// Proof that another replica leads and that this one cannot be elected until it has caught up.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Unelectable(());
 
 impl Unelectable {

@@ -89,12 +89,12 @@ impl Lineage {
         Lineage { start: log.start_offset(), end: log.end_offset(), epochs: log.epochs().clone() }
     }
 
-    fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
+    pub(crate) fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_at(Offset(end.0 - 1)).filter(|_| end > self.start)
     }
 
     /// Whether this log has the records of `other` below `end`, or has passed them with its log start.
-    fn contains(&self, other: &Lineage, end: Offset) -> bool {
+    pub(crate) fn contains(&self, other: &Lineage, end: Offset) -> bool {
         end <= other.start.max(self.start)
             || (end <= self.end && self.epoch_before(end) == other.epoch_before(end))
     }
@@ -108,6 +108,20 @@ impl Lineage {
     pub(crate) fn is_prefix_of(&self, other: &Lineage) -> bool {
         self.end < other.end && other.contains(self, self.end)
     }
+}
+
+/// Which records of a set-aside log a comparison counts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Records {
+    Committed,
+    All,
+}
+
+/// What is known about the elections since a log was set aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Elections {
+    AllClean,
+    MaybeUnclean,
 }
 
 /// A `*-damaged` directory.
@@ -163,6 +177,11 @@ impl SetAside {
         Ok(self.log.insert(log))
     }
 
+    /// A lower bound of what was committed, which may lie beyond these files.
+    pub(crate) fn high_watermark(&self) -> Offset {
+        self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark)
+    }
+
     /// Where its committed records end. Without a checkpoint all of them may be committed.
     pub(crate) fn committed_end(&self) -> Offset {
         self.checkpoint.map_or(self.lineage.end, |it| it.high_watermark.min(self.lineage.end))
@@ -174,47 +193,26 @@ impl SetAside {
         self.checkpoint.and(self.lineage.epoch_before(end)).map(|epoch| (epoch, end))
     }
 
-    /// Whether it can be restored and is more complete than `copy`. `committed_only` disregards its tail.
-    pub(crate) fn is_ahead_of(&self, copy: &Lineage, committed_only: bool) -> bool {
-        let end = if committed_only { self.committed_end() } else { self.lineage.end };
+    /// Whether it can be restored and is more complete than `copy`.
+    pub(crate) fn is_ahead_of(&self, copy: &Lineage, records: Records) -> bool {
+        let end = match records {
+            Records::Committed => self.committed_end(),
+            Records::All => self.lineage.end,
+        };
         self.checkpoint.is_some() && copy.is_behind(&self.lineage, end)
     }
 
     /// Whether a log start has passed all its records. That is not known of a log that could not be read.
     pub(crate) fn lies_below(&self, log_start: Offset) -> bool {
-        let high_watermark = self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark);
-        self.lineage.end > Offset::ZERO && self.lineage.end.max(high_watermark) <= log_start
-    }
-
-    /// Whether a `copy` that has caught up holds every committed record of these files. `clean` says that no
-    /// election since the damage can have lost any.
-    ///
-    /// The high watermark is only a lower bound of what was committed. The records above it were uncommitted
-    /// if a leader of a clean history lacked them, and a record of that leader's epoch proves that the copy
-    /// continues its log. That history must reach back to the last record: an election between that record and
-    /// the source's may have been unclean, and nothing shows it once the leader has recovered.
-    pub(crate) fn is_replaced_by(&self, copy: &Lineage, clean: bool) -> bool {
-        let high_watermark = self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark);
-        let source_epoch = self.checkpoint.and_then(|it| it.source_epoch);
-        let continues_source =
-            copy.epochs.entries().iter().any(|it| Some(it.epoch) == source_epoch && it.start < copy.end);
-        let has_tail = copy.contains(&self.lineage, self.lineage.end);
-        let next_epoch = self.lineage.epoch_before(self.lineage.end).map(LeaderEpoch::next);
-        let source_is_successor = source_epoch.is_some() && source_epoch <= next_epoch;
-        // Nothing is known about records that could not be read.
-        let has_all = has_tail && self.lineage.end > Offset::ZERO && self.lineage.end >= high_watermark;
-        copy.end >= high_watermark
-            && copy.contains(&self.lineage, self.committed_end())
-            && (has_tail || source_is_successor)
-            && (clean || continues_source || has_all)
+        self.lineage.end > Offset::ZERO && self.lineage.end.max(self.high_watermark()) <= log_start
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn lineage(start: i64, end: i64, entries: &[(i32, i64)]) -> Lineage {
+    pub(crate) fn lineage(start: i64, end: i64, entries: &[(i32, i64)]) -> Lineage {
         let mut epochs = EpochHistory::default();
         for (epoch, start) in entries {
             epochs.assign(LeaderEpoch(*epoch), Offset(*start));
@@ -223,7 +221,7 @@ mod tests {
     }
 
     /// 100 records of epoch 1, of which 90 were committed. The source led epoch 2.
-    fn set_aside() -> SetAside {
+    pub(crate) fn set_aside() -> SetAside {
         let checkpoint = RepairCheckpoint {
             topic: TopicId(Uuid(7)),
             start: Offset(0),
@@ -238,30 +236,6 @@ mod tests {
     }
 
     #[test]
-    fn files_are_replaced_only_by_a_copy_with_all_their_committed_records() {
-        for (copy, after_clean_history, otherwise) in [
-            (lineage(0, 100, &[(1, 0)]), true, true),
-            (lineage(0, 95, &[(1, 0)]), true, false),
-            (lineage(0, 120, &[(1, 0), (2, 95)]), true, true),
-            (lineage(0, 120, &[(1, 0), (3, 95)]), true, false),
-            (lineage(0, 89, &[(1, 0)]), false, false),
-            (lineage(0, 120, &[(1, 0), (3, 89)]), false, false),
-            (lineage(110, 120, &[(3, 110)]), true, true),
-        ] {
-            let replaced = [true, false].map(|clean| set_aside().is_replaced_by(&copy, clean));
-            assert_eq!(replaced, [after_clean_history, otherwise], "{copy:?}");
-        }
-    }
-
-    #[test]
-    fn a_tail_that_an_election_before_the_damage_may_have_lost_is_kept() {
-        let mut files = set_aside();
-        files.checkpoint.as_mut().unwrap().source_epoch = Some(LeaderEpoch(3));
-        assert!(!files.is_replaced_by(&lineage(0, 120, &[(1, 0), (3, 95)]), true));
-        assert!(files.is_replaced_by(&lineage(0, 120, &[(1, 0), (3, 100)]), true));
-    }
-
-    #[test]
     fn files_are_ahead_of_a_shorter_copy_without_newer_records() {
         for (copy, committed, all) in [
             (lineage(0, 0, &[]), true, true),
@@ -271,7 +245,7 @@ mod tests {
             (lineage(100, 100, &[]), false, false),
         ] {
             assert_eq!(
-                [true, false].map(|it| set_aside().is_ahead_of(&copy, it)),
+                [Records::Committed, Records::All].map(|it| set_aside().is_ahead_of(&copy, it)),
                 [committed, all],
                 "{copy:?}"
             );

@@ -44,10 +44,11 @@ impl Tasks {
         self.postponed.insert((task, at));
     }
 
-    pub(crate) fn ready(&mut self, with_postponed: bool) -> BTreeSet<(Task, TopicPartition)> {
-        if with_postponed {
-            self.ready.append(&mut self.postponed);
-        }
+    pub(crate) fn retry_postponed(&mut self) {
+        self.ready.append(&mut self.postponed);
+    }
+
+    pub(crate) fn ready(&self) -> BTreeSet<(Task, TopicPartition)> {
         self.ready.clone()
     }
 

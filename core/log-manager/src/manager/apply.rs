@@ -10,13 +10,13 @@ use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, see
 use minikafka_replication::{PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
-use super::copying::Copying;
 use super::lost_metadata::UNVERIFIED;
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::{MetadataWentBack, fingerprint};
+use crate::repair::Copying;
 use crate::replica_update::{ReplicaUpdate, take_log};
 use crate::runtime::{NewReplica, Runtime};
 use crate::set_aside::{RepairCheckpoint, SetAside};
@@ -319,7 +319,7 @@ impl<H: Clone> LogManager<H> {
             // The first fetch must report what is set aside, or a leader without a log could pick a successor
             // that has less.
             let copying = logs.copying.get_mut(&it.at);
-            let loaded = copying.map_or(Ok(()), |copying| copying.load(&self.store, &it.config, now.wall));
+            let loaded = copying.map_or(Ok(()), |copying| self.load_set_aside(copying, &it.config, now.wall));
             let mut replica = match result.map(|opened| loaded.and(opened)) {
                 Some(Ok(opened)) => {
                     scanned += usize::from(!matches!(opened, Opened::Healthy { scanned: false, .. }));
@@ -443,7 +443,7 @@ impl<H: Clone> Logs<H> {
     }
 
     /// Makes these replicas leaders or followers. Their epoch checkpoints are written together. A replica that
-    /// has set its log aside leads only after [`LogManager::prepare_to_lead`].
+    /// has set its log aside leads only after [`LogManager::take_over`].
     pub(super) fn assign_roles<'a>(
         &self,
         rt: &impl Runtime<Handle = H>,

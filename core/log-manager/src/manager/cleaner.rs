@@ -79,8 +79,8 @@ impl Limits {
         }
     }
 
-    fn backoff(&self, is_urgent: bool) -> Duration {
-        if is_urgent { self.backoff.min(MAX_PAUSE) } else { self.backoff }
+    fn urgent_backoff(&self) -> Duration {
+        self.backoff.min(MAX_PAUSE)
     }
 }
 
@@ -131,7 +131,7 @@ impl<H> Cleaner<H> {
     /// The time until the backoff or the throttle allows the next step.
     fn pause(&self, limits: &Limits, now: Mono) -> Duration {
         let pause = if self.running.is_none() && self.queue.is_empty() && !self.behind {
-            limits.backoff(limits.disk_full)
+            if limits.disk_full { limits.urgent_backoff() } else { limits.backoff }
         } else {
             Duration::from_micros(self.last_step_bytes * 1_000_000 / limits.bytes_per_second)
         };
@@ -253,7 +253,8 @@ impl<H: Clone> LogManager<H> {
             }
         }
         due.retain(|(is_urgent, _, at)| {
-            cleaner.failed.get(at).is_none_or(|it| it.may_retry(limits.backoff(*is_urgent), rt.now().mono))
+            let backoff = if *is_urgent { limits.urgent_backoff() } else { limits.backoff };
+            cleaner.failed.get(at).is_none_or(|it| it.may_retry(backoff, rt.now().mono))
         });
         due.sort_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
         cleaner.queue = due.into_iter().map(|(.., at)| at).collect();

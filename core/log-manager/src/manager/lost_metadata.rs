@@ -9,15 +9,22 @@
 //! 3. Broker 2 returns. Both logs end in epoch 1, so it would keep `x` where its leader has `y`.
 
 use minikafka_metadata::{BrokerHistory, MetadataLoss};
-use minikafka_model::Offset;
+use minikafka_model::{Offset, TopicPartition};
 use minikafka_storage::{Log, ReadLimit};
 
 use super::{Hosted, LogManager, Logs, lock};
 use crate::metadata_checkpoint::MetadataWentBack;
+use crate::repair::Origin;
 use crate::runtime::Runtime;
 use crate::set_aside::SetAside;
 
 pub(super) const UNVERIFIED: &str = "the controllers have lost metadata that this log was written under";
+
+impl<H> Logs<H> {
+    pub(super) fn origin(&self, at: TopicPartition) -> Origin {
+        if self.unverified.contains(&at) { Origin::LostMetadata } else { Origin::KnownMetadata }
+    }
+}
 
 impl<H: Clone> LogManager<H> {
     /// What the broker's next registration reports.

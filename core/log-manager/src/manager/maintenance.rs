@@ -93,7 +93,10 @@ impl<H: Clone> LogManager<H> {
     pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
         let now = rt.now().mono;
         let due = lock(&self.timers).due(now);
-        let tasks = lock(&self.tasks).ready(due.contains(&Job::Retry));
+        if due.contains(&Job::Retry) {
+            lock(&self.tasks).retry_postponed();
+        }
+        let tasks = lock(&self.tasks).ready();
         for (task, at) in tasks {
             if lock(&self.tasks).start(task, at) {
                 self.run_queued_task(rt, task, at);

@@ -32,6 +32,7 @@ use crate::config::LogManagerConfig;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
 use crate::metadata::{MetadataLease, RegisteredImage};
 use crate::metadata_checkpoint::MetadataCheckpoint;
+use crate::repair::Copying;
 use crate::runtime::Runtime;
 use crate::store::{DirectoryIdentity, Inventory, Source, Store};
 use crate::tasks::{Garbage, Task, Tasks};
@@ -86,7 +87,7 @@ struct Logs<H> {
     /// Replicas that are not fully working.
     unhealthy: BTreeMap<TopicPartition, Condition>,
     /// The replicas that have set their damaged files aside.
-    copying: BTreeMap<TopicPartition, copying::Copying>,
+    copying: BTreeMap<TopicPartition, Copying>,
     /// The logs that were written under lost metadata, until they lead or have been copied again.
     unverified: BTreeSet<TopicPartition>,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.

@@ -1,4 +1,4 @@
-//! Self-repair of a damaged replica.
+//! Observes damaged replicas, and performs the steps that [`crate::repair`] decides on.
 //!
 //! 1. The replica resigns. The controller agrees only if a replica with every committed record leads afterwards.
 //! 2. Once the committed metadata shows that it cannot be elected, it sets its files aside and starts empty.
@@ -9,11 +9,11 @@ use minikafka_model::{LeaderEpoch, Offset, TopicPartition, Uuid, seeded_bug};
 use minikafka_replication::{IsrProposal, Replica, Severity};
 use minikafka_storage::{Checkpoint, LogError};
 
-use super::copying::Copying;
 use super::{Condition, Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
 use crate::metadata::Unelectable;
+use crate::repair::{CleanUntil, Context, Copying, Ending, Progress, State, Step, decide};
 use crate::runtime::Runtime;
 use crate::set_aside::{Lineage, RepairCheckpoint, SetAside};
 use crate::store::Source;
@@ -68,7 +68,6 @@ impl<H: Clone> LogManager<H> {
         logs: &mut Logs<H>,
         selected: impl Fn(TopicPartition) -> bool,
     ) {
-        let me = self.config.broker;
         let copying = logs.copying.keys().filter(|at| !logs.unhealthy.contains_key(at));
         let partitions: Vec<_> =
             logs.unhealthy.keys().chain(copying).copied().filter(|at| selected(*at)).collect();
@@ -82,36 +81,143 @@ impl<H: Clone> LogManager<H> {
             if rt.is_stalled(&hosted.handle) {
                 continue;
             }
-            let result = match logs.unhealthy.get(&at).cloned() {
-                Some(Condition::Unopened(_)) => {
-                    if state.isr.contains(&me) && self.has_successor(logs, &state) {
-                        self.resign(rt, at, &state);
-                    }
-                    Ok(())
-                }
-                Some(_) if state.leader == Some(me) && logs.has_set_aside(at) => {
-                    self.prepare_to_lead(rt, logs, &hosted, &state)
-                }
-                Some(Condition::Damaged { reason, fetched_in }) => {
-                    let proof = Unelectable::of(me, &state, fetched_in);
-                    seeded_bug!(self.config, RepairWhileElectable => let proof = Unelectable::forged());
-                    let needs_copy = logs.unverified.contains(&at)
-                        && hosted.lineage(rt).is_some_and(|it| it.start < it.end);
-                    match proof {
-                        Some(_) if hosted.severity(rt) == Some(Severity::Shortened) && !needs_copy => {
-                            self.accept_log_end(rt, logs, &hosted, "it follows a more complete replica")
-                        }
-                        Some(proof) => self.start_copying(rt, logs, &hosted, &state, &reason, proof),
-                        None => self.await_successor(rt, logs, &hosted, &state, reason),
-                    }
-                }
-                None if state.leader == Some(me) => self.prepare_to_lead(rt, logs, &hosted, &state),
-                None => self.continue_copying(rt, logs, &hosted, &state),
+            let context = Context {
+                in_isr: state.isr.contains(&self.config.broker),
+                needed_to_commit: hosted.is_needed_to_commit(&state),
+                unclean_elections: hosted.settings.unclean_elections,
+                compacted: hosted.settings.compaction.is_some(),
+                origin: logs.origin(at),
             };
-            if let Err(error) = result {
+            let Some(observed) = self.observe(rt, logs, &hosted, &state) else { continue };
+            let step = decide(observed, context);
+            if let Err(error) = self.perform(rt, logs, &hosted, &state, step) {
                 self.replica_error(rt, &hosted.handle, &error);
             }
         }
+    }
+
+    /// `None` if the copy has gone offline and has not been inspected yet.
+    fn observe<'a>(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &'a mut Logs<H>,
+        hosted: &Hosted<H>,
+        state: &PartitionState,
+    ) -> Option<State<'a>> {
+        let is_elected = state.leader == Some(self.config.broker);
+        // Even a damaged copy is compared with the old logs before it leads.
+        let must_choose_log = is_elected && logs.has_set_aside(hosted.at);
+        match logs.unhealthy.get(&hosted.at).cloned() {
+            Some(Condition::Unopened(_)) => {
+                Some(State::Unopened { has_successor: self.has_successor(logs, state) })
+            }
+            Some(Condition::Damaged { reason, fetched_in }) if !must_choose_log => {
+                Some(self.observe_damaged(rt, logs, hosted, state, reason, fetched_in))
+            }
+            _ if is_elected => Some(Self::observe_elected(rt, logs.copying_of(hosted), hosted, state)),
+            _ => self.observe_follower(rt, logs.copying_of(hosted), hosted, state),
+        }
+    }
+
+    fn observe_damaged(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &Logs<H>,
+        hosted: &Hosted<H>,
+        state: &PartitionState,
+        damage: String,
+        fetched_in: Option<LeaderEpoch>,
+    ) -> State<'static> {
+        let proof = Unelectable::of(self.config.broker, state, fetched_in);
+        seeded_bug!(self.config, RepairWhileElectable => let proof = Unelectable::forged());
+        let has_unverified_records =
+            logs.unverified.contains(&hosted.at) && hosted.lineage(rt).is_some_and(|it| it.start < it.end);
+        if let Some(proof) = proof {
+            return State::Unelectable {
+                damage,
+                severity: hosted.severity(rt),
+                has_unverified_records,
+                proof,
+            };
+        }
+        if self.has_successor(logs, state) {
+            return State::Replaceable { damage };
+        }
+        seeded_bug!(self.config, ResignsWithoutSuccessor => self.resign(rt, hosted.at, state));
+        let now = rt.now().mono;
+        let has_most_complete_log =
+            rt.update(&hosted.handle, |replica, _| replica.has_most_complete_log(now));
+        State::Irreplaceable { damage, severity: hosted.severity(rt), has_most_complete_log }
+    }
+
+    fn observe_follower<'a>(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        copying: &'a mut Copying,
+        hosted: &Hosted<H>,
+        state: &PartitionState,
+    ) -> Option<State<'a>> {
+        let copy = hosted.lineage(rt)?;
+        if state.isr.contains(&self.config.broker) {
+            // A leader that has lost its log puts a successor into the ISR without serving it.
+            let was_served = rt.update(&hosted.handle, |replica, _| replica.status().lag == Some(0));
+            seeded_bug!(self.config, SetAsideLogForgotten => let was_served = true);
+            if was_served {
+                copying.progress = Progress::CaughtUp;
+            }
+        }
+        if copying.progress == Progress::CaughtUp {
+            return Some(State::CaughtUp);
+        }
+        let leader_cannot_read = rt.update(&hosted.handle, |replica, _| replica.take_leader_storage_error());
+        Some(State::Copying { copying, copy, leader_cannot_read })
+    }
+
+    fn observe_elected<'a>(
+        rt: &impl Runtime<Handle = H>,
+        copying: &'a mut Copying,
+        hosted: &Hosted<H>,
+        state: &PartitionState,
+    ) -> State<'a> {
+        let status = rt.update(&hosted.handle, |replica, _| replica.status());
+        copying.elected(state, status.leader_epoch.filter(|_| status.lag == Some(0)));
+        State::Elected { copying, copy: hosted.lineage(rt).unwrap_or_default() }
+    }
+
+    fn perform(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &mut Logs<H>,
+        hosted: &Hosted<H>,
+        state: &PartitionState,
+        step: Step,
+    ) -> Result<(), LogError> {
+        match step {
+            Step::AwaitResources | Step::AwaitFollowers => {}
+            Step::LeaveIsr => self.resign(rt, hosted.at, state),
+            Step::AwaitSuccessor { damage } => self.await_successor(rt, logs, hosted, damage),
+            Step::Resign { damage } => {
+                self.resign(rt, hosted.at, state);
+                self.set_stage(rt, hosted.at, RepairStage::Resigning, &damage);
+            }
+            Step::AcceptLogEnd(ending) => self.accept_log_end(rt, logs, hosted, ending.reason())?,
+            Step::SetAside { damage, proof } => {
+                self.start_copying(rt, logs, hosted, state, &damage, proof)?;
+            }
+            Step::Follow { log_start, salvage } => {
+                let copying = logs.copying_of(hosted);
+                self.delete_set_aside_below(rt, copying, log_start);
+                if let Some(salvage) = salvage {
+                    self.append_set_aside(rt, copying, hosted, &salvage)?;
+                }
+            }
+            Step::Finish => self.finish_copying(rt, logs, hosted, Ending::CaughtUp)?,
+            Step::Lead(takeover) => {
+                assert_eq!(state.leader, Some(self.config.broker), "only a leader restores an old log");
+                self.take_over(rt, logs, hosted, takeover)?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether another live replica is known to hold every committed record.
@@ -131,39 +237,16 @@ impl<H: Clone> LogManager<H> {
         rt: &impl Runtime<Handle = H>,
         logs: &mut Logs<H>,
         hosted: &Hosted<H>,
-        state: &PartitionState,
         reason: String,
-    ) -> Result<(), LogError> {
-        let has_successor = self.has_successor(logs, state);
-        seeded_bug!(self.config, ResignsWithoutSuccessor => if !has_successor { self.resign(rt, hosted.at, state) });
-        if has_successor {
-            self.resign(rt, hosted.at, state);
-            self.set_stage(rt, hosted.at, RepairStage::Resigning, &reason);
-            return Ok(());
+    ) {
+        // Only without a successor: damage below the log start can still stop the cleaner.
+        if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
+            logs.unhealthy.remove(&hosted.at);
+            self.repaired(rt, hosted, Ending::DamageDeleted.reason());
+        } else if self.set_stage(rt, hosted.at, RepairStage::Blocked, &reason) {
+            let topic = hosted.topic.to_string();
+            rt.emit(LogEvent::RepairBlocked { topic, partition: hosted.at.partition.0, reason });
         }
-        let now = rt.now().mono;
-        let most_complete = rt.update(&hosted.handle, |replica, _| replica.has_most_complete_log(now));
-        match hosted.severity(rt) {
-            Some(Severity::Shortened) if most_complete => {
-                self.accept_log_end(rt, logs, hosted, "no other replica has more records")?;
-            }
-            Some(Severity::Shortened) => {}
-            Some(Severity::Restored) if hosted.settings.unclean_elections => {
-                self.accept_log_end(rt, logs, hosted, "the topic allows unclean elections")?;
-            }
-            // Only without a successor: damage below the log start can still stop the cleaner.
-            _ if rt.update(&hosted.handle, Replica::clear_deleted_damage) => {
-                logs.unhealthy.remove(&hosted.at);
-                self.repaired(rt, hosted, "the damaged records are below the log start offset");
-            }
-            _ if self.set_stage(rt, hosted.at, RepairStage::Blocked, &reason) => {
-                let topic = hosted.topic.to_string();
-                let partition = hosted.at.partition.0;
-                rt.emit(LogEvent::RepairBlocked { topic, partition, reason });
-            }
-            _ => {}
-        }
-        Ok(())
     }
 
     /// Ends the repair of a log whose files are intact.
@@ -174,7 +257,7 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         reason: &str,
     ) -> Result<(), LogError> {
-        self.store.set_restored(&self.store.path_of(&hosted.topic, hosted.at.partition), false)?;
+        self.store.clear_restored(&self.store.path_of(&hosted.topic, hosted.at.partition))?;
         logs.unhealthy.remove(&hosted.at);
         logs.unverified.remove(&hosted.at);
         rt.update(&hosted.handle, Replica::accept_log_end);
@@ -197,6 +280,9 @@ impl<H: Clone> LogManager<H> {
         reason: &str,
         _: Unelectable,
     ) -> Result<(), LogError> {
+        let is_electable = state.isr.contains(&self.config.broker) || state.elr.contains(&self.config.broker);
+        seeded_bug!(self.config, RepairWhileElectable => let is_electable = false);
+        assert!(!is_electable, "{:?} gives up its log while it can be elected", hosted.at);
         let at = hosted.at;
         let dir = self.store.path_of(&hosted.topic, hosted.at.partition);
         let exists = self.store.exists(&dir)?;
@@ -215,9 +301,9 @@ impl<H: Clone> LogManager<H> {
         }
         drop(hosted.take_log(rt));
         let path = self.store.directory.set_damaged(&hosted.topic, at.partition, Uuid(rt.random()))?;
-        let clean_until = checkpoint.source_epoch.map(|epoch| (epoch, state.partition_epoch));
+        let clean_until = checkpoint.source_epoch.map(|_| CleanUntil::of(state));
         let copying = logs.copying.entry(at).or_insert_with(|| Copying { clean_until, ..Copying::default() });
-        copying.caught_up = false;
+        copying.progress = Progress::Behind;
         copying.set_aside.extend(exists.then(|| SetAside::new(path.clone(), checkpoint, lineage)));
         self.set_stage(rt, at, RepairStage::Copying, reason);
         rt.emit(LogEvent::RepairStarted {
@@ -258,7 +344,7 @@ impl<H: Clone> LogManager<H> {
                 _ => lineage.start,
             },
             source_epoch: (state.recovery == Recovery::Recovered).then_some(state.leader_epoch),
-            needed_to_commit: hosted.settings.replica.min_insync_replicas >= state.replicas.len(),
+            needed_to_commit: hosted.is_needed_to_commit(state),
         }
     }
 
@@ -287,6 +373,10 @@ impl<H: Clone> LogManager<H> {
 }
 
 impl<H> Hosted<H> {
+    fn is_needed_to_commit(&self, state: &PartitionState) -> bool {
+        self.settings.replica.min_insync_replicas >= state.replicas.len()
+    }
+
     fn severity(&self, rt: &impl Runtime<Handle = H>) -> Option<Severity> {
         rt.update(&self.handle, |replica, _| replica.damage().map(|damage| damage.severity))
     }

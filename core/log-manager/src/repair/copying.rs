@@ -1,0 +1,90 @@
+//! What a replica remembers while it copies from the leader.
+
+use std::path::{Path, PathBuf};
+
+use minikafka_metadata::{PartitionState, Recovery};
+use minikafka_model::{LeaderEpoch, Offset, PartitionEpoch};
+
+use crate::set_aside::{Elections, Lineage, SetAside};
+
+/// A replica that has set its log aside.
+#[derive(Debug, Default)]
+pub(crate) struct Copying {
+    /// Several if the copy was damaged too.
+    pub(crate) set_aside: Vec<SetAside>,
+    /// Directories that were found at start-up and have not been read yet.
+    pub(crate) unread: Vec<PathBuf>,
+    pub(crate) clean_until: Option<CleanUntil>,
+    pub(crate) progress: Progress,
+}
+
+/// The last metadata, as long as this process has seen a clean leader in every epoch since the damage.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CleanUntil {
+    leader_epoch: LeaderEpoch,
+    partition_epoch: PartitionEpoch,
+}
+
+impl CleanUntil {
+    pub(crate) fn of(partition: &PartitionState) -> CleanUntil {
+        CleanUntil { leader_epoch: partition.leader_epoch, partition_epoch: partition.partition_epoch }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// The copy is not known to have every committed record.
+    #[default]
+    Behind,
+    /// The replica has been in the ISR with everything that its leader had committed.
+    CaughtUp,
+    /// A power loss could still take records from the copy.
+    SyncFailed,
+}
+
+impl Copying {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.set_aside.iter().map(|it| &it.path).chain(&self.unread)
+    }
+
+    /// The log that a step names.
+    pub(crate) fn log_at(&mut self, path: &Path) -> &mut SetAside {
+        self.set_aside.iter_mut().find(|it| it.path == path).expect("the step was decided from these logs")
+    }
+
+    pub(crate) fn observe(&mut self, partition: &PartitionState) {
+        // A skipped change may have been an unclean election.
+        let saw_every_election = self.clean_until.is_some_and(|last| {
+            partition.leader_epoch == last.leader_epoch
+                || partition.partition_epoch == last.partition_epoch.next()
+        });
+        let has_clean_leader = partition.leader.is_some() && partition.recovery == Recovery::Recovered;
+        self.clean_until = (saw_every_election && has_clean_leader).then(|| CleanUntil::of(partition));
+    }
+
+    pub(crate) fn elections(&self) -> Elections {
+        if self.clean_until.is_some() { Elections::AllClean } else { Elections::MaybeUnclean }
+    }
+
+    /// The replica may be elected before any step has seen it caught up. `without_lag_in` is the epoch of the
+    /// leader that it last followed, if it has all of that leader's committed records.
+    ///
+    /// A clean election alone proves nothing: a leader that has lost its log hands over to a successor that it
+    /// has never served. That successor is alone in the ISR.
+    pub(crate) fn elected(&mut self, partition: &PartitionState, without_lag_in: Option<LeaderEpoch>) {
+        let followed_last_leader = without_lag_in.map(LeaderEpoch::next) == Some(partition.leader_epoch);
+        if partition.recovery == Recovery::Recovered && (partition.isr.len() > 1 || followed_last_leader) {
+            self.progress = Progress::CaughtUp;
+        }
+    }
+
+    /// How far `copy` must be synced before the old logs can go. `None` if there is no old log.
+    pub(crate) fn must_be_synced_to(&self, copy: &Lineage) -> Option<Offset> {
+        self.set_aside.iter().map(|it| it.lineage.end.min(copy.end)).max()
+    }
+
+    /// The most complete of the set-aside logs that `wanted` selects.
+    pub(super) fn best(&self, wanted: impl Fn(&SetAside) -> bool) -> Option<&SetAside> {
+        self.set_aside.iter().filter(|it| wanted(it)).max_by_key(|it| (it.restorable_end(), it.lineage.end))
+    }
+}

@@ -1,0 +1,98 @@
+//! Whether the end of a repair deletes an old log.
+
+use minikafka_model::{LeaderEpoch, Offset};
+
+use super::copying::{Copying, Progress};
+use super::decision::Origin;
+use crate::set_aside::{Elections, Lineage, SetAside};
+
+/// Whether damage was found in the copy too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Health {
+    Healthy,
+    Damaged,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Delete,
+    /// Epochs from lost metadata prove nothing, so the bytes are compared.
+    DeleteIfLastBatchMatches,
+    /// It becomes `*-stray`, which only the operator removes.
+    Keep(Doubt),
+}
+
+/// Why an old log may hold the last copy of a committed record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    CopyDamaged,
+    CopyBehind,
+    CopyNotSynced,
+    CommittedRecordsMissing,
+    CommittedRecordsDiffer,
+    ElectionBeforeRepair,
+    ElectionDuringRepair,
+}
+
+/// An old log is deleted only if the copy is known to hold all its committed records.
+pub(crate) fn fate(
+    old: &SetAside,
+    copying: &Copying,
+    copy: &Lineage,
+    health: Health,
+    origin: Origin,
+) -> Fate {
+    let doubt = match copying.progress {
+        _ if health == Health::Damaged => Some(Doubt::CopyDamaged),
+        Progress::Behind => Some(Doubt::CopyBehind),
+        Progress::SyncFailed => Some(Doubt::CopyNotSynced),
+        Progress::CaughtUp => {
+            doubt_below_high_watermark(old, copy).or_else(|| doubt_about_tail(old, copy, copying.elections()))
+        }
+    };
+    match (doubt, origin) {
+        (Some(doubt), _) => Fate::Keep(doubt),
+        (None, Origin::LostMetadata) => Fate::DeleteIfLastBatchMatches,
+        (None, Origin::KnownMetadata) => Fate::Delete,
+    }
+}
+
+/// Catching up is not enough: the leader itself may have lost records.
+fn doubt_below_high_watermark(old: &SetAside, copy: &Lineage) -> Option<Doubt> {
+    if copy.end < old.high_watermark() {
+        Some(Doubt::CommittedRecordsMissing)
+    } else if !copy.contains(&old.lineage, old.committed_end()) {
+        Some(Doubt::CommittedRecordsDiffer)
+    } else {
+        None
+    }
+}
+
+/// The high watermark is only a lower bound of what was committed. Trusting it loses data:
+///
+/// 1. Record `x` is committed on brokers 1 and 2. Follower 1 has not learned that yet.
+/// 2. Broker 2 loses its disk, and broker 3 wins an unclean election without `x`.
+/// 3. Broker 1 is repaired from broker 3, and deletes the last copy of `x`.
+///
+/// The records above it were uncommitted if a leader of a clean history lacked them, and a record of that
+/// leader's epoch proves that the copy continues its log. That history must reach back to the last record: an
+/// election between that record and the source's may have been unclean, and nothing shows it once the leader
+/// has recovered.
+fn doubt_about_tail(old: &SetAside, copy: &Lineage, elections: Elections) -> Option<Doubt> {
+    let end = old.lineage.end;
+    let has_tail = copy.contains(&old.lineage, end);
+    let source_epoch = old.checkpoint.and_then(|it| it.source_epoch);
+    let next_epoch = old.lineage.epoch_before(end).map(LeaderEpoch::next);
+    let source_led_next = source_epoch.is_some() && source_epoch <= next_epoch;
+    if !has_tail && !source_led_next {
+        return Some(Doubt::ElectionBeforeRepair);
+    }
+    let continues_source =
+        copy.epochs.entries().iter().any(|it| Some(it.epoch) == source_epoch && it.start < copy.end);
+    // Nothing is known about records that could not be read.
+    let has_every_record = has_tail && end > Offset::ZERO && end >= old.high_watermark();
+    if elections == Elections::MaybeUnclean && !continues_source && !has_every_record {
+        return Some(Doubt::ElectionDuringRepair);
+    }
+    None
+}
