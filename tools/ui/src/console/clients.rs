@@ -1,12 +1,12 @@
 //! Lists the clients of all brokers with their warnings and failed writes.
 
-use minikafka_explain::{ClientList, ListedClient, StalledWrites};
+use minikafka_explain::{ClientList, FailedWrites, ListedClient, StalledWrites};
 use minikafka_lab_engine::{Error, Hub};
+use minikafka_model::BrokerId;
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::{Listing, query_cluster};
+use super::{Listing, Page, query_cluster};
 
 /// The client ids of minikafka's commands and of this server, which lists hide by default.
 pub const OWN_CLIENTS: [&str; 3] = [LAB_CLIENT_ID, "minikafka-ui", "minikafka-cli"];
@@ -15,13 +15,22 @@ pub const OWN_CLIENTS: [&str; 3] = [LAB_CLIENT_ID, "minikafka-ui", "minikafka-cl
 const MAX_HEADLINES: usize = 3;
 
 #[derive(Serialize)]
-struct Headline<'a> {
-    client_id: &'a str,
+pub(crate) struct Clients {
     #[serde(flatten)]
-    writes: &'a StalledWrites,
+    page: Page<ListedClient>,
+    silent_brokers: Vec<BrokerId>,
+    failed_writes: Vec<FailedWrites>,
+    stalled_writes: Vec<Headline>,
 }
 
-pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
+#[derive(Serialize)]
+struct Headline {
+    client_id: String,
+    #[serde(flatten)]
+    writes: StalledWrites,
+}
+
+pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Clients, Error> {
     hub.ensure_view().await;
     let ClientList { mut clients, silent_brokers } = query_cluster(hub, "clients", &[]).await?;
     clients.retain(|ListedClient { identity, activity, .. }| {
@@ -37,12 +46,11 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
         _ => None,
     });
     let headlines = clients.iter().filter_map(|it| {
-        Some(Headline { client_id: &it.identity.client_id, writes: it.activity.stalled_writes.first()? })
+        let writes = it.activity.stalled_writes.first()?.clone();
+        Some(Headline { client_id: it.identity.client_id.clone(), writes })
     });
-    let headlines = json!(headlines.take(MAX_HEADLINES).collect::<Vec<_>>());
-    let mut page = listing.page(clients, |client| json!(client));
-    page["silent_brokers"] = json!(silent_brokers);
-    page["failed_writes"] = json!(hub.lock().view.health.failed_writes);
-    page["stalled_writes"] = headlines;
-    Ok(page)
+    let stalled_writes = headlines.take(MAX_HEADLINES).collect();
+    let page = listing.page(clients, |client| client);
+    let failed_writes = hub.lock().view.health.failed_writes.clone();
+    Ok(Clients { page, silent_brokers, failed_writes, stalled_writes })
 }

@@ -5,29 +5,90 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use minikafka_client::{ErrorCode, GroupDescription, ResetTo};
 use minikafka_explain::CoordinatorDiagnostics;
-use minikafka_lab_engine::{Error, FIRST_VIEW_WAIT, GroupLag, Hub, POLL_TIMEOUT, State, led};
+use minikafka_lab_engine::{Error, FIRST_VIEW_WAIT, GroupLag, Hub, POLL_TIMEOUT, Sample, State, led};
+use minikafka_model::group::{GroupType, MemberStatus, Rebalance};
 use minikafka_model::{Offset, WallMs};
 use minikafka_watch::partition_key;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::timeout;
 
-use super::{Listing, QUERY_TIMEOUT, connect, query_cluster, topics, within};
+use super::{Listing, Page, QUERY_TIMEOUT, connect, query_cluster, topics, within};
 
 /// The number of samples in a row of the list.
 const TREND_SAMPLES: usize = 30;
 const MAX_MEMBERS: usize = 200;
 
+#[derive(Serialize)]
+pub(crate) struct Groups {
+    #[serde(flatten)]
+    page: Page<ListedGroup>,
+    totals: Totals,
+}
+
+/// The sums over all pages, before the search is applied.
+#[derive(Serialize)]
+struct Totals {
+    groups: usize,
+    members: usize,
+    lag: i64,
+}
+
+#[derive(Serialize)]
+struct ListedGroup {
+    #[serde(flatten)]
+    group: GroupLag,
+    /// The lag of each sample in `history`.
+    trend: Vec<i64>,
+    history: Vec<Sample>,
+    obstacles: Vec<Obstructed>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Details {
+    group: GroupLag,
+    /// The number of partitions whose lag is unknown.
+    unknown_lags: usize,
+    coordinator: i32,
+    protocol: Option<GroupType>,
+    epoch: Option<i32>,
+    assignor: Option<String>,
+    members: Vec<Member>,
+    rebalances: Vec<Rebalance>,
+    /// A broker's `explain`, passed on unread because the broker may run another release.
+    diagnosis: Option<Value>,
+    obstacles: Vec<Obstructed>,
+    history: Vec<Sample>,
+    partitions: Page<Partition<String>>,
+}
+
+#[derive(Serialize)]
+struct Member {
+    #[serde(flatten)]
+    status: MemberStatus,
+    partitions: usize,
+    lag: i64,
+}
+
+/// A group may have very many partitions, so only those in a response own their names.
 #[derive(Default, Serialize)]
-struct Partition<'a> {
-    topic: &'a str,
+struct Partition<Name> {
+    topic: Name,
     partition: i32,
     committed: Option<i64>,
     high_watermark: Option<i64>,
     lag: Option<i64>,
-    member: Option<&'a str>,
+    member: Option<Name>,
     /// What keeps consumers from making progress here.
     obstacle: Option<Obstacle>,
+}
+
+impl Partition<&str> {
+    fn into_owned(self) -> Partition<String> {
+        let Partition { topic, partition, committed, high_watermark, lag, member, obstacle } = self;
+        let member = member.map(str::to_owned);
+        Partition { topic: topic.to_owned(), partition, committed, high_watermark, lag, member, obstacle }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -63,70 +124,85 @@ pub(crate) enum Target {
     TimeMs(i64),
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum ResetOutcome {
+    Previewed { rows: Vec<OffsetMove> },
+    Applied {},
+}
+
+#[derive(Serialize)]
+pub(crate) struct OffsetMove {
+    partition: i32,
+    from: Option<i64>,
+    to: i64,
+}
+
 /// The first partition with an obstacle, and how many have it.
 #[derive(Serialize)]
-struct Obstructed<'a> {
+struct Obstructed {
     code: Obstacle,
     count: usize,
-    topic: &'a str,
+    topic: String,
     partition: i32,
 }
 
 /// Each row has what the group's own page needs to call it blocked, so that the two agree.
-pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
+pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Groups, Error> {
     hub.ensure_view().await;
-    let (mut page, groups) = select(&hub.lock(), listing);
+    let mut groups = select(&hub.lock(), listing);
+    let rows = &mut groups.page.rows;
     // Only the assignment shows whether lag is in a partition that no member owns.
     let may_be_unassigned = |group: &GroupLag| group.members > 0 && group.lag > Some(0);
-    let admin = &groups.iter().any(may_be_unassigned).then(|| hub.admin().ok()).flatten();
-    let descriptions = join_all(groups.iter().map(|group| async move {
+    let admin = &rows.iter().any(|row| may_be_unassigned(&row.group)).then(|| hub.admin().ok()).flatten();
+    let descriptions = join_all(rows.iter().map(|ListedGroup { group, .. }| async move {
         let admin = admin.as_ref().filter(|_| may_be_unassigned(group))?;
         timeout(FIRST_VIEW_WAIT, admin.describe_group(&group.group)).await.ok()?.ok()
     }))
     .await;
     let state = hub.lock();
-    for (index, (group, description)) in groups.iter().zip(descriptions).enumerate() {
-        page["rows"][index]["obstacles"] = json!(obstacles(&partitions(&state, group, description.as_ref())));
+    for (row, description) in rows.iter_mut().zip(descriptions) {
+        row.obstacles = obstacles(&partitions(&state, &row.group, description.as_ref()));
     }
-    Ok(page)
+    Ok(groups)
 }
 
-/// Returns one page of the list, and its groups.
-fn select(state: &State, listing: &Listing) -> (Value, Vec<GroupLag>) {
+/// Returns one page of the list, still without the obstacles.
+fn select(state: &State, listing: &Listing) -> Groups {
     let all = state.lags.groups.values();
     let mut groups: Vec<_> =
         all.filter(|it| listing.topic.iter().all(|topic| it.topics.contains(topic))).collect();
-    let totals = json!({
-        "groups": groups.len(),
-        "members": groups.iter().map(|it| it.members).sum::<usize>(),
-        "lag": groups.iter().filter_map(|it| it.lag).fold(0, i64::saturating_add),
-    });
+    let totals = Totals {
+        groups: groups.len(),
+        members: groups.iter().map(|it| it.members).sum(),
+        lag: groups.iter().filter_map(|it| it.lag).fold(0, i64::saturating_add),
+    };
     groups.retain(|it| listing.matches(&it.group) || it.topics.iter().any(|topic| listing.matches(topic)));
     listing.sort(&mut groups, |it, column| match column {
         "members" => Some(it.members as f64),
         "lag" => it.lag.map(|lag| lag as f64),
         _ => None,
     });
-    let mut listed = Vec::new();
-    let mut page = listing.page(groups, |group| {
-        let samples: Vec<_> = state.lags.history.get(&group.group).into_iter().flatten().collect();
+    let page = listing.page(groups, |group| {
+        let samples: Vec<_> = state.lags.history.get(&group.group).into_iter().flatten().copied().collect();
         let recent = &samples[samples.len().saturating_sub(TREND_SAMPLES)..];
-        let mut row = json!(group);
-        row["trend"] = recent.iter().map(|it| it.lag).collect();
-        row["history"] = json!(recent);
-        listed.push(group.clone());
-        row
+        ListedGroup {
+            group: group.clone(),
+            trend: recent.iter().map(|it| it.lag).collect(),
+            history: recent.to_vec(),
+            obstacles: Vec::new(),
+        }
     });
-    page["totals"] = totals;
-    (page, listed)
+    Groups { page, totals }
 }
 
 /// The worst comes first.
-fn obstacles<'a>(rows: &[Partition<'a>]) -> Vec<Obstructed<'a>> {
+fn obstacles(rows: &[Partition<&str>]) -> Vec<Obstructed> {
     let mut found = BTreeMap::new();
     for &Partition { topic, partition, obstacle, .. } in rows {
         if let Some(code) = obstacle {
-            found.entry(code).or_insert(Obstructed { code, count: 0, topic, partition }).count += 1;
+            let first = || Obstructed { code, count: 0, topic: topic.to_owned(), partition };
+            found.entry(code).or_insert_with(first).count += 1;
         }
     }
     found.into_values().collect()
@@ -141,7 +217,7 @@ async fn find(hub: &Hub, id: &str) -> Result<GroupLag, Error> {
 }
 
 /// Whatever a dead coordinator cannot supply is null.
-pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<Value, Error> {
+pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<Details, Error> {
     let group = find(hub, id).await?;
     let of_coordinator = async {
         let mut connection = connect(hub, group.coordinator).await.ok()?;
@@ -169,27 +245,26 @@ pub(crate) async fn describe(hub: &Hub, id: &str, listing: &Listing) -> Result<V
         lags.insert(&member.id, (member.assignment.len(), lag.fold(0, i64::saturating_add)));
     }
     let members = status.iter().flat_map(|it| &it.members).take(MAX_MEMBERS).map(|member| {
-        let (mut row, (count, lag)) =
-            (json!(member), lags.get(&*member.member_id).copied().unwrap_or_default());
-        (row["partitions"], row["lag"]) = (json!(count), json!(lag));
-        row
+        let (partitions, lag) = lags.get(&*member.member_id).copied().unwrap_or_default();
+        Member { status: member.clone(), partitions, lag }
     });
-    let mut details = json!({
-        "group": group,
-        "unknown_lags": rows.iter().filter(|it| it.lag.is_none()).count(),
-        "coordinator": group.coordinator,
-        "protocol": status.as_ref().map(|it| it.group_type),
-        "epoch": status.as_ref().map(|it| it.epoch),
-        "assignor": description.as_ref().map(|it| &it.assignor),
-        "members": members.collect::<Vec<_>>(),
-        "rebalances": status.as_ref().map_or(&[][..], |it| &it.rebalances),
-        "diagnosis": diagnosis.ok(),
-        "obstacles": obstacles(&rows),
-        "history": state.lags.history.get(id).into_iter().flatten().collect::<Vec<_>>(),
-    });
+    // An obstacle names its first partition, whatever the order of the page.
+    let obstacles = obstacles(&rows);
     listing.sort(&mut rows, |it, column| it.lag.filter(|_| column == "lag").map(|lag| lag as f64));
-    details["partitions"] = listing.page(rows, |row| json!(row));
-    Ok(details)
+    Ok(Details {
+        unknown_lags: rows.iter().filter(|it| it.lag.is_none()).count(),
+        coordinator: group.coordinator,
+        group,
+        protocol: status.as_ref().map(|it| it.group_type),
+        epoch: status.as_ref().map(|it| it.epoch),
+        assignor: description.as_ref().map(|it| it.assignor.clone()),
+        members: members.collect(),
+        rebalances: status.map(|it| it.rebalances).unwrap_or_default(),
+        diagnosis: diagnosis.ok(),
+        obstacles,
+        history: state.lags.history.get(id).into_iter().flatten().copied().collect(),
+        partitions: listing.page(rows, Partition::into_owned),
+    })
 }
 
 /// The partitions that have a committed offset or an owner.
@@ -197,8 +272,8 @@ fn partitions<'a>(
     state: &'a State,
     group: &GroupLag,
     description: Option<&'a GroupDescription>,
-) -> Vec<Partition<'a>> {
-    let mut rows = BTreeMap::<(&str, i32), Partition>::new();
+) -> Vec<Partition<&'a str>> {
+    let mut rows = BTreeMap::<(&str, i32), Partition<&str>>::new();
     let reported = state.observed.nodes.get(&group.coordinator).into_iter().flat_map(|it| &it.groups);
     for (topic, partitions, offsets) in reported.filter(|it| it.id == group.group).flat_map(|it| &it.offsets)
     {
@@ -212,7 +287,7 @@ fn partitions<'a>(
         }
     }
     let is_assigned = description.is_some_and(|it| it.state == "Stable");
-    let complete = |((topic, partition), row): ((&'a str, i32), Partition<'a>)| {
+    let complete = |((topic, partition), row): ((&'a str, i32), Partition<&'a str>)| {
         let key = partition_key(topic, partition);
         let led = led(&state.observed, &state.view, &key);
         let leaderless = state
@@ -238,7 +313,7 @@ fn partitions<'a>(
     rows.into_iter().map(complete).collect()
 }
 
-pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Error> {
+pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<ResetOutcome, Error> {
     find(hub, id).await?;
     let admin = hub.admin()?;
     match reset {
@@ -257,9 +332,9 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
                 tokio::try_join!(admin.plan_offset_reset(id, &targets), admin.group_positions(id))?;
             let rows = plan.iter().map(|(key, new)| {
                 let from = current.get(key).map(|it| it.offset.0);
-                json!({"partition": key.1, "from": from, "to": new.offset.0})
+                OffsetMove { partition: key.1, from, to: new.offset.0 }
             });
-            Ok(json!({"rows": rows.collect::<Vec<_>>()}))
+            Ok(ResetOutcome::Previewed { rows: rows.collect() })
         }
         Reset::Apply { topic, offsets } => {
             let target = |&(index, at): &(i32, i64)| ((topic.clone(), index), ResetTo::Offset(Offset(at)));
@@ -276,7 +351,7 @@ pub(crate) async fn reset(hub: &Hub, id: &str, reset: Reset) -> Result<Value, Er
             // The jump is no consumption, and would distort the rates.
             hub.lock().lags.history.remove(id);
             hub.refresh_offsets(POLL_TIMEOUT).await;
-            Ok(json!({}))
+            Ok(ResetOutcome::Applied {})
         }
     }
 }

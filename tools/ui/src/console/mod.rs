@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use minikafka_command::{Brokers, QueryConnection};
 use minikafka_lab_engine::{Error, Hub};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 pub use clients::OWN_CLIENTS;
 
+const TRANSACTION_TOPIC: &str = "__transaction_state";
 const PAGE_ROWS: usize = 50;
 /// How long a page waits for a broker that responded a moment ago.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,6 +36,18 @@ pub(crate) struct Listing {
     internal: bool,
     /// Only the groups that read this topic.
     topic: Option<String>,
+}
+
+/// One page of a list.
+#[derive(Serialize)]
+struct Page<Row> {
+    rows: Vec<Row>,
+    /// The number of rows on all pages.
+    total: usize,
+    /// Counts from 0.
+    #[serde(rename = "page")]
+    index: usize,
+    pages: usize,
 }
 
 impl Listing {
@@ -55,11 +67,12 @@ impl Listing {
     }
 
     /// Returns one page of rows. A page beyond the end becomes the last one.
-    fn page<T>(&self, rows: Vec<T>, show: impl FnMut(T) -> Value) -> Value {
-        let (total, pages) = (rows.len(), rows.len().div_ceil(PAGE_ROWS).max(1));
-        let page = self.page.min(pages - 1);
-        let rows: Vec<_> = rows.into_iter().skip(page * PAGE_ROWS).take(PAGE_ROWS).map(show).collect();
-        json!({"rows": rows, "total": total, "page": page, "pages": pages})
+    fn page<T, Row>(&self, rows: Vec<T>, show: impl FnMut(T) -> Row) -> Page<Row> {
+        let total = rows.len();
+        let pages = total.div_ceil(PAGE_ROWS).max(1);
+        let index = self.page.min(pages - 1);
+        let rows = rows.into_iter().skip(index * PAGE_ROWS).take(PAGE_ROWS).map(show).collect();
+        Page { rows, total, index, pages }
     }
 }
 

@@ -7,7 +7,6 @@ use minikafka_client::{Header, Persisted, Record};
 use minikafka_codec::{Codec, Format};
 use minikafka_lab_engine::{Error, Hub};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::topics;
 
@@ -43,6 +42,13 @@ enum HeaderName {
     Bytes { base64: String },
 }
 
+/// Where the record was stored.
+#[derive(Serialize)]
+pub(crate) struct Written {
+    partition: i32,
+    offset: Option<i64>,
+}
+
 /// The formats that depend on the server's schemas.
 #[derive(Serialize)]
 pub(crate) struct Formats {
@@ -76,7 +82,7 @@ fn decode(field: &str, base64: &str) -> Result<Bytes, Error> {
     bytes.map(Bytes::from)
 }
 
-pub(crate) async fn send(hub: &Hub, codec: &Codec, topic: &str, new: NewRecord) -> Result<Value, Error> {
+pub(crate) async fn send(hub: &Hub, codec: &Codec, topic: &str, new: NewRecord) -> Result<Written, Error> {
     topics::find(hub, topic).await;
     let count = topics::partitions(&hub.lock(), topic)?.len();
     let mut record = Record::to(topic);
@@ -109,5 +115,5 @@ pub(crate) async fn send(hub: &Hub, codec: &Codec, topic: &str, new: NewRecord) 
             Error::Query(format!("the record may be in the log, but was not acknowledged: {error}"))
         }
     })?;
-    Ok(json!({"partition": stored.partition.0, "offset": stored.offset.map(|it| it.0)}))
+    Ok(Written { partition: stored.partition.0, offset: stored.offset.map(|it| it.0) })
 }

@@ -8,16 +8,15 @@ use minikafka_lab_engine::{Error, Hub, POLL_TIMEOUT, State, all_accepted};
 use minikafka_model::Offset;
 use minikafka_model::group::OFFSETS_TOPIC;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use super::{Listing, record_count};
+use super::{Listing, Page, TRANSACTION_TOPIC, record_count};
 
 /// Stands for the high watermark in DeleteRecords.
 const HIGH_WATERMARK: Offset = Offset(-1);
 
 #[derive(Default, Serialize)]
-struct Topic<'a> {
-    name: &'a str,
+struct Topic {
+    name: String,
     partitions: usize,
     replication_factor: usize,
     /// The status of the worst partition, and how many have it.
@@ -35,9 +34,9 @@ struct Topic<'a> {
     records_per_s: f64,
 }
 
-impl<'a> Topic<'a> {
-    fn add(&mut self, state: &State, key: &str, row: &'a PartitionRow) {
-        self.name = &row.state.topic;
+impl Topic {
+    fn add(&mut self, state: &State, key: &str, row: &PartitionRow) {
+        self.name.clone_from(&row.state.topic);
         self.partitions += 1;
         self.replication_factor = self.replication_factor.max(row.state.replicas.len());
         if self.status.is_none_or(|worst| row.status < worst) {
@@ -56,6 +55,53 @@ impl<'a> Topic<'a> {
             self.records_per_s += leader.records_per_s.get(key).unwrap_or(&0.0);
         }
     }
+}
+
+#[derive(Serialize)]
+pub(crate) struct Topics {
+    #[serde(flatten)]
+    page: Page<Topic>,
+    totals: Totals,
+}
+
+/// The sums over all pages, before the search is applied.
+#[derive(Serialize)]
+struct Totals {
+    topics: usize,
+    /// The number of internal topics, even if the other totals omit them.
+    internal: usize,
+    partitions: usize,
+    bytes: u64,
+    records_per_s: f64,
+    unhealthy: usize,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Details {
+    topic: Topic,
+    #[serde(flatten)]
+    page: Page<Partition>,
+}
+
+#[derive(Serialize)]
+struct Partition {
+    #[serde(flatten)]
+    row: PartitionRow,
+    log_start: Option<i64>,
+    bytes: Option<u64>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Configs {
+    rows: Vec<Config>,
+}
+
+#[derive(Serialize)]
+struct Config {
+    name: String,
+    value: Option<String>,
+    source: &'static str,
+    read_only: bool,
 }
 
 #[derive(Deserialize)]
@@ -102,7 +148,7 @@ pub(super) async fn find(hub: &Hub, topic: &str) {
     }
 }
 
-pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
+pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Topics, Error> {
     hub.ensure_view().await;
     let state = hub.lock();
     let mut topics = BTreeMap::<&str, Topic>::new();
@@ -111,17 +157,17 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
     }
     let internal = topics.keys().filter(|name| is_internal(name)).count();
     let mut topics: Vec<_> =
-        topics.into_values().filter(|it| listing.internal || !is_internal(it.name)).collect();
-    let totals = json!({
-        "topics": topics.len(),
-        "internal": internal,
-        "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
-        "bytes": topics.iter().map(|it| it.bytes).sum::<u64>(),
+        topics.into_values().filter(|it| listing.internal || !is_internal(&it.name)).collect();
+    let totals = Totals {
+        topics: topics.len(),
+        internal,
+        partitions: topics.iter().map(|it| it.partitions).sum(),
+        bytes: topics.iter().map(|it| it.bytes).sum(),
         // The `sum` of no numbers is -0.
-        "records_per_s": topics.iter().fold(0.0, |sum, it| sum + it.records_per_s),
-        "unhealthy": topics.iter().filter(|it| it.status != Some(Severity::Healthy)).count(),
-    });
-    topics.retain(|it| listing.matches(it.name));
+        records_per_s: topics.iter().fold(0.0, |sum, it| sum + it.records_per_s),
+        unhealthy: topics.iter().filter(|it| it.status != Some(Severity::Healthy)).count(),
+    };
+    topics.retain(|it| listing.matches(&it.name));
     listing.sort(&mut topics, |it, column| match column {
         "partitions" => Some(it.partitions as f64),
         "offsets" => Some(it.offsets as f64),
@@ -130,9 +176,7 @@ pub(crate) async fn list(hub: &Hub, listing: &Listing) -> Result<Value, Error> {
         "status" => it.status.map(|status| f64::from(Severity::Healthy as u8 - status as u8)),
         _ => None,
     });
-    let mut page = listing.page(topics, |topic| json!(topic));
-    page["totals"] = totals;
-    Ok(page)
+    Ok(Topics { page: listing.page(topics, |topic| topic), totals })
 }
 
 /// The logs of a compacted topic, if all of its leaders respond.
@@ -150,7 +194,7 @@ fn countable_logs(state: &State, name: &str) -> Option<Vec<record_count::Log>> {
     partitions(state, name).ok()?.into_iter().map(log).collect()
 }
 
-pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result<Value, Error> {
+pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result<Details, Error> {
     find(hub, name).await;
     let logs = countable_logs(&hub.lock(), name);
     let records = match logs {
@@ -161,16 +205,14 @@ pub(crate) async fn describe(hub: &Hub, name: &str, listing: &Listing) -> Result
     let mut topic = Topic { records, ..Topic::default() };
     let rows = partitions(&state, name)?;
     rows.iter().for_each(|(key, row)| topic.add(&state, key, row));
-    let mut page = listing.page(rows, |(key, row)| {
-        let (mut row, led) = (json!(row), minikafka_lab_engine::led(&state.observed, &state.view, key));
-        (row["log_start"], row["bytes"]) = (json!(led.map(|it| it.log_start)), json!(led.map(|it| it.bytes)));
-        row
+    let page = listing.page(rows, |(key, row)| {
+        let led = minikafka_lab_engine::led(&state.observed, &state.view, key);
+        Partition { row: row.clone(), log_start: led.map(|it| it.log_start), bytes: led.map(|it| it.bytes) }
     });
-    page["topic"] = json!(topic);
-    Ok(page)
+    Ok(Details { topic, page })
 }
 
-pub(crate) async fn configs(hub: &Hub, name: &str) -> Result<Value, Error> {
+pub(crate) async fn configs(hub: &Hub, name: &str) -> Result<Configs, Error> {
     hub.ensure_view().await;
     let entries = hub.admin()?.describe_configs(&ConfigResource::Topic(name.to_owned()), None).await?;
     let rows = entries.into_iter().map(|entry| {
@@ -181,9 +223,9 @@ pub(crate) async fn configs(hub: &Hub, name: &str) -> Result<Value, Error> {
             ConfigSource::StaticBroker => "static_broker",
             _ => "default",
         };
-        json!({"name": entry.name, "value": entry.value, "source": source, "read_only": entry.read_only})
+        Config { name: entry.name, value: entry.value, source, read_only: entry.read_only }
     });
-    Ok(json!({"rows": rows.collect::<Vec<_>>()}))
+    Ok(Configs { rows: rows.collect() })
 }
 
 pub(crate) async fn create(hub: &Hub, creation: Creation) -> Result<(), Error> {
@@ -218,7 +260,7 @@ pub(crate) async fn alter(hub: &Hub, name: &str, alteration: Alteration) -> Resu
 }
 
 fn protect_coordinators(name: &str) -> Result<(), Error> {
-    if [OFFSETS_TOPIC, super::records::TRANSACTION_TOPIC].contains(&name) {
+    if [OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&name) {
         return Err(Error::Conflict(format!("{name} holds the state of all coordinators, so it stays")));
     }
     Ok(())

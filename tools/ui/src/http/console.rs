@@ -15,7 +15,6 @@ use minikafka_codec::Codec;
 use minikafka_lab_engine::{Error, Hub};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::{Done, Response, parse};
@@ -64,7 +63,7 @@ pub(super) fn routes(hub: Arc<Hub>, codec: Codec) -> Router {
         .with_state(hub)
 }
 
-async fn list_topics(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {
+async fn list_topics(hub: Shared, Params(listing): Params<Listing>) -> Response<topics::Topics> {
     topics::list(&hub, &listing).await.map(Json)
 }
 
@@ -72,11 +71,11 @@ async fn describe_topic(
     hub: Shared,
     Params(it): Params<Named>,
     Params(page): Params<Listing>,
-) -> Response<Value> {
+) -> Response<topics::Details> {
     topics::describe(&hub, &it.name, &page).await.map(Json)
 }
 
-async fn topic_configs(hub: Shared, Params(it): Params<Named>) -> Response<Value> {
+async fn topic_configs(hub: Shared, Params(it): Params<Named>) -> Response<topics::Configs> {
     topics::configs(&hub, &it.name).await.map(Json)
 }
 
@@ -101,7 +100,7 @@ async fn produce(
     codec: Extension<Codec>,
     Params(it): Params<Named>,
     body: String,
-) -> Response<Value> {
+) -> Response<produce::Written> {
     produce::send(&hub, &codec, &it.name, parse(&body)?).await.map(Json)
 }
 
@@ -135,7 +134,7 @@ async fn delete_group(hub: Shared, Params(it): Params<Named>) -> Response {
     groups::delete(&hub, &it.name).await.map(|()| Json(Done {}))
 }
 
-async fn list_groups(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {
+async fn list_groups(hub: Shared, Params(listing): Params<Listing>) -> Response<groups::Groups> {
     groups::list(&hub, &listing).await.map(Json)
 }
 
@@ -143,14 +142,18 @@ async fn describe_group(
     hub: Shared,
     Params(it): Params<Named>,
     Params(page): Params<Listing>,
-) -> Response<Value> {
+) -> Response<groups::Details> {
     groups::describe(&hub, &it.name, &page).await.map(Json)
 }
 
-async fn reset_offsets(hub: Shared, Params(it): Params<Named>, body: String) -> Response<Value> {
+async fn reset_offsets(
+    hub: Shared,
+    Params(it): Params<Named>,
+    body: String,
+) -> Response<groups::ResetOutcome> {
     groups::reset(&hub, &it.name, parse(&body)?).await.map(Json)
 }
 
-async fn list_clients(hub: Shared, Params(listing): Params<Listing>) -> Response<Value> {
+async fn list_clients(hub: Shared, Params(listing): Params<Listing>) -> Response<clients::Clients> {
     clients::list(&hub, &listing).await.map(Json)
 }

@@ -6,7 +6,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_wire::embedded;
 use serde_json::Value;
 
-pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
+use crate::console::TRANSACTION_TOPIC;
 
 pub(super) fn is_internal(topic: &str) -> bool {
     topic == OFFSETS_TOPIC || topic == TRANSACTION_TOPIC

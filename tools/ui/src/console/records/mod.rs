@@ -4,8 +4,10 @@
 
 mod field;
 mod internal;
+mod line;
 mod page;
 mod partition;
+mod request;
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
@@ -13,96 +15,26 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use minikafka_client::OffsetSpec;
-use minikafka_codec::{Codec, Format};
+use minikafka_codec::Codec;
 use minikafka_command::QueryConnection;
 use minikafka_lab_engine::{Error, Hub};
 use minikafka_model::WallMs;
 use minikafka_watch::{LogPage, LogRange};
-use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
-pub(super) use internal::TRANSACTION_TOPIC;
+use line::{End, EndReason, Line, Progress};
 use page::Selection;
 use partition::PartitionScan;
+use request::{OPEN_END, Request};
 
 use super::{QUERY_TIMEOUT, connect, topics, within};
 
 const MAX_BYTES: u64 = 2 << 30;
 pub(crate) const MAX_TIME: Duration = Duration::from_secs(20);
-const MAX_RECORDS: usize = 500;
-const MAX_FILTER_BYTES: usize = 4096;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// A page may be one batch of the largest size.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The bytes of a key or value in a list, and the most that can be requested of one record.
-const PREVIEW_BYTES: usize = 256;
-const MAX_FIELD_BYTES: usize = 32 << 20;
-/// Stands for an unknown log end. It is the largest integer that JavaScript keeps exact.
-const OPEN_END: i64 = (1 << 53) - 1;
 const MAX_PROBLEMS: usize = 20;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Request {
-    topic: String,
-    partition: Option<i32>,
-    /// Whether to begin with the oldest record instead of the newest.
-    #[serde(default)]
-    oldest_first: bool,
-    /// Omits what is below this offset, or before this time.
-    offset: Option<i64>,
-    time_ms: Option<i64>,
-    /// Omits what is below each partition's offset. It follows the `ends` of an earlier scan.
-    #[serde(default)]
-    since: BTreeMap<i32, i64>,
-    /// Scans only these offsets: the `remaining` of an earlier scan.
-    ranges: Option<BTreeMap<i32, (i64, i64)>>,
-    /// The id of the topic that an earlier scan read.
-    topic_id: Option<String>,
-    /// Text that the key, the value or a header's `name=value` must contain. A key in quotes must be equal.
-    #[serde(default)]
-    key: String,
-    #[serde(default)]
-    value: String,
-    #[serde(default)]
-    header: String,
-    /// How to decode keys and values, by default `auto`. A filter matches their bytes or their text.
-    key_format: Option<Format>,
-    value_format: Option<Format>,
-    limit: Option<usize>,
-    /// How much of each key and value to return.
-    field_bytes: Option<usize>,
-}
-
-impl Request {
-    /// The offsets to scan in a partition.
-    fn range(&self, partition: i32) -> (i64, i64) {
-        let (start, end) = self
-            .ranges
-            .as_ref()
-            .map_or((0, OPEN_END), |all| all.get(&partition).copied().unwrap_or_default());
-        ([self.offset, self.since.get(&partition).copied()].into_iter().flatten().fold(start, i64::max), end)
-    }
-
-    fn validate(&self) -> Result<(), Error> {
-        let field_bytes = self.field_bytes.unwrap_or(PREVIEW_BYTES);
-        let problem = if self.limit.is_some_and(|limit| !(1..=MAX_RECORDS).contains(&limit)) {
-            format!("limit must be 1 to {MAX_RECORDS}")
-        } else if [&self.key, &self.value, &self.header].iter().any(|it| it.len() > MAX_FILTER_BYTES) {
-            format!("a filter may have at most {MAX_FILTER_BYTES} bytes")
-        } else if field_bytes > MAX_FIELD_BYTES {
-            format!("field_bytes may be at most {MAX_FIELD_BYTES}")
-        } else if field_bytes > PREVIEW_BYTES && (self.limit != Some(1) || self.partition.is_none()) {
-            format!("field_bytes above {PREVIEW_BYTES} needs a partition and a limit of 1")
-        } else if self.offset.is_some_and(i64::is_negative) || self.time_ms.is_some_and(i64::is_negative) {
-            "offset and time_ms cannot be negative".to_owned()
-        } else {
-            return Ok(());
-        };
-        Err(Error::Invalid(problem))
-    }
-}
 
 pub(crate) struct Scan {
     selection: Arc<Selection>,
@@ -175,19 +107,19 @@ impl Scan {
     /// Scans until there is something to report. Returns `None` after the end.
     pub(crate) async fn next_line(&mut self) -> Option<String> {
         while !self.ended {
-            let Some(&(_, index)) = self.queue.peek() else { return Some(self.end("complete")) };
+            let Some(&(_, index)) = self.queue.peek() else { return Some(self.end(EndReason::Complete)) };
             if self.wanted == 0 {
-                return Some(self.end("limit"));
+                return Some(self.end(EndReason::Limit));
             }
             let record = self.partitions[index].take();
             if record.is_none() {
                 if self.bytes >= MAX_BYTES {
-                    return Some(self.end("bytes"));
+                    return Some(self.end(EndReason::Bytes));
                 } else if self.started.elapsed() >= MAX_TIME {
-                    return Some(self.end("time"));
+                    return Some(self.end(EndReason::Time));
                 } else if self.reported.elapsed() >= PROGRESS_INTERVAL {
                     self.reported = Instant::now();
-                    return Some(format!("{}\n", self.progress("progress")));
+                    return Some(Line::Progress(&self.progress()).encode());
                 }
                 self.read_page(index).await;
             }
@@ -238,32 +170,39 @@ impl Scan {
         }
     }
 
-    fn progress(&self, kind: &str) -> Value {
+    fn progress(&self) -> Progress {
         let unread = self.partitions.iter().map(PartitionScan::unread).fold(0, i64::saturating_add);
-        json!({
-            "type": kind,
-            "scanned": self.total - unread,
-            "total": self.total,
-            "bytes": self.bytes,
-            "ms": self.started.elapsed().as_millis() as u64,
-            "max_bytes": MAX_BYTES,
-            "max_ms": MAX_TIME.as_millis() as u64,
-        })
+        Progress {
+            scanned: self.total - unread,
+            total: self.total,
+            bytes: self.bytes,
+            ms: self.started.elapsed().as_millis() as u64,
+            max_bytes: MAX_BYTES,
+            max_ms: MAX_TIME.as_millis() as u64,
+        }
     }
 
-    fn end(&mut self, reason: &str) -> String {
+    fn end(&mut self, reason: EndReason) -> String {
         self.ended = true;
         let remaining = self.partitions.iter().filter_map(|it| Some((it.index, it.remaining()?)));
-        let mut line = self.progress("end");
-        line["undecoded"] = self.undecoded.take().into();
-        line["reason"] = json!(reason);
-        line["remaining"] = json!(remaining.chain(self.unreached.clone()).collect::<BTreeMap<_, _>>());
         // Following must not pass over what could not be read.
         self.ends.retain(|index, _| !self.problems.contains_key(index));
-        (line["ends"], line["topic_id"]) = (json!(self.ends), json!(self.topic_id));
-        line["unavailable"] = json!(self.problems.len());
-        line["problems"] = json!(self.problems.iter().take(MAX_PROBLEMS).collect::<Vec<_>>());
-        format!("{line}\n")
+        let end = End {
+            progress: self.progress(),
+            reason,
+            undecoded: self.undecoded.take(),
+            remaining: remaining.chain(self.unreached.clone()).collect(),
+            ends: self.ends.clone(),
+            topic_id: self.topic_id.clone(),
+            unavailable: self.problems.len(),
+            problems: self
+                .problems
+                .iter()
+                .take(MAX_PROBLEMS)
+                .map(|(index, why)| (*index, why.clone()))
+                .collect(),
+        };
+        Line::End(&end).encode()
     }
 }
 

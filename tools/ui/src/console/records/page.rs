@@ -9,11 +9,12 @@ use minikafka_codec::{Codec, Format};
 use minikafka_lab_engine::Error;
 use minikafka_model::batch::{BatchHeader, Header, Marker, Record, Records, TimestampType, split_batches};
 use minikafka_watch::LogPage;
-use serde_json::{Value, json};
 
 use super::field::{Excerpt, Field, FieldReader, Verdict};
+use super::internal;
+use super::line::{FoundRecord, Line, MarkerKind, Producer, RecordDetails, Replica};
 use super::partition::{Match, Page, Read};
-use super::{PREVIEW_BYTES, Request, internal};
+use super::request::{PREVIEW_BYTES, Request};
 
 /// A page ends after this much has been decompressed, so that the scan can check its limits.
 const MAX_DECODED_BYTES: usize = 8 << 20;
@@ -137,47 +138,49 @@ impl Selection {
                     reader.describe(bytes?, self.field_bytes).await
                 })
             };
-            let mut row = self.describe(log, &header, &record);
-            row["key"] = json!(field(&self.key, record.key.as_ref()).await);
-            row["value"] = json!(field(&self.value, record.value.as_ref()).await);
-            (row["partition"], row["decoded"]) = (read.partition.into(), decoded.into());
+            let row = FoundRecord {
+                details: self.describe(log, &header, &record),
+                key: field(&self.key, record.key.as_ref()).await,
+                value: field(&self.value, record.value.as_ref()).await,
+                partition: read.partition,
+                decoded,
+            };
             page.matches.push_back(Match {
                 offset: record.offset.0,
                 timestamp: record.timestamp,
-                line: format!("{row}\n"),
+                line: Line::Record(&row).encode(),
             });
         }
         Ok(page)
     }
 
-    fn describe(&self, log: &LogPage, batch: &BatchHeader, record: &Record) -> Value {
-        let field = |bytes: Option<&Bytes>| bytes.map(|it| Excerpt::new(it, self.field_bytes));
+    fn describe(&self, log: &LogPage, batch: &BatchHeader, record: &Record) -> RecordDetails {
+        let excerpt = |bytes: &Bytes| Excerpt::new(bytes, self.field_bytes);
         let shown = if self.field_bytes > PREVIEW_BYTES { MAX_HEADERS } else { PREVIEW_HEADERS };
         let headers = record.headers.iter().take(shown);
         let offset = record.offset.0;
         let sequence =
             i32::try_from(offset - batch.base_offset.0).ok().filter(|_| batch.base_sequence.0 >= 0);
         let replicas =
-            log.replicas.iter().map(|(id, end)| json!({"broker": id, "holds": end.map(|end| offset < end)}));
+            log.replicas.iter().map(|(id, end)| Replica { broker: *id, holds: end.map(|end| offset < end) });
         let marker = batch.is_control().then(|| Marker::from_record(batch, record)).flatten();
-        json!({
-            "type": "record",
-            "offset": offset,
-            "timestamp": record.timestamp,
-            "log_append_time": batch.timestamp_type() == TimestampType::LogAppendTime,
-            "headers": headers.map(|it| [field(Some(&it.key)), field(it.value.as_ref())]).collect::<Vec<_>>(),
-            "header_count": record.headers.len(),
-            "compression": batch.compression().ok().map(|codec| codec.name()),
-            "leader_epoch": batch.leader_epoch.map(|epoch| epoch.0),
-            "producer": batch.producer_id.map(|id| json!({
-                "id": id.0,
-                "epoch": batch.producer_epoch.0,
-                "sequence": sequence.map(|delta| batch.base_sequence.plus(delta).0),
-            })),
-            "replicas": replicas.collect::<Vec<_>>(),
-            "above_high_watermark": offset >= log.high_watermark,
-            "transaction": log.outcome(batch),
-            "marker": marker.map(|it| if it.commit { "commit" } else { "abort" }),
-        })
+        RecordDetails {
+            offset,
+            timestamp: record.timestamp,
+            log_append_time: batch.timestamp_type() == TimestampType::LogAppendTime,
+            headers: headers.map(|it| (excerpt(&it.key), it.value.as_ref().map(excerpt))).collect(),
+            header_count: record.headers.len(),
+            compression: batch.compression().ok().map(|codec| codec.name()),
+            leader_epoch: batch.leader_epoch.map(|epoch| epoch.0),
+            producer: batch.producer_id.map(|id| Producer {
+                id: id.0,
+                epoch: batch.producer_epoch.0,
+                sequence: sequence.map(|delta| batch.base_sequence.plus(delta).0),
+            }),
+            replicas: replicas.collect(),
+            above_high_watermark: offset >= log.high_watermark,
+            transaction: log.outcome(batch),
+            marker: marker.map(|it| if it.commit { MarkerKind::Commit } else { MarkerKind::Abort }),
+        }
     }
 }

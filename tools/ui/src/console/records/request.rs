@@ -1,0 +1,77 @@
+//! What a scan is to read, and the limits on that.
+
+use std::collections::BTreeMap;
+
+use minikafka_codec::Format;
+use minikafka_lab_engine::Error;
+use serde::Deserialize;
+
+const MAX_RECORDS: usize = 500;
+const MAX_FILTER_BYTES: usize = 4096;
+/// The bytes of a key or value in a list, and the most that can be requested of one record.
+pub(super) const PREVIEW_BYTES: usize = 256;
+const MAX_FIELD_BYTES: usize = 32 << 20;
+/// Stands for an unknown log end. It is the largest integer that JavaScript keeps exact.
+pub(super) const OPEN_END: i64 = (1 << 53) - 1;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Request {
+    pub(super) topic: String,
+    pub(super) partition: Option<i32>,
+    /// Whether to begin with the oldest record instead of the newest.
+    #[serde(default)]
+    pub(super) oldest_first: bool,
+    /// Omits what is below this offset, or before this time.
+    offset: Option<i64>,
+    pub(super) time_ms: Option<i64>,
+    /// Omits what is below each partition's offset. It follows the `ends` of an earlier scan.
+    #[serde(default)]
+    since: BTreeMap<i32, i64>,
+    /// Scans only these offsets: the `remaining` of an earlier scan.
+    ranges: Option<BTreeMap<i32, (i64, i64)>>,
+    /// The id of the topic that an earlier scan read.
+    pub(super) topic_id: Option<String>,
+    /// Text that the key, the value or a header's `name=value` must contain. A key in quotes must be equal.
+    #[serde(default)]
+    pub(super) key: String,
+    #[serde(default)]
+    pub(super) value: String,
+    #[serde(default)]
+    pub(super) header: String,
+    /// How to decode keys and values, by default `auto`. A filter matches their bytes or their text.
+    pub(super) key_format: Option<Format>,
+    pub(super) value_format: Option<Format>,
+    pub(super) limit: Option<usize>,
+    /// How much of each key and value to return.
+    pub(super) field_bytes: Option<usize>,
+}
+
+impl Request {
+    /// The offsets to scan in a partition.
+    pub(super) fn range(&self, partition: i32) -> (i64, i64) {
+        let (start, end) = self
+            .ranges
+            .as_ref()
+            .map_or((0, OPEN_END), |all| all.get(&partition).copied().unwrap_or_default());
+        ([self.offset, self.since.get(&partition).copied()].into_iter().flatten().fold(start, i64::max), end)
+    }
+
+    pub(super) fn validate(&self) -> Result<(), Error> {
+        let field_bytes = self.field_bytes.unwrap_or(PREVIEW_BYTES);
+        let problem = if self.limit.is_some_and(|limit| !(1..=MAX_RECORDS).contains(&limit)) {
+            format!("limit must be 1 to {MAX_RECORDS}")
+        } else if [&self.key, &self.value, &self.header].iter().any(|it| it.len() > MAX_FILTER_BYTES) {
+            format!("a filter may have at most {MAX_FILTER_BYTES} bytes")
+        } else if field_bytes > MAX_FIELD_BYTES {
+            format!("field_bytes may be at most {MAX_FIELD_BYTES}")
+        } else if field_bytes > PREVIEW_BYTES && (self.limit != Some(1) || self.partition.is_none()) {
+            format!("field_bytes above {PREVIEW_BYTES} needs a partition and a limit of 1")
+        } else if self.offset.is_some_and(i64::is_negative) || self.time_ms.is_some_and(i64::is_negative) {
+            "offset and time_ms cannot be negative".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Error::Invalid(problem))
+    }
+}
