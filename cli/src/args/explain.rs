@@ -73,6 +73,9 @@ pub(crate) struct WriteParams {
 
 /// List the clients of all brokers, and warn of risky behaviour
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka clients
+  minikafka clients -b localhost:9092 --all -o json")]
 pub(crate) struct Clients {
     /// Include minikafka's own commands and web UI
     #[arg(long)]

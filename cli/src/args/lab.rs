@@ -320,6 +320,9 @@ pub(crate) struct Ui {
 
 /// Stop the cluster that `up` runs, and keep its data
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka down
+  minikafka down --data-dir /srv/minikafka")]
 pub(crate) struct Down {
     /// Data directory of the cluster
     #[arg(long, value_name = "DIR", default_value = "minikafka-data")]

@@ -75,10 +75,19 @@ pub(crate) enum Command {
     Wait(Wait),
     Ui(Ui),
     /// Run one broker in the foreground
+    #[command(after_help = "Examples:
+  minikafka broker --config broker.properties
+  minikafka broker --config broker.properties -X num.replica.fetchers=4")]
     Broker(Role),
     /// Run one controller in the foreground
+    #[command(after_help = "Examples:
+  minikafka controller --config controller.properties
+  minikafka controller --config controller.properties -X broker.session.timeout.ms=18000")]
     Controller(Role),
     /// Run a combined node, broker and controller in one process, in the foreground
+    #[command(after_help = "Examples:
+  minikafka node --config server.properties
+  minikafka node --config server.properties -X num.partitions=3")]
     Node(Role),
     /// Run a node as a container's entry point, configured by environment variables
     Container(Container),
@@ -242,6 +251,9 @@ pub(crate) struct Role {
 /// Apache and Bitnami images override it. Signals are forwarded to the node, so SIGTERM causes a controlled
 /// shutdown.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  minikafka container --print
+  KAFKA_NUM_PARTITIONS=3 minikafka container")]
 pub(crate) struct Container {
     /// Configuration file, overridden by the environment [default: /mnt/shared/config/server.properties]
     #[arg(short, long, value_name = "FILE")]
