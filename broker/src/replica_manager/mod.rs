@@ -4,6 +4,7 @@
 //! supplies the locks and the clock, and performs the effects that the state machines return.
 
 mod append;
+mod background_read;
 mod coordinator_log;
 mod effects;
 mod fetcher_updates;
@@ -13,6 +14,7 @@ mod isr_queue;
 mod log_runtime;
 mod purgatory;
 mod read;
+mod read_request;
 mod replicas;
 mod shared_reads;
 mod slow_reads;
@@ -24,7 +26,8 @@ mod watcher;
 pub(crate) use append::{DelayedWrite, Write, WriteOutcome, WriteStart};
 pub(crate) use coordinator_log::CoordinatorLog;
 pub(crate) use purgatory::{Purgatory, StreamWakes};
-pub(crate) use read::{Inspection, LogOffsets, ReadRequest, ReadResult};
+pub(crate) use read::{Inspection, LogOffsets};
+pub(crate) use read_request::{ReadRequest, ReadResult};
 pub(crate) use replicas::ReplicaManager;
 pub(crate) use throttle::THROTTLE_INTERVAL;
 pub(crate) use watcher::PartitionWatcher;

@@ -5,7 +5,6 @@ use std::path::Path;
 use minikafka_model::config::SecurityProtocol;
 use minikafka_security::sasl::JaasFile;
 
-use super::settings::has_default_data;
 use super::sources::{INTER_BROKER, Sources, properties_text};
 
 /// Where users mount files, in order of precedence.
@@ -58,7 +57,7 @@ pub(super) fn read_indirect_variables(sources: &mut Sources) -> Result<(), Strin
             sources.env.insert(name.to_owned(), value);
         }
     }
-    let has_data = sources.key("log.dir").is_some() || has_default_data(sources);
+    let has_data = sources.key("log.dir").is_some() || sources.has_default_data();
     for (variable, key) in ALIASES {
         match sources.take(variable) {
             Some(_) if key == "log.dirs" && has_data => {

@@ -14,14 +14,12 @@ use minikafka_node::{key_of_variable, may_be_empty};
 use minikafka_security::sasl::JaasFile;
 
 use super::role::Role;
-use super::sources::{SERVERS, Sources, VOTERS};
+use super::sources::{DATA, SERVERS, Sources, VOTERS};
 use super::{bitnami, listeners, secret_files, zookeeper};
 use crate::args::CONTAINER_HTTP;
 
 /// The default cluster id, which is the same as in Apache's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
-/// The data volume, writable by any user.
-const DATA: &str = "/var/lib/kafka/data";
 /// Where the image's `kafka-storage format` leaves the cluster id and the first SCRAM users.
 const FORMATTED: &str = "/etc/kafka/format.properties";
 /// Variables that set the cluster id, in order of precedence.
@@ -92,7 +90,7 @@ pub(crate) fn complete(
         None => drop(sources.or("minikafka.cluster.id", CLUSTER_ID)),
     }
     if sources.key("log.dir").is_none() {
-        let mounted = bitnami::mounted_data_directory(&sources).filter(|_| !has_default_data(&sources));
+        let mounted = bitnami::mounted_data_directory(&sources).filter(|_| !sources.has_default_data());
         sources.or("log.dirs", mounted.as_deref().unwrap_or(DATA));
     }
     sources.or("minikafka.http.listen", CONTAINER_HTTP);
@@ -114,11 +112,6 @@ pub(crate) fn complete(
         format!("{file}# The image's defaults, completed from the environment.\n{}", sources.derived_text());
     let consumed_variables = sources.consumed.into_iter().collect();
     Ok(Settings { role, properties, client_properties, consumed_variables, warnings: sources.warnings })
-}
-
-/// Whether a node has used the default data directory before.
-pub(super) fn has_default_data(sources: &Sources) -> bool {
-    sources.find([format!("{DATA}/meta.properties")]).is_some()
 }
 
 /// Makes this node the only voter if none is configured. Since Kafka 4, a configuration may name only a

@@ -14,6 +14,8 @@ pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const SERVERS: &str = "controller.quorum.bootstrap.servers";
 pub(super) const INTER_BROKER: &str = "inter.broker.listener.name";
+/// The data volume, writable by any user.
+pub(super) const DATA: &str = "/var/lib/kafka/data";
 
 pub(super) struct Sources {
     pub(super) env: BTreeMap<String, String>,
@@ -123,6 +125,11 @@ impl Sources {
     /// Returns the first of the paths that exists.
     pub(super) fn find(&self, paths: impl IntoIterator<Item = String>) -> Option<String> {
         paths.into_iter().map(|path| self.path(&path)).find(|path| Path::new(path).exists())
+    }
+
+    /// Whether a node has used the default data directory before.
+    pub(super) fn has_default_data(&self) -> bool {
+        self.find([format!("{DATA}/meta.properties")]).is_some()
     }
 
     /// Reads the file that a variable names, without its final line break.

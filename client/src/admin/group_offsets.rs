@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use minikafka_model::{ErrorCode, Offset, PartitionIndex, WallMs};
 use minikafka_wire::offset_delete::{OffsetDeleteRequest, RequestPartition, RequestTopic};
 
-use super::groups::GroupDescription;
+use super::group_description::GroupDescription;
 use super::handle::Admin;
 use super::offsets::OffsetSpec;
 use super::share_groups::ShareGroupOffset;

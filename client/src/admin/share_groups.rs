@@ -9,7 +9,7 @@ use minikafka_wire::delete_share_group_offsets::{self as delete, DeleteShareGrou
 use minikafka_wire::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, RequestGroup};
 use minikafka_wire::share_group_describe::ShareGroupDescribeRequest;
 
-use super::groups::{GroupDescription, GroupMember};
+use super::group_description::{GroupDescription, GroupMember};
 use super::handle::Admin;
 use crate::config::GroupProtocol;
 use crate::connection::Connection;

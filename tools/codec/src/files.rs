@@ -8,8 +8,9 @@ use std::sync::Arc;
 use minikafka_model::properties::read_text;
 
 use crate::avro::AvroType;
+use crate::budget::check_size;
 use crate::error::Error;
-use crate::limits::{MAX_SCHEMA_BYTES, check_size};
+use crate::limits::MAX_SCHEMA_BYTES;
 use crate::schema::{Schema, Type};
 use crate::{json, protobuf};
 

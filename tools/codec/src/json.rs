@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Number, Value};
 
+use crate::budget::{Budget, check_size};
 use crate::error::Error;
-use crate::limits::{Budget, MAX_BYTES, check_size};
+use crate::limits::MAX_BYTES;
 
 /// Checks the syntax, which serde_json does without recursion if it builds no value.
 pub(crate) fn validate(bytes: &[u8]) -> Result<&str, Error> {

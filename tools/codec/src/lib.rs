@@ -1,10 +1,11 @@
 //! Converts keys and values between bytes and text, for the web console, `consume`, `produce` and `check`.
 //!
 //! A [`Codec`] has the schemas, from a registry and from files. A [`Format`] says how to use them. Neither
-//! records nor schemas are trusted: a stack overflow or a failed allocation would abort the process, so `limits`
+//! records nor schemas are trusted: a stack overflow or a failed allocation would abort the process, so `budget`
 //! bounds each input before a library recurses into it.
 
 mod avro;
+mod budget;
 mod codec;
 mod error;
 mod files;

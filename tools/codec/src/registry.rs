@@ -12,8 +12,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::avro::AvroType;
+use crate::budget::SchemaBudget;
 use crate::error::Error;
-use crate::limits::{MAX_LOOKUP, SchemaBudget};
+use crate::limits::MAX_LOOKUP;
 use crate::protobuf;
 use crate::schema::Schema;
 

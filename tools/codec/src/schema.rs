@@ -5,8 +5,9 @@ use std::sync::Arc;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use crate::avro::AvroType;
+use crate::budget::check_size;
 use crate::error::Error;
-use crate::limits::{MAX_BYTES, check_size};
+use crate::limits::MAX_BYTES;
 use crate::{json, protobuf};
 
 /// What a schema id stands for.

@@ -1,7 +1,5 @@
 //! Serves the queries that arrive in an ApiVersions request.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use minikafka_node::DiagnosticQuery;
 use minikafka_wire::api::advertised;
@@ -11,9 +9,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::log_queries;
+use super::query_params::{Params, param};
 use crate::explain::Explainer;
-
-pub(super) type Params = BTreeMap<String, String>;
 
 /// Whether a request carries a query.
 pub(crate) fn is_query(frame: &RequestFrame) -> bool {
@@ -64,9 +61,4 @@ fn query_this_broker(broker: &Explainer, route: &str, params: &Params) -> Result
              offsets or log"
         )),
     }
-}
-
-pub(super) fn param<T: std::str::FromStr>(params: &Params, name: &str) -> Result<T, String> {
-    let value = params.get(name).and_then(|value| value.parse().ok());
-    value.ok_or_else(|| format!("parameter '{name}' is missing or invalid"))
 }

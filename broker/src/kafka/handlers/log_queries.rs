@@ -5,7 +5,7 @@ use minikafka_model::{Offset, PartitionIndex, TopicPartition};
 use minikafka_storage::ReadLimit;
 use minikafka_watch::{LogPage, LogRange};
 
-use super::diagnostics::{Params, param};
+use super::query_params::{Params, param};
 use crate::explain::Explainer;
 
 /// The most bytes in a page, unless its only batch is larger.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
-use minikafka_group::share::{FetchLimits, LogBatch};
+use minikafka_group::share::{FetchLimits, LogBatch, SessionPartition};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_replication::{AvailableBytes, ConsumerFetch, Isolation, NotServed, ReadLimit};
 use minikafka_storage::ReadStop;
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
 use super::fetch::{MAX_WAIT, UNSENT_LIMIT};
-use super::share_fetch::{Responses, ShareRequest};
+use super::share_request::{Responses, ShareRequest};
 use crate::kafka::offload::Offload;
 use crate::replica_manager::{Inspection, LogOffsets, PartitionWatcher, ReadRequest, ReadResult};
 
@@ -138,7 +138,9 @@ fn start_loads(share: &ShareRequest, partitions: &[TopicPartition]) {
     let ShareRequest { key, settings, shares, .. } = share;
     for at in shares.update(|leader, _| leader.unloaded(key, partitions)) {
         if let Ok(since) = share.check(at).and_then(|()| shares.leader_since(at)) {
-            _ = shares.update(|leader, now| leader.position(now, (key, at), (since, settings)));
+            _ = shares.update(|leader, now| {
+                leader.read_position(now, SessionPartition { key, at }, since, settings)
+            });
         }
     }
 }
@@ -225,8 +227,9 @@ impl<'a> Round<'a> {
         let ShareRequest { key, settings, shares, .. } = self.share;
         self.share.check(at)?;
         let leader_epoch = shares.leader_since(at)?;
-        let position =
-            shares.update(|leader, now| leader.position(now, (key, at), (leader_epoch, settings)))?;
+        let position = shares.update(|leader, now| {
+            leader.read_position(now, SessionPartition { key, at }, leader_epoch, settings)
+        })?;
         let Some((from, record_bytes)) = position else { return Ok(None) };
         let records = self.limits.max_records as usize;
         let expected =
@@ -292,7 +295,12 @@ impl<'a> Round<'a> {
                 let bounds = hosted.lock().replica.bounds().ok_or(ErrorCode::KafkaStorageError)?;
                 check_leadership()?;
                 shares.update(|leader, now| {
-                    leader.fit(now, (key, at), leader_epoch, bounds.log_start..bounds.log_end);
+                    leader.fit_to_log(
+                        now,
+                        SessionPartition { key, at },
+                        leader_epoch,
+                        bounds.log_start..bounds.log_end,
+                    );
                 });
                 self.repeat = true;
                 Ok(None)
@@ -311,12 +319,14 @@ impl<'a> Round<'a> {
             self.repeat = true;
             return None;
         }
-        if !shares.update(|leader, _| leader.take_turn((key, at), self.overtake)) {
+        let target = SessionPartition { key, at };
+        if !shares.update(|leader, _| leader.take_turn(target, self.overtake)) {
             self.has_yielded = true;
             return None;
         }
-        let fetched = (read.leader_epoch, read.from, &read.batches[..]);
-        let acquired = shares.update(|leader, now| leader.acquire(now, (key, at), fetched, self.limits));
+        let acquired = shares.update(|leader, now| {
+            leader.acquire_records(now, target, read.leader_epoch, read.from, &read.batches, self.limits)
+        });
         if acquired.count == 0 {
             self.repeat = true;
             return None;

@@ -14,6 +14,8 @@ use rustls::pki_types::{
 use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
+use super::provider::provider;
+
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 #[derive(Debug)]
@@ -36,7 +38,7 @@ static P521_WITH_OTHER_HASHES: [Algorithm; 2] = [
 
 /// `ring`'s signature algorithms and those above.
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let ring = super::settings::provider().signature_verification_algorithms;
+    let ring = provider().signature_verification_algorithms;
     WebPkiSupportedAlgorithms {
         all: [ring.all, &WITH_SHA512, &P521_WITH_OTHER_HASHES].concat().leak(),
         mapping: [ring.mapping, &[(SignatureScheme::ECDSA_NISTP521_SHA512, &WITH_SHA512[..])]]
@@ -90,7 +92,7 @@ pub(super) fn load_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
         },
     };
     let complete = PrivateKeyDer::Pkcs8(complete.ok()?.as_bytes().to_vec().into());
-    super::settings::provider().key_provider.load_private_key(complete).ok()
+    provider().key_provider.load_private_key(complete).ok()
 }
 
 #[derive(Debug, Clone)]

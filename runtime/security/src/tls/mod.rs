@@ -7,9 +7,11 @@ mod handshake;
 mod jks;
 mod listener;
 mod name_constraints;
+mod provider;
 mod restrictions;
 mod settings;
 mod store;
+mod store_formats;
 mod trust;
 mod verifier;
 

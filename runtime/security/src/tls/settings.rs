@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_model::config::{Resolved, broker_key};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
@@ -16,6 +16,7 @@ use x509_parser::time::ASN1Time;
 
 use super::certificate::{is_self_issued, is_version_1, parse};
 use super::ecdsa;
+use super::provider::provider;
 use super::store::{Password, Store};
 use super::trust::{Peer, Trust};
 use super::verifier::{ClientVerifier, ServerVerifier};
@@ -210,11 +211,6 @@ impl TlsSettings {
 
 fn no_usable_version() -> SetupError {
     SetupError::invalid("ssl.enabled.protocols", "ssl.protocol or ssl.cipher.suites excludes all of them")
-}
-
-#[allow(deprecated, reason = "ring lacks post-quantum key exchange, but is small and builds quickly")]
-pub(super) fn provider() -> CryptoProvider {
-    ring::default_provider()
 }
 
 /// Applies an allow list. An entry that is not built in only causes a warning, since omitting it is safe.

@@ -13,8 +13,8 @@ use apache_avro::Schema;
 use apache_avro::schema::{DecimalSchema, FixedSchema, InnerDecimalSchema, Name, UuidSchema};
 use serde_json::{Value, json};
 
+use crate::budget::check_name;
 use crate::error::Error;
-use crate::limits::check_name;
 
 /// The attribute to which [`simplify`] moves a field's default.
 const DEFAULT: &str = "minikafka.default";

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::logical::{Temporal, format_bytes};
 use super::{AvroType, fixed};
+use crate::budget::{BoundedText, Budget, take};
 use crate::error::Error;
-use crate::limits::{BoundedText, Budget, take};
 use crate::varint;
 
 impl AvroType {

@@ -8,9 +8,9 @@ use serde_json::{Map, Number, Value};
 
 use super::logical::{Temporal, parse_bytes};
 use super::{AvroType, DEFAULT, defined_name, fixed};
+use crate::budget::Budget;
 use crate::error::Error;
 use crate::json::Parsed;
-use crate::limits::Budget;
 use crate::varint;
 
 impl AvroType {

@@ -4,8 +4,8 @@ use prost::encoding::{WireType, decode_key};
 use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value};
 
+use crate::budget::{Budget, take};
 use crate::error::Error;
-use crate::limits::{Budget, take};
 use crate::varint::read_unsigned;
 
 pub(super) fn decode(

@@ -8,8 +8,9 @@ use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDesc
 use protox::Compiler;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
+use crate::budget::{SchemaBudget, check_name};
 use crate::error::Error;
-use crate::limits::{MAX_DEPTH, SchemaBudget, check_name};
+use crate::limits::MAX_DEPTH;
 
 /// `import` returns the text of an imported file, if it has it.
 pub(crate) fn compile(

@@ -9,9 +9,9 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
 use serde_json::{Number, Value};
 
+use crate::budget::{BoundedText, Budget};
 use crate::error::Error;
 use crate::json::Parsed;
-use crate::limits::{BoundedText, Budget};
 use crate::varint;
 pub(crate) use compile::compile;
 

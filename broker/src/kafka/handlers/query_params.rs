@@ -1,0 +1,10 @@
+//! The parameters of a query that arrives in an ApiVersions request.
+
+use std::collections::BTreeMap;
+
+pub(super) type Params = BTreeMap<String, String>;
+
+pub(super) fn param<T: std::str::FromStr>(params: &Params, name: &str) -> Result<T, String> {
+    let value = params.get(name).and_then(|value| value.parse().ok());
+    value.ok_or_else(|| format!("parameter '{name}' is missing or invalid"))
+}
