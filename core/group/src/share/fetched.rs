@@ -9,7 +9,7 @@ use minikafka_model::{LeaderEpoch, Offset, ProducerId};
 /// One batch of the log.
 #[derive(Debug, Clone)]
 pub struct LogBatch {
-    pub(super) offsets: Range<i64>,
+    pub(super) offsets: Range<Offset>,
     pub(super) leader_epoch: Option<LeaderEpoch>,
     /// False for markers, aborted records and batches that compaction has emptied.
     pub(super) is_deliverable: bool,
@@ -27,7 +27,7 @@ impl LogBatch {
                     header.producer_id == Some(*producer) && (*first..*marker).contains(&header.base_offset)
                 });
             let is_deliverable = header.count > 0 && !header.is_control() && !is_aborted;
-            let offsets = header.base_offset.0..header.next_offset().0;
+            let offsets = header.base_offset..header.next_offset();
             Some(LogBatch { offsets, leader_epoch: header.leader_epoch, is_deliverable, bytes })
         };
         // Skipping an unreadable batch would archive its offsets as a gap.

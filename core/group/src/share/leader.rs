@@ -1,7 +1,7 @@
 //! The share sessions of a broker, and the partitions that it leads for them.
 //!
-//! A fetch has two steps, so that the log is read without a lock on this state: [`ShareLeader::position`] says
-//! where to read, and [`ShareLeader::acquire`] locks the records that are still available.
+//! A fetch has two steps, so that the log is read without a lock on this state: [`ShareLeader::read_position`]
+//! says where to read, and [`ShareLeader::acquire_records`] locks the records that are still available.
 //!
 //! Every `leader_epoch` here is the first epoch of the replica's unbroken leadership. Moving a follower raises
 //! the partition's epoch but not that one, and so ends no lock.
@@ -15,10 +15,13 @@ use minikafka_coordinator::SeededBug;
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
 use minikafka_wire::consumer_offsets::SharePartitionState;
 
+use super::acknowledgements::Acknowledgements;
+use super::acquisition::{Acquisition, FetchLimits};
 use super::fetched::LogBatch;
 use super::partition::{ShareOutput, SharePartition, Shared, StateCall};
+use super::record_state::Lock;
 use super::settings::ShareSettings;
-use super::window::{Acknowledgements, Acquisition, FetchLimits, ShareCounts};
+use super::window::ShareCounts;
 use crate::limits::{MAX_SHARE_MEMBER_ID_BYTES, MAX_SHARE_SESSION_PARTITIONS, MAX_STRING_BYTES};
 
 /// The session epoch of a fetch that opens a session, or replaces the member's earlier one.
@@ -53,6 +56,15 @@ impl SessionKey {
     pub fn group(&self) -> &str {
         &self.group
     }
+}
+
+/// The partition of a session that a request is about.
+#[derive(Debug, Clone, Copy)]
+pub struct SessionPartition<'a> {
+    /// The sender.
+    pub key: &'a SessionKey,
+    /// The partition.
+    pub at: TopicPartition,
 }
 
 #[derive(Debug)]
@@ -90,10 +102,15 @@ pub struct ShareLeader<W> {
 impl<W> ShareLeader<W> {
     /// An acknowledgement fails if it is not stored within `write_timeout`.
     pub fn new(max_sessions: usize, write_timeout: Duration, seeded: Option<SeededBug>) -> ShareLeader<W> {
-        let (outputs, counts) = Default::default();
         ShareLeader {
             groups: BTreeMap::new(),
-            shared: Shared { outputs, counts, write_timeout, seeded, last_call: 0 },
+            shared: Shared {
+                outputs: Vec::new(),
+                counts: ShareCounts::default(),
+                write_timeout,
+                seeded,
+                last_call: 0,
+            },
             max_sessions,
             sessions: 0,
             session_partitions: 0,
@@ -155,12 +172,18 @@ impl<W> ShareLeader<W> {
         let before = session.partitions.len();
         for at in added.iter().filter(|at| !session.partitions.contains(at)).collect::<Vec<_>>() {
             session.partitions.insert(*at);
-            group.partitions.get_mut(at).into_iter().for_each(SharePartition::revalidate);
+            if let Some(partition) = group.partitions.get_mut(at) {
+                partition.revalidate();
+            }
         }
-        forgotten.iter().for_each(|at| _ = session.partitions.remove(at));
+        for at in forgotten {
+            session.partitions.remove(at);
+        }
         self.session_partitions = self.session_partitions + session.partitions.len() - before;
         let partitions = Vec::from_iter(session.partitions.iter().copied());
-        forgotten.iter().for_each(|at| _ = self.update(now, &key.group, *at, |_, _| ()));
+        for at in forgotten {
+            self.update(now, &key.group, *at, |_, _| ());
+        }
         if self.session_partitions > MAX_SHARE_SESSION_PARTITIONS {
             self.close(now, key);
             return Err(ErrorCode::ShareSessionLimitReached);
@@ -179,7 +202,7 @@ impl<W> ShareLeader<W> {
             self.update(now, &key.group, at, |partition, shared| {
                 let window = partition.window.as_mut()?;
                 let settings = &partition.settings;
-                Some(window.release_where(|member, _| *member == *key.member, settings, &mut shared.counts))
+                Some(window.release_where(|lock| lock.member == key.member, settings, &mut shared.counts))
             });
         }
         self.drop_if_unused(&key.group);
@@ -193,23 +216,27 @@ impl<W> ShareLeader<W> {
                 keys.push(SessionKey { group: Arc::clone(id), member: Arc::clone(member), connection });
             }
         }
-        keys.iter().for_each(|key| self.close(now, key));
+        for key in &keys {
+            self.close(now, key);
+        }
     }
 
     /// Applies acknowledgements, and completes `request` when they are stored. `leader_epoch` is the replica's.
-    pub fn acknowledge(
+    pub fn acknowledge_records(
         &mut self,
         now: Mono,
-        (key, at): (&SessionKey, TopicPartition),
-        (leader_epoch, settings): (Result<LeaderEpoch, ErrorCode>, &ShareSettings),
+        target: SessionPartition,
+        leader_epoch: Result<LeaderEpoch, ErrorCode>,
+        settings: &ShareSettings,
         acknowledgements: &Acknowledgements,
         request: W,
     ) {
+        let SessionPartition { key, at } = target;
         let mut request = Some(request);
         let result = self.update(now, &key.group, at, |partition, shared| {
             partition.lead(leader_epoch?, settings, shared)?;
             let request = request.take().expect("it is taken once");
-            partition.acknowledge((&key.member, now), acknowledgements, request, shared);
+            partition.acknowledge(now, &key.member, acknowledgements, request, shared);
             Ok(())
         });
         if let Some(request) = request {
@@ -221,8 +248,11 @@ impl<W> ShareLeader<W> {
     /// Completes `request` when a partition of the session has another position. Call it before reading.
     /// Returns false if the session has ended or moved to another connection.
     pub fn park(&mut self, key: &SessionKey, request: W) -> bool {
-        let session = self.session(key).filter(|it| it.connection == key.connection);
-        session.map(|it| it.parked = Some(request)).is_some()
+        let Some(session) = self.session(key).filter(|it| it.connection == key.connection) else {
+            return false;
+        };
+        session.parked = Some(request);
+        true
     }
 
     /// Makes members that were served more recently yield to this one, until [`ShareLeader::dequeue`].
@@ -248,7 +278,8 @@ impl<W> ShareLeader<W> {
     /// Whether the member may acquire records now, or must leave them to one that has waited longer. Otherwise
     /// the fetch whose acknowledgements free the window would always fill it again. With `overtake`, the others
     /// have not used their turn in time, and lose it until their next fetch.
-    pub fn take_turn(&mut self, (key, at): (&SessionKey, TopicPartition), overtake: bool) -> bool {
+    pub fn take_turn(&mut self, target: SessionPartition, overtake: bool) -> bool {
+        let SessionPartition { key, at } = target;
         let Some(group) = self.groups.get_mut(&key.group) else { return true };
         let last_served = group.sessions.get(&key.member).map_or(0, |it| it.last_served);
         let mut ahead = group
@@ -256,7 +287,9 @@ impl<W> ShareLeader<W> {
             .values_mut()
             .filter(|it| it.is_queued && it.last_served < last_served && it.partitions.contains(&at));
         if overtake {
-            ahead.for_each(|it| it.is_queued = false);
+            for session in ahead {
+                session.is_queued = false;
+            }
             return true;
         }
         let must_yield = ahead.next().is_some();
@@ -266,7 +299,7 @@ impl<W> ShareLeader<W> {
         !must_yield
     }
 
-    /// Returns those of `partitions` for which no [`ShareLeader::position`] has started a load.
+    /// Returns those of `partitions` for which no [`ShareLeader::read_position`] has started a load.
     pub fn unloaded(&self, key: &SessionKey, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
         let group = self.groups.get(&key.group);
         partitions
@@ -281,12 +314,14 @@ impl<W> ShareLeader<W> {
     ///
     /// # Errors
     /// The partition has a later leader.
-    pub fn position(
+    pub fn read_position(
         &mut self,
         now: Mono,
-        (key, at): (&SessionKey, TopicPartition),
-        (leader_epoch, settings): (LeaderEpoch, &ShareSettings),
+        target: SessionPartition,
+        leader_epoch: LeaderEpoch,
+        settings: &ShareSettings,
     ) -> Result<Option<(Offset, Option<usize>)>, ErrorCode> {
+        let SessionPartition { key, at } = target;
         let Some(group) = self.fetching(key, at) else { return Ok(None) };
         group.partitions.entry(at).or_insert_with(|| SharePartition::new(leader_epoch, *settings));
         let position = self.update(now, &key.group, at, |partition, shared| {
@@ -298,23 +333,29 @@ impl<W> ShareLeader<W> {
 
     /// Locks records of the batches that were read at `from` in `leader_epoch`. It may get none: they may be
     /// markers, or another member may have been faster.
-    pub fn acquire(
+    pub fn acquire_records(
         &mut self,
         now: Mono,
-        (key, at): (&SessionKey, TopicPartition),
-        (leader_epoch, from, batches): (LeaderEpoch, Offset, &[LogBatch]),
+        target: SessionPartition,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+        batches: &[LogBatch],
         limits: FetchLimits,
     ) -> Acquisition {
+        let SessionPartition { key, at } = target;
         if self.fetching(key, at).is_none() {
             return Acquisition::default();
         }
         let acquired = self.update(now, &key.group, at, |partition, shared| {
             partition.serving().filter(|_| partition.leader_epoch == leader_epoch)?;
-            let offsets = batches.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>() as usize;
+            let offsets =
+                batches.iter().map(|it| it.offsets.end.since(it.offsets.start)).sum::<i64>() as usize;
             partition.record_bytes =
                 batches.iter().map(|it| it.bytes.len()).sum::<usize>().checked_div(offsets);
             let window = partition.window.as_mut()?;
-            let acquired = window.acquire((&key.member, now), (from, batches), limits, &partition.settings);
+            let expires = now.after(partition.settings.lock_duration);
+            let lock = Lock { member: Arc::clone(&key.member), expires };
+            let acquired = window.acquire(&lock, from, batches, limits, &partition.settings);
             shared.counts.acquired += acquired.count;
             Some(acquired)
         });
@@ -327,15 +368,20 @@ impl<W> ShareLeader<W> {
     }
 
     /// Moves the position into the log, after a read found it out of range.
-    pub fn fit(
+    pub fn fit_to_log(
         &mut self,
         now: Mono,
-        (key, at): (&SessionKey, TopicPartition),
+        target: SessionPartition,
         leader_epoch: LeaderEpoch,
         log: Range<Offset>,
     ) {
+        let SessionPartition { key, at } = target;
         self.update(now, &key.group, at, |partition, _| {
-            partition.window.as_mut().filter(|_| partition.leader_epoch == leader_epoch).map(|it| it.fit(log))
+            if partition.leader_epoch == leader_epoch
+                && let Some(window) = &mut partition.window
+            {
+                window.fit(log);
+            }
         });
     }
 
@@ -359,7 +405,7 @@ impl<W> ShareLeader<W> {
         epochs: &[(LeaderEpoch, Offset)],
     ) {
         self.update(now, &call.group, call.at, |it, shared| {
-            it.complete((call.id, now), result, epochs, shared);
+            it.complete(now, call.id, result, epochs, shared);
         });
     }
 
@@ -370,7 +416,9 @@ impl<W> ShareLeader<W> {
         }
         let groups = self.groups.iter();
         let all = groups.flat_map(|(id, group)| group.partitions.keys().map(|at| (Arc::clone(id), *at)));
-        all.collect::<Vec<_>>().into_iter().for_each(|(id, at)| _ = self.update(now, &id, at, |_, _| ()));
+        for (id, at) in all.collect::<Vec<_>>() {
+            self.update(now, &id, at, |_, _| ());
+        }
         self.wake = self.wake.map(|wake| wake.max(now.after(MIN_TICK)));
     }
 
@@ -418,14 +466,17 @@ impl<W> ShareLeader<W> {
         let mut fetchers = sessions.values_mut().filter(|it| it.partitions.contains(&at)).peekable();
         let is_fetched = fetchers.peek().is_some();
         if is_earlier {
-            let parked = fetchers.filter_map(|session| session.parked.take());
-            shared.outputs.extend(parked.map(|it| ShareOutput::Complete(it, ErrorCode::None)));
+            for session in fetchers {
+                if let Some(request) = session.parked.take() {
+                    shared.outputs.push(ShareOutput::Complete(request, ErrorCode::None));
+                }
+            }
         }
         if !is_fetched && partition.is_idle() {
             partitions.remove(&at);
             self.drop_if_unused(id);
         } else {
-            self.wake = partition.drive((id, at), now, is_fetched, shared).into_iter().chain(self.wake).min();
+            self.wake = partition.drive(now, id, at, is_fetched, shared).into_iter().chain(self.wake).min();
         }
         Some(result)
     }

@@ -13,9 +13,10 @@ use minikafka_coordinator::SeededBug;
 use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, seeded_bug};
 use minikafka_wire::consumer_offsets::SharePartitionState;
 
+use super::acknowledgements::Acknowledgements;
 use super::offsets::STATE_TOO_LARGE;
 use super::settings::ShareSettings;
-use super::window::{Acknowledgements, ShareCounts, Window};
+use super::window::{ShareCounts, Window};
 
 /// The delay before a failed call is repeated. It doubles with each failure.
 const MIN_BACKOFF: Duration = Duration::from_millis(20);
@@ -166,13 +167,14 @@ impl<W> SharePartition<W> {
 
     pub(super) fn acknowledge(
         &mut self,
-        (member, now): (&str, Mono),
+        now: Mono,
+        member: &str,
         acknowledgements: &Acknowledgements,
         request: W,
         shared: &mut Shared<W>,
     ) {
         let applied = self.window.as_mut().ok_or(ErrorCode::InvalidRecordState).and_then(|window| {
-            window.acknowledge((member, now), acknowledgements, &self.settings, &mut shared.counts)?;
+            window.acknowledge(now, member, acknowledgements, &self.settings, &mut shared.counts)?;
             Ok(window.sequence)
         });
         let committed = self.committed;
@@ -193,7 +195,7 @@ impl<W> SharePartition<W> {
 
     pub(super) fn expire_locks(&mut self, now: Mono, counts: &mut ShareCounts) {
         if let Some(window) = &mut self.window {
-            let expired = window.release_where(|_, expires| expires <= now, &self.settings, counts);
+            let expired = window.release_where(|lock| lock.expires <= now, &self.settings, counts);
             counts.expired += expired;
         }
     }
@@ -201,13 +203,14 @@ impl<W> SharePartition<W> {
     /// Handles the result of a call, which has the state after a load.
     pub(super) fn complete(
         &mut self,
-        (call, now): (u64, Mono),
+        now: Mono,
+        call_id: u64,
         result: Result<Option<SharePartitionState>, ErrorCode>,
         epochs: &[(LeaderEpoch, Offset)],
         shared: &mut Shared<W>,
     ) {
         let written = match self.link {
-            Link::Calling { id, written, .. } if id == call => written,
+            Link::Calling { id, written, .. } if id == call_id => written,
             _ => return,
         };
         self.link = Link::Idle;
@@ -259,8 +262,9 @@ impl<W> SharePartition<W> {
     /// Times out waits and starts the next call. Returns when it must run again.
     pub(super) fn drive(
         &mut self,
-        (group, at): (&Arc<str>, TopicPartition),
         now: Mono,
+        group: &Arc<str>,
+        at: TopicPartition,
         is_fetched: bool,
         shared: &mut Shared<W>,
     ) -> Option<Mono> {
@@ -275,13 +279,11 @@ impl<W> SharePartition<W> {
         if matches!(self.link, Link::Idle) && (must_load || changed.is_some()) {
             let write = changed.map(|window| {
                 let (start_offset, ranges) = window.snapshot();
-                let state_epoch = self.state_epoch;
-                let leader_epoch = self.leader_epoch.0;
                 SharePartitionState {
-                    state_epoch,
-                    leader_epoch,
+                    state_epoch: self.state_epoch,
+                    leader_epoch: self.leader_epoch.0,
                     sequence: window.sequence,
-                    start_offset,
+                    start_offset: start_offset.0,
                     ranges,
                     last_fetched_epoch: window.last_fetched_epoch.map_or(-1, |it| it.0),
                 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use minikafka_group::share::{
-    Acknowledgements, FetchLimits, LogBatch, STATE_TOO_LARGE, SessionKey, ShareLeader, ShareOffset,
-    ShareOutput, ShareSettings, StartAt, StateCall, StateRequest,
+    Acknowledgements, FetchLimits, LogBatch, STATE_TOO_LARGE, SessionKey, SessionPartition, ShareLeader,
+    ShareOffset, ShareOutput, ShareSettings, StartAt, StateCall, StateRequest,
 };
 use minikafka_group::{Body, Response};
 use minikafka_metadata::{MINIKAFKA_VERSION, Record, SHARE_UPDATES_LEVEL};
@@ -126,7 +126,9 @@ impl Leader {
     fn fetch(&mut self, member: &str, max_records: i64) -> Vec<(i64, i64, i16)> {
         let key = key(member);
         let epoch = self.epoch;
-        let Ok(Some((from, _))) = self.shares.position(self.now, (&key, AT), (epoch, &SETTINGS)) else {
+        let Ok(Some((from, _))) =
+            self.shares.read_position(self.now, SessionPartition { key: &key, at: AT }, epoch, &SETTINGS)
+        else {
             return Vec::new();
         };
         let batches =
@@ -141,17 +143,21 @@ impl Leader {
             });
         let batches = LogBatch::split(batches.collect(), &[]);
         let limits = FetchLimits { max_records, is_exact: false, batch_size: i64::MAX, has_records: false };
-        let ranges = self.shares.acquire(self.now, (&key, AT), (epoch, from, &batches), limits).ranges;
+        let ranges = self
+            .shares
+            .acquire_records(self.now, SessionPartition { key: &key, at: AT }, epoch, from, &batches, limits)
+            .ranges;
         ranges.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
     }
 
     fn acknowledge(&mut self, member: &str, first_offset: i64, last_offset: i64, kind: i8) {
         let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![kind] };
         let acknowledgements = Acknowledgements::new(&[batch], true).unwrap();
-        self.shares.acknowledge(
+        self.shares.acknowledge_records(
             self.now,
-            (&key(member), AT),
-            (Ok(self.epoch), &SETTINGS),
+            SessionPartition { key: &key(member), at: AT },
+            Ok(self.epoch),
+            &SETTINGS,
             &acknowledgements,
             (),
         );
@@ -319,10 +325,11 @@ fn gaps_are_archived_and_a_huge_batch_is_acquired_in_parts() {
     let batch =
         AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: alternating };
     let acknowledgements = Acknowledgements::new(&[batch], false).unwrap();
-    leader.shares.acknowledge(
+    leader.shares.acknowledge_records(
         leader.now,
-        (&key("a"), AT),
-        (Ok(leader.epoch), &SETTINGS),
+        SessionPartition { key: &key("a"), at: AT },
+        Ok(leader.epoch),
+        &SETTINGS,
         &acknowledgements,
         (),
     );
@@ -341,7 +348,12 @@ fn the_position_follows_a_log_that_has_lost_its_end() {
     leader.open(&mut coordinator, "a");
     leader.fetch("a", 10);
     leader.acknowledge("a", 0, 7, ACCEPT);
-    leader.shares.fit(leader.now, (&key("a"), AT), leader.epoch, Offset(0)..Offset(5));
+    leader.shares.fit_to_log(
+        leader.now,
+        SessionPartition { key: &key("a"), at: AT },
+        leader.epoch,
+        Offset(0)..Offset(5),
+    );
     leader.log = vec![(0, 5), (5, 2)];
     assert_eq!(leader.fetch("a", 10), [(5, 6, 1)]);
 }
@@ -647,7 +659,9 @@ fn a_new_leader_starts_where_its_log_diverges() {
 fn the_member_that_has_waited_longest_has_the_next_turn_unless_it_misses_it() {
     let mut coordinator = coordinator();
     let mut leader = Leader::new(0, &[(0, 1), (1, 1)]);
-    let turns = |leader: &mut Leader| ["a", "b"].map(|it| leader.shares.take_turn((&key(it), AT), false));
+    let turns = |leader: &mut Leader| {
+        ["a", "b"].map(|it| leader.shares.take_turn(SessionPartition { key: &key(it), at: AT }, false))
+    };
     for member in ["a", "b"] {
         leader.open(&mut coordinator, member);
         leader.shares.enqueue(&key(member));
@@ -659,6 +673,6 @@ fn the_member_that_has_waited_longest_has_the_next_turn_unless_it_misses_it() {
     leader.shares.dequeue(&key("b"));
     assert_eq!(leader.exchange(&mut coordinator), [ErrorCode::None], "the fetch that has yielded is woken");
     assert_eq!(turns(&mut leader), [true, false]);
-    assert!(leader.shares.take_turn((&key("b"), AT), true));
+    assert!(leader.shares.take_turn(SessionPartition { key: &key("b"), at: AT }, true));
     assert_eq!(turns(&mut leader), [true, true]);
 }

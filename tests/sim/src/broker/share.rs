@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use minikafka_group::share::{
-    Acknowledgements, FetchLimits, LogBatch, SessionKey, ShareLeader, ShareOutput, ShareSettings, StartAt,
-    StateCall, StateRequest,
+    Acknowledgements, FetchLimits, LogBatch, SessionKey, SessionPartition, ShareLeader, ShareOutput,
+    ShareSettings, StartAt, StateCall, StateRequest,
 };
 use minikafka_group::{Body, Caller, Request, Response};
 use minikafka_model::group::OFFSETS_TOPIC;
@@ -81,7 +81,14 @@ impl Broker {
         }
         let acknowledgements = Acknowledgements::new(&request.acknowledgements, false)?;
         let waiter = (client, stream, epoch);
-        self.shares.leader.acknowledge(now, (&key, at), (Ok(epoch), &SETTINGS), &acknowledgements, waiter);
+        self.shares.leader.acknowledge_records(
+            now,
+            SessionPartition { key: &key, at },
+            Ok(epoch),
+            &SETTINGS,
+            &acknowledgements,
+            waiter,
+        );
         Ok(None)
     }
 
@@ -92,7 +99,9 @@ impl Broker {
         epoch: LeaderEpoch,
     ) -> Result<Vec<AcquiredRecords>, ErrorCode> {
         let (now, leader) = (self.cx.now(), &mut self.shares.leader);
-        let Some((position, _)) = leader.position(now, (key, at), (epoch, &SETTINGS))? else {
+        let Some((position, _)) =
+            leader.read_position(now, SessionPartition { key, at }, epoch, &SETTINGS)?
+        else {
             return Ok(Vec::new());
         };
         let handle = self.rt.get(at).expect("this broker leads it");
@@ -112,7 +121,7 @@ impl Broker {
                 LogBatch::split(read.or(Err(ErrorCode::KafkaStorageError))?.batches, &[])
             }
             ConsumerFetchResult::OutOfRange(bounds) => {
-                leader.fit(now, (key, at), epoch, bounds.log_start..bounds.log_end);
+                leader.fit_to_log(now, SessionPartition { key, at }, epoch, bounds.log_start..bounds.log_end);
                 Vec::new()
             }
             ConsumerFetchResult::Empty { .. } => Vec::new(),
@@ -124,7 +133,9 @@ impl Broker {
             batch_size: 10,
             has_records: false,
         };
-        let ranges = leader.acquire(now, (key, at), (epoch, position, &batches), limits).ranges;
+        let ranges = leader
+            .acquire_records(now, SessionPartition { key, at }, epoch, position, &batches, limits)
+            .ranges;
         // The checker sees every delivery, even if the response is lost.
         for range in &ranges {
             for offset in range.first_offset..=range.last_offset {
