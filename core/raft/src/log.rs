@@ -54,6 +54,7 @@ pub struct SnapshotInfo {
 
 impl SnapshotInfo {
     /// The voters it carries.
+    #[deprecated(note = "read the field `voters.voters`")]
     pub fn voter_set(&self) -> &VoterSet {
         &self.voters.voters
     }

@@ -564,6 +564,7 @@ impl LeaderSession {
     }
 
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.
+    #[deprecated(note = "call `next_turn`, which returns `None` if there is none")]
     pub fn has_turns(&self) -> bool {
         let nothing = self.updated.is_empty() && self.ready.is_empty();
         !(self.requests.is_empty() || nothing)

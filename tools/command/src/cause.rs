@@ -36,12 +36,13 @@ impl Finding {
 }
 
 impl Failure {
-    /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
+    /// Like [`Failure::explained_by_brokers`], for plaintext brokers.
+    #[deprecated(note = "use `explained_by_brokers`")]
     pub fn explained_by(self, bootstrap: &str) -> Failure {
         self.explained_by_brokers(&Brokers::plaintext(bootstrap))
     }
 
-    /// Like [`Failure::explained_by`], for brokers that may be secured.
+    /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
     pub fn explained_by_brokers(self, brokers: &Brokers) -> Failure {
         let report = self.subjects().and_then(|subjects| run(find(brokers, subjects)).ok()?);
         self.with_report(report)
@@ -69,7 +70,7 @@ impl Failure {
 }
 
 impl Connection {
-    /// Like [`Failure::explained_by`], with the servers and security settings of these flags.
+    /// Like [`Failure::explained_by_brokers`], with the servers and security settings of these flags.
     pub fn explain(&self, failure: Failure) -> Failure {
         if failure.subjects().is_none() {
             return failure;
@@ -84,7 +85,7 @@ impl Connection {
     }
 }
 
-/// Adds the cause to a failed outcome, as [`Failure::explained_by`] does outside a runtime.
+/// Adds the cause to a failed outcome, as [`Failure::explained_by_brokers`] does outside a runtime.
 pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
     match outcome {
         Ok(value) => Ok(value),

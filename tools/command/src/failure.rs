@@ -134,7 +134,7 @@ impl Failure {
         self.hint.as_deref().or_else(|| self.code.and_then(general_hint))
     }
 
-    /// Names the consumer group that [`Failure::explained_by`] asks the cluster about.
+    /// Names the consumer group that [`Failure::explained_by_brokers`] asks the cluster about.
     pub fn about_group(mut self, group: &str) -> Failure {
         self.subjects.push(Subject::Group(group.to_owned()));
         self
