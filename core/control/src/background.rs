@@ -1,9 +1,9 @@
 //! Periodic controller tasks: fencing expired brokers, unclean elections and preferred leader elections.
 
-use minikafka_metadata::{Image, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION};
+use minikafka_metadata::{MAX_LEVEL, MINIKAFKA_VERSION};
 use minikafka_model::{BrokerId, Mono, TopicPartition};
 
-use crate::control::{Control, Decision};
+use crate::control::{Control, Decision, is_new};
 use crate::draft::{DecisionContext, Draft, Exclusion};
 use crate::election::{ElectionKind, PartitionUpdate};
 use crate::node_levels::NodeLevels;
@@ -122,11 +122,6 @@ impl Control {
         let decision = active.settle(at, draft, Response::Background(Background::PreferredElections));
         something.then_some(decision)
     }
-}
-
-/// Whether the cluster has no metadata yet.
-pub(crate) fn is_new(image: &Image) -> bool {
-    image.feature(METADATA_VERSION) == 0
 }
 
 impl Draft<'_> {

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use minikafka_metadata::quota::Buckets;
-use minikafka_metadata::{Image, Position, Record};
+use minikafka_metadata::{Image, METADATA_VERSION, Position, Record};
 use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, ErrorCode, Mono, seeded_bug};
 
-use crate::background::is_new;
 use crate::command::{BrokerIdentity, Command};
 use crate::config::ControlConfig;
 use crate::draft::{DecisionContext, Draft};
@@ -246,4 +245,9 @@ impl Draft<'_> {
             )),
         }
     }
+}
+
+/// Whether the cluster has no metadata yet.
+pub(crate) fn is_new(image: &Image) -> bool {
+    image.feature(METADATA_VERSION) == 0
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use minikafka_metadata::quota::Bucket;
 use minikafka_metadata::{ConfigResource, Image, PartitionChange, PartitionState, Position, Record};
 use minikafka_model::{BrokerId, DirectoryId, Mono, Now, ProducerId, TopicId, TopicPartition};
 
@@ -10,12 +12,19 @@ use crate::command::Overrides;
 use crate::config::ControlConfig;
 use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
-use crate::mutation_quota::MutationQuota;
 use crate::reason::Reason;
 use crate::rng::SeededRng;
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+
+/// The quota of the client that a decision is for.
+#[derive(Debug)]
+pub(crate) struct MutationQuota {
+    pub(crate) bucket: Bucket,
+    pub(crate) strict: bool,
+    pub(crate) throttle_time: Duration,
+}
 
 /// The time, log position and random seed for one decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

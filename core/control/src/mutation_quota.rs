@@ -2,20 +2,12 @@
 
 use std::time::Duration;
 
-use minikafka_metadata::quota::{Bucket, Buckets, QuotaType};
+use minikafka_metadata::quota::{Buckets, QuotaType};
 use minikafka_model::ErrorCode;
 
 use crate::command::QuotaClient;
-use crate::draft::Draft;
+use crate::draft::{Draft, MutationQuota};
 use crate::response::{Refusal, Response};
-
-/// The quota of the client that a decision is for.
-#[derive(Debug)]
-pub(crate) struct MutationQuota {
-    bucket: Bucket,
-    strict: bool,
-    throttle_time: Duration,
-}
 
 impl Draft<'_> {
     /// Runs `decide` with the client's quota, if it has one.

@@ -3,38 +3,13 @@
 use std::collections::BTreeMap;
 
 use minikafka_model::BrokerId;
-use serde::{Deserialize, Serialize};
 
 use crate::explanation::{Cause, Problem};
-use crate::report::Node;
+use crate::report::{AddressFault, AddressFaultKind, Node};
 use crate::view::{ClusterView, some_names};
 
 /// The reports of two nodes may be this far apart.
 const QUERY_SKEW_MS: u64 = 500;
-
-/// An address that does not lead to its node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddressFault {
-    /// The node that cannot be reached, such as `broker 1`.
-    pub peer: String,
-    pub kind: AddressFaultKind,
-    /// The error of the last attempt.
-    pub text: String,
-    /// How long the attempts have been failing.
-    pub failing_ms: u64,
-}
-
-/// What is wrong with an address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AddressFaultKind {
-    /// The name has never been resolved.
-    Unresolved,
-    /// DNS fails, and so does the address that the name last had.
-    Outdated,
-    /// Another node responds.
-    WrongPeer,
-}
 
 impl AddressFault {
     pub(crate) fn cause(&self) -> Cause {

@@ -10,7 +10,7 @@ use minikafka_model::group::{
 use minikafka_model::{BrokerId, WallMs};
 use serde::{Deserialize, Serialize};
 
-use crate::client_activity::ThrottledClient;
+use crate::client_problems::ThrottledClient;
 use crate::explanation::{Cause, Diagnosis, Outcome, Source};
 use crate::query::PartitionQuery;
 use crate::report::NodeReport;

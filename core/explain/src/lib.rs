@@ -9,6 +9,7 @@
 
 mod addresses;
 mod client_activity;
+mod client_problems;
 mod clients;
 mod delay;
 mod deprecated;
@@ -29,20 +30,21 @@ mod trace;
 mod view;
 mod worst_partition;
 
-pub use addresses::{AddressFault, AddressFaultKind};
 pub use client_activity::{
-    BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, FailedWrites,
-    ListedClient, Rates, ThrottledClient, Throttling, merge_clients,
+    BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, ListedClient,
+    Rates, merge_clients,
 };
+pub use client_problems::{FailedWrites, ThrottledClient, Throttling};
 pub use diagnose::diagnose;
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
 pub use group::{CoordinatorDiagnostics, diagnose_group, offsets_query};
 pub use problems::{diagnose_cluster, problems};
 pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{
-    AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, Fetching, FollowerDiagnostics,
-    HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport, PartitionDiagnostics, QuorumDiagnostics,
-    Recent, ReplicaDiagnostics, Role, ServiceDiagnostics, StreamDiagnostics, StreamPace,
+    AddressFault, AddressFaultKind, AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics,
+    Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport,
+    PartitionDiagnostics, QuorumDiagnostics, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics,
+    StreamDiagnostics, StreamPace,
 };
 pub use risks::{quorum_risk, setting_risk};
 pub use stability::{

@@ -6,8 +6,7 @@ use std::fmt;
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::addresses::AddressFault;
-use crate::client_activity::{FailedWrites, ThrottledClient};
+use crate::client_problems::{FailedWrites, ThrottledClient};
 use crate::time::Elapsed;
 
 /// The active controller reports progress every 500 ms, so a longer silence means that metadata is stale.
@@ -363,4 +362,28 @@ pub struct BrokerLiveness {
     pub heard_ms_ago: Option<u64>,
     /// How long until it is fenced, if it stays silent.
     pub session_left_ms: Option<u64>,
+}
+
+/// An address that does not lead to its node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressFault {
+    /// The node that cannot be reached, such as `broker 1`.
+    pub peer: String,
+    pub kind: AddressFaultKind,
+    /// The error of the last attempt.
+    pub text: String,
+    /// How long the attempts have been failing.
+    pub failing_ms: u64,
+}
+
+/// What is wrong with an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AddressFaultKind {
+    /// The name has never been resolved.
+    Unresolved,
+    /// DNS fails, and so does the address that the name last had.
+    Outdated,
+    /// Another node responds.
+    WrongPeer,
 }

@@ -202,7 +202,7 @@ impl History {
             let mut count = 1;
             while let Some(next) = gone.next_if(|next| next.0.abs_diff(last) <= 1 && next.2 == reason) {
                 last = next.0;
-                count = count + 1;
+                count += 1;
             }
             let name = &self.name;
             report.add(kind, count, format_args!("{name}: offsets {first} to {last} (from {id}): {reason}"));

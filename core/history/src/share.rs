@@ -77,7 +77,8 @@ impl ShareHistory {
         report.copy_anomalies(&self.found);
     }
 
-    fn report(&mut self, kind: Anomaly, (partition, offset): Position, text: &str) {
+    fn report(&mut self, kind: Anomaly, at: Position, text: &str) {
+        let (partition, offset) = at;
         self.found.add(kind, 1, format_args!("share group, partition {partition}, offset {offset}: {text}"));
     }
 }

@@ -33,11 +33,11 @@ pub use image::{Image, Position, TopicImage};
 pub use level::{
     DYNAMIC_VOTERS_LEVEL, KRAFT_VERSION, MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld, SHARE_UPDATES_LEVEL,
 };
-pub use partition::{PartitionChange, PartitionState, Recovery};
+pub use partition::{PartitionChange, PartitionState, Recovery, SKIPPED_EPOCHS};
 pub use plan::{LocalPlan, LocalReplica, local_plan};
 pub use record::{
     BrokerChange, ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record, RegisterBroker,
     TRANSACTION_TOPIC, TRANSACTION_VERSION,
 };
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot, snapshot_len};
-pub use used_ids::{BrokerHistory, MetadataLoss, SKIPPED_EPOCHS, SKIPPED_PRODUCER_IDS, UsedIds};
+pub use used_ids::{BrokerHistory, MetadataLoss, SKIPPED_PRODUCER_IDS, UsedIds};

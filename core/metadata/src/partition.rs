@@ -6,7 +6,9 @@ use minikafka_model::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicP
 use serde::{Deserialize, Serialize};
 
 use crate::error::Violation;
-use crate::used_ids::SKIPPED_EPOCHS;
+
+/// After a loss of metadata this many epochs are skipped, because a broker that is down may have seen more.
+pub const SKIPPED_EPOCHS: i32 = 100_000;
 
 /// The `LeaderRecoveryState` of a partition (KIP-704).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,9 +4,7 @@ use minikafka_model::{BrokerEpoch, PartitionEpoch, ProducerId};
 
 use crate::image::{Image, Position};
 
-/// After a loss of metadata this many epochs are skipped, because a broker that is down may have seen more.
-pub const SKIPPED_EPOCHS: i32 = 100_000;
-/// The same for producer ids.
+/// After a loss of metadata this many producer ids are skipped: a broker that is down may have seen more.
 pub const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
 
 /// The last entry that a broker has applied, and the highest numbers that were in use by then.

@@ -136,7 +136,7 @@ impl Scan {
         for offset in (base.0..start.0).map(MetadataOffset) {
             match entry::decode(&bytes.slice(position..), offset) {
                 Ok(decoded) => {
-                    position = position + decoded.size;
+                    position += decoded.size;
                     term = decoded.entry.term;
                 }
                 Err(_) if position == bytes.len() => return None,

@@ -3,19 +3,10 @@
 use minikafka_model::{LeaderEpoch, Offset, Ticket, seeded_bug};
 
 use crate::outcome::{Bounds, Divergence, NotServed};
-use crate::read::{Plan, ReadLimit, ReadPlan};
+use crate::read::{Isolation, Plan, ReadLimit, ReadPlan};
 use crate::replica::Replica;
 use crate::seeded::{SeededBug, TransactionBug};
 use crate::state::{FetchPosition, ReplicaState};
-
-/// A consumer's `isolation.level`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Isolation {
-    /// It reads up to the high watermark.
-    ReadUncommitted,
-    /// It reads up to the last stable offset, and skips aborted transactions.
-    ReadCommitted,
-}
 
 /// A consumer's fetch of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -77,7 +77,7 @@ mod verification;
 pub use available::AvailableBytes;
 pub use batch_cache::BatchCacheBudget;
 pub use config::ReplicaConfig;
-pub use consumer::{ConsumerFetch, ConsumerFetchResult, Isolation};
+pub use consumer::{ConsumerFetch, ConsumerFetchResult};
 pub use damage::{ReplicaDamage, Severity};
 pub use deletion::Deletion;
 pub use deprecated::*;
@@ -99,7 +99,7 @@ pub use outcome::{
 };
 pub use produce::Produce;
 pub use progress::Progress;
-pub use read::{ReadBatches, ReadLimit, ReadPlan, fetches_to_log_end};
+pub use read::{Isolation, ReadBatches, ReadLimit, ReadPlan, fetches_to_log_end};
 pub use reason::{LaggingReplica, Reason, UncommittedWrite};
 pub use replica::Replica;
 pub use seeded::{SeededBug, TransactionBug};

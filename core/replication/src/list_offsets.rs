@@ -3,8 +3,8 @@
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
 use minikafka_storage::{LogError, LogReader, TimeHit};
 
-use crate::consumer::Isolation;
 use crate::outcome::{Divergence, NotServed};
+use crate::read::Isolation;
 use crate::replica::Replica;
 
 /// The offset that a ListOffsets request looks for.

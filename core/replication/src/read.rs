@@ -6,10 +6,17 @@ use minikafka_storage::{
     AbortedTransaction, LogError, LogReader, ReadLimit as LogReadLimit, ReadRecords, ReadStop, TailCache,
 };
 
-use crate::consumer::Isolation;
-
 /// The follower may roll a segment for each one that it receives, and its fetcher's other partitions wait.
 const MAX_SEGMENTS_PER_READ: usize = 8;
+
+/// A consumer's `isolation.level`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// It reads up to the high watermark.
+    ReadUncommitted,
+    /// It reads up to the last stable offset, and skips aborted transactions.
+    ReadCommitted,
+}
 
 /// How much may be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use minikafka_model::{
 };
 use minikafka_storage::{ProducerEntry, ProducerRefusal, ProducerVerdict};
 
-use crate::consumer::Isolation;
 use crate::effect::Effect;
 use crate::leader::Leader;
 use crate::outcome::{Acks, NotServed, Produced};
 use crate::produce::{AppendOrigin, Produce};
+use crate::read::Isolation;
 use crate::replica::{Online, Replica, Role};
 use crate::seeded::TransactionBug;
 use crate::state::ReplicaState;

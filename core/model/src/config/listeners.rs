@@ -428,10 +428,10 @@ mod tests {
         assert_eq!((resolved.log_dirs(), resolved.metadata_log_dir()), (vec!["/d"], "/d"));
     }
 
-    fn problem(change: (&str, &str)) -> String {
+    fn problem(key: &str, value: &str) -> String {
         let mut settings: Vec<(&str, &str)> =
-            BROKER.iter().copied().filter(|(key, _)| *key != change.0).collect();
-        settings.push(change);
+            BROKER.iter().copied().filter(|(other, _)| *other != key).collect();
+        settings.push((key, value));
         resolved(&settings).1.join("; ")
     }
 
@@ -455,7 +455,8 @@ mod tests {
             (("advertised.listeners", "PLAINTEXT://:9092"), "has no host"),
             (("advertised.listeners", "OTHER://h:9092"), "no listener named OTHER"),
         ] {
-            let found = problem(change);
+            let (key, value) = change;
+            let found = problem(key, value);
             assert!(found.contains(wanted), "{change:?}: {found}");
         }
     }

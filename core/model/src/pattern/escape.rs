@@ -1,7 +1,7 @@
 //! Reads what follows a backslash.
 
 use super::SyntaxError;
-use super::class::CharSet;
+use super::char_set::CharSet;
 use super::scanner::Scanner;
 
 pub(super) enum Escape {

@@ -4,6 +4,7 @@
 //! `[[:alpha:]]`. The translation therefore spells out every character class, and rejects what the original
 //! engine rejects. It assumes that the text to match has no line breaks.
 
+mod char_set;
 mod class;
 mod escape;
 mod scanner;
@@ -11,7 +12,7 @@ mod scanner;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use class::{CharSet, NOTHING};
+use char_set::{CharSet, NOTHING};
 use escape::Escape;
 use scanner::{Flags, Scanner};
 
@@ -145,11 +146,11 @@ impl Translator {
     }
 
     fn push_set(&mut self, set: &CharSet) {
-        self.push(&class::render(set, self.scanner.dialect), true);
+        self.push(&char_set::render(set, self.scanner.dialect), true);
     }
 
     fn push_literal(&mut self, c: char) {
-        self.push_set(&self.scanner.folded(class::range(c, c)));
+        self.push_set(&self.scanner.folded(char_set::range(c, c)));
     }
 
     fn escape(&mut self) -> Result<(), SyntaxError> {

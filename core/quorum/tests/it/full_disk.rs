@@ -48,7 +48,7 @@ fn a_power_loss_while_the_log_is_shortened_loses_nothing() {
     let mut rounds = 0;
     let mut before = 0;
     while !is_shortened(&plain) {
-        rounds = rounds + 1;
+        rounds += 1;
         before = plain.disks[0].ops();
         assert!(churn(&mut plain));
     }
