@@ -103,9 +103,8 @@ impl Store {
             }
         };
         let clean = contents.clean.filter(|_| trusted);
-        // The previous epoch keeps this broker eligible to lead. A clean shutdown leaves a recovery point for
-        // each log, which reveals its loss. The hidden marker alone proves nothing: it survives `rm -r DIR/*`,
-        // and the other replicas would truncate to the empty logs of their new leader.
+        // The previous epoch keeps this broker eligible to lead. The marker of an older release has no checksum
+        // and survives `rm -r DIR/*`, after which the other replicas would truncate to this broker's empty logs.
         let can_detect_loss = directory.has_entries(Checkpoint::RecoveryPoint);
         let identity = DirectoryIdentity {
             cluster: directory.meta().cluster.clone(),

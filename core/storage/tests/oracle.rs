@@ -187,7 +187,9 @@ fn a_cleanly_stopped_directory_is_trusted_and_stays_as_it_is() {
         }
     }
     directory.mark_clean(Some(BrokerEpoch(446))).unwrap();
-    assert_eq!(content(&disk, ".kafka_cleanshutdown"), recorded("clean/.kafka_cleanshutdown"));
+    let marker = String::from_utf8_lossy(&content(&disk, ".kafka_cleanshutdown")).into_owned();
+    let (kafkas_fields, _) = marker.split_once(r#","recoveryPointsCrc":"#).expect("our additional field");
+    assert_eq!(format!("{kafkas_fields}}}").as_bytes(), &recorded("clean/.kafka_cleanshutdown")[..]);
 }
 
 #[test]

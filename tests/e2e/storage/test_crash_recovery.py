@@ -222,3 +222,28 @@ def test_a_broker_that_was_emptied_after_a_clean_stop_erases_no_other_replica(c,
     start(intact)
     wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
     assert read_all(c.bootstrap, topic) == [(0, b"kept")]
+
+
+@pytest.mark.parametrize("copied", ["stopped", "running"])
+def test_an_older_copy_beside_the_last_clean_shutdown_marker_erases_no_record(c, topic, tmp_path, copied):
+    c.create(topic, [[1, 2]], min_insync_replicas=2)
+    produce_all(c.bootstrap, topic, [b"early"], acks="all")
+    restored, intact = c.brokers[1], c.brokers[2]
+    copy = f"cp -a * {tmp_path}"
+    restored.stop()
+    if copied == "stopped":
+        subprocess.run(copy, shell=True, cwd=restored.data, check=True)
+    start(restored)
+    wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
+    if copied == "running":
+        restored.pause()
+        subprocess.run(copy, shell=True, cwd=restored.data, check=True)
+        restored.go_on()
+    produce_all(c.bootstrap, topic, [b"late"], acks="all", enable_idempotence=True)
+    intact.stop()
+    restored.stop()
+    subprocess.run(f"rm -r *; cp -a {tmp_path}/* .", shell=True, cwd=restored.data, check=True)
+    start(restored)
+    start(intact)
+    wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
+    assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]

@@ -1,4 +1,8 @@
 //! `.kafka_cleanshutdown`: a marker written last in a clean shutdown and removed first at startup.
+//!
+//! It tells the controller that no record was lost. Because the file is hidden, it survives `rm -r DIR/*` and
+//! would then vouch for an older copy of the logs. So it also has a checksum of the recovery points, which are the
+//! log end offsets at the shutdown.
 
 use std::path::Path;
 
@@ -24,6 +28,8 @@ pub struct CleanShutdown {
 struct Json {
     version: i64,
     broker_epoch: i64,
+    /// Absent in the markers of Kafka and of releases before 0.3.0.
+    recovery_points_crc: Option<u32>,
 }
 
 impl CleanShutdown {
@@ -38,6 +44,22 @@ impl CleanShutdown {
             return Err(LogError::NewerFormat { path: path.to_owned(), found: json.version, known: VERSION });
         }
         Ok(CleanShutdown { broker_epoch: (json.broker_epoch >= 0).then_some(BrokerEpoch(json.broker_epoch)) })
+    }
+
+    /// The text of a marker that holds only for this text of the recovery point checkpoint.
+    pub(crate) fn to_text_for(self, recovery_points: &str) -> String {
+        let json = Json {
+            version: VERSION,
+            broker_epoch: self.broker_epoch.map_or(-1, |epoch| epoch.0),
+            recovery_points_crc: Some(crc32fast::hash(recovery_points.as_bytes())),
+        };
+        serde_json::to_string(&json).expect("numbers can be serialized")
+    }
+
+    /// Whether the marker with this text was written for other recovery points.
+    pub(crate) fn is_stale(text: &str, recovery_points: &str) -> bool {
+        let crc = serde_json::from_str::<Json>(text).ok().and_then(|it| it.recovery_points_crc);
+        crc.is_some_and(|crc| crc != crc32fast::hash(recovery_points.as_bytes()))
     }
 
     /// The text of the file; without a line end, as Kafka writes it.

@@ -198,7 +198,7 @@ impl LogDirectory {
             }
             checkpoints.insert(checkpoint, CheckpointEntries { offsets, dirty: false });
         }
-        contents.clean = take_clean_mark(&**disk, path)?;
+        contents.clean = take_clean_mark(&**disk, path, &recovery_points_text(&checkpoints))?;
         let directory = LogDirectory {
             disk: Arc::clone(disk),
             path: own,
@@ -532,15 +532,24 @@ impl LogDirectory {
     pub fn mark_clean(&self, broker_epoch: Option<BrokerEpoch>) -> Result<(), LogError> {
         let path = self.path.join(CLEAN_SHUTDOWN_FILE);
         let file = self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
-        let text = CleanShutdown { broker_epoch }.to_text();
+        let points = recovery_points_text(&self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner));
+        let text = CleanShutdown { broker_epoch }.to_text_for(&points);
         file.write_at(text.as_bytes(), 0).at(DiskOp::Write, &path)?;
         file.sync().at(DiskOp::Sync, &path)?;
         self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path)
     }
 }
 
-/// Reads and removes the clean shutdown marker. An unreadable marker counts as absent.
-fn take_clean_mark(disk: &dyn Disk, dir: &Path) -> Result<Option<CleanShutdown>, LogError> {
+fn recovery_points_text(checkpoints: &BTreeMap<Checkpoint, CheckpointEntries>) -> String {
+    offsets_to_text(&checkpoints[&Checkpoint::RecoveryPoint].offsets)
+}
+
+/// Reads and removes the clean shutdown marker. An unreadable or stale marker counts as absent.
+fn take_clean_mark(
+    disk: &dyn Disk,
+    dir: &Path,
+    recovery_points: &str,
+) -> Result<Option<CleanShutdown>, LogError> {
     let path = dir.join(CLEAN_SHUTDOWN_FILE);
     let text = match read_text(disk, &path) {
         Ok(None) => return Ok(None),
@@ -548,14 +557,15 @@ fn take_clean_mark(disk: &dyn Disk, dir: &Path) -> Result<Option<CleanShutdown>,
         Err(LogError::Malformed { .. }) => None,
         Err(error) => return Err(error),
     };
-    let mark = match text.map(|text| CleanShutdown::from_text(&path, &text)) {
+    let mark = match text.as_ref().map(|text| CleanShutdown::from_text(&path, text)) {
         Some(Ok(mark)) => Some(mark),
         Some(Err(error @ LogError::NewerFormat { .. })) => return Err(error),
         Some(Err(_)) | None => None,
     };
     disk.remove_file(&path).at(DiskOp::Remove, &path)?;
     disk.sync_dir(dir).at(DiskOp::SyncDir, dir)?;
-    Ok(mark)
+    let is_stale = text.is_some_and(|text| CleanShutdown::is_stale(&text, recovery_points));
+    Ok(mark.filter(|_| !is_stale))
 }
 
 /// Whether a directory is the metadata log of Apache Kafka: it has the name and, unlike ours, the file
