@@ -22,10 +22,11 @@ use tonic::{Request, Response, Status};
 
 use crate::PROTOCOL_LEVEL;
 use crate::dial::{DialError, Target};
+use crate::response_timeout::ResponseTimeout;
 use crate::witness::witness_client::WitnessClient;
 use crate::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 
-/// The timeout for querying one node.
+/// How long a queried node may be silent.
 pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node to be asked.
@@ -360,26 +361,39 @@ where
         peer.addresses.dedup();
     }
     let cluster = ClusterId(cluster.to_owned());
+    let timeout = ResponseTimeout::new(DIAGNOSTICS_TIMEOUT);
     let tries = select_ok(peer.addresses.iter().map(|address| {
         let target = Target::new(peer.node.clone(), address, &cluster, transport, DIAGNOSTICS_TIMEOUT);
-        Box::pin(call_at(target, transport, call))
+        Box::pin(call_at(target, transport, &timeout, call))
     }));
-    match tokio::time::timeout(DIAGNOSTICS_TIMEOUT, tries).await {
+    match timeout.run(tries).await {
         Ok(answered) => answered.map(|(response, _)| response),
-        Err(_) => Err(match fault_of(&peer, security) {
+        Err(elapsed) => Err(match fault_of(&peer, security) {
             Some(fault) => fault.text,
-            None => format!("no response within {DIAGNOSTICS_TIMEOUT:?}"),
+            None => format!("no response within {elapsed:?}"),
         }),
     }
 }
 
-async fn call_at<T, F, C>(target: Target, transport: &Transport, call: C) -> Result<T, String>
+async fn call_at<T, F, C>(
+    target: Target,
+    transport: &Transport,
+    timeout: &ResponseTimeout,
+    call: C,
+) -> Result<T, String>
 where
     F: Future<Output = Result<Response<T>, Status>>,
     C: Fn(WitnessClient<Channel>) -> F,
 {
     let address = &target.address;
-    let channel = match target.channel(|endpoint| endpoint, |stream| stream).await {
+    let on_connected = |stream| {
+        // The stream has passed its TLS handshake.
+        if transport.is_secure() {
+            timeout.on_response();
+        }
+        stream
+    };
+    let channel = match target.channel(|endpoint| endpoint, on_connected).await {
         Ok(reached) => reached.connection,
         Err(DialError::TimedOut(..)) => return Err(format!("no response within {DIAGNOSTICS_TIMEOUT:?}")),
         Err(DialError::Refused(_)) if !transport.is_secure() => {
@@ -387,6 +401,7 @@ where
         }
         Err(error) => return Err(format!("cannot connect to {address}: {error}")),
     };
+    timeout.on_response();
     // With the default limit of 4 MiB a node with a large trace would look silent.
     let response = call(WitnessClient::new(channel).max_decoding_message_size(64 << 20)).await;
     response.map(Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))

@@ -12,6 +12,7 @@ mod deprecated;
 mod diagnostics;
 mod dial;
 mod identity;
+mod response_timeout;
 
 pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};

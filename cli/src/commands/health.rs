@@ -31,7 +31,7 @@ pub(crate) fn health(args: &Health) -> Outcome {
         let node = bootstrap(args).is_none().then(|| runtime.block_on(Http::at(address).health()));
         let status = match (node, cluster(args)) {
             (None | Some(Status::Unreachable), Some(cluster)) => {
-                runtime.block_on(cluster_status(&cluster))?
+                runtime.block_on(confirmed_status(&cluster))?
             }
             (node, _) => node.unwrap_or(Status::Unreachable),
         };
@@ -78,6 +78,14 @@ fn cluster(args: &Health) -> Option<Connection> {
             Some(LocalCluster::preferred_here()?.apply(&flags))
         }
         None => None,
+    }
+}
+
+/// Scripts end on a failed check, so a node that stalls for a moment must not fail it.
+async fn confirmed_status(cluster: &Connection) -> Outcome<Status> {
+    match cluster_status(cluster).await? {
+        Status::NotReady(_) => cluster_status(cluster).await,
+        status => Ok(status),
     }
 }
 

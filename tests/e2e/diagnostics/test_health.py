@@ -1,0 +1,36 @@
+"""`minikafka health -b` against a mock broker with prepared diagnoses."""
+
+import json
+import socket
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cluster import BINARY
+
+# Correlation id 1, no error, no API keys, no throttle time, and one tagged field: 19787, the JSON.
+RESPONSE_START = bytes.fromhex("00000001 0000 01 00000000 01 cb9a01")
+
+
+def respond(listener, causes):
+    for cause in causes:
+        connection, _ = listener.accept()
+        with connection, connection.makefile("rb") as request:
+            request.read(int.from_bytes(request.read(4)))
+            body = json.dumps({"cause": cause, "text": cause}).encode()
+            response = RESPONSE_START + bytes([len(body) + 1] * 2) + body
+            connection.sendall(len(response).to_bytes(4) + response)
+
+
+@pytest.mark.parametrize(
+    ("causes", "code"),
+    [(["nothing"], 0), (["broker_silent", "nothing"], 0), (["broker_silent", "broker_silent"], 10)],
+)
+def test_only_a_problem_that_lasts_fails_the_check(causes, code):
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(20)
+        broker = pool.submit(respond, listener, causes)
+        command = [BINARY, "health", "-b", f"127.0.0.1:{listener.getsockname()[1]}"]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        assert result.returncode == code, result.stderr
+        broker.result()
