@@ -52,8 +52,8 @@ pub struct ElectionRules<'a> {
     pub min_isr: usize,
     /// Whether a broker may lead: active, and its directory of this replica is online.
     pub acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// Brokers that cannot append. One is elected only if no other is equally eligible, and never as the
-    /// preferred leader.
+    /// Brokers that cannot append. One becomes leader only if no other is equally eligible, even in a preferred
+    /// election. One that already leads is not deposed by this.
     pub avoided: &'a BTreeSet<BrokerId>,
     /// Seeded bugs, enabled only in tests.
     pub faults: Faults,

@@ -110,7 +110,11 @@ impl Draft<'_> {
     fn amend(&mut self, known: &BrokerRegistration, it: RegisterBroker) -> Response {
         let same = known.listeners == it.listeners && known.rack == it.rack && known.log_dirs == it.log_dirs;
         if !same {
-            self.put_registration(it, known.epoch, known.fenced, known.in_controlled_shutdown);
+            self.put(Record::RegisterBroker(RegisterBrokerRecord {
+                fenced: known.fenced,
+                in_controlled_shutdown: known.in_controlled_shutdown,
+                ..fenced_registration(it, known.epoch)
+            }));
         }
         self.emit(ControlEvent::Registration {
             broker: known.id,
@@ -133,7 +137,7 @@ impl Draft<'_> {
     fn register_again(&mut self, it: RegisterBroker) -> Response {
         let broker = it.broker;
         let epoch = BrokerEpoch(self.at.next.offset.0);
-        self.put_registration(it, epoch, true, false);
+        self.put(Record::RegisterBroker(fenced_registration(it, epoch)));
         self.move_to_known_dirs(broker);
         self.emit(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });
         Response::Registered(epoch)
@@ -156,19 +160,6 @@ impl Draft<'_> {
         }
     }
 
-    fn put_registration(&mut self, it: RegisterBroker, epoch: BrokerEpoch, fenced: bool, leaving: bool) {
-        self.put(Record::RegisterBroker(RegisterBrokerRecord {
-            broker: it.broker,
-            epoch,
-            incarnation: it.incarnation,
-            listeners: it.listeners,
-            rack: it.rack,
-            log_dirs: it.log_dirs,
-            fenced,
-            in_controlled_shutdown: leaving,
-        }));
-    }
-
     /// Removes a broker from every ISR and ELR and deletes its registration. Its replicas stay assigned.
     /// As in Kafka, this is never refused: it is the only way to give up a broker that took records with it.
     pub(crate) fn unregister_broker(&mut self, sessions: &mut Sessions, broker: BrokerId) -> Response {
@@ -186,4 +177,18 @@ impl Draft<'_> {
 
 pub(crate) fn not_registered(broker: BrokerId) -> Refusal {
     Refusal::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {broker} is not currently registered"))
+}
+
+/// The record of a broker that has just started.
+fn fenced_registration(request: RegisterBroker, epoch: BrokerEpoch) -> RegisterBrokerRecord {
+    RegisterBrokerRecord {
+        broker: request.broker,
+        epoch,
+        incarnation: request.incarnation,
+        listeners: request.listeners,
+        rack: request.rack,
+        log_dirs: request.log_dirs,
+        fenced: true,
+        in_controlled_shutdown: false,
+    }
 }

@@ -10,9 +10,16 @@ use crate::leader::Leader;
 use crate::log::RaftLog;
 use crate::message::{Message, VoteRefusal, VoteRequest, VoteResponse};
 use crate::node::Node;
-use crate::raft::{Candidate, Raft, Role};
+use crate::raft::{Candidate, ElectionCause, Raft, Role};
 use crate::seeded::SeededBug;
 use crate::step::{Broken, Effect};
+
+/// What a candidate asks the other voters for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ballot {
+    PreVote,
+    Vote(ElectionCause),
+}
 
 impl Raft {
     /// Finds out whether an election could be won, without entering a new term. Otherwise a voter that is cut
@@ -25,33 +32,29 @@ impl Raft {
     ) -> Result<(), Broken> {
         let term = self.term().next();
         out.push(Effect::Event(RaftEvent::PreVoteStarted { term }));
-        self.request_votes(now, term, true, false, out);
+        self.request_votes(now, term, Ballot::PreVote, out);
         self.count_votes(now, log, out)
     }
 
-    /// Enters the next term and votes for itself. `transfer` means that the leader requested the election.
+    /// Enters the next term and votes for itself.
     pub(crate) fn start_election(
         &mut self,
         now: Mono,
         log: &dyn RaftLog,
-        transfer: bool,
+        cause: ElectionCause,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
         let term = self.term().next();
         self.node.enter_term(term, Some(self.node.config.id), out);
+        let transfer = cause == ElectionCause::Transfer;
         out.push(Effect::Event(RaftEvent::ElectionStarted { term, transfer }));
-        self.request_votes(now, term, false, transfer, out);
+        self.request_votes(now, term, Ballot::Vote(cause), out);
         self.count_votes(now, log, out)
     }
 
-    fn request_votes(
-        &mut self,
-        now: Mono,
-        term: Term,
-        pre_vote: bool,
-        transfer: bool,
-        out: &mut Vec<Effect>,
-    ) {
+    fn request_votes(&mut self, now: Mono, term: Term, ballot: Ballot, out: &mut Vec<Effect>) {
+        let pre_vote = ballot == Ballot::PreVote;
+        let transfer = ballot == Ballot::Vote(ElectionCause::Transfer);
         let node = &mut self.node;
         let directory = node.config.directory;
         let log = node.view.log_end();
@@ -181,7 +184,7 @@ impl Raft {
             return Ok(());
         }
         if candidate.pre_vote {
-            return self.start_election(now, log, false, out);
+            return self.start_election(now, log, ElectionCause::Timeout, out);
         }
         self.node.first_split_vote = None;
         self.role = Role::Leader(Leader::elected(&mut self.node, now, log, candidate.granted.clone(), out)?);

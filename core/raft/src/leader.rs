@@ -15,6 +15,13 @@ use crate::seeded::SeededBug;
 use crate::step::{Broken, Effect, RefusedProposal};
 use crate::voter_set::VoterSet;
 
+/// What a leader does when it has no entries to send to a follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfEmpty {
+    SendHeartbeat,
+    Skip,
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct Leader {
     /// One for each other voter, and for each observer.
@@ -69,7 +76,7 @@ impl Leader {
         if let Some(first) = first {
             leader.append(node, vec![first], out);
         }
-        leader.broadcast(node, now, log, true, out)?;
+        leader.broadcast(node, now, log, IfEmpty::SendHeartbeat, out)?;
         Ok(leader)
     }
 
@@ -114,7 +121,7 @@ impl Leader {
         let first = node.view.end();
         self.append(node, payloads.into_iter().map(Payload::Command).collect(), out);
         out.push(Effect::Proposed { ticket, first, end: node.view.end(), term: node.term() });
-        self.broadcast(node, now, log, false, out)
+        self.broadcast(node, now, log, IfEmpty::Skip, out)
     }
 
     pub(crate) fn append(&mut self, node: &mut Node, payloads: Vec<Payload>, out: &mut Vec<Effect>) {
@@ -131,20 +138,20 @@ impl Leader {
         node: &Node,
         now: Mono,
         log: &dyn RaftLog,
-        heartbeat: bool,
+        if_empty: IfEmpty,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        self.followers().into_iter().try_for_each(|to| self.replicate_to(node, now, log, to, heartbeat, out))
+        self.followers().into_iter().try_for_each(|to| self.replicate_to(node, now, log, to, if_empty, out))
     }
 
-    /// Sends a voter the entries that it lacks. With `heartbeat`, it sends a request even if there are none.
+    /// Sends a voter the entries that it lacks.
     pub(crate) fn replicate_to(
         &mut self,
         node: &Node,
         now: Mono,
         log: &dyn RaftLog,
         to: ControllerId,
-        mut heartbeat: bool,
+        mut if_empty: IfEmpty,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
         let limits = node.config.limits;
@@ -162,7 +169,7 @@ impl Leader {
             } else {
                 Vec::new()
             };
-            if entries.is_empty() && !heartbeat {
+            if entries.is_empty() && if_empty == IfEmpty::Skip {
                 return Ok(());
             }
             self.sequence += 1;
@@ -174,7 +181,7 @@ impl Leader {
                 progress.next = MetadataOffset(start.0 + entries.len() as i64);
             }
             progress.last_sent = now;
-            heartbeat = false;
+            if_empty = IfEmpty::Skip;
             let term = node.term();
             let committed = node.committed;
             let sequence = self.sequence;
@@ -230,9 +237,9 @@ impl Leader {
         self.continue_transfer(node, out);
         if node.committed > committed_before {
             // Followers also serve metadata to brokers, so send them the new commit offset immediately.
-            return self.broadcast(node, now, log, true, out);
+            return self.broadcast(node, now, log, IfEmpty::SendHeartbeat, out);
         }
-        self.replicate_to(node, now, log, from, false, out)
+        self.replicate_to(node, now, log, from, IfEmpty::Skip, out)
     }
 
     /// Commits what a majority holds durably, if its last entry is of this term (KAFKA-12619).
@@ -304,7 +311,7 @@ impl Leader {
         }
         for to in self.followers() {
             if now.since(self.progress[&to].last_sent) >= timers.heartbeat {
-                self.replicate_to(node, now, log, to, true, out)?;
+                self.replicate_to(node, now, log, to, IfEmpty::SendHeartbeat, out)?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use crate::config::{ConfigError, RaftConfig};
 use crate::entry::HardState;
 use crate::event::{RaftEvent, StepDown};
 use crate::follower::Follower;
-use crate::leader::Leader;
+use crate::leader::{IfEmpty, Leader};
 use crate::log::RaftLog;
 use crate::message::{AppendRequest, Message, SnapshotRequest};
 use crate::node::Node;
@@ -18,6 +18,15 @@ use crate::status::RoleName;
 use crate::step::{Broken, Effect, Input, RefusedProposal};
 use crate::view::View;
 use crate::voter_set::Endpoints;
+
+/// Why a voter stands for election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ElectionCause {
+    /// It has heard from no leader.
+    Timeout,
+    /// It is to replace a live leader, so the others vote although they have one.
+    Transfer,
+}
 
 #[derive(Debug, Clone)]
 pub(crate) enum Role {
@@ -159,7 +168,7 @@ impl Raft {
             }
 
             (Input::PeerOpened(peer), Role::Leader(leader)) => {
-                leader.replicate_to(node, now, log, peer, true, out)?;
+                leader.replicate_to(node, now, log, peer, IfEmpty::SendHeartbeat, out)?;
             }
             // The new connection may complete a majority. A running election is left alone.
             (Input::PeerOpened(_), Role::Unattached | Role::Candidate(Candidate { pre_vote: true, .. })) => {
@@ -171,7 +180,7 @@ impl Raft {
             }
 
             (Input::TakeOver, Role::Follower(_)) if node.is_admitted() => {
-                self.start_election(now, log, true, out)?;
+                self.start_election(now, log, ElectionCause::Transfer, out)?;
             }
 
             (Input::SnapshotInstalled(info), role) if info.end > node.committed => {
@@ -225,7 +234,7 @@ impl Raft {
             }
             Message::TimeoutNow { term } => {
                 if term == self.term() && self.leader() == Some(from) && self.is_admitted() {
-                    self.start_election(now, log, true, out)?;
+                    self.start_election(now, log, ElectionCause::Transfer, out)?;
                 }
             }
         }
@@ -314,7 +323,7 @@ impl Raft {
             self.node.reset_election_timer(now, self.node.config.timers.retry);
             return Ok(());
         }
-        seeded_bug!(self.node.faults, SkipsPreVote => return self.start_election(now, log, false, out));
+        seeded_bug!(self.node.faults, SkipsPreVote => return self.start_election(now, log, ElectionCause::Timeout, out));
         self.start_pre_vote(now, log, out)
     }
 

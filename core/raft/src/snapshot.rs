@@ -4,7 +4,7 @@ use minikafka_model::{ControllerId, Mono, seeded_bug};
 
 use crate::event::RaftEvent;
 use crate::follower::Follower;
-use crate::leader::Leader;
+use crate::leader::{IfEmpty, Leader};
 use crate::log::{LogReadError, RaftLog, SnapshotInfo};
 use crate::message::{Message, SnapshotRequest, SnapshotResponse};
 use crate::node::Node;
@@ -84,7 +84,7 @@ impl Leader {
         if response.done {
             progress.snapshot = None;
             progress.probe(response.end.min(node.view.end()));
-            return self.replicate_to(node, now, log, from, true, out);
+            return self.replicate_to(node, now, log, from, IfEmpty::SendHeartbeat, out);
         }
         if response.next_position >= sending.info.size {
             // The follower is installing the snapshot. It responds to a later chunk with `done`.

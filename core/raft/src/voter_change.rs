@@ -6,7 +6,7 @@
 use minikafka_model::{ControllerId, DirectoryId, Mono, seeded_bug};
 
 use crate::entry::Payload;
-use crate::leader::Leader;
+use crate::leader::{IfEmpty, Leader};
 use crate::log::RaftLog;
 use crate::node::Node;
 use crate::seeded::SeededBug;
@@ -69,7 +69,7 @@ impl Leader {
         if let Ok(voters) = self.voters_after(node, now, change) {
             self.append(node, vec![Payload::Voters(voters)], out);
             self.update_followers(node, now);
-            self.broadcast(node, now, log, false, out)?;
+            self.broadcast(node, now, log, IfEmpty::Skip, out)?;
         }
         Ok(())
     }

@@ -15,6 +15,13 @@ use crate::state::{NamedPartition, Producer, Transaction};
 /// The highest epoch that a client gets. The one above it is left for the markers that fence that client.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
+/// How a transaction ends.
+#[derive(Debug, Clone, Copy)]
+enum Outcome {
+    Commit,
+    Abort,
+}
+
 /// What a request did.
 pub(crate) enum Step {
     /// Nothing changed.
@@ -71,7 +78,7 @@ impl Transaction {
             PrepareCommit | PrepareAbort => return Ok(Step::Wait),
             Ongoing => {
                 match current {
-                    Some(_) => self.prepare_with_new_epoch(config, false)?,
+                    Some(_) => self.prepare_with_new_epoch(config, Outcome::Abort)?,
                     None => self.fence(),
                 }
                 return Ok(Step::Ended(EndCause::Fenced, None));
@@ -130,9 +137,10 @@ impl Transaction {
         if !retry {
             self.check_owner(producer)?;
         }
+        let outcome = if commit { Outcome::Commit } else { Outcome::Abort };
         match self.state {
-            Ongoing if v2 => self.prepare_with_new_epoch(config, commit)?,
-            Ongoing => self.prepare(commit, false),
+            Ongoing if v2 => self.prepare_with_new_epoch(config, outcome)?,
+            Ongoing => self.prepare(outcome),
             // A retry must not wait for the markers, because it could then end the next transaction.
             state if (retry || !v2) && state.commits() == Some(commit) => {
                 return Ok(Step::Read(Response::Producer(self.owner())));
@@ -140,7 +148,7 @@ impl Transaction {
             _ if retry || !v2 || commit => return Err(ErrorCode::InvalidTxnState),
             PrepareCommit | PrepareAbort => return Ok(Step::Wait),
             // The producer cannot know whether a failed write has added a partition, or still will.
-            Empty | CompleteCommit | CompleteAbort => self.prepare_with_new_epoch(config, false)?,
+            Empty | CompleteCommit | CompleteAbort => self.prepare_with_new_epoch(config, Outcome::Abort)?,
         }
         let cause = if commit { EndCause::Committed } else { EndCause::Aborted };
         Ok(Step::Ended(cause, Some(Response::Producer(self.owner()))))
@@ -148,7 +156,7 @@ impl Transaction {
 
     /// Aborts the transaction. Its producer can get the new epoch from InitProducerId or a KIP-890 abort.
     pub(crate) fn time_out(&mut self, config: &TransactionConfig) {
-        if self.prepare_with_new_epoch(config, false).is_err() {
+        if self.prepare_with_new_epoch(config, Outcome::Abort).is_err() {
             self.fence();
         }
     }
@@ -166,24 +174,38 @@ impl Transaction {
 
     fn fence(&mut self) {
         self.previous = None;
-        self.prepare(false, true);
+        self.prepare(Outcome::Abort);
+        self.raise_epoch();
     }
 
     /// Ends the transaction with an epoch that its producer may learn.
-    fn prepare_with_new_epoch(&mut self, config: &TransactionConfig, commit: bool) -> Result<(), ErrorCode> {
+    fn prepare_with_new_epoch(
+        &mut self,
+        config: &TransactionConfig,
+        outcome: Outcome,
+    ) -> Result<(), ErrorCode> {
         if self.producer.epoch.0 >= LAST_EPOCH {
             self.next_id = Some(config.new_producer_id()?);
         }
         self.previous = Some(self.producer);
-        self.prepare(commit, true);
+        self.prepare(outcome);
+        self.raise_epoch();
         Ok(())
     }
 
-    fn prepare(&mut self, commit: bool, raise_epoch: bool) {
+    fn prepare(&mut self, outcome: Outcome) {
         assert!(!self.state.is_prepared(), "the outcome of a transaction in state {:?} is final", self.state);
-        self.state = if commit { PrepareCommit } else { PrepareAbort };
-        self.v2 = raise_epoch;
-        self.producer.epoch.0 = self.producer.epoch.0.saturating_add(raise_epoch.into());
+        self.state = match outcome {
+            Outcome::Commit => PrepareCommit,
+            Outcome::Abort => PrepareAbort,
+        };
+        self.v2 = false;
+    }
+
+    /// Makes the markers of a prepared transaction fence the epoch that wrote it.
+    fn raise_epoch(&mut self) {
+        self.v2 = true;
+        self.producer.epoch.0 = self.producer.epoch.0.saturating_add(1);
     }
 }
 
