@@ -218,7 +218,8 @@ impl BrokerEvent {
                 failed && topic == to && *partition == number
             }
             BrokerEvent::Node(NodeEvent::WriteRefused { topic, partition, .. }) => {
-                topic == to && *partition == number
+                // A write to an unknown topic id has no topic name, and neither has a query of the cluster.
+                !topic.is_empty() && topic == to && *partition == number
             }
             BrokerEvent::Node(_) => false,
         }

@@ -82,7 +82,7 @@ impl Sources {
 
     /// The value of a key.
     pub(super) fn key(&self, key: &str) -> Option<String> {
-        let derived = self.derived.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.clone());
+        let derived = self.derived.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone());
         derived
             .or_else(|| self.variables(key).iter().find_map(|name| self.variable(name)))
             .or_else(|| self.file.get(key).cloned())
@@ -102,6 +102,7 @@ impl Sources {
     /// Overrides a key.
     pub(super) fn set(&mut self, key: &str, value: impl Into<String>) {
         self.consumed.extend(self.variables(key));
+        self.derived.retain(|(name, _)| name != key);
         self.derived.push((key.to_owned(), value.into()));
     }
 

@@ -100,7 +100,9 @@ pub enum RuleError {
     UnknownError(String),
     #[error("{0} requests cannot fail with an error; lose, delay or hold them, or disconnect")]
     CannotFail(ApiKey),
-    #[error("{0} requests name no {1}, so the rule would never apply; select by client id instead")]
+    #[error(
+        "{0} requests cannot be selected by {1}, so the rule would never apply; select by client id instead"
+    )]
     CannotSelect(ApiKey, &'static str),
     #[error("{0} must be between 1 and {MAX_DURATION_MS} ms")]
     OutOfRange(&'static str),
@@ -239,8 +241,11 @@ mod tests {
             (r#"{"api": "produce"}"#, "needs an error"),
             (r#"{"error": "19"}"#, "needs an API"),
             (r#"{"api": "ApiVersions", "error": "19"}"#, "cannot fail"),
-            (r#"{"api": "fetch", "action": "hold", "group": "g"}"#, "name no group"),
-            (r#"{"api": "metadata", "action": "hold", "topic": "t", "partition": 0}"#, "name no partition"),
+            (r#"{"api": "fetch", "action": "hold", "group": "g"}"#, "selected by group"),
+            (
+                r#"{"api": "metadata", "action": "hold", "topic": "t", "partition": 0}"#,
+                "selected by partition",
+            ),
             (r#"{"action": "delay"}"#, "needs delay_ms"),
             (r#"{"action": "hold", "for_ms": 3600001}"#, "between 1 and"),
             (r#"{"action": "hold", "probability": 1.5}"#, "probability"),

@@ -2,12 +2,15 @@
 
 import json
 import subprocess
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from cluster import BINARY, LAB, Cluster, eventually, probe
 
 MEMBER_ID_REQUIRED = 79
+UNKNOWN_TOPIC_ID = 100
+UNKNOWN_ID = uuid.UUID(int=3)
 CONFIG = {
     "offsets.topic.num.partitions": 1,
     "offsets.topic.replication.factor": 2,
@@ -137,3 +140,11 @@ def test_the_coordinator_has_a_slow_disk(c):
 def test_the_offsets_partition_is_under_its_minimum_isr(c):
     c.brokers[2].stop()
     explained(c, "g", "isr_too_small", "__consumer_offsets-0", "min.insync.replicas=2", "broker 2")
+
+
+def test_a_write_to_an_unknown_topic_id_is_no_event_of_a_group():
+    with Cluster("--brokers", "1", "--controllers", "1") as c:
+        topic = {"TopicId": UNKNOWN_ID, "PartitionData": [{"Index": 0, "Records": b""}]}
+        response = call(c.brokers[1], "Produce", 13, Acks=1, TimeoutMs=1000, TopicData=[topic])
+        assert response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == UNKNOWN_TOPIC_ID
+        assert "Refused a write" not in json.dumps(explained(c, "g", "unknown", "does not exist"))

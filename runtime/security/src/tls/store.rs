@@ -8,6 +8,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 pub(super) enum StoreError {
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
+    #[error("is larger than {max_mib} MiB; check the path, or remove the certificates that are not needed")]
+    TooLarge { max_mib: u64 },
     #[error("the JKS file is truncated or damaged")]
     DamagedJks,
     #[error(

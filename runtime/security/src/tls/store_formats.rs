@@ -27,7 +27,10 @@ impl Store {
         key: Option<&Password>,
     ) -> Result<(), StoreError> {
         let mut bytes = Vec::new();
-        File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+        File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > MAX_FILE_BYTES {
+            return Err(StoreError::TooLarge { max_mib: MAX_FILE_BYTES >> 20 });
+        }
         match bytes[..] {
             [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
                 let read = jks::read(&bytes, store, key)?;
@@ -129,4 +132,16 @@ fn decrypt_triple_des(info: &EncryptedPrivateKeyInfo, password: &str) -> Option<
     let (key, iv) = (derive(Pkcs12KeyType::EncryptionKey, 24)?, derive(Pkcs12KeyType::Iv, 8)?);
     let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
     cipher.decrypt_padded_vec::<Pkcs7>(info.encrypted_data.as_bytes()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_file_is_refused_for_its_size() {
+        let password = Password { key: "ssl.truststore.password", text: String::new() };
+        let error = Store::default().add_file("/dev/zero", &password, None).unwrap_err();
+        assert!(error.to_string().starts_with("is larger than 16 MiB"), "{error}");
+    }
 }
