@@ -145,7 +145,7 @@ impl fmt::Display for RepairStage {
             RepairStage::Resigning => "is damaged and waits for the controller to remove it from the ISR",
             RepairStage::Blocked => {
                 "is damaged, and no other eligible replica is available. It keeps its files and serves what is \
-                 intact (see \"A damaged broker\" in docs/operating/damage.md)"
+                 intact (see \"A blocked repair\" in docs/operating/damage.md)"
             }
             RepairStage::Copying => "was damaged and is being repaired from the leader",
         })

@@ -8,6 +8,9 @@
 //! and compaction also need a current metadata lease, and repair needs proof that the replica cannot be
 //! elected.
 
+#[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
+compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
+
 mod checked_line;
 mod config;
 mod event;

@@ -37,6 +37,8 @@ pub struct DirectoryIdentity {
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) clean: bool,
+    /// Files were removed or replaced after the last clean shutdown.
+    pub(crate) is_outdated: bool,
     pub(crate) partitions: BTreeMap<CheckpointName, PartitionDir>,
     pub(crate) deleted: Vec<PathBuf>,
     pub(crate) damaged: Vec<DamagedCopy>,
@@ -102,6 +104,14 @@ impl Store {
                 opened => break opened?,
             }
         };
+        if let Some(marker) = &contents.stale_marker {
+            let reason = format!(
+                "the clean shutdown marker, as {}, because the recovery points have changed since. The logs may \
+                 be an older copy, so they are compared with the other replicas",
+                marker.display()
+            );
+            events.push(LogEvent::FileSetAside { reason });
+        }
         let clean = contents.clean.filter(|_| trusted);
         // The previous epoch keeps this broker eligible to lead. The marker of an older release has no checksum
         // and survives `rm -r DIR/*`, after which the other replicas would truncate to this broker's empty logs.
@@ -114,6 +124,7 @@ impl Store {
         let partitions = contents.partitions.into_iter().map(|it| ((it.topic.clone(), it.partition), it));
         let inventory = Inventory {
             clean: clean.is_some(),
+            is_outdated: contents.stale_marker.is_some(),
             partitions: partitions.collect(),
             deleted: contents.deleted,
             damaged: directory.damaged_copies()?,
@@ -163,6 +174,11 @@ impl Store {
     fn checkpointed_end(&self, (topic, partition): &CheckpointName) -> Offset {
         let offset = |checkpoint| self.directory.checkpointed(checkpoint, topic, *partition);
         offset(Checkpoint::RecoveryPoint).max(offset(Checkpoint::HighWatermark)).unwrap_or(Offset::ZERO)
+    }
+
+    /// Whether the operator has put [`ACCEPT_DATA_LOSS`] into a directory.
+    pub(crate) fn accepts_loss(&self, dir: &PartitionDir) -> bool {
+        self.exists(&dir.path.join(ACCEPT_DATA_LOSS)).unwrap_or(false)
     }
 
     /// Whether a directory may hold this topic rather than a deleted one of the same name.

@@ -4,6 +4,9 @@
 //! published view of it, [`LogDirectory`] a directory of them; [`Disk`] is their only interface to the
 //! operating system, [`SimDisk`] implements it in memory.
 
+#[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
+compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
+
 mod aborted;
 mod checkpoint;
 mod config;

@@ -188,8 +188,10 @@ fn a_cleanly_stopped_directory_is_trusted_and_stays_as_it_is() {
     }
     directory.mark_clean(Some(BrokerEpoch(446))).unwrap();
     let marker = String::from_utf8_lossy(&content(&disk, ".kafka_cleanshutdown")).into_owned();
-    let (kafkas_fields, _) = marker.split_once(r#","recoveryPointsCrc":"#).expect("our additional field");
+    let (kafkas_fields, crc) = marker.split_once(r#","recoveryPointsCrc":"#).expect("our additional field");
     assert_eq!(format!("{kafkas_fields}}}").as_bytes(), &recorded("clean/.kafka_cleanshutdown")[..]);
+    // Computed with zlib from the sorted checkpoint. Another value would turn an upgrade into a crash recovery.
+    assert_eq!(crc, "882367672}");
 }
 
 #[test]

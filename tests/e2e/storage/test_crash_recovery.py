@@ -1,5 +1,6 @@
 """What a broker serves after kill -9, a power loss or a missed reassignment."""
 
+import json
 import os
 import subprocess
 
@@ -210,13 +211,21 @@ def test_a_replica_that_was_moved_away_and_back_discards_its_old_log(c, missed):
     assert {value for _, value in read_all(returning.kafka, log.name)} == {b"fresh"}
 
 
-@pytest.mark.parametrize("removed", ["*", "*-*", "*-0 *-offset-checkpoint", "*-0"])
-def test_a_broker_that_was_emptied_after_a_clean_stop_erases_no_other_replica(c, topic, removed):
+@pytest.mark.parametrize(
+    ("removed", "marker"),
+    [(files, "current") for files in ["*", "*-*", "*-0 *-offset-checkpoint", "*-0"]] + [("*-*", "0.2.0")],
+)
+def test_a_broker_that_was_emptied_after_a_clean_stop_erases_no_other_replica(c, topic, removed, marker):
     c.create(topic, [[1, 2]], min_insync_replicas=2)
     produce_all(c.bootstrap, topic, [b"kept"], acks="all")
     emptied, intact = c.brokers[1], c.brokers[2]
     intact.stop()
     emptied.stop()
+    if marker == "0.2.0":
+        path = emptied.data / ".kafka_cleanshutdown"
+        fields = json.loads(path.read_text())
+        del fields["recoveryPointsCrc"]
+        path.write_text(json.dumps(fields))
     subprocess.run(f"rm -r {removed}", shell=True, cwd=emptied.data, check=True)
     start(emptied)
     start(intact)
@@ -247,3 +256,61 @@ def test_an_older_copy_beside_the_last_clean_shutdown_marker_erases_no_record(c,
     start(intact)
     wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
     assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]
+
+
+@pytest.mark.parametrize("change", ["rm -r *; cp -a {old}/* .", "rm -r *-0 *-offset-checkpoint"])
+def test_a_last_leader_with_outdated_logs_hands_over_even_after_another_crash(c, topic, tmp_path, change):
+    outdated, intact = c.brokers[1], c.brokers[2]
+    kept, added, recreated = topics = [f"{topic}.{name}" for name in ["kept", "added", "recreated"]]
+    for name in [kept, recreated]:
+        c.create(name, [[1, 2]], min_insync_replicas=1)
+        produce_all(c.bootstrap, name, [b"early"], acks="all", enable_idempotence=True)
+    outdated.pause()
+    subprocess.run(f"cp -a * {tmp_path}", shell=True, cwd=outdated.data, check=True)
+    outdated.go_on()
+    ask(intact, "DeleteTopics", 6, {"Topics": [{"Name": recreated}], "TimeoutMs": 20000})
+    wait("it is deleted", lambda: not list(c.data.glob(f"*/{recreated}-0")))
+    for name in [added, recreated]:
+        c.create(name, [[1, 2]], min_insync_replicas=1)
+
+    def are_in_sync():
+        return all(len(c.partition(name)["isr"]) == 2 for name in topics)
+
+    for name in topics:
+        produce_all(c.bootstrap, name, [b"late"], acks="all", enable_idempotence=True)
+    wait("both are in sync", are_in_sync)
+    intact.stop()
+    outdated.stop()
+    subprocess.run(change.format(old=tmp_path), shell=True, cwd=outdated.data, check=True)
+
+    for controller in c.controllers.values():
+        controller.pause()
+    outdated.start()
+    wait("the marker is read", lambda: not (outdated.data / ".kafka_cleanshutdown").exists())
+    outdated.kill()
+    for controller in c.controllers.values():
+        controller.go_on()
+    start(intact)
+    start(outdated)
+    wait("both are in sync", are_in_sync)
+    expected = [[(0, b"early"), (1, b"late")], [(0, b"late")], [(0, b"late")]]
+    assert [read_all(c.bootstrap, name) for name in topics] == expected
+    assert "The logs may be an older copy" in outdated.log()
+    wait("the stale marker is removed", lambda: not (outdated.data / "minikafka-stale-shutdown").exists())
+
+
+def test_the_loss_of_an_emptied_last_leader_can_be_accepted(c, topic):
+    c.create(topic, [[1, 2]], min_insync_replicas=1)
+    produce_all(c.bootstrap, topic, [b"lost"], acks="all")
+    emptied = c.brokers[1]
+    c.brokers[2].stop()
+    emptied.stop()
+    subprocess.run("rm -r *", shell=True, cwd=emptied.data, check=True)
+    emptied.start()
+    wait("the repair is blocked", lambda: "A blocked repair" in emptied.log())
+    emptied.stop()
+    (emptied.data / f"{topic}-0").mkdir(exist_ok=True)
+    (emptied.data / f"{topic}-0" / "accept-data-loss").touch()
+    start(emptied)
+    produce_all(emptied.kafka, topic, [b"new"], acks="all", enable_idempotence=True)
+    assert read_all(emptied.kafka, topic) == [(0, b"new")]

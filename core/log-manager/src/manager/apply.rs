@@ -74,12 +74,13 @@ impl<H: Clone> LogManager<H> {
         image: RegisteredImage,
         found: Inventory,
     ) -> Result<Logs<H>, MetadataWentBack> {
-        let Inventory { clean, mut partitions, damaged, events, .. } = found;
+        let Inventory { clean, is_outdated, mut partitions, damaged, events, .. } = found;
         let begun = rt.now().mono;
         events.into_iter().for_each(|event| rt.emit(event));
         let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
         let mut sources = Vec::new();
         let mut wiped_leaders = Vec::new();
+        let mut next_leaders = BTreeSet::new();
         let mut copying = BTreeMap::<_, Copying>::new();
         for (at, state) in
             image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
@@ -88,13 +89,19 @@ impl<H: Clone> LogManager<H> {
             let name = (topic.to_string(), at.partition);
             // An empty log that is elected would make the other replicas truncate everything.
             let leads_next = self.leads_next(state);
+            let misleads = leads_next && state.replicas.len() > 1;
+            if misleads {
+                next_leaders.insert(at);
+            }
             let source = match partitions.get(&name).cloned() {
                 Some(dir) if self.store.may_hold(&dir, at.topic) => {
                     partitions.remove(&name);
                     Source::Existing(dir)
                 }
-                None if self.store.had_log(&name) || (wiped && leads_next && state.replicas.len() > 1) => {
-                    wiped_leaders.extend((!self.store.had_log(&name)).then_some((name, Some(Offset::ZERO))));
+                None if self.store.had_log(&name) => Source::Missing,
+                Some(dir) if self.store.accepts_loss(&dir) => Source::New,
+                _ if misleads && (wiped || is_outdated) => {
+                    wiped_leaders.push((name, Some(Offset::ZERO)));
                     Source::Missing
                 }
                 None if wiped && leads_next => {
@@ -142,6 +149,7 @@ impl<H: Clone> LogManager<H> {
             copying,
             orphaned_copies,
             unverified,
+            outdated: is_outdated.then_some(next_leaders),
             leaving,
             closing: Vec::new(),
         };
@@ -376,6 +384,8 @@ impl<H: Clone> LogManager<H> {
                     (log, severity, reason)
                 } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
                     (log, Severity::Shortened, UNVERIFIED.to_owned())
+                } else if logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_)) {
+                    (log, Severity::Shortened, "the log may be an older copy".to_owned())
                 } else {
                     logs.unhealthy.remove(&it.at);
                     return online(log);
@@ -438,6 +448,11 @@ fn with_random_ids<'a>(
 }
 
 impl<H: Clone> Logs<H> {
+    /// A log that is being copied has its own rules for taking over.
+    fn is_outdated(&self, at: TopicPartition) -> bool {
+        self.outdated.as_ref().is_some_and(|it| it.contains(&at)) && !self.copying.contains_key(&at)
+    }
+
     pub(super) fn has_set_aside(&self, at: TopicPartition) -> bool {
         self.copying.get(&at).is_some_and(|copying| copying.paths().next().is_some())
     }

@@ -90,6 +90,8 @@ struct Logs<H> {
     copying: BTreeMap<TopicPartition, Copying>,
     /// The logs that were written under lost metadata, until they lead or have been copied again.
     unverified: BTreeSet<TopicPartition>,
+    /// While a stale shutdown marker exists: the logs that would lead, until they are compared with their followers.
+    outdated: Option<BTreeSet<TopicPartition>>,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     orphaned_copies: Vec<PathBuf>,
     /// Directories that could not be renamed yet. Their names are not free for new logs.

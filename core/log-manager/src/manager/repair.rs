@@ -94,6 +94,19 @@ impl<H: Clone> LogManager<H> {
                 self.replica_error(rt, &hosted.handle, &error);
             }
         }
+        self.forget_compared_logs(rt, logs);
+    }
+
+    /// Removes the stale shutdown marker when no outdated log is left.
+    fn forget_compared_logs(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
+        let Some(outdated) = &mut logs.outdated else { return };
+        outdated.retain(|at| logs.unhealthy.contains_key(at));
+        if outdated.is_empty() {
+            match self.store.directory.remove_stale_marker() {
+                Ok(()) => logs.outdated = None,
+                Err(error) => self.directory_error(rt, &error),
+            }
+        }
     }
 
     /// `None` if the copy has gone offline and has not been inspected yet.

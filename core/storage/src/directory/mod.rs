@@ -2,6 +2,7 @@
 
 mod log_start_checksum;
 mod names;
+mod shutdown_marker;
 
 use names::DirectoryKind;
 pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
@@ -10,17 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use minikafka_model::{
-    BrokerEpoch, ClusterId, Offset, PartitionIndex, TopicId, TopicPartition, Uuid, WallMs,
-};
+use minikafka_model::{ClusterId, Offset, PartitionIndex, TopicId, TopicPartition, Uuid, WallMs};
 
 use crate::checkpoint::{
-    CLEAN_SHUTDOWN_FILE, CheckpointName, CleanShutdown, FileWrite, LOG_START_CHECKPOINT, META_PROPERTIES,
-    MetaProperties, PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, offsets_from_text,
+    CheckpointName, CleanShutdown, FileWrite, LOG_START_CHECKPOINT, META_PROPERTIES, MetaProperties,
+    PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, offsets_from_text,
     offsets_to_text, partition_metadata_from_text, partition_metadata_to_text, read_text, sync_parent,
 };
 use crate::config::LogConfig;
-use crate::disk::{Disk, EntryKind, OpenMode};
+use crate::disk::{Disk, EntryKind};
 use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::guarded_dir::GuardedDir;
 use crate::log::{Log, Opening, RecoveryReport};
@@ -86,6 +85,9 @@ pub struct PartitionDir {
 pub struct Contents {
     /// The last shutdown was clean. Its marker is already removed, so a later crash counts as unclean.
     pub clean: Option<CleanShutdown>,
+    /// The marker of a shutdown that left other logs than these, which may therefore lack committed records. Each
+    /// start finds it until [`LogDirectory::remove_stale_marker`].
+    pub stale_marker: Option<PathBuf>,
     /// The partitions, by name.
     pub partitions: Vec<PartitionDir>,
     /// Directories of deleted partitions, to be removed.
@@ -198,7 +200,9 @@ impl LogDirectory {
             }
             checkpoints.insert(checkpoint, CheckpointEntries { offsets, dirty: false });
         }
-        contents.clean = take_clean_mark(&**disk, path, &recovery_points_text(&checkpoints))?;
+        contents.clean =
+            shutdown_marker::take(&**disk, path, &checkpoints[&Checkpoint::RecoveryPoint].offsets)?;
+        contents.stale_marker = shutdown_marker::find_stale(&**disk, path)?;
         let directory = LogDirectory {
             disk: Arc::clone(disk),
             path: own,
@@ -523,49 +527,6 @@ impl LogDirectory {
         let removals = || partitions.iter().map(|&(topic, partition)| ((topic.to_owned(), partition), None));
         Checkpoint::ALL.map(|it| self.save(it, removals())).into_iter().collect()
     }
-
-    /// Writes the clean shutdown marker. Call it last, once all logs are closed and all checkpoints written
-    /// successfully.
-    ///
-    /// # Errors
-    /// A disk operation fails.
-    pub fn mark_clean(&self, broker_epoch: Option<BrokerEpoch>) -> Result<(), LogError> {
-        let path = self.path.join(CLEAN_SHUTDOWN_FILE);
-        let file = self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?;
-        let points = recovery_points_text(&self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner));
-        let text = CleanShutdown { broker_epoch }.to_text_for(&points);
-        file.write_at(text.as_bytes(), 0).at(DiskOp::Write, &path)?;
-        file.sync().at(DiskOp::Sync, &path)?;
-        self.disk.sync_dir(&self.path).at(DiskOp::SyncDir, &self.path)
-    }
-}
-
-fn recovery_points_text(checkpoints: &BTreeMap<Checkpoint, CheckpointEntries>) -> String {
-    offsets_to_text(&checkpoints[&Checkpoint::RecoveryPoint].offsets)
-}
-
-/// Reads and removes the clean shutdown marker. An unreadable or stale marker counts as absent.
-fn take_clean_mark(
-    disk: &dyn Disk,
-    dir: &Path,
-    recovery_points: &str,
-) -> Result<Option<CleanShutdown>, LogError> {
-    let path = dir.join(CLEAN_SHUTDOWN_FILE);
-    let text = match read_text(disk, &path) {
-        Ok(None) => return Ok(None),
-        Ok(text) => text,
-        Err(LogError::Malformed { .. }) => None,
-        Err(error) => return Err(error),
-    };
-    let mark = match text.as_ref().map(|text| CleanShutdown::from_text(&path, text)) {
-        Some(Ok(mark)) => Some(mark),
-        Some(Err(error @ LogError::NewerFormat { .. })) => return Err(error),
-        Some(Err(_)) | None => None,
-    };
-    disk.remove_file(&path).at(DiskOp::Remove, &path)?;
-    disk.sync_dir(dir).at(DiskOp::SyncDir, dir)?;
-    let is_stale = text.is_some_and(|text| CleanShutdown::is_stale(&text, recovery_points));
-    Ok(mark.filter(|_| !is_stale))
 }
 
 /// Whether a directory is the metadata log of Apache Kafka: it has the name and, unlike ours, the file

@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{EPOCH_MS, batch};
-use crate::{Reach, ReadLimit, SimDisk, SyncUpto};
-use minikafka_model::DirectoryId;
+use crate::{CLEAN_SHUTDOWN_FILE, Reach, ReadLimit, SimDisk, SyncUpto};
+use minikafka_model::{BrokerEpoch, DirectoryId};
 
 const ROOT: &str = "/data";
 const NOW: WallMs = WallMs(EPOCH_MS);
