@@ -136,7 +136,8 @@ impl ClusterView<'_> {
             .filter(|id| !clean.contains(id))
             .filter_map(|id| Some((*id, self.brokers.get(id)?.replica.as_ref()?)))
             .collect();
-        let Some((candidate, replica)) = alive.iter().max_by_key(|(_, replica)| replica.log_end) else {
+        // The controller knows no log ends. It takes the first unfenced broker of the assignment.
+        let Some((candidate, replica)) = alive.iter().min_by_key(|(id, _)| self.brokers[id].fenced) else {
             return "No other replica is reachable, so an unclean election is not possible.".to_owned();
         };
         let end = replica.log_end.map_or(0, |end| end.0);

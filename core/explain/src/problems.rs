@@ -20,8 +20,8 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
     problems.extend(view.voter_problems());
     for (id, broker) in view.brokers.iter().filter(|(_, broker)| !broker.blocked_repairs.is_empty()) {
         let text = format!(
-            "Broker {id} has the only eligible replica of {}, which is damaged or incomplete (see \"A damaged \
-             broker\" in docs/operating/damage.md).",
+            "Broker {id} has the only eligible replica of {}, which is damaged or incomplete (see \"A blocked \
+             repair\" in docs/operating/damage.md).",
             some_names(&broker.blocked_repairs)
         );
         problems.push(on_broker(*id, Cause::ReplicaOffline, text));

@@ -176,8 +176,8 @@ fn without_a_leader_it_says_who_can_lead_and_what_unclean_costs() {
         &result.text,
         &[
             "Broker 1 holds every committed record",
-            "broker 3, whose log ends at 63",
-            "37 of them",
+            "broker 2, whose log ends at 62",
+            "38 of them",
             "only on demand",
         ],
     );
