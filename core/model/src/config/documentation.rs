@@ -21,7 +21,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("broker.rack", "The broker's rack. The replicas of new partitions are spread across racks."),
     ("broker.session.timeout.ms",
      "The controller fences a broker after this long without a heartbeat, which removes it from leadership \
-      and from the ISRs."),
+      and from the ISRs. On a broker, it is also the timeout of disk operations, at least 5 s."),
     ("cleanup.policy",
      "delete removes old segments by retention; without it they are kept. compact keeps the latest \
       record of each key, and rejects records without a key."),
@@ -45,19 +45,22 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "Whether a broker transfers leadership of its partitions before it stops."),
     ("controller.listener.names", "The names of the listeners that controllers use."),
     ("controller.quorum.bootstrap.servers",
-     "Controller addresses, each host:port, that a broker or a joining controller uses to find the active controller."),
+     "Controller addresses, each host:port, that a broker or a joining controller uses to find the active \
+      controller."),
     ("controller.quorum.election.backoff.max.ms",
      "The longest random delay before an election at start, after a first split vote, or after the leader \
       disconnects. If unset, it is shorter than Kafka's."),
     ("controller.quorum.election.timeout.ms",
-     "How long a candidate waits for votes before it retries. If unset, it is shorter than Kafka's."),
+     "A candidate waits for votes between this long and twice as long before it retries. If unset, it is \
+      shorter than Kafka's."),
     ("controller.quorum.fetch.timeout.ms",
-     "How long a voter waits for a silent leader before it starts an election. If unset, it is shorter \
-      than Kafka's."),
+     "A voter waits for a silent leader between this long and twice as long before it starts an election. If \
+      unset, it is shorter than Kafka's."),
     ("controller.quorum.request.timeout.ms",
      "How long the quorum leader waits for a leadership transfer. Unlike in Kafka, it limits no other \
-      request."),
-    ("controller.quorum.voters", "The controllers of a new or static quorum, id@host:port each; the same on every node."),
+      request. If unset, it is 1000."),
+    ("controller.quorum.voters",
+     "The controllers of a new or static quorum, id@host:port each; the same on every node."),
     ("controller.quota.window.num", "A client may use this many windows of its controller_mutation_rate at once."),
     ("controller.quota.window.size.seconds", "The length of a window of controller_mutation_rate."),
     ("cordoned.log.dirs",
@@ -72,7 +75,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The maximum record bytes in a response to a consumer. The first batch is returned even if it is \
       larger."),
     ("file.delete.delay.ms",
-     "How long the files of deleted segments remain on disk, so that reads in progress can finish."),
+     "How long the files of deleted segments remain on disk, so that reads in progress can finish. \
+      Compaction deletes its old files at once."),
     ("flush.messages",
      "The log is synced once this many records are unsynced, before the write is acknowledged. By default, \
       durability relies on replication."),
@@ -190,10 +194,12 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("log.roll.ms", "The default of segment.ms."),
     ("log.segment.bytes", "The default of segment.bytes."),
     ("log.segment.delete.delay.ms", "The default of file.delete.delay.ms."),
-    ("max.compaction.lag.ms", "The longest time that a record remains uncompacted."),
+    ("max.compaction.lag.ms",
+     "The age of an uncompacted record at which compaction starts, whatever the dirty ratio."),
     ("max.connections",
-     "The maximum number of open client connections to a broker. Replication is not counted. A broker with \
-      only one listener refuses a dynamic value of 0, and ignores one that is stored."),
+     "The maximum number of open client connections to a broker. Replication is not counted, and the \
+      inter-broker listener is not limited unless it is the only one. A broker with only one listener \
+      refuses a dynamic value of 0, and ignores one that is stored."),
     ("max.decompressed.message.bytes", "The maximum decompressed size of a batch."),
     ("max.incremental.fetch.session.cache.slots",
      "The maximum number of client fetch sessions on a broker; 0 disables sessions."),
@@ -235,7 +241,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The address of the HTTP server (health, state, events, metrics): host:port, or :port for all \
       interfaces. If unset, there is none."),
     ("minikafka.http.ssl.enable", "Whether the HTTP server uses TLS."),
-    ("minikafka.http.token", "The bearer token that the HTTP routes require."),
+    ("minikafka.http.token",
+     "The bearer token that the HTTP routes require, except /health/live and /health/ready."),
     ("minikafka.initial.scram.credentials",
      "The SCRAM users that a controller creates in a new cluster, separated by semicolons, each as in \
       `SCRAM-SHA-256=[name=admin,password=secret]`."),
@@ -265,7 +272,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The partition count of a topic created without one. Set it on the controllers; a broker's value \
       applies only to the topics that it auto-creates."),
     ("num.recovery.threads.per.data.dir",
-     "The number of threads that open and recover logs. If unset, the number of cores, from 2 to 16. \
+     "The number of threads that open and recover logs, at most 256. If unset, the number of cores, from 2 to 16. \
       Read at start only."),
     ("num.replica.fetchers", "The number of fetcher threads per source broker. At most 256 are started."),
     ("offset.metadata.max.bytes", "The maximum length of the metadata of a committed offset."),
@@ -311,7 +318,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("request.timeout.ms",
      "How long a broker waits for the controller when it auto-creates a topic. A forwarded client request \
       may take this long or one minute, whichever is longer."),
-    ("retention.bytes", "The partition size above which the oldest segments are deleted; -1 for no limit."),
+    ("retention.bytes",
+     "The oldest segments are deleted as long as this many bytes of the partition remain; -1 for no limit."),
     ("retention.ms", "A segment is deleted when its newest record is older than this; -1 for no limit."),
     ("sasl.enabled.mechanisms",
      "The mechanisms of SASL listeners: any of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER."),
@@ -331,7 +339,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
      "The wait after a failure to read the JWKS. It doubles with each further failure."),
     ("sasl.oauthbearer.jwks.endpoint.url",
-     "The https:, http: or file: URL of the JWKS with the keys that verify OAuth tokens; see docs/reference/oauth.md."),
+     "The https:, http: or file: URL of the JWKS with the keys that verify OAuth tokens; see \
+      docs/reference/oauth.md."),
     ("sasl.oauthbearer.jwt.validator.class",
      "Kafka's DefaultJwtValidator or BrokerJwtValidator, which do the same. No other class is built in."),
     ("sasl.oauthbearer.sub.claim.name", "The claim of an OAuth token that has the user's name."),
@@ -444,8 +453,10 @@ minikafka uses Kafka's keys. Each of these sources overrides the ones before it:
 4. The command line: `-X key=value`.
 5. Dynamic values (`minikafka configs set`): for all brokers, then for one broker, then for a topic.
 
-A misspelled key is an error in a file or on the command line. Any other unknown key causes a warning.
-All problems are reported at once, with file and line. `/v1/config` shows each static value with its source.
+A misspelled key or an unknown `minikafka.*` key is an error in a file or on the command line.
+Any other unknown key causes a warning.
+Invalid keys and values are reported together, with file and line.
+On a broker, `/v1/config` shows each static value with its source.
 A node ignores the keys of a role that it does not have, so brokers and controllers can share settings.
 [Limits](limits.md) lists the bounds that no key changes.
 
@@ -465,7 +476,10 @@ pub fn reference() -> String {
     page.push_str("\n## Topic keys\n\nA topic that does not set a key uses the broker's default.\n\n");
     rows(&mut page, topic_keys().filter(|key| !key.name.starts_with("internal.")));
     page.push_str(LOCKOUTS);
-    page.push_str("\n## Kafka's keys without effect\n\nThese are accepted with a warning.\n\n");
+    page.push_str(
+        "\n## Kafka's keys without effect\n\nThese are accepted with a warning, except that some \
+         security keys stop the start of a secured node.\n\n",
+    );
     for key in broker_keys() {
         if let Some(reason) = no_effect(key.name).filter(|_| !key.name.starts_with("internal.")) {
             page.push_str(&format!("- `{}`: {reason}\n", key.name));

@@ -22,7 +22,7 @@ metrics! {
     REASSIGNING = Gauge, "kafka_server_replicamanager_reassigningpartitions" []
         "Led partitions with a reassignment in progress.";
     PRODUCER_IDS = Gauge, "kafka_server_replicamanager_produceridcount" []
-        "Idempotent producers tracked across all hosted partitions.";
+        "Idempotent producers, counted once for each hosted partition that tracks them.";
     LATE_TRANSACTIONS = Gauge, "kafka_server_replicamanager_partitionswithlatetransactionscount" []
         "Led partitions whose oldest open transaction has not written for transaction.max.timeout.ms + 5 min.";
     ISR_SHRINKS = Counter, "kafka_server_replicamanager_isrshrinks" []
@@ -81,9 +81,9 @@ metrics! {
     BYTES_REJECTED = Counter, "kafka_server_brokertopicmetrics_bytesrejected" ["topic"]
         "Bytes of batches that were larger than allowed.";
     PRODUCE_REQUESTS = Counter, "kafka_server_brokertopicmetrics_totalproducerequests" ["topic"]
-        "Partition writes, including rejected ones.";
+        "Partition writes, including those that the replica rejected.";
     FETCH_REQUESTS = Counter, "kafka_server_brokertopicmetrics_totalfetchrequests" ["topic"]
-        "Partition reads by consumers, including rejected ones.";
+        "Partition reads by consumers, including those that the replica rejected.";
     FAILED_PRODUCE = Counter, "kafka_server_brokertopicmetrics_failedproducerequests" ["topic"]
         "Failed writes.";
     FAILED_FETCH = Counter, "kafka_server_brokertopicmetrics_failedfetchrequests" ["topic"]
@@ -115,14 +115,14 @@ metrics! {
     METADATA_LAG = Gauge, "kafka_server_broker_metadata_metrics_last_applied_record_lag_ms" []
         "Age of the last applied metadata entry. It grows while the metadata is unchanged.";
     CONTROLLER_SILENCE = Gauge, "minikafka_controller_silence_seconds" []
-        "Time since the last message on the metadata feed. One is due every heartbeat interval.";
+        "Time since the last message on the metadata feed. One is due every 500 ms.";
 
     CONNECTIONS = Gauge, "kafka_server_socket_server_metrics_connection_count" []
-        "Open connections on all listeners.";
+        "Client connections that count towards max.connections, on all listeners.";
     REQUESTS = Counter, "kafka_network_requestmetrics_requests" ["request"]
         "Requests received, by API.";
     REQUEST_QUEUE = Times(Milliseconds), "kafka_network_requestmetrics_requestqueuetimems" ["request"]
-        "Time that a received request waits behind earlier requests on its connection.";
+        "Time from receiving a request to starting it, without the waits for a quota or for its turn on the connection.";
     REQUEST_LOCAL = Times(Milliseconds), "kafka_network_requestmetrics_localtimems" ["request"]
         "Local processing time: validation, appends and reads.";
     REQUEST_REMOTE = Times(Milliseconds), "kafka_network_requestmetrics_remotetimems" ["request"]
@@ -130,7 +130,7 @@ metrics! {
     REQUEST_SEND = Times(Milliseconds), "kafka_network_requestmetrics_responsesendtimems" ["request"]
         "Time to write the response to the socket.";
     REQUEST_TOTAL = Times(Milliseconds), "kafka_network_requestmetrics_totaltimems" ["request"]
-        "Total time from receiving a request to sending its response.";
+        "The sum of the queue, local, remote and send times.";
     THROTTLED_REQUESTS = Counter, "minikafka_quota_throttled_requests" ["quota"]
         "Requests that exceeded a client quota, by its key. `minikafka clients` names the clients.";
     THROTTLE_TIME = Counter, "minikafka_quota_throttle_seconds" ["quota"]
