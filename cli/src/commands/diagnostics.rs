@@ -36,7 +36,7 @@ pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]
         Err(failure) if failure.kind() != Kind::Interrupted => failure,
         outcome => return outcome,
     };
-    let own_node = own_node.and_then(|at| http_address(&at).ok());
+    let own_node = own_node.and_then(|at| loopback_address(&at).ok());
     let node = run(async { Ok(local_node::find(bootstrap, own_node).await) })?;
     let Some(node) = node else { return Err(failure) };
     // The port was guessed, so it does not get the token.
@@ -65,8 +65,21 @@ fn percent_encode(text: &str) -> String {
         .collect()
 }
 
-/// Parses `--at`. Any host that is not a loopback address is replaced by 127.0.0.1.
+/// Parses `--at`, and says so if it ignores the host.
 pub(super) fn http_address(at: &str) -> Outcome<SocketAddr> {
+    static NOTE: Once = Once::new();
+    let address = loopback_address(at)?;
+    let host = bare_address(at).rsplit_once(':').map_or("", |(host, _)| host);
+    if !matches!(host, "" | "localhost" | "0.0.0.0" | "[::]") && bare_address(at) != address.to_string() {
+        NOTE.call_once(|| {
+            errln!("note: --at reaches only this machine, so {address} is asked; for another, use -b");
+        });
+    }
+    Ok(address)
+}
+
+/// Any host that is not a loopback address is replaced by 127.0.0.1.
+fn loopback_address(at: &str) -> Outcome<SocketAddr> {
     let port = port(at).ok_or_else(|| Failure::usage(format!("--at {at}: expected HOST:PORT or a port")))?;
     let loopback = bare_address(at).parse::<SocketAddr>().ok().filter(|address| address.ip().is_loopback());
     Ok(loopback.unwrap_or((Ipv4Addr::LOCALHOST, port).into()))

@@ -126,7 +126,10 @@ fn to_text(event: &Event<'_>) -> String {
             "minikafka cluster {cluster_id}: {shape}\ndata in {}\nwaiting for the nodes to become ready ...",
             data.display()
         ),
-        Event::Waiting { role, id, because } => format!("  {role} {id}: {}", because.join("; ")),
+        Event::Waiting { role, id, because } => {
+            let prefix = format!("{role} {id}: ");
+            format!("  {prefix}{}", because.join("; ").trim_start_matches(&prefix))
+        }
         Event::Ready {
             ready_ms,
             bootstrap,

@@ -1,4 +1,4 @@
-"""`minikafka health -b` against a mock broker with prepared diagnoses."""
+"""`minikafka health` against mock nodes."""
 
 import json
 import socket
@@ -34,3 +34,14 @@ def test_only_a_problem_that_lasts_fails_the_check(causes, code):
         result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
         assert result.returncode == code, result.stderr
         broker.result()
+
+
+@pytest.mark.parametrize(
+    ("host", "is_ignored"), [("other.invalid:", True), ("127.0.0.1:", False), ("", False)]
+)
+def test_a_host_that_is_not_asked_is_reported(host, is_ignored):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        command = [BINARY, "health", "--at", f"{host}{closed.getsockname()[1]}"]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert ("reaches only this machine" in result.stderr) == is_ignored, result.stderr
