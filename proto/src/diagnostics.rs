@@ -222,8 +222,7 @@ async fn query_brokers<T: DeserializeOwned>(
     responses.into_iter().filter_map(Result::ok).collect()
 }
 
-/// Queries all nodes concurrently. A node that does not respond within [`DIAGNOSTICS_TIMEOUT`] is reported as
-/// failed.
+/// Queries all nodes concurrently. A node that is silent for [`DIAGNOSTICS_TIMEOUT`] is reported as failed.
 pub async fn collect_reports(
     peers: Vec<Peer>,
     security: &NodeSecurity,

@@ -130,19 +130,23 @@ impl ClusterView<'_> {
 
     /// Describes the data loss that an unclean election would cause.
     fn unclean(&self, partition: &PartitionDiagnostics, clean: &[BrokerId]) -> String {
-        let alive: Vec<(BrokerId, &ReplicaDiagnostics)> = partition
-            .replicas
-            .iter()
-            .filter(|id| !clean.contains(id))
-            .filter_map(|id| Some((*id, self.brokers.get(id)?.replica.as_ref()?)))
-            .collect();
+        let others = || partition.replicas.iter().copied().filter(|id| !clean.contains(id));
         // The controller knows no log ends. It takes the first unfenced broker of the assignment.
-        let Some((candidate, replica)) = alive.iter().min_by_key(|(id, _)| self.brokers[id].fenced) else {
-            return "No other replica is reachable, so an unclean election is not possible.".to_owned();
+        let is_electable =
+            |id: &BrokerId| self.liveness(*id).map_or(self.brokers.contains_key(id), |it| !it.fenced);
+        let Some(candidate) = others().find(is_electable) else {
+            return "No other replica is reachable and unfenced, so an unclean election is not possible."
+                .to_owned();
+        };
+        let Some(replica) = self.replica_of(candidate) else {
+            return format!(
+                "An unclean election would choose broker {candidate}, which does not report its log. The records \
+                 that it lacks would be lost."
+            );
         };
         let end = replica.log_end.map_or(0, |end| end.0);
         let mark =
-            alive.iter().filter_map(|(_, replica)| replica.high_watermark).max().map_or(0, |mark| mark.0);
+            others().filter_map(|id| self.replica_of(id)?.high_watermark).max().map_or(0, |mark| mark.0);
         format!(
             "An unclean election ({}) would choose broker {candidate}, whose log ends at {end}. All \
              records from that offset on would be lost, {}.",

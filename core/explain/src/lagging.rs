@@ -41,7 +41,7 @@ impl LaggingReplica {
 }
 
 impl ClusterView<'_> {
-    fn replica_of(&self, broker: BrokerId) -> Option<&ReplicaDiagnostics> {
+    pub(crate) fn replica_of(&self, broker: BrokerId) -> Option<&ReplicaDiagnostics> {
         self.brokers.get(&broker)?.replica.as_ref()
     }
 

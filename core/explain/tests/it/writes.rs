@@ -181,6 +181,14 @@ fn without_a_leader_it_says_who_can_lead_and_what_unclean_costs() {
             "only on demand",
         ],
     );
+
+    dead.brokers.remove(0);
+    has(&dead.diagnose().text, &["would choose broker 2, which does not report its log"]);
+    for (fenced, expected) in [(2, "broker 3, whose log ends at 63"), (3, "is not possible")] {
+        let sessions = dead.controllers.iter_mut().flat_map(|it| &mut it.brokers);
+        sessions.filter(|it| it.id == BrokerId(fenced)).for_each(|it| it.fenced = true);
+        has(&dead.diagnose().text, &[expected]);
+    }
 }
 
 #[test]
