@@ -10,6 +10,9 @@ pub enum Severity {
     /// The files are intact, but a crash has cut off committed records. The replica leads with them only if
     /// no follower has more.
     Shortened,
+    /// The files may be an older copy. As with a shortened log, but a follower with a later leader epoch has more
+    /// whatever its length: the end of the copy may have been truncated since.
+    Outdated,
     /// The files were restored after the source of a repair was lost, and that source may have committed more.
     /// The replica leads with them only if the operator accepts that.
     Restored,
@@ -18,6 +21,13 @@ pub enum Severity {
     /// Records are missing at the end. Appending would reuse their offsets, and followers that still have
     /// them would truncate. The log is known to have reached this offset.
     TailLost(Offset),
+}
+
+impl Severity {
+    /// Whether the log is used as it is, unless a follower reports a more complete one in time.
+    pub fn awaits_followers(self) -> bool {
+        matches!(self, Severity::Shortened | Severity::Outdated)
+    }
 }
 
 /// Damage that was found in a replica's log.

@@ -38,11 +38,12 @@ impl Replica {
         cleared.flatten().inspect(|_| out.push(Effect::AskChanged)).is_some()
     }
 
-    /// Takes a [`Severity::Shortened`] or [`Severity::Restored`] log as it is. A leader starts to accept writes.
+    /// Takes a shortened, outdated or restored log as it is. A leader starts to accept writes.
     pub fn accept_log_end(&mut self, out: &mut Vec<Effect>) {
         self.run(out, |role, replica, out| {
-            let intact =
-                |it: &mut ReplicaDamage| matches!(it.severity, Severity::Shortened | Severity::Restored);
+            let intact = |it: &mut ReplicaDamage| {
+                matches!(it.severity, Severity::Shortened | Severity::Outdated | Severity::Restored)
+            };
             if replica.damage.take_if(intact).is_none() {
                 return Ok(());
             }

@@ -209,7 +209,10 @@ impl ReplicaState {
 
     pub(crate) fn has_lost_tail(&self) -> bool {
         self.damage.as_ref().is_some_and(|damage| {
-            matches!(damage.severity, Severity::Shortened | Severity::Restored | Severity::TailLost(_))
+            matches!(
+                damage.severity,
+                Severity::Shortened | Severity::Outdated | Severity::Restored | Severity::TailLost(_)
+            )
         })
     }
 

@@ -23,10 +23,9 @@ impl Replica {
     /// Whether this leader has waited long enough for a follower with more records than its shortened log.
     pub fn has_most_complete_log(&self, now: Mono) -> bool {
         let Some((leader, replica)) = self.as_leader() else { return false };
-        let own = log_end(replica);
         let waited = now.since(leader.seeking_successor_since);
         let all_reported = leader.followers.keys().all(|id| leader.reported_ends.contains_key(id));
-        let limit = if leader.reported_ends.values().any(|end| is_ahead(*end, own)) {
+        let limit = if leader.reported_ends.values().any(|end| is_more_complete(*end, replica)) {
             // That follower is chosen with its next fetch, unless it has failed.
             FOLLOWER_WAIT * 2
         } else if all_reported {
@@ -36,6 +35,14 @@ impl Replica {
         };
         leader.isr.is_alone() && waited >= limit
     }
+}
+
+fn is_more_complete(end: LogEnd, than: &ReplicaState) -> bool {
+    let own = log_end(than);
+    let is_outdated = than.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
+    // A log that retention has emptied has no last epoch to compare.
+    let has_later_epoch = own.0.is_some() && end.0 > own.0;
+    is_ahead(end, own) || (is_outdated && has_later_epoch)
 }
 
 fn is_ahead(end: LogEnd, of: LogEnd) -> bool {
@@ -68,13 +75,13 @@ impl Leader {
         let reported = (fetch.last_epoch, fetch.position).max(set_aside.unwrap_or((None, Offset::ZERO)));
         let complete = match severity {
             Severity::Unreadable(_) => return,
-            Severity::Shortened => is_ahead(reported, own),
+            Severity::Shortened | Severity::Outdated => is_more_complete(reported, replica),
             Severity::Restored | Severity::ReadOnly => reported >= own && reported.1 >= own.1,
             Severity::TailLost(reached) => reported >= own && reported.1 >= own.1.max(reached),
         };
         self.reported_ends.insert(fetch.broker, reported);
         let ignore_silent =
-            severity == Severity::Shortened && now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
+            severity.awaits_followers() && now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
         let best = self
             .followers
             .keys()

@@ -258,7 +258,7 @@ def test_an_older_copy_beside_the_last_clean_shutdown_marker_erases_no_record(c,
     assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]
 
 
-@pytest.mark.parametrize("change", ["rm -r *; cp -a {old}/* .", "rm -r *-0 *-offset-checkpoint"])
+@pytest.mark.parametrize("change", ["rm -r *; cp -a {old}/* .", "rm -rf *-0 *-offset-checkpoint"])
 def test_a_last_leader_with_outdated_logs_hands_over_even_after_another_crash(c, topic, tmp_path, change):
     outdated, intact = c.brokers[1], c.brokers[2]
     kept, added, recreated = topics = [f"{topic}.{name}" for name in ["kept", "added", "recreated"]]
@@ -288,6 +288,7 @@ def test_a_last_leader_with_outdated_logs_hands_over_even_after_another_crash(c,
     outdated.start()
     wait("the marker is read", lambda: not (outdated.data / ".kafka_cleanshutdown").exists())
     outdated.kill()
+    subprocess.run(change.format(old=tmp_path), shell=True, cwd=outdated.data, check=True)
     for controller in c.controllers.values():
         controller.go_on()
     start(intact)
@@ -296,7 +297,7 @@ def test_a_last_leader_with_outdated_logs_hands_over_even_after_another_crash(c,
     expected = [[(0, b"early"), (1, b"late")], [(0, b"late")], [(0, b"late")]]
     assert [read_all(c.bootstrap, name) for name in topics] == expected
     assert "The logs may be an older copy" in outdated.log()
-    wait("the stale marker is removed", lambda: not (outdated.data / "minikafka-stale-shutdown").exists())
+    wait("the stale marker is removed", lambda: not (outdated.data / ".minikafka-stale-shutdown").exists())
 
 
 def test_the_loss_of_an_emptied_last_leader_can_be_accepted(c, topic):
@@ -314,3 +315,25 @@ def test_the_loss_of_an_emptied_last_leader_can_be_accepted(c, topic):
     start(emptied)
     produce_all(emptied.kafka, topic, [b"new"], acks="all", enable_idempotence=True)
     assert read_all(emptied.kafka, topic) == [(0, b"new")]
+
+
+def test_an_older_copy_with_a_tail_that_was_since_truncated_yields_to_a_later_epoch(c, topic, tmp_path):
+    c.create(topic, [[1, 2]], min_insync_replicas=1)
+    outdated, intact = c.brokers[1], c.brokers[2]
+    produce_all(c.bootstrap, topic, [b"early"], acks="all", enable_idempotence=True)
+    intact.stop()
+    produce_all(outdated.kafka, topic, [b"dropped"] * 3, acks="1")
+    outdated.stop()
+    subprocess.run(f"cp -a * {tmp_path}", shell=True, cwd=outdated.data, check=True)
+    start(intact)
+    wait("the follower is elected", lambda: elect(intact, topic, unclean=True) == 0)
+    start(outdated)
+    wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
+    produce_all(c.bootstrap, topic, [b"late"], acks="all", enable_idempotence=True)
+    intact.stop()
+    outdated.stop()
+    subprocess.run(f"rm -r *; cp -a {tmp_path}/* .", shell=True, cwd=outdated.data, check=True)
+    start(intact)
+    start(outdated)
+    wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
+    assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]

@@ -385,7 +385,7 @@ impl<H: Clone> LogManager<H> {
                 } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
                     (log, Severity::Shortened, UNVERIFIED.to_owned())
                 } else if logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_)) {
-                    (log, Severity::Shortened, "the log may be an older copy".to_owned())
+                    (log, Severity::Outdated, "the log may be an older copy".to_owned())
                 } else {
                     logs.unhealthy.remove(&it.at);
                     return online(log);

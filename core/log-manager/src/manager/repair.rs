@@ -52,7 +52,7 @@ impl<H: Clone> LogManager<H> {
         let topic = logs.image.topic_name(at.topic).map(ToString::to_string).unwrap_or_default();
         let partition = at.partition.0;
         self.set_stage(rt, at, RepairStage::Resigning, &reason);
-        rt.emit(if severity == Some(Severity::Shortened) {
+        rt.emit(if severity.is_some_and(Severity::awaits_followers) {
             let reason = format!("Looking for a more complete replica: {reason}");
             LogEvent::LogRecovered { topic, partition, reason }
         } else {

@@ -93,7 +93,9 @@ impl Ending {
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Ending::FollowsMoreCompleteReplica => "it follows a more complete replica",
-            Ending::NoReplicaHasMore => "no other replica has more records",
+            Ending::NoReplicaHasMore => {
+                "no follower has reported more records; one that is down will drop any that it has"
+            }
             Ending::UncleanElectionsAllowed => "the topic allows unclean elections",
             Ending::DamageDeleted => "the damaged records are below the log start offset",
             Ending::CaughtUp => "it has caught up and rejoined the ISR",
@@ -160,19 +162,21 @@ pub(crate) fn decide(state: State<'_>, context: Context) -> Step {
         State::Unopened { has_successor: true } if context.in_isr => Step::LeaveIsr,
         State::Unopened { .. } => Step::AwaitResources,
         State::Irreplaceable { damage, severity, has_most_complete_log } => match severity {
-            Some(Severity::Shortened) if has_most_complete_log => {
+            Some(Severity::Shortened | Severity::Outdated) if has_most_complete_log => {
                 Step::AcceptLogEnd(Ending::NoReplicaHasMore)
             }
-            Some(Severity::Shortened) => Step::AwaitFollowers,
+            Some(Severity::Shortened | Severity::Outdated) => Step::AwaitFollowers,
             Some(Severity::Restored) if context.unclean_elections => {
                 Step::AcceptLogEnd(Ending::UncleanElectionsAllowed)
             }
             _ => Step::AwaitSuccessor { damage },
         },
         State::Replaceable { damage } => Step::Resign { damage },
-        State::Unelectable { severity: Some(Severity::Shortened), has_unverified_records: false, .. } => {
-            Step::AcceptLogEnd(Ending::FollowsMoreCompleteReplica)
-        }
+        State::Unelectable {
+            severity: Some(Severity::Shortened | Severity::Outdated),
+            has_unverified_records: false,
+            ..
+        } => Step::AcceptLogEnd(Ending::FollowsMoreCompleteReplica),
         State::Unelectable { damage, proof, .. } => Step::SetAside { damage, proof },
         State::Copying { copying, copy, leader_cannot_read } => {
             let is_stuck = leader_cannot_read && !context.in_isr;

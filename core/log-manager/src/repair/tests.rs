@@ -67,7 +67,7 @@ fn takeover(copying: &Copying, copy: Lineage, context: Context) -> Takeover {
 
 #[test]
 fn only_an_unelectable_replica_gives_up_its_log() {
-    use Severity::{ReadOnly, Restored, Shortened};
+    use Severity::{Outdated, ReadOnly, Restored, Shortened};
     let damage = || "bad CRC".to_owned();
     let proof = Unelectable::of(ME, &partition(2, 5), None).unwrap();
     let alone = |severity| State::Irreplaceable { damage: damage(), severity, has_most_complete_log: false };
@@ -84,13 +84,16 @@ fn only_an_unelectable_replica_gives_up_its_log() {
         (State::Unopened { has_successor: true }, usual, Step::AwaitResources),
         (State::Unopened { has_successor: false }, in_isr, Step::AwaitResources),
         (alone(Some(Shortened)), unclean, Step::AwaitFollowers),
+        (alone(Some(Outdated)), unclean, Step::AwaitFollowers),
         (best(Some(Shortened)), usual, Step::AcceptLogEnd(Ending::NoReplicaHasMore)),
+        (best(Some(Outdated)), usual, Step::AcceptLogEnd(Ending::NoReplicaHasMore)),
         (best(Some(Restored)), usual, Step::AwaitSuccessor { damage: damage() }),
         (alone(Some(Restored)), unclean, Step::AcceptLogEnd(Ending::UncleanElectionsAllowed)),
         (best(Some(ReadOnly)), unclean, Step::AwaitSuccessor { damage: damage() }),
         (alone(None), unclean, Step::AwaitSuccessor { damage: damage() }),
         (State::Replaceable { damage: damage() }, in_isr, Step::Resign { damage: damage() }),
         (out(Some(Shortened)), usual, Step::AcceptLogEnd(Ending::FollowsMoreCompleteReplica)),
+        (out(Some(Outdated)), usual, Step::AcceptLogEnd(Ending::FollowsMoreCompleteReplica)),
         (unverified(Some(Shortened)), usual, Step::SetAside { damage: damage(), proof }),
         (out(Some(Restored)), usual, Step::SetAside { damage: damage(), proof }),
         (out(None), usual, Step::SetAside { damage: damage(), proof }),

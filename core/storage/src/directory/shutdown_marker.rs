@@ -10,8 +10,9 @@ use crate::checkpoint::{CLEAN_SHUTDOWN_FILE, CleanShutdown, offsets_to_text, rea
 use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError};
 
-/// A stale marker gets this name. Under its own, it would be valid again once the logs have caught up.
-const STALE_MARKER_FILE: &str = "minikafka-stale-shutdown";
+/// A stale marker gets this name. Under its own, it would be valid again once the logs have caught up. It stays
+/// hidden, to survive a second `rm -r DIR/*`.
+const STALE_MARKER_FILE: &str = ".minikafka-stale-shutdown";
 
 impl LogDirectory {
     /// Writes the clean shutdown marker. Call it last, once all logs are closed and all checkpoints written
