@@ -225,6 +225,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_waiting_node_is_named_once() {
+        for reason in ["it is fenced", "broker 1: it is fenced"] {
+            let event = Event::Waiting { role: "broker", id: 1, because: &[reason.to_owned()] };
+            assert_eq!(to_text(&event), "  broker 1: it is fenced");
+        }
+    }
+
+    #[test]
     fn the_ready_event_is_one_line_with_every_field_the_scripts_read() {
         let processes = [Process {
             role: "broker",

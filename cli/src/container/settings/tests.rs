@@ -3,7 +3,10 @@ use crate::container::sources::PROTOCOL_MAP;
 
 fn completed(env: &[(&str, &str)], file: Option<&str>) -> Settings {
     let env = env.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-    complete(&env, file, "box", Path::new("/nonexistent")).expect("complete")
+    let settings = complete(&env, file, "box", Path::new("/nonexistent")).expect("complete");
+    let derived = &settings.properties[file.map_or(0, str::len)..];
+    assert!(derived.lines().filter(|it| it.starts_with("listeners=")).count() <= 1, "{derived}");
+    settings
 }
 
 /// Returns the effective value, which is the last one.
