@@ -55,6 +55,9 @@ impl Replica {
     /// Plans a consumer's fetch on a leader or, if the request allows it, on a follower.
     pub fn consumer_fetch_with(&self, fetch: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
         let replica = match self.readable_state(fetch.leader_epoch, fetch.follower_may_serve) {
+            Ok(replica) if replica.awaits_followers() => {
+                return ConsumerFetchResult::Refused(NotServed::Offline);
+            }
             Ok(replica) => replica,
             Err(error) => return ConsumerFetchResult::Refused(error),
         };

@@ -29,6 +29,9 @@ pub enum ReplicaEvent {
         /// Whether the replica may lack committed records. Those from `epoch_start` are lost, and its records
         /// from `high_watermark` may differ from the committed ones.
         unclean: bool,
+        /// Whether it will hand over to a follower that has more records.
+        #[serde(skip)]
+        awaits_followers: bool,
     },
     /// This replica became a follower.
     Following {
@@ -224,6 +227,7 @@ impl fmt::Display for ReplicaEvent {
                 high_watermark,
                 isr,
                 unclean,
+                awaits_followers,
                 ..
             } => {
                 write!(
@@ -233,10 +237,11 @@ impl fmt::Display for ReplicaEvent {
                     Members(isr)
                 )?;
                 if *unclean {
+                    let unless = if *awaits_followers { " unless a follower has them" } else { "" };
                     write!(
                         f,
-                        ". The election was UNCLEAN: committed records from offset {epoch_start} are lost, \
-                         and those from offset {high_watermark} may be lost"
+                        ". The election was UNCLEAN: committed records from offset {epoch_start} are \
+                         lost{unless}, and those from offset {high_watermark} may be lost"
                     )?;
                 }
                 Ok(())

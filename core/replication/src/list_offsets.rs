@@ -35,8 +35,8 @@ pub enum ListOffsetsResult {
     },
     /// No committed record matches.
     NotFound,
-    /// OFFSET_NOT_AVAILABLE (78): the high watermark has not reached the start of this leader's epoch, so the
-    /// result could be lower than one the previous leader returned (KIP-207).
+    /// OFFSET_NOT_AVAILABLE (78): the result could be lower than one the previous leader returned (KIP-207). The
+    /// high watermark has not reached the start of this leader's epoch, or a follower may have more records.
     NotAvailable,
     /// The replica cannot serve the request.
     Refused(NotServed),
@@ -74,6 +74,7 @@ impl Replica {
         isolation: Isolation,
     ) -> ListOffsetsResult {
         let replica = match self.readable_state(leader_epoch, any_role) {
+            Ok(replica) if replica.awaits_followers() => return ListOffsetsResult::NotAvailable,
             Ok(replica) => replica,
             Err(error) => return ListOffsetsResult::Refused(error),
         };

@@ -163,6 +163,7 @@ impl Role {
             high_watermark: replica.high_watermark,
             isr: metadata.isr.clone(),
             unclean,
+            awaits_followers: replica.awaits_followers(),
         }));
         if !replica.is_read_only() {
             out.push(replica.write_epochs());

@@ -207,6 +207,12 @@ impl ReplicaState {
         self.damage.as_ref().is_some_and(|damage| damage.severity >= Severity::Shortened)
     }
 
+    /// Whether a more complete replica may be about to replace this log. Clients must not read it meanwhile:
+    /// they could take its end for the partition's, or get records whose offsets now belong to others.
+    pub(crate) fn awaits_followers(&self) -> bool {
+        self.damage.as_ref().is_some_and(|damage| damage.severity.awaits_followers())
+    }
+
     pub(crate) fn has_lost_tail(&self) -> bool {
         self.damage.as_ref().is_some_and(|damage| {
             matches!(

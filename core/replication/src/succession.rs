@@ -71,7 +71,7 @@ impl Leader {
         let own = log_end(replica);
         // A leader that still serves its log lets a follower under repair copy the batch that it lacks.
         let set_aside = fetch.set_aside.map(|(epoch, end)| (Some(epoch), end));
-        let set_aside = set_aside.filter(|end| replica.has_lost_tail() && is_ahead(*end, own));
+        let set_aside = set_aside.filter(|end| replica.has_lost_tail() && is_more_complete(*end, replica));
         let reported = (fetch.last_epoch, fetch.position).max(set_aside.unwrap_or((None, Offset::ZERO)));
         let complete = match severity {
             Severity::Unreadable(_) => return,

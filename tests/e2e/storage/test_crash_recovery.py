@@ -317,7 +317,8 @@ def test_the_loss_of_an_emptied_last_leader_can_be_accepted(c, topic):
     assert read_all(emptied.kafka, topic) == [(0, b"new")]
 
 
-def test_an_older_copy_with_a_tail_that_was_since_truncated_yields_to_a_later_epoch(c, topic, tmp_path):
+def restore_a_copy_with_a_truncated_tail(c, topic, tmp_path):
+    """Leaves both brokers stopped. Broker 1 has the copy, and was the last leader."""
     c.create(topic, [[1, 2]], min_insync_replicas=1)
     outdated, intact = c.brokers[1], c.brokers[2]
     produce_all(c.bootstrap, topic, [b"early"], acks="all", enable_idempotence=True)
@@ -333,7 +334,23 @@ def test_an_older_copy_with_a_tail_that_was_since_truncated_yields_to_a_later_ep
     intact.stop()
     outdated.stop()
     subprocess.run(f"rm -r *; cp -a {tmp_path}/* .", shell=True, cwd=outdated.data, check=True)
+    return outdated, intact
+
+
+@pytest.mark.parametrize("high_watermark", [4, 5])
+def test_an_older_copy_with_a_truncated_tail_yields_to_a_later_epoch(c, topic, tmp_path, high_watermark):
+    outdated, intact = restore_a_copy_with_a_truncated_tail(c, topic, tmp_path)
+    # A copy of a running broker can have a checkpoint that is newer than its log.
+    (outdated.data / "replication-offset-checkpoint").write_text(f"0\n1\n{topic} 0 {high_watermark}\n")
     start(intact)
     start(outdated)
     wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
     assert read_all(c.bootstrap, topic) == [(0, b"early"), (1, b"late")]
+
+
+def test_an_older_copy_serves_no_reads_during_the_wait_for_followers(c, topic, tmp_path):
+    outdated, _ = restore_a_copy_with_a_truncated_tail(c, topic, tmp_path)
+    start(outdated)
+    wait("it is readable", lambda: fetch(outdated, topic, 0)["ErrorCode"] == 0)
+    assert write(outdated, topic) == (0, 4)
+    assert "are lost unless a follower has them" in outdated.log()

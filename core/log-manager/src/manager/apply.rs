@@ -380,12 +380,12 @@ impl<H: Clone> LogManager<H> {
                 let misleads = state.is_some_and(|state| self.leads_next(state) && state.replicas.len() > 1);
                 let severity = misleads.then_some(Severity::Shortened);
                 seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
-                if let Some(severity) = severity.filter(|_| end < committed) {
+                if logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_)) {
+                    (log, Severity::Outdated, "the log may be an older copy".to_owned())
+                } else if let Some(severity) = severity.filter(|_| end < committed) {
                     (log, severity, reason)
                 } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
                     (log, Severity::Shortened, UNVERIFIED.to_owned())
-                } else if logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_)) {
-                    (log, Severity::Outdated, "the log may be an older copy".to_owned())
                 } else {
                     logs.unhealthy.remove(&it.at);
                     return online(log);

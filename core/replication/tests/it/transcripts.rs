@@ -51,6 +51,7 @@ transcripts! {
     replica_selector: "replica-selector.txt",
     group_commit: "group-commit.txt",
     split_brain: "split-brain.txt",
+    older_copy: "older-copy.txt",
 }
 
 #[test]

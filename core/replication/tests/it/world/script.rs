@@ -10,7 +10,7 @@ use minikafka_model::{
 };
 use minikafka_replication::{
     Acks, ConsumerFetch, ConsumerFetchResult, EpochEndResult, IsrResponse, ListOffsetsResult, OffsetSpec,
-    Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, StreamId,
+    Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, Severity, StreamId,
 };
 
 use minikafka_storage::{CompactionConfig, LogConfig, Reach, SimFault, SimOp, SyncUpto};
@@ -186,11 +186,38 @@ impl World {
                 );
                 self.perform(line.broker(1), out);
             }
+            "damage" => self.damage(line),
+            "accept-log-end" => self.accept_log_end(line.broker(1)),
+            "set-aside" => self.set_aside(line),
             "compact" => self.compact(line.broker(1)),
             "show" => self.show(),
             "log" => self.show_log(line.broker(1)),
             other => panic!("there is no command '{other}'"),
         }
+    }
+
+    /// `damage 1 shortened|outdated`.
+    fn damage(&mut self, line: &Line<'_>) {
+        let severity = match line.word(2) {
+            "shortened" => Severity::Shortened,
+            "outdated" => Severity::Outdated,
+            other => panic!("damage {other}"),
+        };
+        let mut out = Vec::new();
+        self.replica(line.broker(1)).mark_damaged(line.word(2).to_owned(), severity, &mut out);
+        self.perform(line.broker(1), out);
+    }
+
+    fn accept_log_end(&mut self, id: BrokerId) {
+        let mut out = Vec::new();
+        self.replica(id).accept_log_end(&mut out);
+        self.perform(id, out);
+    }
+
+    /// `set-aside 2 epoch=3 end=10`: the end of the old log of a replica under repair.
+    fn set_aside(&mut self, line: &Line<'_>) {
+        let end = line.number("epoch").map(LeaderEpoch).zip(line.number("end").map(Offset));
+        self.replica(line.broker(1)).report_set_aside(end);
     }
 
     /// Rolls a replica's log and runs a compaction round.
