@@ -80,6 +80,7 @@ pub(crate) struct Summary {
     pub(crate) bounds: Option<Bounds>,
     pub(crate) last_stable: Option<Offset>,
     pub(crate) is_writable: bool,
+    pub(crate) expects_writes: bool,
 }
 
 impl Summary {
@@ -90,6 +91,7 @@ impl Summary {
             bounds: replica.bounds(),
             last_stable: replica.last_stable_offset(),
             is_writable: replica.writable_log().is_some(),
+            expects_writes: replica.expects_writes(),
         }
     }
 }

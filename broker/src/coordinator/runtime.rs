@@ -142,6 +142,11 @@ where
         sender: oneshot::Sender<Completion<S>>,
         request: S::Request,
     ) {
+        // FindCoordinator names this broker, and librdkafka does not repeat an OffsetFetch after NOT_COORDINATOR.
+        if shard.is_inactive() && self.replicas.get(at).is_some_and(|it| it.summary().expects_writes) {
+            let _ = sender.send(Err(ErrorCode::CoordinatorLoadInProgress));
+            return;
+        }
         let (wake, now) = (shard.next_wake(), self.clock.now());
         shard.submit(now, &self.metadata.load(), sender, request);
         self.replicas.diagnostics.disk.record_coordinator_operation(now.mono, self.clock.mono());

@@ -122,6 +122,11 @@ impl<S: StateMachine, W> Shard<S, W> {
         }
     }
 
+    /// Whether no load has begun in the current leadership, if there is one.
+    pub fn is_inactive(&self) -> bool {
+        matches!(self.phase, Phase::Inactive)
+    }
+
     /// Runs an operation. Its records are appended by the next [`Shard::poll`].
     pub fn submit(&mut self, now: Now, image: &Image, waiter: W, request: S::Request) {
         if let Err(code) = self.machine() {

@@ -55,6 +55,9 @@ impl Replica {
     /// Plans a consumer's fetch on a leader or, if the request allows it, on a follower.
     pub fn consumer_fetch_with(&self, fetch: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
         let replica = match self.readable_state(fetch.leader_epoch, fetch.follower_may_serve) {
+            Ok(replica) if !self.is_leader() && replica.would_mislead(fetch.position) => {
+                return ConsumerFetchResult::Refused(NotServed::NotLeader);
+            }
             Ok(replica) if replica.awaits_followers() => {
                 return ConsumerFetchResult::Refused(NotServed::Offline);
             }
@@ -107,6 +110,12 @@ impl Replica {
 }
 
 impl ReplicaState {
+    /// Whether a follower must send the consumer to the leader. One that sends no leader epoch keeps fetching
+    /// from a former leader. If that has lost records, OFFSET_OUT_OF_RANGE would reset a valid position.
+    fn would_mislead(&self, position: Offset) -> bool {
+        self.is_older_copy || (!self.in_isr && position > self.log.end_offset())
+    }
+
     /// Consumers stop at the high watermark. An election can remove a record above it and give its offset to
     /// another. A consumer that had read the first would have seen a write that never happened, and would
     /// skip the second.

@@ -25,6 +25,24 @@ impl Replica {
         self.state()?.damage.as_ref()
     }
 
+    /// Records that the log may be an older copy. Until the replica is in sync, it serves no consumer as a
+    /// follower, and starts anew if the leader has compacted past its end.
+    pub fn mark_older_copy(&mut self) {
+        if let Some(online) = self.online_mut() {
+            online.state.is_older_copy = true;
+        }
+    }
+
+    /// Whether [`Replica::mark_older_copy`] still applies.
+    pub fn is_older_copy(&self) -> bool {
+        self.state().is_some_and(|replica| replica.is_older_copy)
+    }
+
+    /// Whether this replica leads, and either may write or will within seconds, unless it hands over.
+    pub fn expects_writes(&self) -> bool {
+        self.as_leader().is_some_and(|(_, replica)| !replica.is_read_only() || replica.awaits_followers())
+    }
+
     /// Forgets damage that retention or DeleteRecords has removed from the log. Returns whether it did.
     pub fn clear_deleted_damage(&mut self, out: &mut Vec<Effect>) -> bool {
         let cleared = self.run(out, |_, replica, _| {
@@ -47,6 +65,7 @@ impl Replica {
             if replica.damage.take_if(intact).is_none() {
                 return Ok(());
             }
+            replica.maybe_trust_older_copy();
             if let Some(leader) = role.as_leader() {
                 // The checkpoint written below includes the change.
                 let _ = replica.log.assign_epoch(replica.leader_epoch, leader.epoch_start);
@@ -64,6 +83,13 @@ impl Replica {
 }
 
 impl ReplicaState {
+    /// A read-only replica is in the ISR only until it has a successor, which proves nothing about its log.
+    pub(crate) fn maybe_trust_older_copy(&mut self) {
+        if self.in_isr && !self.is_read_only() {
+            self.is_older_copy = false;
+        }
+    }
+
     /// `leader` is this replica's role, if it leads.
     pub(crate) fn mark_damaged(
         &mut self,

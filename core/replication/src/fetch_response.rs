@@ -66,7 +66,8 @@ impl Follower {
                 let (batches, invalid) = valid_prefix(replica, records);
                 let is_complete = invalid.is_none();
                 out.extend(invalid.map(Effect::Emit));
-                if replica.predates_assignment && skips_records(replica.log.end_offset(), &batches) {
+                let is_old = replica.predates_assignment || replica.is_older_copy;
+                if is_old && skips_records(replica.log.end_offset(), &batches) {
                     replica.discard_old_log(log_start, now.wall, out)?;
                     return Ok(self.fetch_again(replica));
                 }

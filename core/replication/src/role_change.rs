@@ -250,5 +250,7 @@ impl ReplicaState {
         self.partition_epoch = Some(metadata.partition_epoch);
         self.replicas.clone_from(&metadata.replicas);
         self.all_in_sync = metadata.replicas.iter().all(|id| metadata.isr.contains(id));
+        self.in_isr = metadata.isr.contains(&self.broker_id);
+        self.maybe_trust_older_copy();
     }
 }

@@ -38,6 +38,8 @@ pub(crate) struct ReplicaState {
     pub(crate) replicas: Vec<BrokerId>,
     /// Whether the ISR in the metadata holds every assigned replica.
     pub(crate) all_in_sync: bool,
+    /// Whether it holds this one.
+    pub(crate) in_isr: bool,
     /// Consumer fetches that wait for the high watermark to pass their position.
     pub(crate) parked_consumers: BTreeSet<(Offset, Ticket)>,
     /// See [`FetchState::generation`](crate::FetchState::generation). It outlives a change of role.
@@ -51,6 +53,8 @@ pub(crate) struct ReplicaState {
     pub(crate) set_aside: Option<(LeaderEpoch, Offset)>,
     /// Whether the log may date from before this replica was removed from the partition and added again.
     pub(crate) predates_assignment: bool,
+    /// See [`Replica::mark_older_copy`](crate::Replica::mark_older_copy).
+    pub(crate) is_older_copy: bool,
     pub(crate) transaction_bug: Option<TransactionBug>,
 }
 
@@ -80,6 +84,7 @@ impl ReplicaState {
             brokers: Brokers::new(),
             replicas: Vec::new(),
             all_in_sync: false,
+            in_isr: false,
             parked_consumers: BTreeSet::new(),
             fetch_generation: 0,
             group_commit: false,
@@ -87,6 +92,7 @@ impl ReplicaState {
             damage: None,
             set_aside: None,
             predates_assignment: false,
+            is_older_copy: false,
             transaction_bug: None,
         }
     }

@@ -194,9 +194,10 @@ impl ReplicaState {
         self.truncate_fully_at(at, now, out)
     }
 
-    /// Empties a log from an earlier assignment that the leader would continue with compacted records. Markers
-    /// are kept only for assigned replicas, so an open transaction in this log might never learn its outcome,
-    /// and a key might miss its tombstone. A log that continues without a gap is kept, as in Kafka.
+    /// Empties an older copy, or a log from an earlier assignment, that the leader would continue with
+    /// compacted records. Markers are kept only until the assigned replicas have them, so an open transaction in
+    /// this log might never learn its outcome, and a key might miss its tombstone. A log that continues without
+    /// a gap is kept, as in Kafka.
     pub(crate) fn discard_old_log(
         &mut self,
         leader_start: Offset,
@@ -206,6 +207,7 @@ impl ReplicaState {
         let old_end = self.log.end_offset();
         self.truncate_fully_at(leader_start, now, out)?;
         self.predates_assignment = false;
+        self.is_older_copy = false;
         out.push(Effect::Emit(ReplicaEvent::StartedAnew { from: old_end, at: leader_start }));
         Ok(())
     }

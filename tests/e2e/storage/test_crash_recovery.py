@@ -14,6 +14,7 @@ from damaged_logs import fetch, kinds, reassign, start, wait, write
 from stored_batches import stored
 
 PAGE = 4096
+COORDINATOR_LOAD_IN_PROGRESS = 14
 CONFIG = {
     "log.cleaner.backoff.ms": 20,
     "replica.fetch.backoff.ms": 100,
@@ -333,7 +334,7 @@ def restore_a_copy_with_a_truncated_tail(c, topic, tmp_path):
     produce_all(c.bootstrap, topic, [b"late"], acks="all", enable_idempotence=True)
     intact.stop()
     outdated.stop()
-    subprocess.run(f"rm -r *; cp -a {tmp_path}/* .", shell=True, cwd=outdated.data, check=True)
+    restore(outdated, tmp_path)
     return outdated, intact
 
 
@@ -354,3 +355,56 @@ def test_an_older_copy_serves_no_reads_during_the_wait_for_followers(c, topic, t
     wait("it is readable", lambda: fetch(outdated, topic, 0)["ErrorCode"] == 0)
     assert write(outdated, topic) == (0, 4)
     assert "are lost unless a follower has them" in outdated.log()
+
+
+def restore(broker, copy):
+    subprocess.run(f"rm -r *; cp -a {copy}/* .", shell=True, cwd=broker.data, check=True)
+
+
+@pytest.mark.parametrize("role", ["last leader", "follower"])
+def test_an_older_copy_does_not_bring_back_a_deleted_key(c, tmp_path, role):
+    log, outdated = Log(c, EAGER, replicas=(1, 2)), c.brokers[2]
+    produce_all(c.bootstrap, log.name, [b"deleted"], key=b"deleted", acks="all")
+    outdated.pause()
+    subprocess.run(f"cp -a * {tmp_path}", shell=True, cwd=outdated.data, check=True)
+    outdated.go_on()
+    produce_all(c.bootstrap, log.name, [None], key=b"deleted", acks="all")
+
+    def has_expired():
+        produce_all(c.bootstrap, log.name, [b"kept"], key=b"kept", acks="all")
+        return min(stored(log)) > 1
+
+    wait("the tombstone has expired", has_expired)
+    wait("a full ISR", lambda: len(c.partition(log.name)["isr"]) == 2)
+    for broker in [log.broker, outdated] if role == "last leader" else [outdated, log.broker]:
+        broker.stop()
+    restore(outdated, tmp_path)
+    if role == "follower":
+        # It must still know of the copy after a run without a leader.
+        start(outdated)
+        outdated.stop()
+    start(log.broker)
+    start(outdated)
+    wait("the stale marker is removed", lambda: not (outdated.data / ".minikafka-stale-shutdown").exists())
+    wait("it has caught up", lambda: len(log.state()["isr"]) == 2)
+    log.broker.stop()
+    assert {value for _, value in read_all(outdated.kafka, log.name)} == {b"kept"}
+
+
+def test_a_coordinator_counts_as_loading_while_it_waits_for_followers(c):
+    outdated = c.brokers[1]
+    c.create("__consumer_offsets", [[1, 2]], min_insync_replicas=1, cleanup_policy="compact")
+
+    def error_code():
+        return ask(outdated, "OffsetFetch", 5, {"GroupId": "g", "Topics": None})["ErrorCode"]
+
+    wait("it has loaded", lambda: error_code() == 0)
+    c.brokers[2].stop()
+    outdated.stop()
+    (outdated.data / "recovery-point-offset-checkpoint").unlink()
+    start(outdated)
+    wait("it leads", lambda: c.state("__consumer_offsets", 0, 1)["role"] == "leader")
+    codes = []
+    wait("it has loaded", lambda: codes.append(error_code()) or codes[-1] == 0)
+    assert set(codes) <= {COORDINATOR_LOAD_IN_PROGRESS, 0}
+    assert "Looking for a more complete replica" in outdated.log()

@@ -80,7 +80,6 @@ impl<H: Clone> LogManager<H> {
         let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
         let mut sources = Vec::new();
         let mut wiped_leaders = Vec::new();
-        let mut next_leaders = BTreeSet::new();
         let mut copying = BTreeMap::<_, Copying>::new();
         for (at, state) in
             image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
@@ -90,9 +89,6 @@ impl<H: Clone> LogManager<H> {
             // An empty log that is elected would make the other replicas truncate everything.
             let leads_next = self.leads_next(state);
             let misleads = leads_next && state.replicas.len() > 1;
-            if misleads {
-                next_leaders.insert(at);
-            }
             let source = match partitions.get(&name).cloned() {
                 Some(dir) if self.store.may_hold(&dir, at.topic) => {
                     partitions.remove(&name);
@@ -134,8 +130,9 @@ impl<H: Clone> LogManager<H> {
         orphaned_copies.retain(|it| !copying.values().flat_map(Copying::paths).any(|path| path == it));
         let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
         let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
-        let unverified =
-            sources.iter().map(|(at, _)| *at).filter(|at| accepts_loss && is_replicated(*at)).collect();
+        let replicated = || sources.iter().map(|(at, _)| *at).filter(|at| is_replicated(*at)).collect();
+        let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
+        let outdated = is_outdated.then(replicated);
 
         for at in copying.keys() {
             self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
@@ -149,7 +146,7 @@ impl<H: Clone> LogManager<H> {
             copying,
             orphaned_copies,
             unverified,
-            outdated: is_outdated.then_some(next_leaders),
+            outdated,
             leaving,
             closing: Vec::new(),
         };
@@ -361,9 +358,14 @@ impl<H: Clone> LogManager<H> {
     fn replica_of(&self, rt: &impl Runtime, logs: &mut Logs<H>, it: &ToOpen, opened: Opened) -> Replica {
         let high_watermark =
             self.store.directory.checkpointed(Checkpoint::HighWatermark, &it.topic, it.at.partition);
+        let is_outdated = logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_));
         let online = |log| {
-            Replica::new(it.at, self.config.broker, log, high_watermark, it.settings.replica.clone())
-                .with_group_commit()
+            let config = it.settings.replica.clone();
+            let mut replica = Replica::new(it.at, self.config.broker, log, high_watermark, config);
+            if is_outdated {
+                replica.mark_older_copy();
+            }
+            replica.with_group_commit()
         };
         let (log, severity, reason) = match opened {
             Opened::Healthy { log, change, cut_batches, .. } => {
@@ -380,7 +382,7 @@ impl<H: Clone> LogManager<H> {
                 let misleads = state.is_some_and(|state| self.leads_next(state) && state.replicas.len() > 1);
                 let severity = misleads.then_some(Severity::Shortened);
                 seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
-                if logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_)) {
+                if is_outdated && misleads {
                     (log, Severity::Outdated, "the log may be an older copy".to_owned())
                 } else if let Some(severity) = severity.filter(|_| end < committed) {
                     (log, severity, reason)

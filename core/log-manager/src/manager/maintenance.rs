@@ -151,6 +151,7 @@ impl<H: Clone> LogManager<H> {
                 self.with_logs(|logs| {
                     self.retry_unopened(rt, logs);
                     self.advance_repairs(rt, logs, |_| true);
+                    self.forget_compared_logs(rt, logs);
                 });
                 RETRY_INTERVAL
             }

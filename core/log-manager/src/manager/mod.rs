@@ -90,7 +90,7 @@ struct Logs<H> {
     copying: BTreeMap<TopicPartition, Copying>,
     /// The logs that were written under lost metadata, until they lead or have been copied again.
     unverified: BTreeSet<TopicPartition>,
-    /// While a stale shutdown marker exists: the logs that would lead, until they are compared with their followers.
+    /// While a stale shutdown marker exists: the replicated logs, until they lead or have caught up.
     outdated: Option<BTreeSet<TopicPartition>>,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     orphaned_copies: Vec<PathBuf>,

@@ -94,13 +94,16 @@ impl<H: Clone> LogManager<H> {
                 self.replica_error(rt, &hosted.handle, &error);
             }
         }
-        self.forget_compared_logs(rt, logs);
     }
 
     /// Removes the stale shutdown marker when no outdated log is left.
-    fn forget_compared_logs(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
+    pub(super) fn forget_compared_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         let Some(outdated) = &mut logs.outdated else { return };
-        outdated.retain(|at| logs.unhealthy.contains_key(at));
+        let is_older_copy = |it: &Hosted<H>| {
+            rt.is_stalled(&it.handle) || rt.update(&it.handle, |replica, _| replica.is_older_copy())
+        };
+        outdated
+            .retain(|at| logs.unhealthy.contains_key(at) || logs.hosted.get(at).is_some_and(is_older_copy));
         if outdated.is_empty() {
             match self.store.directory.remove_stale_marker() {
                 Ok(()) => logs.outdated = None,

@@ -186,6 +186,7 @@ impl World {
                 );
                 self.perform(line.broker(1), out);
             }
+            "older-copy" => self.replica(line.broker(1)).mark_older_copy(),
             "damage" => self.damage(line),
             "accept-log-end" => self.accept_log_end(line.broker(1)),
             "set-aside" => self.set_aside(line),
