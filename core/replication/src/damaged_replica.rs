@@ -26,7 +26,7 @@ impl Replica {
     }
 
     /// Records that the log may be an older copy. Until the replica is in sync, it serves no consumer as a
-    /// follower, and starts anew if the leader has compacted past its end.
+    /// follower, and truncates fully if the leader has compacted past its end.
     pub fn mark_older_copy(&mut self) {
         if let Some(online) = self.online_mut() {
             online.state.is_older_copy = true;

@@ -38,7 +38,7 @@ pub(crate) struct ReplicaState {
     pub(crate) replicas: Vec<BrokerId>,
     /// Whether the ISR in the metadata holds every assigned replica.
     pub(crate) all_in_sync: bool,
-    /// Whether it holds this one.
+    /// Whether the ISR in the metadata holds this replica.
     pub(crate) in_isr: bool,
     /// Consumer fetches that wait for the high watermark to pass their position.
     pub(crate) parked_consumers: BTreeSet<(Offset, Ticket)>,
