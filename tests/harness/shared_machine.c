@@ -1,0 +1,183 @@
+// A preloaded library that moves the wall clock and stalls the disk of every process that shares one state file.
+// shared_machine.py builds it and writes that file. It works on minikafka, the JVM and librdkafka alike.
+
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <sys/uio.h>
+#include <threads.h>
+#include <time.h>
+#include <ucontext.h>
+#include <unistd.h>
+
+// The function that this library hides.
+#define NEXT(name)                                \
+    ({                                            \
+        static typeof(&name) next;                \
+        if (!next) next = dlsym(RTLD_NEXT, #name); \
+        next;                                     \
+    })
+
+// The same layout as in shared_machine.py.
+struct state {
+    volatile int64_t wall_offset_seconds;
+    volatile int64_t slept_seconds;
+    volatile int64_t is_stalled;
+    char stalled_path[PATH_MAX];
+};
+
+// Other libraries may call this one before its constructor has run.
+static struct state undisturbed;
+static struct state *state = &undisturbed;
+
+// The clocks
+
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    int result = NEXT(clock_gettime)(clock, now);
+    if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE) now->tv_sec += state->wall_offset_seconds;
+    if (clock == CLOCK_BOOTTIME) now->tv_sec += state->slept_seconds;
+    return result;
+}
+
+int gettimeofday(struct timeval *now, void *zone) {
+    int result = NEXT(gettimeofday)(now, zone);
+    now->tv_sec += state->wall_offset_seconds;
+    return result;
+}
+
+int timespec_get(struct timespec *now, int base) {
+    return clock_gettime(CLOCK_REALTIME, now) ? 0 : base;
+}
+
+time_t time(time_t *copy) {
+    time_t now = NEXT(time)(NULL) + state->wall_offset_seconds;
+    if (copy) *copy = now;
+    return now;
+}
+
+// The kernel's wall clock has not moved, so deadlines are moved back. A condition variable does not tell its
+// clock, but no machine has been up for ten years.
+int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *deadline) {
+    const time_t ten_years = 10L * 365 * 86400;
+    if (deadline->tv_sec < ten_years) return pthread_cond_clockwait(condition, mutex, CLOCK_MONOTONIC, deadline);
+
+    struct timespec real = {deadline->tv_sec - state->wall_offset_seconds, deadline->tv_nsec};
+    return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &real);
+}
+
+int cnd_timedwait(cnd_t *condition, mtx_t *mutex, const struct timespec *deadline) {
+    struct timespec real = {deadline->tv_sec - state->wall_offset_seconds, deadline->tv_nsec};
+    return NEXT(cnd_timedwait)(condition, mutex, &real);
+}
+
+// The disk. Reads go on, as they do from the page cache.
+
+static int is_stalled(const char *path) {
+    size_t length = strlen(state->stalled_path);
+    return state->is_stalled && !strncmp(path, state->stalled_path, length) && (path[length] == '/' || !path[length]);
+}
+
+static void await_path(const char *path) {
+    const struct timespec interval = {0, 10 * 1000 * 1000};
+    while (is_stalled(path)) nanosleep(&interval, NULL);
+}
+
+static void await_file(int file) {
+    if (!state->is_stalled) return;
+
+    char link[32], path[PATH_MAX] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    if (readlink(link, path, sizeof path - 1) > 0) await_path(path);
+}
+
+#define STALLED(type, name, parameters, arguments, wait) \
+    type name parameters {                               \
+        wait;                                            \
+        return NEXT(name) arguments;                     \
+    }
+
+STALLED(ssize_t, write, (int file, const void *bytes, size_t size), (file, bytes, size), await_file(file))
+STALLED(ssize_t, writev, (int file, const struct iovec *parts, int count), (file, parts, count), await_file(file))
+STALLED(ssize_t, pwrite64, (int file, const void *bytes, size_t size, off64_t at), (file, bytes, size, at),
+        await_file(file))
+STALLED(int, ftruncate64, (int file, off64_t size), (file, size), await_file(file))
+STALLED(int, fsync, (int file), (file), await_file(file))
+STALLED(int, fdatasync, (int file), (file), await_file(file))
+STALLED(int, mkdir, (const char *path, mode_t mode), (path, mode), await_path(path))
+STALLED(int, rename, (const char *from, const char *to), (from, to), await_path(to))
+STALLED(int, unlink, (const char *path), (path), await_path(path))
+STALLED(int, unlinkat, (int directory, const char *path, int flags), (directory, path, flags),
+        (await_file(directory), await_path(path)))
+
+int open64(const char *path, int flags, ...) {
+    va_list rest;
+    va_start(rest, flags);
+    int has_mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE;
+    mode_t mode = has_mode ? va_arg(rest, mode_t) : 0;
+    va_end(rest);
+
+    if (flags & O_CREAT) await_path(path);
+    return NEXT(open64)(path, flags, mode);
+}
+
+// minikafka appends several batches with a pwritev that bypasses libc. The kernel turns that call into a signal,
+// and this handler makes the equivalent pwritev2.
+static void on_pwritev(int number, siginfo_t *info, void *context) {
+    (void)number, (void)info;
+    mcontext_t *registers = &((ucontext_t *)context)->uc_mcontext;
+#if defined(__x86_64__)
+    greg_t *all = registers->gregs, *result = &all[REG_RAX];
+    long file = all[REG_RDI], parts = all[REG_RSI], count = all[REG_RDX], at = all[REG_R10];
+#elif defined(__aarch64__)
+    unsigned long long *all = registers->regs, *result = &all[0];
+    long file = all[0], parts = all[1], count = all[2], at = all[3];
+#else
+#error "name the registers that hold the arguments of a system call on this architecture"
+#endif
+    int interrupted_errno = errno;
+    await_file(file);
+    long written = syscall(SYS_pwritev2, file, parts, count, at, 0L, 0L);
+    *result = written < 0 ? -errno : written;
+    errno = interrupted_errno;
+}
+
+static int trap_pwritev(void) {
+    struct sock_filter rules[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_pwritev, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRAP),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+    };
+    struct sock_fprog filter = {sizeof rules / sizeof *rules, rules};
+    struct sigaction action = {.sa_sigaction = on_pwritev, .sa_flags = SA_SIGINFO};
+    return sigaction(SIGSYS, &action, NULL) || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) ||
+           prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter);
+}
+
+__attribute__((constructor)) static void start(void) {
+    int file = open(STATE_FILE, O_RDONLY);
+    void *shared = mmap(NULL, sizeof *state, PROT_READ, MAP_SHARED, file, 0);
+    if (shared == MAP_FAILED || trap_pwritev()) {
+        perror("shared_machine.c cannot map " STATE_FILE " or intercept pwritev");
+        _exit(1);
+    }
+    close(file);
+    state = shared;
+}
