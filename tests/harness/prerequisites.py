@@ -24,6 +24,7 @@ OPTIONAL = {
         "iptables": "tests with a firewall",
         "curl": "the test with three hosts",
         "IPv6": "tests on ::1",
+        "exFAT": "tests on a disk that ignores letter case",
     },
     "browser": {"chromium": "browser tests", "npm": "accessibility checks"},
     "slow": {
@@ -41,6 +42,7 @@ OPTIONAL = {
         ["root", "Kubernetes", "containerd", "CNI plugins", "curl", "ip", "iptables", "openssl"],
         "the tests of the Helm chart",
     ),
+    "kafka-suite": dict.fromkeys(["java", "javac", "mvn"], "Apache Kafka's own tests"),
 }
 TOOLS = {tool for tools in OPTIONAL.values() for tool in tools}
 # Being on the path is not enough for these: rustup installs a stub, and a kernel or a container may refuse.
@@ -50,6 +52,7 @@ PROBES = {
     "namespaces": "unshare -rmn mount -t tmpfs tmpfs /tmp",
     "iptables": "unshare -rn iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset",
     "strace": "sleep 1 & strace -o /dev/null -p $!",
+    "exFAT": "which mkfs.exfat mount.exfat-fuse && test -w /dev/fuse && losetup --find",
     "root": "unshare -mnpf --mount-proc true",
     "Kubernetes": "which coredns etcd helm kubectl kubelet kube-apiserver kube-proxy",
     "CNI plugins": "test -x /usr/lib/cni/bridge",
