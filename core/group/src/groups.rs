@@ -211,7 +211,7 @@ impl Groups {
         }
         cx.emit(GroupEvent::OffsetsExpired(count));
         if self.expiring.is_empty() {
-            self.next_expiry = cx.now.mono.after(self.config.retention_check_interval);
+            self.next_expiry = self.clock.next_expiry(cx.now.mono, self.config.retention_check_interval);
         }
     }
 

@@ -38,6 +38,10 @@ pub enum LogEvent {
     StorageUnavailable { reason: String },
     /// The disk has space again, or descriptors are available.
     StorageAvailable,
+    /// The wall clock has jumped, as it does after a sleep. Data expires by the new time after `trusted_in_ms`.
+    ClockJumped { by_ms: i64, trusted_in_ms: u64 },
+    /// A replica stays offline, because its directory would be that of another topic.
+    DirectoryNameTaken { topic: String, partition: i32, reason: String },
     /// Damage was found.
     ReplicaDamaged { topic: String, partition: i32, reason: String },
     /// No other replica can lead, so the damaged one stays.
@@ -67,6 +71,21 @@ impl fmt::Display for LogEvent {
                 return write!(f, "Storage is unavailable, retrying: {reason}");
             }
             LogEvent::StorageAvailable => return f.write_str("Storage is available again"),
+            LogEvent::ClockJumped { by_ms, trusted_in_ms } => {
+                let direction = if *by_ms < 0 { "back" } else { "ahead" };
+                write!(f, "The clock jumped {direction} by {} s", by_ms.unsigned_abs() / 1000)?;
+                if *trusted_in_ms == 0 {
+                    return Ok(());
+                }
+                let seconds = trusted_in_ms.div_ceil(1000);
+                return write!(
+                    f,
+                    ". In case it is wrong, data expires by the earlier time for another {seconds} s"
+                );
+            }
+            LogEvent::DirectoryNameTaken { topic, partition, reason } => {
+                (topic, partition, format!("The replica is offline: {reason}"))
+            }
             LogEvent::CompactedTopics { count, topics, cleaner_enabled } => {
                 let more = if *count > topics.len() { ", ..." } else { "" };
                 let effect = if *cleaner_enabled {

@@ -29,6 +29,6 @@ pub use ids::{
     Ticket, TopicId, TopicPartition, Uuid,
 };
 pub use seeded_bug::SeededBugs;
-pub use steady_clock::SteadyClock;
-pub use time::{Mono, Now, WallMs};
+pub use steady_clock::{ClockJump, SteadyClock};
+pub use time::{ControllerTime, Mono, Now, WallMs};
 pub use trace::{ParseTraceIdError, TraceId};

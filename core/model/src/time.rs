@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Term;
+
 /// Monotonic time in microseconds since an arbitrary per-process origin, for timeouts, leases and lag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -32,4 +34,13 @@ pub struct Now {
     pub mono: Mono,
     /// The wall clock.
     pub wall: WallMs,
+}
+
+/// A reading of the active controller's monotonic clock. A broker sends it back with a report, to prove that the
+/// report is more recent, however long the messages took.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ControllerTime {
+    /// The readings of different terms may be those of different clocks.
+    pub term: Term,
+    pub mono: Mono,
 }

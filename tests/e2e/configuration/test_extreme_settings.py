@@ -9,6 +9,7 @@ from cluster import BINARY, ROOT, eventually, probe
 from config_support import DAY, Log, launch, restart, small_cluster, wait
 from connections import must_wait
 from group_support import Group, configs
+from shared_machine import SharedMachine
 from standalone import Standalone
 
 INT, LONG = 2**31, 2**63
@@ -129,25 +130,8 @@ def test_the_minimum_isr_is_capped_by_each_partitions_own_replicas():
         assert described(broker, "t", 1)["elr"] == [2]
 
 
-SKEWED_CLOCK = r"""
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <time.h>
-#include <unistd.h>
-
-int clock_gettime(clockid_t clock, struct timespec *time) {
-    int (*real)(clockid_t, struct timespec *) = dlsym(RTLD_NEXT, "clock_gettime");
-    int result = real(clock, time);
-    if (clock == CLOCK_REALTIME && access(FLAG, F_OK) == 0) time->tv_sec += SECONDS;
-    return result;
-}
-"""
-
-
 def test_a_clock_jump_expires_no_offsets_and_no_records(tmp_path, monkeypatch):
-    flag, library = tmp_path / "ahead", tmp_path / "clock.so"
-    options = [f'-DFLAG="{flag}"', f"-DSECONDS={30 * DAY // 1000}", "-shared", "-fPIC", "-xc", "-"]
-    subprocess.run(["cc", *options, "-o", library], input=SKEWED_CLOCK, text=True, check=True)
+    machine = SharedMachine(tmp_path)
     config = {"offsets.retention.check.interval.ms": 20, "offsets.topic.replication.factor": 1}
     config |= {"offsets.topic.num.partitions": 1, "log.retention.check.interval.ms": 20}
     with small_cluster(config) as c:
@@ -155,12 +139,12 @@ def test_a_clock_jump_expires_no_offsets_and_no_records(tmp_path, monkeypatch):
         week, instant = Log(c), Log(c, {"retention.ms": 1})
         week.append()
         with monkeypatch.context() as patched:
-            patched.setenv("LD_PRELOAD", str(library))
+            patched.setenv("LD_PRELOAD", machine.library)
             launch(c.brokers[1], {})
         c.brokers[1].ready()
         kept, brief = Group(c), Group(c)
         assert (kept.commit("t", 7), brief.commit("t", 7, retention=1000)) == (0, 0)
-        flag.touch()
+        machine.move_clock(30 * DAY // 1000)
         wait("expiry has run during the jump", lambda: brief.offsets() == [])
         assert kept.offsets() == [7]
         for end in (1, 2):

@@ -48,12 +48,22 @@ fn a_clock_jump_expires_nothing_early() {
 }
 
 #[test]
-fn a_clock_that_stays_ahead_for_an_hour_is_believed() {
-    let mut f = Fixture::new(&[("offsets.retention.check.interval.ms", "1000")]);
+fn a_clock_that_stays_far_ahead_delays_expiry_by_five_minutes() {
+    let mut f = Fixture::new(&[("offsets.retention.check.interval.ms", "600000")]);
     f.commit(commit("", -1, 0, 5));
+    f.advance(599);
     f.skew_ms = 30 * 86_400_000;
-    f.advance(3599);
+    f.advance(299);
     assert_eq!(f.offset(), 5);
+    f.advance(1);
+    assert_eq!(f.offset(), -1);
+}
+
+#[test]
+fn a_sleep_counts_towards_the_expiry_of_offsets() {
+    let mut f = Fixture::new(SHORT_RETENTION);
+    f.commit(commit("", -1, 0, 5));
+    f.skew_ms = 600_000;
     f.advance(1);
     assert_eq!(f.offset(), -1);
 }

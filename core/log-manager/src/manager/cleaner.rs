@@ -29,7 +29,6 @@ const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF_DOUBLINGS: u32 = 6;
 const MAX_STEP_BYTES: u64 = 1 << 20;
 const THROTTLED_STEPS_PER_SECOND: u64 = 10;
-const MAX_CLOCK_DOUBT_MS: i64 = 60_000;
 const MAX_REPORTED_TOPICS: usize = 20;
 
 /// The cleaner's metrics.
@@ -284,15 +283,12 @@ impl<H: Clone> LogManager<H> {
 
     fn assess(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Result<Backlog, CompactionError> {
         let config = hosted.settings.compaction.ok_or(CompactionError::Interrupted)?;
-        // A round both sets delete horizons and acts on them, so neither time is safe while the clock is in doubt.
         let (earliest, latest) = self.clock_range(rt);
-        if latest.0.saturating_sub(earliest.0) > MAX_CLOCK_DOUBT_MS {
-            return Err(CompactionError::Interrupted);
-        }
         let mut candidate = self.with_cleanable_log(rt, hosted, |log, high_watermark| {
             seeded_bug!(self.config, CompactionAboveHighWatermark => let high_watermark = log.end_offset());
-            log.compaction_candidate(config, high_watermark, rt.now().wall)
+            log.compaction_candidate(config, high_watermark, earliest)
         })?;
+        candidate.set_latest_time(latest);
         if !rt.update(&hosted.handle, |replica, _| replica.all_replicas_in_sync()) {
             candidate.keep_markers();
         }

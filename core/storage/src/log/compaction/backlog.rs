@@ -22,7 +22,10 @@ const URGENT_DIRTY_RATIO: f64 = 0.05;
 pub struct Candidate {
     pub(super) reader: LogReader,
     pub(super) config: CompactionConfig,
+    /// The time by which tombstones expire and the minimum lag has passed.
     pub(super) now: WallMs,
+    /// The time from which new delete horizons and the maximum lag count.
+    pub(super) latest_time: WallMs,
     pub(super) high_watermark: Offset,
     pub(super) keep_markers: bool,
     pub(super) undecided: Undecided,
@@ -118,6 +121,7 @@ impl Log {
             reader: self.reader(),
             config,
             now,
+            latest_time: now,
             high_watermark,
             keep_markers: false,
             is_urgent: false,
@@ -134,6 +138,12 @@ impl Candidate {
     /// marker would leave it open, or give it the outcome of the producer's next transaction.
     pub fn keep_markers(&mut self) {
         self.keep_markers = true;
+    }
+
+    /// Allows for a clock that is in doubt, and may be right up to `latest`. No tombstone then expires too soon,
+    /// whichever time proves right.
+    pub fn set_latest_time(&mut self, latest: WallMs) {
+        self.latest_time = latest;
     }
 
     /// Frees what it can, for a full disk. That includes the records around an open transaction, which needs
@@ -195,6 +205,6 @@ impl Candidate {
     fn is_overdue(&self, segment: &Segment) -> Result<bool, LogError> {
         let lag = self.config.max_lag_ms;
         Ok(lag < i64::MAX
-            && segment.first_timestamp()?.is_none_or(|time| self.now.0.saturating_sub(time.0) > lag))
+            && segment.first_timestamp()?.is_none_or(|time| self.latest_time.0.saturating_sub(time.0) > lag))
     }
 }

@@ -54,7 +54,7 @@ impl Rules {
             first_dirty: backlog.first_dirty,
             high_watermark: candidate.high_watermark,
             now: candidate.now,
-            new_horizon: WallMs(candidate.now.0.saturating_add(candidate.config.delete_retention_ms)),
+            new_horizon: WallMs(candidate.latest_time.0.saturating_add(candidate.config.delete_retention_ms)),
             windows: windows.collect(),
             producer_epochs: producers
                 .entries()

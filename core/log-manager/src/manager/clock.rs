@@ -1,0 +1,41 @@
+//! The wall clock as retention and compaction see it.
+
+use std::time::Duration;
+
+use minikafka_model::{SteadyClock, WallMs};
+
+use super::{LogManager, lock};
+use crate::event::LogEvent;
+use crate::runtime::Runtime;
+
+impl<H: Clone> LogManager<H> {
+    /// The time by which data expires. What one replica deletes spreads to all as the log start offset once it
+    /// leads, so a clock that is briefly far ahead must not count.
+    pub(super) fn expiry_time(&self, rt: &impl Runtime) -> WallMs {
+        let (earliest, _) = self.clock_range(rt);
+        earliest
+    }
+
+    /// The earliest and the latest time that it may be. Reports a jump.
+    pub(super) fn clock_range(&self, rt: &impl Runtime) -> (WallMs, WallMs) {
+        let (range, jump) = {
+            let mut clock = lock(&self.clock);
+            let now = rt.now();
+            let clock = clock.get_or_insert_with(|| SteadyClock::new(now));
+            (clock.observe(now), clock.take_jump())
+        };
+        if let Some(jump) = jump {
+            rt.emit(LogEvent::ClockJumped {
+                by_ms: jump.by_ms,
+                trusted_in_ms: jump.trusted_in.as_millis() as u64,
+            });
+        }
+        range
+    }
+
+    /// The pause of a job that expires data every `interval`. It is shorter if a jump becomes trusted meanwhile.
+    pub(super) fn until_next_expiry(&self, rt: &impl Runtime, interval: Duration) -> Duration {
+        let now = rt.now().mono;
+        lock(&self.clock).as_ref().map_or(interval, |clock| clock.next_expiry(now, interval).since(now))
+    }
+}
