@@ -84,7 +84,11 @@ impl FetchSession {
     /// A throttled follower that has reached `leader_end` reports that without delay, in order to join the ISR.
     pub(super) fn advance(&mut self, partition: TopicPartition, next: Next, leader_end: Option<Offset>) {
         let is_behind = matches!(next, Next::Ask(fetch) if Some(fetch.position) < leader_end);
-        if is_behind && self.throttled.delay(partition) {
+        if matches!(next, Next::Ignore) {
+            // The replica has started another generation, perhaps for a thread that no longer has the partition. The
+            // leader sends nothing more in this one, so the thread that has it must start again.
+            self.context.replicas.fetcher_updates.put(partition);
+        } else if is_behind && self.throttled.delay(partition) {
             self.session.remove(partition);
         } else {
             self.session.next(partition, next);
