@@ -322,6 +322,7 @@ impl MetadataLoader {
         if self.logs_open {
             self.apply_to_replicas(Some(delta)).await?;
         } else {
+            self.publisher.logs.replay(&delta);
             self.publisher.publish_only(&self.image);
         }
         let Some(offset) = self.image.offset() else { return Ok(()) };

@@ -80,6 +80,8 @@ pub(crate) struct Store {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) directory: LogDirectory,
     pub(crate) identity: DirectoryIdentity,
+    /// Whether names that differ only in letter case are the same file.
+    pub(crate) ignores_case: bool,
 }
 
 impl Store {
@@ -130,7 +132,9 @@ impl Store {
             damaged: directory.damaged_copies()?,
             events,
         };
-        let store = Store { disk, directory, identity };
+        let upper_case = path.join(META_PROPERTIES.to_ascii_uppercase());
+        let ignores_case = disk.exists(&upper_case).map_err(io_error(DiskOp::List, &upper_case))?;
+        let store = Store { disk, directory, identity, ignores_case };
         // A deletion on a full disk leaves its checkpoint entries, which would pass for a lost directory.
         let deleted = inventory.deleted.iter().filter_map(|path| name_before_deletion(path));
         let deleted: Vec<_> = deleted.filter(|name| !inventory.partitions.contains_key(name)).collect();

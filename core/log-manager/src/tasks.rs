@@ -12,6 +12,7 @@ pub(crate) enum Task {
     InspectDamage,
     RetryEpochs,
     SaveEpochs,
+    SaveAssignment,
     SyncSealed,
     SyncAll,
     PrepareSegment,

@@ -31,6 +31,21 @@ impl Replica {
         });
     }
 
+    /// Records that the replica was not removed from the partition while its broker was down, so that a copy in
+    /// progress continues. Call it before the first metadata.
+    pub fn mark_assignment_unbroken(&mut self) {
+        if let Some(online) = self.online_mut() {
+            online.state.starts_assigned = true;
+        }
+    }
+
+    /// The current leader epoch, if the log is known to belong to the current assignment.
+    pub fn assigned_in(&self) -> Option<LeaderEpoch> {
+        let replica = self.state()?;
+        let is_known = replica.partition_epoch.is_some() && !replica.predates_assignment;
+        is_known.then_some(replica.leader_epoch)
+    }
+
     /// The brokers' registrations changed: fenced, unfenced, in controlled shutdown, a new epoch.
     pub fn brokers_changed(&mut self, now: Mono, brokers: &Brokers, out: &mut Vec<Effect>) {
         if let Some(Online { role, state }) = self.online_mut() {
@@ -242,9 +257,10 @@ impl ReplicaState {
 
     fn apply_assignment(&mut self, metadata: &PartitionMetadata, is_new_epoch: bool) {
         // Removing a replica raises the leader epoch.
-        let skipped_changes =
-            self.partition_epoch.is_none_or(|applied| applied.next() < metadata.partition_epoch);
-        let missed_removal = is_new_epoch && skipped_changes;
+        let missed_removal = match self.partition_epoch {
+            Some(applied) => is_new_epoch && applied.next() < metadata.partition_epoch,
+            None => !self.starts_assigned,
+        };
         self.predates_assignment = metadata.adding.contains(&self.broker_id)
             && (self.predates_assignment || (missed_removal && !self.log.is_empty()));
         self.partition_epoch = Some(metadata.partition_epoch);

@@ -53,6 +53,8 @@ pub(crate) struct ReplicaState {
     pub(crate) set_aside: Option<(LeaderEpoch, Offset)>,
     /// Whether the log may date from before this replica was removed from the partition and added again.
     pub(crate) predates_assignment: bool,
+    /// See [`Replica::mark_assignment_unbroken`](crate::Replica::mark_assignment_unbroken).
+    pub(crate) starts_assigned: bool,
     /// See [`Replica::mark_older_copy`](crate::Replica::mark_older_copy).
     pub(crate) is_older_copy: bool,
     pub(crate) transaction_bug: Option<TransactionBug>,
@@ -92,6 +94,7 @@ impl ReplicaState {
             damage: None,
             set_aside: None,
             predates_assignment: false,
+            starts_assigned: false,
             is_older_copy: false,
             transaction_bug: None,
         }

@@ -10,6 +10,7 @@ use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, see
 use minikafka_replication::{PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
 
+use super::assignments::AssignedSince;
 use super::lost_metadata::UNVERIFIED;
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
 use crate::config::SeededBug;
@@ -55,6 +56,7 @@ impl<H: Clone> LogManager<H> {
                 *state = State::Closed;
                 *state = State::Running(Box::new(self.load(rt, image, inventory)?));
                 lock(&self.awaiting_metadata).clear();
+                *lock(&self.assigned_since) = AssignedSince::default();
             }
             State::Running(logs) => {
                 logs.image = image;
@@ -149,6 +151,8 @@ impl<H: Clone> LogManager<H> {
             outdated,
             leaving,
             closing: Vec::new(),
+            name_conflicts: BTreeMap::new(),
+            being_added: BTreeMap::new(),
         };
         self.checkpoint_history(rt, &logs);
         self.checkpoint_metadata(rt, &logs.image);
@@ -182,6 +186,7 @@ impl<H: Clone> LogManager<H> {
         self.delete(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());
         self.reconfigure(rt, logs, &delta.configs);
         self.open_logs(rt, logs, new);
+        logs.follow_assignments(changed.iter().copied());
         logs.assign_roles(rt, plan.lead.keys());
         rt.leaders_ready();
         logs.assign_roles(rt, plan.follow.keys());
@@ -200,9 +205,13 @@ impl<H: Clone> LogManager<H> {
         rt.remove(partitions);
         for hosted in partitions.iter().filter_map(|at| logs.hosted.remove(at)) {
             hosted.update(rt, ReplicaUpdate::Removal);
-            logs.closing.push(hosted.clone());
             let delay = hosted.settings.delete_delay();
-            logs.leaving.entry(hosted.name()).or_insert(Departure::Delete(delay));
+            let has_directory = logs.name_conflicts.remove(&hosted.at).is_none();
+            if has_directory {
+                logs.closing.push(hosted.clone());
+                logs.leaving.entry(hosted.name()).or_insert(Departure::Delete(delay));
+            }
+            logs.being_added.remove(&hosted.at);
             logs.unhealthy.remove(&hosted.at);
             logs.unverified.remove(&hosted.at);
             lock(&self.repairs).remove(&hosted.at);
@@ -269,12 +278,15 @@ impl<H: Clone> LogManager<H> {
         results.filter_map(|(index, path)| Some((index, path.inspect_err(report).ok()?))).collect()
     }
 
-    /// Retries the renames and opens that lacked space or descriptors, for as long as they succeed.
+    /// Retries the renames and opens that lacked space, descriptors or a name, for as long as they succeed.
     pub(super) fn retry_unopened(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         self.rename_leaving(rt, logs);
+        logs.release_free_names();
         let unopened = logs.unhealthy.iter().filter_map(|(at, condition)| match condition {
-            Condition::Unopened(source) => Some((*at, source.clone())),
-            Condition::Damaged { .. } => None,
+            Condition::Unopened(source) if !logs.name_conflicts.contains_key(at) => {
+                Some((*at, source.clone()))
+            }
+            Condition::Unopened(_) | Condition::Damaged { .. } => None,
         });
         for batch in unopened.collect::<Vec<_>>().chunks(CREATION_THREADS) {
             self.open_logs(rt, logs, batch.to_vec());
@@ -298,6 +310,7 @@ impl<H: Clone> LogManager<H> {
         }
         // A jump is noticed only between two readings, so the first one precedes any record that could expire.
         self.expiry_time(rt);
+        self.find_name_conflicts(rt, logs, &sources);
         let recovers = sources.iter().any(|(_, source)| matches!(source, Source::Existing(_)));
         let threads = if recovers { self.config.recovery_threads } else { CREATION_THREADS };
         let mut resolved = BTreeMap::new();
@@ -309,10 +322,12 @@ impl<H: Clone> LogManager<H> {
         let to_open: Vec<ToOpen> = to_open.collect();
         let store = &self.store;
         let leaving = &logs.leaving;
+        let name_conflicts = &logs.name_conflicts;
         let now = rt.now();
         let spare = store.reserve_descriptors(self.config.spare_descriptors);
         let results = rt.parallel(&to_open, threads, |it| {
-            let free = !leaving.contains_key(&(it.topic.to_string(), it.at.partition));
+            let free = !leaving.contains_key(&(it.topic.to_string(), it.at.partition))
+                && !name_conflicts.contains_key(&it.at);
             free.then(|| store.open_log(&it.topic, it.at, &it.source, &it.config, now.wall))
         });
         drop(spare);
@@ -335,7 +350,9 @@ impl<H: Clone> LogManager<H> {
                     Replica::offline(it.at, error.to_string())
                 }
                 None => {
-                    Replica::offline(it.at, "an earlier log of this name cannot be renamed yet".to_owned())
+                    let conflict = logs.name_conflicts.get(&it.at).map(String::as_str);
+                    let reason = conflict.unwrap_or("an earlier log of this name cannot be renamed yet");
+                    Replica::offline(it.at, reason.to_owned())
                 }
             };
             let copying = logs.copying.get(&it.at);
@@ -349,6 +366,11 @@ impl<H: Clone> LogManager<H> {
                 settings: Arc::clone(&it.settings),
             });
         }
+        for it in &to_open {
+            // The directory may be a new one.
+            logs.being_added.remove(&it.at);
+        }
+        logs.follow_assignments(to_open.iter().map(|it| it.at));
         for (ToOpen { at, topic, settings, .. }, handle) in to_open.into_iter().zip(rt.add(replicas)) {
             logs.hosted.insert(at, Hosted { at, topic, handle, settings, last_flush: now.mono });
         }
@@ -364,6 +386,9 @@ impl<H: Clone> LogManager<H> {
             let mut replica = Replica::new(it.at, self.config.broker, log, high_watermark, config);
             if is_outdated {
                 replica.mark_older_copy();
+            }
+            if self.continues_assignment(&it.topic, it.at) {
+                replica.mark_assignment_unbroken();
             }
             replica.with_group_commit()
         };

@@ -152,6 +152,7 @@ impl<H: Clone> LogManager<H> {
                     self.retry_unopened(rt, logs);
                     self.advance_repairs(rt, logs, |_| true);
                     self.forget_compared_logs(rt, logs);
+                    self.queue_assignment_checkpoints(rt, logs);
                 });
                 RETRY_INTERVAL
             }
@@ -159,7 +160,9 @@ impl<H: Clone> LogManager<H> {
                 self.flush_old(rt);
                 config.flush_interval
             }
-            Job::Retention if self.apply_retention(rt) => config.retention_check_interval,
+            Job::Retention if self.apply_retention(rt) => {
+                self.until_next_expiry(rt, config.retention_check_interval)
+            }
             Job::Retention => {
                 self.delete_below_log_starts(rt);
                 RETRY_INTERVAL
@@ -176,7 +179,9 @@ impl<H: Clone> LogManager<H> {
                 let result = self.checkpoint_recovery_points(rt, &self.all_hosted());
                 or_retry(result, config.recovery_point_checkpoint_interval)
             }
-            Job::ProducerExpiry if self.expire_producers(rt) => config.producer_id_expiration_interval,
+            Job::ProducerExpiry if self.expire_producers(rt) => {
+                self.until_next_expiry(rt, config.producer_id_expiration_interval)
+            }
             Job::ProducerExpiry => RETRY_INTERVAL,
             Job::Scrub => self.scrub_step(rt),
         }
@@ -200,6 +205,7 @@ impl<H: Clone> LogManager<H> {
                     checkpoint.run()?;
                 }
             }
+            Task::SaveAssignment => self.checkpoint_assignment(rt, hosted),
             Task::SyncSealed => sync(rt, &hosted.handle, SyncUpto::Sealed)?,
             Task::SyncAll => sync(rt, &hosted.handle, SyncUpto::End)?,
             Task::PrepareSegment => {

@@ -1,11 +1,14 @@
 //! The log manager's state, and its entry points for threads that must not wait.
 
 mod apply;
+mod assignments;
 mod checkpoints;
 mod cleaner;
+mod clock;
 mod copying;
 mod lost_metadata;
 mod maintenance;
+mod name_conflicts;
 mod repair;
 mod retention;
 mod scrub;
@@ -20,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use minikafka_model::{
-    BrokerId, ClusterId, LeaderEpoch, Mono, Offset, PartitionIndex, SteadyClock, TopicPartition, WallMs,
+    BrokerId, ClusterId, LeaderEpoch, Mono, Offset, PartitionIndex, SteadyClock, TopicPartition,
 };
 use minikafka_replication::{Effect, Next, Severity};
 use minikafka_storage::{
@@ -53,6 +56,7 @@ pub struct LogManager<H> {
     space: Mutex<space::Space>,
     state: Mutex<State<H>>,
     awaiting_metadata: Mutex<Vec<(String, TopicPartition)>>,
+    assigned_since: Mutex<assignments::AssignedSince>,
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
     timers: Mutex<maintenance::Timers>,
     scrub: Mutex<scrub::Scrub>,
@@ -98,6 +102,10 @@ struct Logs<H> {
     leaving: BTreeMap<CheckpointName, Departure>,
     /// The replicas of those among them that still wait for a disk operation.
     closing: Vec<Hosted<H>>,
+    /// The hosted replicas that have no directory, because another topic's has the same name, and why.
+    name_conflicts: BTreeMap<TopicPartition, String>,
+    /// The replicas that a reassignment is adding, each with the leader epoch in its assignment checkpoint.
+    being_added: BTreeMap<TopicPartition, Option<LeaderEpoch>>,
 }
 
 #[derive(Debug, Clone)]
@@ -117,7 +125,7 @@ impl<H> Hosted<H> {
 
 #[derive(Debug, Clone)]
 enum Condition {
-    /// The log could not be opened for lack of space or descriptors. This never leads to repair.
+    /// The log could not be opened for lack of space, descriptors or a free name. This never leads to repair.
     Unopened(Source),
     /// `fetched_in` is the last leader epoch in which this process may have fetched the partition.
     Damaged { reason: String, fetched_in: Option<LeaderEpoch> },
@@ -170,6 +178,7 @@ impl<H: Clone> LogManager<H> {
             space: Mutex::default(),
             state: Mutex::new(State::AwaitingMetadata(inventory)),
             metadata_checkpoint: Mutex::new(checkpoint),
+            assigned_since: Mutex::default(),
             scrub: Mutex::default(),
             cleaner: Mutex::new(cleaner::Cleaner::new(now)),
             cleaner_stats: Mutex::new(CleanerStats { last_search: now, ..CleanerStats::default() }),
@@ -323,19 +332,6 @@ impl<H: Clone> LogManager<H> {
             *last = Some(now);
             rt.emit(LogEvent::StorageUnavailable { reason });
         }
-    }
-
-    /// The time by which data expires. What one replica deletes spreads to all as the log start offset once it
-    /// leads, so a clock that is briefly ahead must not count.
-    fn expiry_time(&self, rt: &impl Runtime) -> WallMs {
-        self.clock_range(rt).0
-    }
-
-    /// The earliest and the latest time that it may be.
-    fn clock_range(&self, rt: &impl Runtime) -> (WallMs, WallMs) {
-        let mut clock = lock(&self.clock);
-        let now = rt.now();
-        clock.get_or_insert_with(|| SteadyClock::new(now)).observe(now)
     }
 
     fn push(&self, rt: &impl Runtime, task: Task, at: TopicPartition) {

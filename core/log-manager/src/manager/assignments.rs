@@ -1,0 +1,155 @@
+//! Tells a restart during a reassignment from a replica that was moved away and back while its broker was down.
+//!
+//! Both start with a log that the metadata lists as being added, but only the second may have missed markers and
+//! tombstones. So an added replica stores the last leader epoch in which it was assigned. A starting broker replays
+//! the metadata log, and sees in which leader epoch the current assignment began. Each removal raises that epoch:
+//!
+//! ```text
+//! leader epoch    4         5          6
+//! restart         stored    assigned   assigned    since 4: the copy continues
+//! away and back   stored    removed    assigned    since 6: the log predates the assignment
+//! ```
+
+use std::collections::BTreeMap;
+
+use minikafka_metadata::{Delta, PartitionState};
+use minikafka_model::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
+use minikafka_storage::FileWrite;
+
+use super::{Hosted, LogManager, Logs, lock};
+use crate::checked_line;
+use crate::runtime::Runtime;
+use crate::tasks::Task;
+
+const ASSIGNMENT_CHECKPOINT: &str = "minikafka-assignment-checkpoint";
+
+/// For each replica that is being added: the leader epoch since which it is known to have been assigned.
+#[derive(Debug, Default)]
+pub(super) struct AssignedSince(BTreeMap<TopicPartition, LeaderEpoch>);
+
+impl AssignedSince {
+    fn replay(
+        &mut self,
+        me: BrokerId,
+        at: TopicPartition,
+        before: Option<&PartitionState>,
+        after: &PartitionState,
+    ) {
+        if !after.adding.contains(&me) {
+            self.0.remove(&at);
+            return;
+        }
+        // A snapshot replaces changes, and a removal may be among them.
+        let hides_no_removal = |before: &PartitionState| {
+            before.partition_epoch.next() == after.partition_epoch
+                || before.leader_epoch == after.leader_epoch
+        };
+        let continues = self.0.contains_key(&at) && before.is_some_and(hides_no_removal);
+        if !continues {
+            self.0.insert(at, after.leader_epoch);
+        }
+    }
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Takes note of a metadata change that precedes the first [`LogManager::apply`].
+    pub fn replay(&self, delta: &Delta) {
+        let mut assigned_since = lock(&self.assigned_since);
+        for (at, change) in &delta.partitions {
+            assigned_since.replay(self.config.broker, *at, change.before.as_deref(), &change.after);
+        }
+    }
+
+    /// Whether a log that was found at start-up is known to belong to the reassignment in progress.
+    pub(super) fn continues_assignment(&self, topic: &str, at: TopicPartition) -> bool {
+        let Some(since) = lock(&self.assigned_since).0.remove(&at) else { return false };
+        let path = self.store.path_of(topic, at.partition).join(ASSIGNMENT_CHECKPOINT);
+        let line = checked_line::read(&*self.store.disk, &path).ok().flatten();
+        line.and_then(|line| decode(&line, at.topic)).is_some_and(|stored| stored >= since)
+    }
+
+    /// Queues a write of each assignment checkpoint that is out of date.
+    pub(super) fn queue_assignment_checkpoints(&self, rt: &impl Runtime, logs: &Logs<H>) {
+        for (at, stored) in &logs.being_added {
+            if *stored != logs.image.partition(*at).map(|state| state.leader_epoch) {
+                self.push(rt, Task::SaveAssignment, *at);
+            }
+        }
+    }
+
+    /// A failure is retried, and at worst costs the copy after a restart.
+    pub(super) fn checkpoint_assignment(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) {
+        if self.shortage().is_some() {
+            return;
+        }
+        let Some(epoch) = rt.update(&hosted.handle, |replica, _| replica.assigned_in()) else { return };
+
+        let path = self.store.path_of(&hosted.topic, hosted.at.partition).join(ASSIGNMENT_CHECKPOINT);
+        let bytes = checked_line::encode(&format!("{} {epoch}", hosted.at.topic));
+        if (FileWrite { path, bytes }).run(&*self.store.disk).is_ok() {
+            self.with_logs(|logs| logs.being_added.get_mut(&hosted.at).map(|stored| *stored = Some(epoch)));
+        }
+    }
+}
+
+impl<H> Logs<H> {
+    /// Updates `being_added` for partitions whose metadata has changed.
+    pub(super) fn follow_assignments(&mut self, changed: impl IntoIterator<Item = TopicPartition>) {
+        for at in changed {
+            if self.image.partition(at).is_some_and(|state| state.adding.contains(&self.broker)) {
+                self.being_added.entry(at).or_default();
+            } else {
+                self.being_added.remove(&at);
+            }
+        }
+    }
+}
+
+/// The topic id guards against a write that lands in the directory of a topic that was created again.
+fn decode(line: &str, topic: TopicId) -> Option<LeaderEpoch> {
+    line.strip_prefix(&format!("{topic} "))?.parse().ok().map(LeaderEpoch)
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{PartitionEpoch, PartitionIndex, Uuid};
+
+    use super::*;
+
+    const ME: BrokerId = BrokerId(2);
+    const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex::ZERO };
+
+    /// Replays states, each a leader epoch, a partition epoch and whether this broker is being added.
+    fn assigned_since(states: &[(i32, i32, bool)]) -> Option<i32> {
+        let mut since = AssignedSince::default();
+        let mut before = None;
+        for &(leader_epoch, partition_epoch, is_added) in states {
+            let after = PartitionState {
+                leader_epoch: LeaderEpoch(leader_epoch),
+                partition_epoch: PartitionEpoch(partition_epoch),
+                adding: Vec::from_iter(is_added.then_some(ME)),
+                ..PartitionState::created(Vec::new(), Vec::new(), Vec::new())
+            };
+            since.replay(ME, AT, before.as_ref(), &after);
+            before = Some(after);
+        }
+        since.0.get(&AT).map(|epoch| epoch.0)
+    }
+
+    #[test]
+    fn elections_continue_an_assignment_and_a_possible_removal_ends_it() {
+        assert_eq!(assigned_since(&[(4, 0, false), (4, 1, true), (5, 2, true), (6, 3, true)]), Some(4));
+        assert_eq!(assigned_since(&[(4, 1, true), (5, 2, false), (5, 3, true)]), Some(5));
+        assert_eq!(assigned_since(&[(4, 1, true), (5, 2, false)]), None);
+        // Snapshots.
+        assert_eq!(assigned_since(&[(4, 1, true), (4, 9, true)]), Some(4));
+        assert_eq!(assigned_since(&[(4, 1, true), (5, 3, true)]), Some(5));
+    }
+
+    #[test]
+    fn the_checkpoint_of_another_topic_does_not_count() {
+        let line = format!("{} 4", AT.topic);
+        assert_eq!(decode(&line, AT.topic), Some(LeaderEpoch(4)));
+        assert_eq!(decode(&line, TopicId(Uuid(8))), None);
+    }
+}
