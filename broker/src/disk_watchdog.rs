@@ -1,21 +1,21 @@
-//! Takes a partition out of service while an operation on its files hangs, and returns it afterwards.
+//! Finds the disk operations that hang, and makes the probe writes that the controller requests.
 //!
-//! Heartbeats report such replicas, so that the controller moves their leaderships. This thread never waits for the
-//! disk.
+//! Heartbeats report both, so that the controller can replace a hung replica by one whose disk works. Until it has,
+//! requests wait for the disk, as in Kafka. This thread itself never does.
 
-use std::collections::BTreeMap;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use minikafka_log_manager::{IoPurpose, SlowIo, find_hangs};
 use minikafka_metadata::{Image, PartitionState};
 use minikafka_model::{PartitionIndex, TopicPartition};
-use minikafka_node::{DescriptorCache, IoOperation, spawn_named};
-use minikafka_storage::{Disk, OpenMode};
+use minikafka_node::{IoOperation, spawn_named};
 
+use crate::disk_probe::{DiskProbe, PROBE_FILE};
 use crate::event::NodeEvent;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::hangs::{Hangs, io_timeout};
@@ -27,17 +27,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_secs(2);
 /// After an operation this long, a follower gets its own fetcher thread, and the disk is probed.
 const LONG_STALL: Duration = Duration::from_millis(500);
-/// The sync or removal of a complete segment gets this many times the timeout.
-const BULK_FACTOR: u32 = 6;
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// A start removes it like any other temporary file.
-const PROBE_FILE: &str = "minikafka-disk-probe.tmp";
 
 pub(crate) struct DiskWatchdog {
     settings: Arc<BrokerSettings>,
     replicas: Arc<ReplicaManager>,
     fetchers: Arc<ReplicaFetcherManager>,
-    last_probe: Option<(Instant, JoinHandle<io::Result<()>>)>,
+    probe: DiskProbe,
 }
 
 #[derive(Debug)]
@@ -60,12 +55,14 @@ impl DiskWatchdog {
         replicas: Arc<ReplicaManager>,
         fetchers: Arc<ReplicaFetcherManager>,
     ) -> DiskWatchdog {
-        DiskWatchdog { settings, replicas, fetchers, last_probe: None }
+        let probe = DiskProbe::new(&settings.log_dir, Arc::clone(&replicas.diagnostics.disk.io));
+        DiskWatchdog { settings, replicas, fetchers, probe }
     }
 
     pub(crate) fn start(mut self) -> io::Result<WatchdogThread> {
         let (running, stopped) = mpsc::channel();
         let thread = spawn_named("disk-watchdog", move || {
+            minikafka_node::never_block_on_log();
             let mut last_check = Instant::now();
             while stopped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if std::mem::replace(&mut last_check, Instant::now()).elapsed() >= PAUSE {
@@ -78,29 +75,62 @@ impl DiskWatchdog {
     }
 
     fn check(&mut self) {
+        // The request is read first: what follows must be known to have happened after it.
+        let request = *self.replicas.probe_request.lock();
         let image = self.replicas.metadata.image();
-        let stalled = self.replicas.diagnostics.disk.io.check();
-        let is_awaited = |it: &IoOperation| !it.is_bulk() && !self.has_timed_out(it);
-        self.replicas.diagnostics.disk.set_stalled(stalled.iter().any(is_awaited));
-        self.apply(&image, self.find_hangs(&image, &stalled));
-        for operation in stalled.iter().filter(|it| it.elapsed() >= LONG_STALL) {
-            let at = self.partition_of(&image, &operation.path);
-            if at.and_then(|at| self.replicas.get(at)).is_some_and(|it| it.is_hung())
-                || self.has_timed_out(operation)
+        let operations = self.replicas.diagnostics.disk.io.check();
+        let slow: Vec<SlowIo> = operations.iter().map(|operation| self.classify(&image, operation)).collect();
+
+        let timeout = io_timeout(&self.settings);
+        let is_awaited = |it: &SlowIo| it.purpose != IoPurpose::Bulk && !it.has_timed_out(timeout);
+        self.replicas.diagnostics.disk.set_stalled(slow.iter().any(is_awaited));
+
+        let found = find_hangs(&slow, timeout, |is_whole_disk| self.affected_replicas(&image, is_whole_disk));
+        let probed_after = self.probe.succeeded_after();
+        self.publish(Hangs {
+            oldest: found.oldest.map(|index| operations[index].clone()),
+            is_whole_disk: found.is_whole_disk,
+            replicas: found.replicas.into_iter().map(|(at, index)| (at, operations[index].clone())).collect(),
+            seen_after: request,
+            probed_after,
+        });
+
+        let mut has_long_stall = false;
+        for (operation, slow) in operations.iter().zip(&slow).filter(|(_, slow)| slow.elapsed >= LONG_STALL) {
+            if slow.partition.and_then(|at| self.replicas.get(at)).is_some_and(|hosted| hosted.is_suspended())
             {
                 operation.abandon();
             }
-            if !operation.is_bulk() {
-                self.fetchers.isolate(at, operation.thread);
-                self.probe();
+            if slow.purpose != IoPurpose::Bulk {
+                self.fetchers.isolate(slow.partition, operation.thread);
+                has_long_stall = true;
             }
         }
         self.fetchers.end_isolations();
+
+        // Without a probe, a producer would find the partitions of a hung disk one after the other, and wait out the
+        // timeout for each.
+        if self.probe.is_requested(request) || (has_long_stall && self.probe.is_due()) {
+            self.probe.start(request);
+        }
     }
 
-    fn has_timed_out(&self, operation: &IoOperation) -> bool {
-        let factor = if operation.is_bulk() { BULK_FACTOR } else { 1 };
-        operation.elapsed() / factor >= io_timeout(&self.settings)
+    fn classify(&self, image: &Image, operation: &IoOperation) -> SlowIo {
+        let partition = self.partition_of(image, &operation.path);
+        // A read holds its segment's indexes, for which an append waits under the replica's lock.
+        let blocks_replica = || {
+            partition.and_then(|at| self.replicas.get(at)).is_some_and(|hosted| hosted.try_lock().is_none())
+        };
+        let purpose = if operation.path.ends_with(PROBE_FILE) {
+            IoPurpose::Probe
+        } else if operation.is_bulk() {
+            IoPurpose::Bulk
+        } else if operation.is_background_read() && !blocks_replica() {
+            IoPurpose::Scan
+        } else {
+            IoPurpose::Serving
+        };
+        SlowIo { purpose, partition, elapsed: operation.elapsed() }
     }
 
     fn partition_of(&self, image: &Image, path: &Path) -> Option<TopicPartition> {
@@ -109,23 +139,15 @@ impl DiskWatchdog {
         Some(TopicPartition { topic: image.topic_id(topic)?, partition: PartitionIndex(index.parse().ok()?) })
     }
 
-    fn find_hangs(&self, image: &Image, stalled: &[IoOperation]) -> Hangs {
-        let timed_out = stalled.iter().filter(|it| self.has_timed_out(it));
-        let (probes, hung): (Vec<_>, Vec<_>) = timed_out.partition(|it| it.path.ends_with(PROBE_FILE));
-        let Some(&oldest) = hung.first() else { return Hangs::default() };
-        let is_whole_disk = !probes.is_empty();
-        let mut replicas = BTreeMap::new();
-        if is_whole_disk || self.replicas.is_metadata_blocked() {
-            for (at, state) in image.partitions().filter(|(_, it)| it.replicas.contains(&self.settings.id)) {
-                if is_whole_disk || self.has_missed_change(image, at, state) {
-                    replicas.insert(at, oldest.clone());
-                }
-            }
+    /// The replicas that cannot work during a hang, even if no file of their own hangs.
+    fn affected_replicas(&self, image: &Image, is_whole_disk: bool) -> Vec<TopicPartition> {
+        if !is_whole_disk && !self.replicas.is_metadata_blocked() {
+            return Vec::new();
         }
-        for &operation in hung.iter().rev() {
-            replicas.extend(self.partition_of(image, &operation.path).map(|at| (at, operation.clone())));
-        }
-        Hangs { oldest: Some(oldest.clone()), is_whole_disk, replicas }
+        let own = image.partitions().filter(|(_, state)| state.replicas.contains(&self.settings.id));
+        own.filter(|(at, state)| is_whole_disk || self.has_missed_change(image, *at, state))
+            .map(|(at, _)| at)
+            .collect()
     }
 
     /// A follower can do without a change of the ISR, but its leader cannot.
@@ -136,43 +158,19 @@ impl DiskWatchdog {
                 && status.partition_epoch < Some(state.partition_epoch))
     }
 
-    fn apply(&self, image: &Image, mut hangs: Hangs) {
+    fn publish(&self, hangs: Hangs) {
         let before = self.replicas.hangs.load_full();
-        for (at, operation) in &before.replicas {
-            if !hangs.replicas.contains_key(at) && !self.replicas.try_resume(*at) {
-                hangs.replicas.insert(*at, operation.clone());
-            }
-        }
-        for at in hangs.replicas.keys() {
-            let leads = image.partition(*at).is_some_and(|it| it.leader == Some(self.settings.id));
-            self.replicas.suspend(*at, leads);
-        }
-        // This comes before the event, whose log may be on the same disk.
-        let hangs = Arc::new(hangs);
-        self.replicas.hangs.store(Arc::clone(&hangs));
-        let replicas = hangs.replicas.len();
-        let new = hangs.replicas.iter().find(|(at, _)| !before.replicas.contains_key(at)).map(|(_, it)| it);
-        if let Some(operation) = new.or(hangs.oldest.as_ref().filter(|_| before.oldest.is_none())) {
+        // These come before the event, whose log may be on the same disk.
+        let hangs = self.replicas.set_hangs(hangs);
+        self.replicas.suspend_replaced(self.settings.id);
+
+        let new_replica = hangs.replicas.iter().find(|(at, _)| !before.replicas.contains_key(at));
+        let first = if before.oldest.is_none() { hangs.oldest.as_ref() } else { None };
+        if let Some(operation) = new_replica.map(|(_, operation)| operation).or(first) {
+            let replicas = hangs.replicas.len();
             self.replicas.diagnostics.emit(NodeEvent::DiskHung { reason: operation.to_string(), replicas });
         } else if before.oldest.is_some() && hangs.oldest.is_none() {
             self.replicas.diagnostics.emit(NodeEvent::DiskRecovered);
         }
-    }
-
-    /// Writes a new file, to tell a hung disk from a hung file. Otherwise a producer would find the partitions of
-    /// a hung disk one after the other, and wait out the timeout for each.
-    fn probe(&mut self) {
-        if self.last_probe.as_ref().is_some_and(|(at, it)| at.elapsed() < PROBE_INTERVAL || !it.is_finished())
-        {
-            return;
-        }
-        let disk = DescriptorCache::new(1).monitored(Arc::clone(&self.replicas.diagnostics.disk.io));
-        let path = self.settings.log_dir.join(PROBE_FILE);
-        let thread = spawn_named("disk-probe", move || {
-            let file = disk.open(&path, OpenMode::Create)?;
-            let written = file.write_vectored_at(&mut [IoSlice::new(b"probe"), IoSlice::new(b"\n")], 0);
-            written.and(file.sync()).and(disk.remove_file(&path))
-        });
-        self.last_probe = thread.ok().map(|thread| (Instant::now(), thread));
     }
 }

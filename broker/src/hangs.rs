@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_model::TopicPartition;
+use minikafka_model::{ControllerTime, TopicPartition};
 use minikafka_node::IoOperation;
 
 use crate::settings::BrokerSettings;
@@ -21,6 +21,10 @@ pub(crate) struct Hangs {
     pub(crate) oldest: Option<IoOperation>,
     /// Whether a new file hangs too.
     pub(crate) is_whole_disk: bool,
-    /// The replicas that are out of service, each with the operation that it waits for.
+    /// The replicas that cannot work, each with the operation that it waits for.
     pub(crate) replicas: BTreeMap<TopicPartition, IoOperation>,
+    /// The controller's last probe request before these operations were looked at.
+    pub(crate) seen_after: Option<ControllerTime>,
+    /// The controller's last probe request before the start of the last probe write, if that has succeeded.
+    pub(crate) probed_after: Option<ControllerTime>,
 }

@@ -12,6 +12,7 @@
 mod controller_link;
 mod coordinator;
 mod diagnostics;
+mod disk_probe;
 mod disk_watchdog;
 mod error_code;
 mod event;

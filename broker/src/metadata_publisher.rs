@@ -40,6 +40,8 @@ impl MetadataPublisher {
         delta: Option<&Delta>,
     ) -> Result<(), MetadataWentBack> {
         self.metadata.update(&image);
+        // A hung follower that learnt of its new epoch first would fetch, and join the ISR again.
+        self.replicas.suspend_replaced(self.settings.id);
         let of = |resource| image.configs(resource).map(|values| &**values);
         let dynamic = Dynamic {
             broker: of(ConfigResource::Broker(self.settings.id)),

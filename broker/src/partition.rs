@@ -1,8 +1,8 @@
 //! The partitions that this broker hosts, each with its replica behind its own lock.
 //!
 //! Appends hold that lock across a disk operation. While one is slow, the partition is *stalled*: its own requests
-//! wait, and tasks that also serve other partitions pass it over. Once the operation has timed out, the partition
-//! is *hung*: requests get a stand-in without a log, which refuses them.
+//! wait, and tasks that also serve other partitions pass it over. If the operation hangs and the controller
+//! replaces the replica, it is *suspended*: requests get a stand-in without a log, which sends their clients on.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// With this many threads waiting for one partition, further requests wait without a thread.
 const MAX_WAITING_THREADS: usize = 4;
 const MAX_REFUSED_PRODUCERS: usize = 1024;
-/// Why a hung replica is offline.
+/// Why a suspended replica is offline.
 pub(crate) const HUNG: &str = "its disk does not respond";
 
 /// A hosted partition.
@@ -54,8 +54,8 @@ pub(crate) struct Partition {
     directory: PathBuf,
     io: Arc<IoMonitor>,
     /// Changes only under the lock of `stand_in`.
-    is_hung: AtomicBool,
-    became_hung: Notify,
+    is_suspended: AtomicBool,
+    became_suspended: Notify,
     stand_in: Mutex<LockedReplica>,
     /// The first batch of each producer that the stand-in has refused.
     refused: Mutex<Vec<ProducerStamp>>,
@@ -118,8 +118,8 @@ impl Partition {
             settings: ArcSwap::new(settings),
             directory,
             io,
-            is_hung: AtomicBool::new(false),
-            became_hung: Notify::new(),
+            is_suspended: AtomicBool::new(false),
+            became_suspended: Notify::new(),
             stand_in: Mutex::new(LockedReplica {
                 replica: Replica::removed(at),
                 armed: None,
@@ -129,11 +129,11 @@ impl Partition {
         }
     }
 
-    /// Locks the replica, or its stand-in once it is hung. Never hold the lock across an await, and never hold two
+    /// Locks the replica, or its stand-in once it is suspended. Never hold the lock across an await, and never hold two
     /// at once.
     pub(crate) fn lock(&self) -> ReplicaGuard<'_> {
         loop {
-            if let Some(guard) = self.lock_unless_hung(&self.core).or_else(|| self.stand_in()) {
+            if let Some(guard) = self.lock_unless_suspended(&self.core).or_else(|| self.stand_in()) {
                 return guard;
             }
         }
@@ -144,7 +144,12 @@ impl Partition {
         self.lock_unless_stalled(&self.core).or_else(|| self.stand_in())
     }
 
-    /// Returns `None` if the replica is hung, or still stalled after `timeout`.
+    /// Returns `None` instead of waiting at all.
+    pub(crate) fn lock_if_free(&self) -> Option<ReplicaGuard<'_>> {
+        self.core.try_lock()
+    }
+
+    /// Returns `None` if the replica is suspended, or still stalled after `timeout`.
     pub(crate) fn lock_within(&self, timeout: Duration) -> Option<ReplicaGuard<'_>> {
         let started = Instant::now();
         self.lock_unless(&self.core, || started.elapsed() >= timeout && self.is_stalled())
@@ -156,7 +161,7 @@ impl Partition {
     }
 
     /// Takes a lock that may be held across an operation on this partition's files.
-    pub(crate) fn lock_unless_hung<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
+    pub(crate) fn lock_unless_suspended<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
         self.lock_unless_stalled(mutex).or_else(|| {
             self.waiting_threads.fetch_add(1, Ordering::Relaxed);
             let guard = self.lock_unless(mutex, || false);
@@ -190,9 +195,9 @@ impl Partition {
         give_up: impl Fn() -> bool,
     ) -> Option<MutexGuard<'a, T>> {
         let mut timeout = SHORT_HOLD;
-        while !self.is_hung() {
+        while !self.is_suspended() {
             match mutex.try_lock_for(timeout) {
-                Some(guard) => return (!self.is_hung()).then_some(guard),
+                Some(guard) => return (!self.is_suspended()).then_some(guard),
                 None if give_up() => break,
                 None => timeout = RECHECK_INTERVAL,
             }
@@ -201,7 +206,7 @@ impl Partition {
     }
 
     fn stand_in(&self) -> Option<ReplicaGuard<'_>> {
-        Some(self.stand_in.lock()).filter(|_| self.is_hung())
+        Some(self.stand_in.lock()).filter(|_| self.is_suspended())
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -213,47 +218,47 @@ impl Partition {
         self.io.slow_time(kind, &self.directory)
     }
 
-    pub(crate) fn is_hung(&self) -> bool {
-        self.is_hung.load(Ordering::Acquire)
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::Acquire)
     }
 
-    /// Waits for `future`, unless the partition hangs first.
-    pub(crate) async fn unless_hung<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        let became_hung = self.became_hung.notified();
-        if self.is_hung() {
+    /// Waits for `future`, unless the partition is suspended first.
+    pub(crate) async fn unless_suspended<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        let became_suspended = self.became_suspended.notified();
+        if self.is_suspended() {
             return None;
         }
         tokio::select! {
             biased;
             output = future => Some(output),
-            () = became_hung => None,
+            () = became_suspended => None,
         }
     }
 
     /// Sends requests to `stand_in`. Returns whether they went to the replica until now.
-    pub(crate) fn begin_hang(&self, stand_in: Replica) -> bool {
+    pub(crate) fn suspend(&self, stand_in: Replica) -> bool {
         let mut locked = self.stand_in.lock();
         locked.replica = stand_in;
-        let was_hung = self.is_hung.swap(true, Ordering::AcqRel);
-        self.became_hung.notify_waiters();
-        !was_hung
+        let was_suspended = self.is_suspended.swap(true, Ordering::AcqRel);
+        self.became_suspended.notify_waiters();
+        !was_suspended
     }
 
     /// Sends requests to the replica again, unless it is busy or has yet to learn that another broker leads.
-    pub(crate) fn try_end_hang(&self) -> bool {
+    pub(crate) fn try_resume(&self) -> bool {
         let _no_more_refusals = self.stand_in.lock();
         let is_ready = !self.is_stalled() && self.updates.is_idle();
         let Some(mut core) = self.core.try_lock().filter(|_| is_ready) else { return false };
         for stamp in std::mem::take(&mut *self.refused.lock()) {
             core.replica.batch_refused(stamp);
         }
-        self.is_hung.store(false, Ordering::Release);
+        self.is_suspended.store(false, Ordering::Release);
         true
     }
 
     /// Call it under the lock for each batch. See [`Replica::batch_refused`].
     pub(crate) fn remember_if_refused(&self, stamp: ProducerStamp) {
-        if !self.is_hung() {
+        if !self.is_suspended() {
             return;
         }
         let mut refused = self.refused.lock();
@@ -282,7 +287,7 @@ impl Partition {
         }
         let Summary { leader, leader_since, bounds, last_stable, .. } = self.summary();
         let offline = ReplicaStatus { bounds, ..Replica::offline(self.at, HUNG.to_owned()).status() };
-        let Some(state) = image.partition(self.at).filter(|_| !self.is_hung()) else {
+        let Some(state) = image.partition(self.at).filter(|_| !self.is_suspended()) else {
             return (offline, last_stable);
         };
         let status = ReplicaStatus {

@@ -78,6 +78,9 @@ pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result
         cannot_append: it.cannot_append,
         statically_cordoned: it.statically_cordoned,
         hung_replicas: hung.collect::<Result<_, Bad>>()?,
+        hangs_seen_after: it.hangs_seen_after.map(Into::into),
+        probed_after: it.probed_after.map(Into::into),
+        ignores_case: it.ignores_case,
         max_level: max_level(it.caller.as_ref()),
     })
 }

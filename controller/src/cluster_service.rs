@@ -179,6 +179,7 @@ impl ClusterService {
                 is_caught_up: reply.caught_up,
                 is_fenced: reply.fenced,
                 should_shut_down: reply.should_shut_down,
+                probe_request: reply.probe_request.map(Into::into),
                 registered_epoch: None,
             }),
             other => Err(self.unexpected(&other)),

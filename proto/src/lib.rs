@@ -8,6 +8,7 @@ pub mod channel;
 mod convert_acl;
 mod convert_history;
 mod convert_replica;
+mod convert_time;
 mod deprecated;
 mod diagnostics;
 mod dial;
@@ -17,8 +18,8 @@ mod response_timeout;
 pub use admin::AdminCommand;
 pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};
 pub use diagnostics::{
-    DIAGNOSTICS_TIMEOUT, Peer, check_caller, collect_clients, collect_reports, collect_trace,
-    collect_versions, diagnostics_response, explain, is_clients_query, node_response, partition_diagnostics,
+    DIAGNOSTICS_TIMEOUT, Peer, address_faults, check_caller, collect_clients, collect_reports, collect_trace,
+    collect_versions, describe_partition, diagnostics_response, explain, is_clients_query, node_response,
     read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
 pub use dial::{DialError, Reached, Target};

@@ -275,6 +275,7 @@ impl LifecycleManager {
 
     async fn send_heartbeat(self: Rc<Self>, heartbeat: Heartbeat) {
         let within = self.core.borrow().heartbeat_timeout();
+        let hangs = self.replicas.hangs.load_full();
         let request = HeartbeatRequest {
             caller: self.controllers.caller(),
             broker_epoch: heartbeat.broker_epoch.0,
@@ -284,10 +285,15 @@ impl LifecycleManager {
             offline_log_dirs: Vec::new(),
             cannot_append: self.replicas.logs.shortage().is_some(),
             statically_cordoned: self.registration.statically_cordoned,
-            hung_replicas: self.replicas.hangs.load().replicas.keys().map(hung_replica).collect(),
+            hung_replicas: hangs.replicas.keys().map(hung_replica).collect(),
+            hangs_seen_after: hangs.seen_after.map(Into::into),
+            probed_after: hangs.probed_after.map(Into::into),
+            ignores_case: self.replicas.logs.ignores_case(),
         };
         let call = async |mut client: Client| client.heartbeat(with_deadline(request.clone(), within)).await;
         let response = self.call(within, call).await;
+        *self.replicas.probe_request.lock() =
+            response.as_ref().ok().and_then(|it| it.probe_request).map(Into::into);
         let registered = response.as_ref().ok().and_then(|it| it.registered_epoch).map(BrokerEpoch);
         if let Err(replaced) = self.core.borrow().check_not_replaced(registered) {
             return self.fail(replaced.to_string());

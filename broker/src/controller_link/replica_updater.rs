@@ -1,8 +1,8 @@
 //! Applies metadata to the replicas on another thread, because opening many logs can outlast a session.
 //!
 //! If that thread hangs on the disk, clients must still learn of new leaders. Later metadata is then only published,
-//! and applied in one step when the thread returns. Meanwhile the disk watchdog hands over the replicas that miss
-//! a change.
+//! and applied in one step when the thread returns. Meanwhile the disk watchdog reports the replicas that miss a
+//! change as hung.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -82,7 +82,7 @@ where
 
     fn hosted(&self, at: TopicPartition) -> Result<Arc<Partition>, ErrorCode> {
         let hosted = self.replicas.get(at).ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-        if hosted.is_hung() { Err(ErrorCode::NotCoordinator) } else { Ok(hosted) }
+        if hosted.is_suspended() { Err(ErrorCode::NotCoordinator) } else { Ok(hosted) }
     }
 
     pub(super) fn inspect<T>(
@@ -91,7 +91,7 @@ where
         read: impl FnOnce(&LocalShard<S>) -> T,
     ) -> Result<T, ErrorCode> {
         let slot = self.slot(at)?;
-        let shard = self.hosted(at)?.lock_unless_hung(&slot.shard).ok_or(ErrorCode::NotCoordinator)?;
+        let shard = self.hosted(at)?.lock_unless_suspended(&slot.shard).ok_or(ErrorCode::NotCoordinator)?;
         Ok(read(&shard))
     }
 
@@ -125,7 +125,7 @@ where
             let slot = Arc::clone(&slot);
             let partition = Arc::clone(&hosted);
             self.replicas.enqueue(&hosted, move || {
-                if let Some(shard) = partition.lock_unless_hung(&slot.shard) {
+                if let Some(shard) = partition.lock_unless_suspended(&slot.shard) {
                     this.run(at, &slot, shard, sender, request);
                 }
                 slot.queued.fetch_sub(1, Ordering::AcqRel);
@@ -168,7 +168,7 @@ where
         let hosted = self.replicas.get(at).ok_or(ErrorCode::NotCoordinator)?;
         let mut log = CoordinatorLog { replicas: &self.replicas, at, append_started: None };
         let (sender, receiver) = oneshot::channel();
-        let mut shard = hosted.lock_unless_hung(&slot.shard).ok_or(ErrorCode::NotCoordinator)?;
+        let mut shard = hosted.lock_unless_suspended(&slot.shard).ok_or(ErrorCode::NotCoordinator)?;
         check(&hosted.lock().replica).map_err(|refusal| refusal.code())?;
         shard.submit_and_append(self.clock.now(), &self.metadata.load(), &mut log, sender, request);
         self.deliver(at, &mut shard);
@@ -288,5 +288,5 @@ async fn completion<T>(
     hosted: Arc<Partition>,
     result: oneshot::Receiver<Result<T, ErrorCode>>,
 ) -> Result<T, ErrorCode> {
-    hosted.unless_hung(result).await.and_then(Result::ok).unwrap_or(Err(ErrorCode::NotCoordinator))
+    hosted.unless_suspended(result).await.and_then(Result::ok).unwrap_or(Err(ErrorCode::NotCoordinator))
 }

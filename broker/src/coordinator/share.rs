@@ -109,8 +109,12 @@ impl SharePartitionManager {
 
     /// Returns the epoch since which this broker has led a partition without a gap.
     pub(crate) fn leader_since(&self, at: TopicPartition) -> Result<LeaderEpoch, ErrorCode> {
-        let since =
-            self.context.replicas.get(at).filter(|it| !it.is_hung()).and_then(|it| it.summary().leader_since);
+        let since = self
+            .context
+            .replicas
+            .get(at)
+            .filter(|it| !it.is_suspended())
+            .and_then(|it| it.summary().leader_since);
         since.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 

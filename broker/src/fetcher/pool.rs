@@ -98,7 +98,7 @@ impl ReplicaFetcherManager {
 
     /// Returns the partition's leader if the local replica is a follower.
     fn source_of(&self, at: TopicPartition) -> Option<BrokerId> {
-        let hosted = self.context.replicas.get(at).filter(|it| !it.is_hung())?;
+        let hosted = self.context.replicas.get(at).filter(|it| !it.is_suspended())?;
         let (leader, _) = hosted.summary().leader?;
         (leader != self.context.id).then_some(leader)
     }
@@ -234,9 +234,9 @@ impl ReplicaFetcherManager {
     /// its fetcher, and the one that runs the operation.
     pub(crate) fn isolate(&self, at: Option<TopicPartition>, blocked: ThreadId) {
         let threads = &mut self.threads.lock().1;
-        let is_hung = at.and_then(|at| self.context.replicas.get(at)).is_none_or(|it| it.is_hung());
+        let is_suspended = at.and_then(|at| self.context.replicas.get(at)).is_none_or(|it| it.is_suspended());
         let mut fetcher = None;
-        if let Some(at) = at.filter(|_| !is_hung) {
+        if let Some(at) = at.filter(|_| !is_suspended) {
             let own = threads.isolated.get(&at).map(|(index, _)| *index);
             let mut indexes = (spread::MAX_THREADS..).take(MAX_ISOLATED);
             let free = indexes.find(|index| threads.isolated.values().all(|(used, _)| used != index));

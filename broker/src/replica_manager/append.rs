@@ -327,7 +327,13 @@ impl ReplicaManager {
         if let (Some(trace), Ok(produced)) = (received.trace, &attempt.0) {
             self.diagnostics.tracer.record_produce(hosted, trace, produced, received.ticket);
         }
-        attempt.into()
+        match attempt {
+            // The append has outlasted a handover, of which the replica has yet to learn.
+            Attempt(Ok(Produced::Done(written)), _) if hosted.is_suspended() => {
+                WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written)))
+            }
+            attempt => attempt.into(),
+        }
     }
 }
 

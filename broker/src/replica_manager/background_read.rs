@@ -56,7 +56,7 @@ impl ReplicaManager {
         let reading = tokio::task::spawn_blocking(move || {
             read.result.get_or_init(|| this.execute_read(&partition, partition.lock(), &read.request));
         });
-        if hosted.unless_hung(reading).await.is_some() {
+        if hosted.unless_suspended(reading).await.is_some() {
             tokio::time::sleep(KEEP_RESULT).await;
         }
         self.slow_reads.remove(&entry);

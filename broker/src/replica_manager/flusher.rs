@@ -14,7 +14,8 @@ impl ReplicaManager {
     pub(crate) async fn run_flushes(self: Arc<Self>) {
         let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
         loop {
-            let hung = running.iter().filter(|at| self.get(**at).is_none_or(|it| it.is_hung())).count();
+            let is_hung = |at| self.get(at).is_none() || self.hangs.load().replicas.contains_key(&at);
+            let hung = running.iter().filter(|at| is_hung(**at)).count();
             while running.len() < MAX_CONCURRENT_SYNCS + hung
                 && let Some(at) = self.flushes.take_except(&running)
             {

@@ -5,10 +5,11 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use minikafka_model::{Mono, TopicPartition};
+use minikafka_model::{ControllerTime, Mono, TopicPartition};
 use minikafka_node::{Clock, Shutdown};
 use minikafka_replication::{Effect, Replica};
 use minikafka_storage::Log;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep_until;
 
@@ -39,6 +40,10 @@ pub(crate) struct ReplicaManager {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) hangs: Arc<ArcSwap<Hangs>>,
+    /// Held while replicas are suspended or resumed, so that every suspended one stays in `hangs`.
+    pub(super) suspending: Mutex<()>,
+    /// From the last heartbeat response.
+    pub(crate) probe_request: Mutex<Option<ControllerTime>>,
     /// Whether the replicas lack metadata, because applying it waits for a hung disk.
     pub(super) is_metadata_blocked: AtomicBool,
     pub(super) slow_reads: SlowReads,
@@ -72,6 +77,8 @@ impl ReplicaManager {
             metadata,
             diagnostics,
             hangs: Arc::default(),
+            suspending: Mutex::default(),
+            probe_request: Mutex::default(),
             is_metadata_blocked: AtomicBool::new(false),
             slow_reads: SlowReads::default(),
             shared_reads: Arc::default(),

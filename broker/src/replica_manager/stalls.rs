@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use minikafka_log_manager::ReplicaUpdate;
-use minikafka_model::TopicPartition;
+use minikafka_log_manager::{ReplicaUpdate, is_replaced};
+use minikafka_model::{BrokerId, TopicPartition};
 use minikafka_replication::{Effect, Replica};
 
 use super::replicas::ReplicaManager;
+use crate::hangs::Hangs;
 use crate::partition::{HUNG, Partition, ReplicaGuard};
 
 impl ReplicaManager {
@@ -77,16 +78,38 @@ impl ReplicaManager {
         self.input_locked(hosted, core, |replica, out| update.apply(self.clock.now(), replica, out)).1
     }
 
-    /// Takes a hung replica out of service. It no longer fetches, so it neither truncates nor joins the ISR.
-    pub(crate) fn suspend(&self, at: TopicPartition, leads: bool) {
-        if let Some(hosted) = self.get(at) {
-            let stand_in = if leads { Replica::offline(at, HUNG.to_owned()) } else { Replica::removed(at) };
-            self.refuse_requests(&hosted, stand_in);
+    /// Publishes what hangs now, and returns to service the suspended replicas that no longer do.
+    pub(crate) fn set_hangs(&self, mut hangs: Hangs) -> Arc<Hangs> {
+        let _suspending = self.suspending.lock();
+        for (at, operation) in &self.hangs.load().replicas {
+            if !hangs.replicas.contains_key(at) && !self.try_resume(*at) {
+                hangs.replicas.insert(*at, operation.clone());
+            }
+        }
+        let hangs = Arc::new(hangs);
+        self.hangs.store(Arc::clone(&hangs));
+        hangs
+    }
+
+    /// Suspends the hung replicas that the controller has replaced. They no longer fetch, so they neither truncate
+    /// nor join the ISR again.
+    pub(crate) fn suspend_replaced(&self, me: BrokerId) {
+        let _suspending = self.suspending.lock();
+        let image = self.metadata.image();
+        for &at in self.hangs.load().replicas.keys() {
+            let (Some(hosted), Some(state)) = (self.get(at), image.partition(at)) else { continue };
+            let last_leader = hosted.summary().leader.map(|(id, _)| id);
+            if hosted.is_suspended() && state.leader == Some(me) {
+                // It was elected again, for want of another replica.
+                self.refuse_requests(&hosted, Replica::offline(at, HUNG.to_owned()));
+            } else if hosted.is_suspended() || is_replaced(me, last_leader, state) {
+                self.refuse_requests(&hosted, Replica::removed(at));
+            }
         }
     }
 
     fn refuse_requests(&self, hosted: &Partition, stand_in: Replica) {
-        if hosted.begin_hang(stand_in) {
+        if hosted.suspend(stand_in) {
             self.purgatory.fail_writes(hosted.at);
             self.purgatory.wake_all_fetches(hosted.at);
             self.epochs_written.notify_waiters();
@@ -95,8 +118,9 @@ impl ReplicaManager {
     }
 
     /// Returns a replica to service if its operations have returned and it has its current role.
-    pub(crate) fn try_resume(&self, at: TopicPartition) -> bool {
-        let resumed = !self.is_metadata_blocked() && self.get(at).is_none_or(|hosted| hosted.try_end_hang());
+    fn try_resume(&self, at: TopicPartition) -> bool {
+        let Some(hosted) = self.get(at).filter(|hosted| hosted.is_suspended()) else { return true };
+        let resumed = !self.is_metadata_blocked() && hosted.try_resume();
         if resumed {
             self.fetcher_updates.put(at);
         }

@@ -75,7 +75,7 @@ impl PartitionReader {
         let Some(hosted) = self.context.replicas.get(turn.at) else {
             return Some(turn.refused(NotServed::NotLeader));
         };
-        if let Some((earlier, mut result)) = postponed.filter(|_| !hosted.is_hung()) {
+        if let Some((earlier, mut result)) = postponed.filter(|_| !hosted.is_suspended()) {
             match result.try_recv() {
                 Err(TryRecvError::Empty) => {
                     self.postponed.insert(turn.at, (earlier, result));
@@ -96,7 +96,7 @@ impl PartitionReader {
         let is_quick = planned.is_some() && hosted.slow_time(IoKind::Read).is_none();
         let mut result = self.start(Arc::clone(&hosted), turn, planned);
         let outcome = if self.postponed.len() >= MAX_POSTPONED {
-            hosted.unless_hung(&mut result).await
+            hosted.unless_suspended(&mut result).await
         } else if is_quick {
             timeout(READ_WAIT, &mut result).await.ok()
         } else {

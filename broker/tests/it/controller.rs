@@ -253,6 +253,7 @@ impl Cluster for Controller {
             is_caught_up: caught_up,
             is_fenced: fenced,
             should_shut_down: request.want_shutdown,
+            probe_request: None,
         }))
     }
 

@@ -206,6 +206,9 @@ pub(crate) fn heartbeat(node: i32, epoch: i64, offset: i64) -> wire::HeartbeatRe
         cannot_append: false,
         statically_cordoned: false,
         hung_replicas: Vec::new(),
+        hangs_seen_after: None,
+        probed_after: None,
+        ignores_case: false,
     }
 }
 

@@ -7,8 +7,8 @@ use minikafka_metadata::{BrokerHistory, ConfigResource, Listener};
 use minikafka_model::acl::RawAcl;
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,
-    PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, ClusterId, ControllerTime, DirectoryId, IncarnationId, LeaderEpoch,
+    MetadataOffset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
 };
 
 use crate::election::ElectionKind;
@@ -110,6 +110,12 @@ pub struct Heartbeat {
     pub cannot_append: bool,
     /// Its replicas that wait for a disk operation which does not return.
     pub hung_replicas: Vec<TopicPartition>,
+    /// The last probe request that it had received when it found them.
+    pub hangs_seen_after: Option<ControllerTime>,
+    /// The last probe request that it had received when it began a probe write that has succeeded.
+    pub probed_after: Option<ControllerTime>,
+    /// Its disk takes names that differ only in letter case for the same.
+    pub ignores_case: bool,
     /// Its static configuration sets `cordoned.log.dirs`.
     pub statically_cordoned: bool,
     /// The highest level of `minikafka.version` that it supports.

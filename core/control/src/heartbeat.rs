@@ -53,6 +53,7 @@ impl Draft<'_> {
         let space = SpaceReport::after(session.space, it.cannot_append, self.at.now.mono);
         session.space = Some(space);
         session.max_level = Some(it.max_level);
+        session.ignores_case = it.ignores_case;
         let session = *session;
         self.avoided_leaders = sessions.unable_to_append();
         // Until then the broker would act on the roles of its previous incarnation.
@@ -70,7 +71,7 @@ impl Draft<'_> {
         }
         self.set_static_cordon(broker, it.statically_cordoned);
         self.take_dirs_offline(broker, &it.offline_log_dirs);
-        self.handle_hung_replicas(sessions, broker, &it.hung_replicas);
+        let probe_request = self.handle_hung_replicas(sessions, it);
         if it.cannot_append && next == State::Unfenced {
             self.hand_over(sessions, broker, space);
         }
@@ -78,6 +79,7 @@ impl Draft<'_> {
             caught_up,
             fenced: matches!(next, State::Fenced | State::ShutdownNow),
             should_shut_down: next == State::ShutdownNow,
+            probe_request,
         })
     }
 

@@ -1,44 +1,100 @@
-//! Takes replicas whose disk hangs out of the ISR, and moves their leaderships to healthy in-sync replicas.
+//! Takes a replica whose disk hangs out of the ISR, and moves its leadership, once another disk is known to work.
 //!
-//! Brokers list such replicas in every heartbeat. Unlike a damaged replica, a hung one has lost nothing, so it
-//! may enter the ELR.
+//! Brokers often share a disk, and then all hang at once. They notice the start and the end of such a stall at
+//! different times, so a broker that reports no hang is not therefore healthy. It takes three steps, in this order:
+//!
+//! 1. Broker 1 reports a hung replica.
+//! 2. Broker 2, another member of the ISR, then begins a probe write and completes it.
+//! 3. Broker 1 then looks again, and the replica still hangs.
+//!
+//! In a shared stall the probe waits until the stall is over, and step 3 finds nothing. Heartbeats may wait in a
+//! queue, so their arrival proves no order. Instead the responses carry the controller's time while any replica
+//! hangs, and a broker names the last one that it had received when it began its probe, or looked.
+//!
+//! Unlike a damaged replica, a hung one has lost nothing, so it may enter the ELR.
 
-use minikafka_model::{BrokerId, TopicPartition};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
+use minikafka_model::{BrokerId, ControllerTime, Mono, TopicPartition};
+
+use crate::command::Heartbeat;
 use crate::draft::{Draft, Exclusion};
 use crate::election::{ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
 use crate::session::Sessions;
 
+/// How long a hang must outlast the probe. A disk that recovers does not complete all its requests at once.
+const SETTLE: Duration = Duration::from_secs(1);
+
 impl Draft<'_> {
-    /// Records the report in a heartbeat, and removes the hung members of each ISR in which its sender is healthy.
-    ///
-    /// The heartbeat proves that the sender has outlived the hang. Otherwise a leader could hand over to a follower
-    /// that has just died, and could not lead again when its disk returns.
+    /// Records what a heartbeat says about its sender's disk, and removes those of its hung replicas that can be
+    /// replaced. Returns the time for the response, which requests a probe write.
     pub(crate) fn handle_hung_replicas(
         &mut self,
         sessions: &mut Sessions,
-        sender: BrokerId,
-        hung: &[TopicPartition],
-    ) {
-        let is_member =
-            |at: &TopicPartition| self.image.partition(*at).is_some_and(|it| it.isr.contains(&sender));
-        sessions.set_hung_replicas(sender, hung.iter().copied().filter(is_member).collect());
-        let mut partitions = sessions.partitions_with_hung_replicas();
-        partitions.retain(|at| is_member(at) && !sessions.is_hung(sender, *at));
-        for at in partitions {
-            self.remove_hung_replicas(sessions, at);
-            // A replica fetches again only after it has recovered, and may join before its next heartbeat.
-            sessions.forget_hung_replicas(at);
+        heartbeat: &Heartbeat,
+    ) -> Option<ControllerTime> {
+        let sender = heartbeat.from.broker;
+        let now = ControllerTime { term: self.at.next.term, mono: self.at.now.mono };
+        let own_time = |time: Option<ControllerTime>| time.filter(|it| it.term == now.term).map(|it| it.mono);
+
+        let is_replaceable = |at: &TopicPartition| {
+            self.image.partition(*at).is_some_and(|state| state.isr.contains(&sender) && state.isr.len() > 1)
+        };
+        let hung: BTreeSet<_> = heartbeat.hung_replicas.iter().copied().filter(is_replaceable).collect();
+        sessions.hung_replicas.report(sender, &hung, now.mono);
+        if let Some(begun_after) = own_time(heartbeat.probed_after) {
+            sessions.hung_replicas.probe_completed(sender, begun_after, now.mono);
         }
+
+        if let Some(seen_after) = own_time(heartbeat.hangs_seen_after) {
+            for at in hung {
+                let healthy = self.healthy_members(sessions, sender, at, seen_after);
+                self.remove_hung_replica(sender, at, &healthy);
+            }
+        }
+        if sessions.hung_replicas.is_empty() { None } else { Some(now) }
     }
 
-    fn remove_hung_replicas(&mut self, sessions: &Sessions, at: TopicPartition) {
-        let Some(before) = self.image.partition(at) else { return };
-        let healthy = before.isr.iter().copied().filter(|id| !sessions.is_hung(*id, at)).collect();
-        let planned =
-            self.plan(at, PartitionUpdate::isr(healthy), ElectionKind::Online, Exclusion::default());
-        let Some(mut change) = planned.filter(|it| it.after.leader.is_some()) else { return };
+    /// The ISR members whose disk has worked during a hang that was last seen after `seen_after`.
+    fn healthy_members(
+        &self,
+        sessions: &Sessions,
+        hung: BrokerId,
+        at: TopicPartition,
+        seen_after: Mono,
+    ) -> BTreeSet<BrokerId> {
+        let (Some(hang), Some(state)) = (sessions.hung_replicas.get(hung, at), self.image.partition(at))
+        else {
+            return BTreeSet::new();
+        };
+        let is_healthy = |member: &BrokerId| {
+            let has_probed = hang.probes.get(member).is_some_and(|probed| probed.after(SETTLE) <= seen_after);
+            // A leader that hands over to a dead broker may be unable to lead again when its disk returns.
+            let silence = sessions.last_contact(*member).map(|contact| self.at.now.mono.since(contact));
+            let is_alive = silence.is_some_and(|silence| silence <= self.config.session_timeout / 2);
+            has_probed && is_alive && sessions.hung_replicas.get(*member, at).is_none()
+        };
+        state.isr.iter().copied().filter(is_healthy).collect()
+    }
+
+    fn remove_hung_replica(&mut self, hung: BrokerId, at: TopicPartition, healthy: &BTreeSet<BrokerId>) {
+        let Some(before) = self.image.partition(at).cloned() else { return };
+        if healthy.is_empty() {
+            return;
+        }
+        let others: Vec<_> = before.isr.iter().copied().filter(|id| *id != hung).collect();
+        let unproven = others.iter().copied().filter(|id| !healthy.contains(id)).collect();
+
+        let avoided = std::mem::replace(&mut self.avoided_leaders, unproven);
+        let planned = self.plan(at, PartitionUpdate::isr(others), ElectionKind::Online, Exclusion::default());
+        self.avoided_leaders = avoided;
+
+        let may_lead = |id: BrokerId| healthy.contains(&id) || before.leader == Some(id);
+        let Some(mut change) = planned.filter(|change| change.after.leader.is_some_and(may_lead)) else {
+            return;
+        };
         // Within an epoch, the high watermark would keep waiting for a follower that was caught up so recently.
         change.after.leader_epoch = before.leader_epoch.next();
         self.commit(at, &change, Reason::DiskHung);

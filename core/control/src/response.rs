@@ -5,8 +5,8 @@ use std::time::Duration;
 use minikafka_metadata::Recovery;
 use minikafka_model::acl::Acl;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, ProducerId, TopicId,
-    TopicPartition,
+    BrokerEpoch, BrokerId, ControllerTime, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex,
+    ProducerId, TopicId, TopicPartition,
 };
 
 use crate::command::{NamedResource, PartitionName};
@@ -113,6 +113,8 @@ pub struct HeartbeatReply {
     pub fenced: bool,
     /// The broker may shut down.
     pub should_shut_down: bool,
+    /// Set while any replica hangs: the broker is to make a probe write, and to check its own replicas again.
+    pub probe_request: Option<ControllerTime>,
 }
 
 /// The state of a partition after an accepted proposal.

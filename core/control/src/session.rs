@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_metadata::Image;
-use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono, TopicPartition};
+use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono};
+
+use crate::hang_reports::HungReplicas;
 
 /// An unbroken series of heartbeats that agree on whether the broker can append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,13 +41,29 @@ pub(crate) struct Session {
     pub(crate) space: Option<SpaceReport>,
     /// The highest level of `minikafka.version` that it supports; `None` until the first heartbeat.
     pub(crate) max_level: Option<u16>,
+    /// Whether its disk ignores letter case; false until the first heartbeat.
+    pub(crate) ignores_case: bool,
+}
+
+impl Session {
+    fn new(epoch: BrokerEpoch, contact: Mono) -> Session {
+        Session {
+            epoch,
+            contact,
+            metadata_offset: None,
+            shutdown_offset: None,
+            crashed: false,
+            space: None,
+            max_level: None,
+            ignores_case: false,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     by_broker: BTreeMap<BrokerId, Session>,
-    /// The ISR members that the last heartbeat of each broker has reported.
-    hung_replicas: BTreeMap<BrokerId, BTreeSet<TopicPartition>>,
+    pub(crate) hung_replicas: HungReplicas,
 }
 
 impl Sessions {
@@ -55,20 +73,9 @@ impl Sessions {
             .brokers()
             .values()
             .filter(|broker| !broker.fenced)
-            .map(|broker| {
-                let session = Session {
-                    epoch: broker.epoch,
-                    contact: now,
-                    metadata_offset: None,
-                    shutdown_offset: None,
-                    crashed: false,
-                    space: None,
-                    max_level: None,
-                };
-                (broker.id, session)
-            })
+            .map(|broker| (broker.id, Session::new(broker.epoch, now)))
             .collect();
-        Sessions { by_broker, hung_replicas: BTreeMap::new() }
+        Sessions { by_broker, hung_replicas: HungReplicas::default() }
     }
 
     pub(crate) fn get(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Session> {
@@ -85,35 +92,19 @@ impl Sessions {
         self.by_broker.keys().copied().filter(unable).collect()
     }
 
-    pub(crate) fn set_hung_replicas(&mut self, broker: BrokerId, partitions: BTreeSet<TopicPartition>) {
-        self.hung_replicas.insert(broker, partitions);
+    /// The brokers whose disk ignores letter case.
+    pub(crate) fn ignoring_case(&self) -> BTreeSet<BrokerId> {
+        self.by_broker.iter().filter(|(_, session)| session.ignores_case).map(|(id, _)| *id).collect()
     }
 
-    pub(crate) fn partitions_with_hung_replicas(&self) -> BTreeSet<TopicPartition> {
-        self.hung_replicas.values().flatten().copied().collect()
-    }
-
-    pub(crate) fn forget_hung_replicas(&mut self, at: TopicPartition) {
-        for partitions in self.hung_replicas.values_mut() {
-            partitions.remove(&at);
-        }
-    }
-
-    pub(crate) fn is_hung(&self, broker: BrokerId, at: TopicPartition) -> bool {
-        self.hung_replicas.get(&broker).is_some_and(|partitions| partitions.contains(&at))
+    /// The time of a broker's last heartbeat, if it has a session.
+    pub(crate) fn last_contact(&self, broker: BrokerId) -> Option<Mono> {
+        Some(self.by_broker.get(&broker)?.contact)
     }
 
     /// Records a heartbeat. Neither the contact time nor the broker epoch can decrease.
     pub(crate) fn contact(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) -> &mut Session {
-        let fresh = Session {
-            epoch,
-            contact: at,
-            metadata_offset: None,
-            shutdown_offset: None,
-            crashed: false,
-            space: None,
-            max_level: None,
-        };
+        let fresh = Session::new(epoch, at);
         let session = self.by_broker.entry(broker).or_insert(fresh);
         if session.epoch < epoch {
             *session = fresh;
@@ -145,7 +136,7 @@ impl Sessions {
 
     pub(crate) fn end(&mut self, broker: BrokerId) {
         self.by_broker.remove(&broker);
-        self.hung_replicas.remove(&broker);
+        self.hung_replicas.forget(broker);
     }
 
     /// How much is left of a session; none when there is no session or it is over.

@@ -4,6 +4,7 @@ use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::explanation::{Cause, Problem, Verdict};
 use crate::problems::on_broker;
+use crate::report::Role;
 use crate::view::ClusterView;
 
 impl ClusterView<'_> {
@@ -22,14 +23,24 @@ impl ClusterView<'_> {
         let partition = self.partition?;
         let leader = partition.leader?;
         let reason = self.hung_replica(leader)?;
+        let text = format!("Broker {leader} leads {}, but has a hung disk: {reason}.", self.at());
         let next = if partition.isr.iter().all(|id| self.hung_replica(*id).is_some()) {
             "No healthy replica is in sync, so the partition waits for that disk.".to_owned()
         } else if self.has_quorum() {
-            "Its heartbeats ask the controller to elect another in-sync replica.".to_owned()
+            "The controller elects another in-sync replica once one has completed a probe write.".to_owned()
         } else {
             format!("No other leader can be elected: only {}.", self.quorum())
         };
-        let text = format!("Broker {leader} leads {}, but has a hung disk: {reason}. {next}", self.at());
-        Some(Verdict::refused(Cause::DiskHung, ErrorCode::KafkaStorageError, text))
+
+        // It was replaced, and then elected again before its disk returned.
+        if self.replica_of(leader).is_some_and(|replica| replica.role == Role::Offline) {
+            return Some(Verdict::refused(
+                Cause::DiskHung,
+                ErrorCode::KafkaStorageError,
+                format!("{text} {next}"),
+            ));
+        }
+        let waiting = "Until then a write gets no response, and its producer may time out.";
+        Some(Verdict::times_out(Cause::DiskHung, format!("{text} {next} {waiting}")))
     }
 }

@@ -11,8 +11,9 @@ use crate::view::{ClusterView, SLOW_APPEND_MS};
 const SLOW_MS: u64 = 200;
 /// A follower that has not fetched for this long is considered stopped.
 const STOPPED_MS: u64 = 1000;
-/// A hung replica leaves within two heartbeats at the default interval.
-const HUNG_REMOVAL_MS: u64 = 4000;
+/// The report of a hung replica, another's probe write and the second report take six heartbeats at most, at the
+/// default interval.
+const HUNG_REMOVAL_MS: u64 = 12_000;
 /// Two nodes are taken to report the same request if its ages differ by less than this.
 const SAME_MS: u64 = 300;
 

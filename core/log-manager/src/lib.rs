@@ -14,6 +14,7 @@ compile_error!("the feature `seeded-bugs` plants faults and is refused in releas
 mod checked_line;
 mod config;
 mod event;
+mod hangs;
 mod history_file;
 mod manager;
 mod metadata;
@@ -28,6 +29,7 @@ mod topic_settings;
 
 pub use config::{LogManagerConfig, SeededBug};
 pub use event::{LogEvent, RepairStage, RepairStatus};
+pub use hangs::{FoundHangs, IoPurpose, SlowIo, find_hangs, is_replaced};
 pub use manager::{CleanerStats, LogManager};
 pub use metadata::RegisteredImage;
 pub use metadata_checkpoint::{METADATA_CHECKPOINT, MetadataWentBack};

@@ -607,6 +607,7 @@ impl<R> Engine<R> {
                         caught_up: heartbeat.metadata_offset >= Some(broker.registered_at()),
                         fenced: broker.fenced,
                         should_shut_down: false,
+                        probe_request: None,
                     }));
                 }
                 _ => ErrorCode::RequestTimedOut,

@@ -109,6 +109,23 @@ pub struct HeartbeatRequest {
     /// the static configuration sets cordoned.log.dirs
     #[prost(bool, tag = "9")]
     pub statically_cordoned: bool,
+    /// the last probe request before hung_replicas were found
+    #[prost(message, optional, tag = "10")]
+    pub hangs_seen_after: ::core::option::Option<ControllerTime>,
+    /// the last probe request before the start of a successful probe write
+    #[prost(message, optional, tag = "11")]
+    pub probed_after: ::core::option::Option<ControllerTime>,
+    /// its disk ignores letter case in names
+    #[prost(bool, tag = "12")]
+    pub ignores_case: bool,
+}
+/// A reading of the active controller's monotonic clock.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ControllerTime {
+    #[prost(int32, tag = "1")]
+    pub term: i32,
+    #[prost(uint64, tag = "2")]
+    pub micros: u64,
 }
 /// A replica that waits for a disk operation which does not return.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -128,6 +145,9 @@ pub struct HeartbeatResponse {
     pub is_fenced: bool,
     #[prost(bool, tag = "4")]
     pub should_shut_down: bool,
+    /// set while any replica hangs
+    #[prost(message, optional, tag = "5")]
+    pub probe_request: ::core::option::Option<ControllerTime>,
     /// With an error: the epoch of this broker id in the committed metadata.
     #[prost(int64, optional, tag = "30")]
     pub registered_epoch: ::core::option::Option<i64>,

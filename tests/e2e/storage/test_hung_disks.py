@@ -204,26 +204,38 @@ def test_a_hung_replica_leaves_until_its_call_returns(c, broker, calls):
 def test_a_write_that_returns_after_the_handover_is_not_acknowledged(c):
     with ThreadPoolExecutor() as pool, hang(c, 1):
         late = pool.submit(write, c, "hung", b"late", acks=1)
-        await_isr(c, "hung", [2, 3])
+        await_isr(c, "hung", [2, 3], at=1)
     assert late.result() != 0
     assert_repaired(c)
     assert values(c, "hung") == [b"first"]
 
 
-def test_a_sole_replica_refuses_writes_and_resumes_in_order(c):
-    def send(sequence):
-        records = codec.batch(1, ts=now(), pid=7, pepoch=0, seq=sequence)
-        data = [{"Name": "sole", "PartitionData": [{"Index": 0, "Records": records}]}]
-        request = {"TransactionalId": None, "Acks": -1, "TimeoutMs": 5000, "TopicData": data}
-        return ask(c.brokers[1], "Produce", 8, request)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
-
+def test_requests_wait_for_a_hung_replica_that_nobody_can_replace(c):
     c.create("sole", [[1]])
-    with hang(c, 1, topic="sole"):
-        assert write(c, "sole") == "closed"
-        assert send(0) == STORAGE_ERROR
+    with ThreadPoolExecutor() as pool, hang(c, 1, topic="sole"):
+        before = pool.submit(write, c, "sole")
+        eventually("the hang is known", lambda: "The disk hangs" in c.brokers[1].log(), 30)
+        after = pool.submit(write, c, "sole")
         explanation = c.brokers[2].get("/v1/explain?topic=sole")
         assert explanation["cause"] == "disk_hung" and "No healthy replica" in explanation["text"]
-    eventually("it resumes", lambda: write(c, "sole") == 0, 30)
+        assert write(c, "other") == 0
+        assert not before.done() and not after.done()
+    assert [before.result(), after.result()] == [0, 0]
+
+
+def test_a_replica_that_is_elected_again_while_it_hangs_refuses_writes_and_resumes_in_order(c):
+    def send(sequence):
+        records = codec.batch(1, ts=now(), pid=7, pepoch=0, seq=sequence)
+        data = [{"Name": "pair", "PartitionData": [{"Index": 0, "Records": records}]}]
+        request = {"TransactionalId": None, "Acks": 1, "TimeoutMs": 5000, "TopicData": data}
+        return ask(c.brokers[1], "Produce", 8, request)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+
+    c.create("pair", [[1, 2]], min_insync_replicas=2)
+    with hang(c, 1, topic="pair"):
+        assert write(c, "pair") == "closed"
+        c.brokers[2].stop()
+        eventually("it leads again", lambda: send(0) == STORAGE_ERROR, 30)
+    eventually("it resumes", lambda: write(c, "pair", acks=1) == 0, 30)
     assert [send(1), send(0), send(1)] == [OUT_OF_ORDER, 0, 0]
 
 
@@ -271,11 +283,15 @@ def test_checkpoints_continue_while_the_scrub_hangs():
     config = CONFIG | {"minikafka.log.scrub.interval.ms": 1000, "broker.session.timeout.ms": 5000}
     with Cluster("--controllers=1", "--brokers=1", timers=TIMERS, config=config) as c:
         assert write(c, c.create("hung", [[1]])) == 0
-        with hang(c, 1, "pread64,preadv") as trace:
+        with ThreadPoolExecutor() as pool, hang(c, 1, "pread64,preadv") as trace:
             await_call(trace)
             assert write(c, c.create("other", [[1]])) == 0
             checkpoint = c.brokers[1].data / "replication-offset-checkpoint"
             eventually("the checkpoint", lambda: "other 0 1" in checkpoint.read_text(), 40)
+            eventually("the hang is known", lambda: "Replicas that wait for it: 0" in c.brokers[1].log(), 30)
+            waiting = pool.submit(write, c, "hung")
+            eventually("a client waits", lambda: "Replicas that wait for it: 1" in c.brokers[1].log(), 30)
+        assert waiting.result() == 0
 
 
 def test_a_shutdown_does_not_wait_for_a_hung_file(c):

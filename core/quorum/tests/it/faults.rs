@@ -154,6 +154,9 @@ fn a_sole_voter_with_a_full_disk_refuses_changes_and_responds_to_heartbeats() {
         cannot_append: false,
         statically_cordoned: false,
         hung_replicas: Vec::new(),
+        hangs_seen_after: None,
+        probed_after: None,
+        ignores_case: false,
         max_level: minikafka_metadata::MAX_LEVEL,
     });
     cluster.request(heartbeat.clone());

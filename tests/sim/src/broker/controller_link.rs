@@ -123,6 +123,9 @@ impl Broker {
                 self.update_lifecycle(|it, now, out| it.registered(now, attempt, result, out));
             }
             Call::Heartbeat => {
+                if let Ok(Response::Heartbeat(reply)) = &result {
+                    self.probe_request = reply.probe_request;
+                }
                 let result = result.map(|response| match response {
                     Response::Heartbeat(it) => HeartbeatResponse {
                         caught_up: it.caught_up,
@@ -182,6 +185,9 @@ impl Broker {
                         cannot_append: self.rt.logs.shortage().is_some(),
                         statically_cordoned: false,
                         hung_replicas: self.hung_replicas.clone(),
+                        hangs_seen_after: self.probe_request,
+                        probed_after: if self.is_disk_stalled { None } else { self.probe_request },
+                        ignores_case: self.rt.logs.ignores_case(),
                         max_level: minikafka_metadata::MAX_LEVEL,
                     };
                     self.call(Call::Heartbeat, Command::Heartbeat(heartbeat));
@@ -286,7 +292,9 @@ impl Broker {
         if self.exit_if_replaced(self.image.broker(self.id).map(|it| it.epoch)) {
             return;
         }
-        if self.link.logs_open && self.link.held_at.is_none() {
+        if !self.link.logs_open {
+            self.rt.logs.replay(delta);
+        } else if self.link.held_at.is_none() {
             self.apply_to_logs(delta);
         }
         let Some(offset) = self.image.offset() else { return };

@@ -31,6 +31,7 @@ impl Broker {
             troubled_partitions: Vec::new(),
             below_min_isr: Vec::new(),
             hung_disk: None,
+            refused_topics: std::collections::BTreeMap::new(),
             service: Default::default(),
         }
     }

@@ -37,6 +37,9 @@ pub(crate) struct Broker {
     pub(crate) disk_exhausted: bool,
     /// The replicas that its heartbeats report as hung.
     pub(crate) hung_replicas: Vec<TopicPartition>,
+    /// Whether its probe writes wait.
+    pub(crate) is_disk_stalled: bool,
+    probe_request: Option<minikafka_model::ControllerTime>,
     link: controller_link::Link,
     streams: replication::Streams,
     coordinator: Option<coordinator::Coordinator>,
@@ -79,6 +82,8 @@ impl Broker {
             exited: false,
             disk_exhausted: false,
             hung_replicas: Vec::new(),
+            is_disk_stalled: false,
+            probe_request: None,
             link: controller_link::Link::new(cx, voters),
             streams: replication::Streams::default(),
             coordinator: cx.workload.has_groups.then(|| coordinator::Coordinator::new(cx, id)),

@@ -190,6 +190,14 @@ impl Run {
         self.injector.cluster.machine(node(id)).fill_disk(0);
     }
 
+    /// Sets whether the probe writes of a broker wait, which begins before it reports a hang.
+    #[track_caller]
+    pub fn stall_probes(&mut self, broker: i32, is_stalled: bool) -> StepResult {
+        self.begin(format_args!("stall the probe writes of {broker}: {is_stalled}"));
+        self.broker(broker)?.is_disk_stalled = is_stalled;
+        Ok(())
+    }
+
     /// Sets whether a broker reports its replica as hung. Cut its links to stop the replica too.
     #[track_caller]
     pub fn report_hung(&mut self, broker: i32, is_hung: bool) -> StepResult {

@@ -302,3 +302,17 @@ fn a_hung_leader_hands_over_with_writes_in_flight() {
     })
     .check();
 }
+
+#[test]
+fn a_hung_leader_passes_over_a_follower_on_the_same_disk() {
+    Schedule::new(Shape { brokers: 3, controllers: 1 }, |run| {
+        run.write(5)?;
+        run.stall_probes(1, true)?;
+        run.stall_probes(2, true)?;
+        run.report_hung(1, true)?;
+        run.until("broker 3 leads", |it| it.leader() == Some(3))?;
+        run.report_hung(1, false)?;
+        run.write(5)
+    })
+    .check();
+}

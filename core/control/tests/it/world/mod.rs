@@ -13,8 +13,8 @@ use minikafka_control::{
 };
 use minikafka_metadata::{Image, Listener, MAX_LEVEL, Position, Record, decode_records, encode_records};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, IncarnationId, MetadataOffset, Mono, Now,
-    Term, TopicPartition, Uuid, WallMs,
+    BrokerEpoch, BrokerId, ClusterId, ControllerId, ControllerTime, DirectoryId, IncarnationId,
+    MetadataOffset, Mono, Now, Term, TopicPartition, Uuid, WallMs,
 };
 
 pub use rules::TestRules;
@@ -51,6 +51,12 @@ pub struct World {
     pub full: BTreeSet<BrokerId>,
     /// The brokers that report all their replicas as hung.
     pub hung: BTreeSet<BrokerId>,
+    /// The brokers whose disk completes no probe write, whether or not they report a hang.
+    pub stalled: BTreeSet<BrokerId>,
+    /// The brokers whose disk ignores letter case.
+    pub ignoring_case: BTreeSet<BrokerId>,
+    /// The probe request in the last response to each broker.
+    probe_requests: BTreeMap<BrokerId, Option<ControllerTime>>,
     incarnations: BTreeMap<BrokerId, u128>,
     seed: u128,
     /// Every (partition, leader epoch) and its leader, for M1.
@@ -70,6 +76,9 @@ impl World {
             alive: BTreeSet::new(),
             full: BTreeSet::new(),
             hung: BTreeSet::new(),
+            stalled: BTreeSet::new(),
+            ignoring_case: BTreeSet::new(),
+            probe_requests: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             seed: 0,
             leaders: BTreeMap::new(),
@@ -98,7 +107,12 @@ impl World {
 
     pub fn command(&mut self, command: Command) -> Decision {
         let at = self.moment();
+        let sender =
+            if let Command::Heartbeat(heartbeat) = &command { Some(heartbeat.from.broker) } else { None };
         let decision = self.control.handle(&at, command);
+        if let (Some(sender), Response::Heartbeat(reply)) = (sender, &decision.answer) {
+            self.probe_requests.insert(sender, reply.probe_request);
+        }
         self.commit(&at, &decision.records);
         decision
     }
@@ -175,6 +189,7 @@ impl World {
     }
 
     pub fn beat(&self, broker: BrokerId) -> Heartbeat {
+        let probe_request = self.probe_requests.get(&broker).copied().flatten();
         Heartbeat {
             from: self.identity(broker),
             metadata_offset: self.image.offset(),
@@ -189,6 +204,9 @@ impl World {
                 .map(|(at, _)| *at)
                 .filter(|_| self.hung.contains(&broker))
                 .collect(),
+            hangs_seen_after: probe_request,
+            probed_after: if self.stalled.contains(&broker) { None } else { probe_request },
+            ignores_case: self.ignoring_case.contains(&broker),
             max_level: MAX_LEVEL,
         }
     }

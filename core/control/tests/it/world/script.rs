@@ -99,6 +99,18 @@ impl World {
                 self.hung = brokers(line.word(1)).into_iter().collect();
                 Vec::new()
             }
+            "revive" => {
+                self.alive.insert(line.broker());
+                Vec::new()
+            }
+            "stalled" => {
+                self.stalled = brokers(line.word(1)).into_iter().collect();
+                Vec::new()
+            }
+            "ignore-case" => {
+                self.ignoring_case = brokers(line.word(1)).into_iter().collect();
+                Vec::new()
+            }
             "heartbeat" => self.heartbeat(line),
             "wait" => {
                 let decisions = self.wait(number(line.word(1)));

@@ -1,0 +1,54 @@
+//! What the active controller knows about hung replicas, and about the disks of the other brokers since.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_model::{BrokerId, Mono, TopicPartition};
+
+/// One hang of an ISR member, which every heartbeat of its broker has reported so far.
+#[derive(Debug)]
+pub(crate) struct Hang {
+    /// When the first report arrived.
+    reported: Mono,
+    /// The brokers that have since begun and completed a probe write, and when each first said so.
+    pub(crate) probes: BTreeMap<BrokerId, Mono>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct HungReplicas {
+    /// Only brokers with a hang have an entry.
+    by_broker: BTreeMap<BrokerId, BTreeMap<TopicPartition, Hang>>,
+}
+
+impl HungReplicas {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_broker.is_empty()
+    }
+
+    pub(crate) fn get(&self, broker: BrokerId, at: TopicPartition) -> Option<&Hang> {
+        self.by_broker.get(&broker)?.get(&at)
+    }
+
+    /// Replaces a broker's hangs. Those that go on keep their evidence.
+    pub(crate) fn report(&mut self, broker: BrokerId, partitions: &BTreeSet<TopicPartition>, now: Mono) {
+        let mut known = self.by_broker.remove(&broker).unwrap_or_default();
+        let mut hangs = BTreeMap::new();
+        for at in partitions {
+            hangs.insert(*at, known.remove(at).unwrap_or(Hang { reported: now, probes: BTreeMap::new() }));
+        }
+        if !hangs.is_empty() {
+            self.by_broker.insert(broker, hangs);
+        }
+    }
+
+    /// Records that a broker has completed a probe write that it began after `begun_after`.
+    pub(crate) fn probe_completed(&mut self, broker: BrokerId, begun_after: Mono, now: Mono) {
+        let hangs = self.by_broker.values_mut().flat_map(BTreeMap::values_mut);
+        for hang in hangs.filter(|hang| hang.reported <= begun_after) {
+            hang.probes.entry(broker).or_insert(now);
+        }
+    }
+
+    pub(crate) fn forget(&mut self, broker: BrokerId) {
+        self.by_broker.remove(&broker);
+    }
+}

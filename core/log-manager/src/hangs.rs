@@ -1,0 +1,130 @@
+//! Decides which replicas a disk operation that does not return has stopped, and when they stop waiting for it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_metadata::PartitionState;
+use minikafka_model::{BrokerId, TopicPartition};
+
+/// The sync or removal of a complete segment gets this many times the timeout.
+const BULK_FACTOR: u32 = 6;
+
+/// What a disk operation is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IoPurpose {
+    /// A client or a follower may wait for it.
+    Serving,
+    /// A sync or removal in the background, which takes seconds on a healthy disk too.
+    Bulk,
+    /// A read of the scrub or the cleaner, for which nobody waits.
+    Scan,
+    /// The write of a new file, which tells a hung disk from a hung file.
+    Probe,
+}
+
+/// A disk operation in progress.
+#[derive(Debug, Clone, Copy)]
+pub struct SlowIo {
+    pub purpose: IoPurpose,
+    /// The replica whose file it uses.
+    pub partition: Option<TopicPartition>,
+    pub elapsed: Duration,
+}
+
+impl SlowIo {
+    pub fn has_timed_out(&self, timeout: Duration) -> bool {
+        let factor = if self.purpose == IoPurpose::Bulk { BULK_FACTOR } else { 1 };
+        self.elapsed / factor >= timeout
+    }
+}
+
+/// What the operations that have timed out amount to. Each is given by its index.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct FoundHangs {
+    /// The oldest of them.
+    pub oldest: Option<usize>,
+    /// Whether a new file hangs too.
+    pub is_whole_disk: bool,
+    /// The replicas that cannot work, each with the operation that it waits for.
+    pub replicas: BTreeMap<TopicPartition, usize>,
+}
+
+/// Finds the hangs among `operations`, which are ordered from the oldest. `affected` lists the replicas that cannot
+/// work although no file of their own hangs. Its argument says whether the whole disk hangs.
+pub fn find_hangs(
+    operations: &[SlowIo],
+    timeout: Duration,
+    affected: impl FnOnce(bool) -> Vec<TopicPartition>,
+) -> FoundHangs {
+    let timed_out = operations.iter().enumerate().filter(|(_, operation)| operation.has_timed_out(timeout));
+    let (probes, hung): (Vec<_>, Vec<_>) =
+        timed_out.partition(|(_, operation)| operation.purpose == IoPurpose::Probe);
+    let Some(&(oldest, _)) = hung.first() else { return FoundHangs::default() };
+    let is_whole_disk = !probes.is_empty();
+
+    let mut replicas: BTreeMap<_, _> = affected(is_whole_disk).into_iter().map(|at| (at, oldest)).collect();
+    for (index, operation) in
+        hung.into_iter().rev().filter(|(_, operation)| operation.purpose != IoPurpose::Scan)
+    {
+        replicas.extend(operation.partition.map(|at| (at, index)));
+    }
+    FoundHangs { oldest: Some(oldest), is_whole_disk, replicas }
+}
+
+/// Whether the partition goes on without its hung replica on broker `me`. Only then may that replica refuse the
+/// requests that wait for it: before, their clients would lose or repeat records and have nowhere else to go.
+///
+/// `leader` is the one that the replica last knew.
+pub fn is_replaced(me: BrokerId, leader: Option<BrokerId>, state: &PartitionState) -> bool {
+    let another_leads = state.leader.is_some_and(|id| id != me);
+    another_leads && (leader == Some(me) || !state.isr.contains(&me))
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(9);
+
+    fn at(index: i32) -> TopicPartition {
+        TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(index) }
+    }
+
+    /// The hung replicas of a broker with two. Each operation is on a file of the first.
+    fn hung(operations: &[(IoPurpose, u64)]) -> Vec<i32> {
+        let slow = |&(purpose, seconds)| SlowIo {
+            purpose,
+            partition: Some(at(0)),
+            elapsed: Duration::from_secs(seconds),
+        };
+        let affected = |is_whole_disk| if is_whole_disk { vec![at(0), at(1)] } else { Vec::new() };
+        let found = find_hangs(&operations.iter().map(slow).collect::<Vec<_>>(), TIMEOUT, affected);
+        found.replicas.keys().map(|at| at.partition.0).collect()
+    }
+
+    #[test]
+    fn an_operation_stops_its_replica_only_if_somebody_waits_for_it() {
+        let none: [i32; 0] = [];
+        assert_eq!(hung(&[(IoPurpose::Serving, 8)]), none);
+        assert_eq!(hung(&[(IoPurpose::Serving, 9)]), [0]);
+        assert_eq!(hung(&[(IoPurpose::Bulk, 53)]), none);
+        assert_eq!(hung(&[(IoPurpose::Bulk, 54)]), [0]);
+        assert_eq!(hung(&[(IoPurpose::Scan, 600)]), none);
+        assert_eq!(hung(&[(IoPurpose::Probe, 600)]), none);
+        assert_eq!(hung(&[(IoPurpose::Scan, 10), (IoPurpose::Probe, 9)]), [0, 1]);
+    }
+
+    #[test]
+    fn a_replica_is_replaced_only_when_another_leads() {
+        let [me, other] = [BrokerId(1), BrokerId(2)];
+        let state =
+            |isr: &[BrokerId]| PartitionState::created(vec![me, other], vec![None, None], isr.to_vec());
+        assert!(!is_replaced(me, Some(me), &state(&[me, other])));
+        assert!(!is_replaced(me, Some(me), &state(&[])));
+        assert!(!is_replaced(me, Some(other), &state(&[other, me])));
+        assert!(is_replaced(me, Some(me), &state(&[other, me])));
+        assert!(is_replaced(me, Some(other), &state(&[other])));
+    }
+}
