@@ -206,9 +206,9 @@ impl Draft<'_> {
             Command::Heartbeat(it) => self.heartbeat(sessions, &it),
             Command::AlterPartition(it) => self.alter_partition(&it),
             Command::AllocateProducerIds(from) => self.allocate_producer_ids(from),
-            Command::CreateTopics(it) => self.create_topics(it, None),
+            Command::CreateTopics(it) => self.create_topics(sessions, it, None),
             Command::CreateTopicsOnce { request_id, command } => {
-                self.create_topics(command, Some(request_id))
+                self.create_topics(sessions, command, Some(request_id))
             }
             Command::DeleteTopics(it) => self.delete_topics(&it),
             Command::CreatePartitions(it) => self.create_partitions(&it),

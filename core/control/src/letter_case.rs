@@ -1,0 +1,60 @@
+//! Refuses a topic whose directories a broker could not tell from those of another topic.
+//!
+//! On a disk that ignores letter case, as a Mac's does, `Orders-0` and `orders-0` are one directory. Brokers report
+//! such a disk in their heartbeats. Everywhere else both names are legal, as in Kafka.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_metadata::{Image, PartitionState};
+use minikafka_model::{BrokerId, ErrorCode};
+
+use crate::draft::Draft;
+use crate::response::Refusal;
+use crate::topic_name::METADATA_TOPIC;
+
+/// What one decision knows about letter case.
+#[derive(Debug, Default)]
+pub(crate) struct LetterCase {
+    /// The brokers whose disk ignores it.
+    brokers: BTreeSet<BrokerId>,
+    /// The topics' names by their lower case. Empty without such brokers.
+    names: BTreeMap<String, String>,
+}
+
+impl LetterCase {
+    pub(crate) fn new(brokers: BTreeSet<BrokerId>, image: &Image) -> LetterCase {
+        if brokers.is_empty() {
+            return LetterCase::default();
+        }
+        let names = image.topics_by_name().map(|topic| &*topic.name).chain([METADATA_TOPIC]);
+        LetterCase {
+            brokers,
+            names: names.map(|name| (name.to_ascii_lowercase(), name.to_owned())).collect(),
+        }
+    }
+}
+
+impl Draft<'_> {
+    /// Checks the name of a new topic with these partitions, and reserves it for the rest of the request.
+    pub(crate) fn check_letter_case(
+        &mut self,
+        name: &str,
+        partitions: &[PartitionState],
+    ) -> Result<(), Refusal> {
+        let LetterCase { brokers, names } = &mut self.letter_case;
+        let mut replicas = partitions.iter().flat_map(|state| &state.replicas);
+        let Some(broker) = replicas.find(|id| brokers.contains(id)) else { return Ok(()) };
+
+        let first = names.entry(name.to_ascii_lowercase()).or_insert_with(|| name.to_owned());
+        if first == name {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            ErrorCode::InvalidTopicException,
+            format!(
+                "Topic '{name}' collides with existing topic: {first}. The disk of broker {broker} ignores letter \
+                 case, so both would have the same directories. Choose another name."
+            ),
+        ))
+    }
+}
