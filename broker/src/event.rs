@@ -16,16 +16,19 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// Whether it reports a full or hung disk, or damage.
+    /// Whether it reports a full or hung disk, damage, or a topic that cannot be created.
     pub(crate) fn needs_attention(&self) -> bool {
         matches!(
             self,
             Event::Log(
                 LogEvent::StorageUnavailable { .. }
+                    | LogEvent::DirectoryNameTaken { .. }
                     | LogEvent::ReplicaDamaged { .. }
                     | LogEvent::RepairBlocked { .. }
                     | LogEvent::RepairAbandoned { .. }
-            ) | Event::Broker(BrokerEvent::Node(NodeEvent::DiskHung { .. }))
+            ) | Event::Broker(BrokerEvent::Node(
+                NodeEvent::DiskHung { .. } | NodeEvent::TopicCreationRefused { .. }
+            ))
         )
     }
 }
@@ -193,11 +196,18 @@ pub enum NodeEvent {
         /// The last applied metadata offset.
         offset: MetadataOffset,
     },
+    /// An internal topic, or one that a client has named, could not be created automatically.
+    TopicCreationRefused {
+        /// Its name.
+        topic: String,
+        /// The controller's message.
+        reason: String,
+    },
     /// A disk operation has timed out.
     DiskHung {
         /// The operation and its file.
         reason: String,
-        /// How many replicas are out of service.
+        /// How many replicas wait for it.
         replicas: usize,
     },
     /// All such operations have returned.
@@ -281,8 +291,9 @@ impl fmt::Display for NodeEvent {
                 write!(f, "The log directory is offline: {reason}")
             }
             NodeEvent::DiskHung { reason, replicas } => {
-                write!(f, "The disk hangs: {reason}. Replicas out of service until it returns: {replicas}")
+                write!(f, "The disk hangs: {reason}. Replicas that wait for it: {replicas}")
             }
+            NodeEvent::TopicCreationRefused { topic, reason } => write!(f, "Cannot create {topic}: {reason}"),
             NodeEvent::DiskRecovered => f.write_str("The disk responds again"),
             NodeEvent::Shutdown { reason } => write!(f, "Controlled shutdown: {reason}"),
             NodeEvent::ForwardTimeout { request, reason } => {

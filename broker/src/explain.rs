@@ -22,9 +22,9 @@ use minikafka_node::{Clock, DiagnosticQuery, IoKind, Shutdown, spawn_named};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_clients, collect_reports, collect_trace, identity_response, is_clients_query,
-    node_response, partition_diagnostics, read_group, read_query, read_trace, read_transaction_query,
-    steps_response,
+    Peer, check_caller, collect_clients, collect_reports, collect_trace, describe_partition,
+    identity_response, is_clients_query, node_response, read_group, read_query, read_trace,
+    read_transaction_query, steps_response,
 };
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
 use minikafka_storage::{LogReader, ProducerVerdict};
@@ -128,7 +128,7 @@ impl Explainer {
         )
         .await;
         let latest = self.metadata.image();
-        let metadata = Metadata::newer_than(None, &latest, |key| self.settings.config.text(key));
+        let metadata = Metadata::summarize(None, &latest, &self.settings.config);
         safe_to_stop(query, &reports, &metadata.unwrap_or_default())
     }
 
@@ -176,8 +176,10 @@ impl Explainer {
         let hosted = find(&image, query).and_then(|at| self.partitions.get(at));
         let settings = hosted.as_ref().map(|hosted| hosted.settings());
         let bytes = |bytes: Option<usize>| bytes.map_or(u64::MAX, |bytes| bytes as u64);
-        let partition = partition_diagnostics(&image, query);
+        let partition = describe_partition(&image, &self.settings.config, query);
         let replica = hosted.as_ref().map(|hosted| self.replica(hosted, query, now));
+        let mut refused_topics = self.diagnostics.refused_topics.concerning(&query.topic, now);
+        refused_topics.retain(|name, _| image.topic_id(name).is_none());
         BrokerDiagnostics {
             id: self.id,
             fenced: image.broker(self.id).is_none_or(|own| own.fenced),
@@ -206,20 +208,25 @@ impl Explainer {
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
             below_min_isr: if query.topic.is_empty() { self.below_min_isr(&image) } else { Vec::new() },
             hung_disk: self.hung_disk(find(&image, query)),
-            service: if *query == PartitionQuery::all_replicas() {
-                self.service(&image, now)
-            } else {
-                ServiceDiagnostics::default()
-            },
+            refused_topics,
+            service: self.service(query, &image, now),
         }
     }
 
-    fn service(&self, image: &Image, now: Mono) -> ServiceDiagnostics {
+    fn service(&self, query: &PartitionQuery, image: &Image, now: Mono) -> ServiceDiagnostics {
         let mut service = ServiceDiagnostics {
             registering: self.registered.get().is_none(),
             stopping: self.stopping.requested(),
             ..ServiceDiagnostics::default()
         };
+        if *query == PartitionQuery::health() {
+            service.failing_replicas =
+                self.partitions.all().iter().filter_map(|it| lagging_members(it, now)).collect();
+        }
+        if *query != PartitionQuery::all_replicas() {
+            return service;
+        }
+
         for hosted in self.partitions.all().iter() {
             let (status, _) = hosted.status(image);
             let mut failing = followers_behind(&status, now, FAILING_LAG);
@@ -254,7 +261,7 @@ impl Explainer {
             && image.topic_by_name(&query.topic).is_none()
             && check_topic_name(&query.topic).is_ok()
             && usize::try_from(query.partition).is_ok_and(|index| index < partitions)
-            && image.brokers().values().filter(|broker| !broker.fenced).count() >= replication_factor;
+            && image.uncordoned_brokers() >= replication_factor;
         creates.then_some(AutoCreation { partitions, replication_factor })
     }
 
@@ -465,6 +472,13 @@ fn count_fetches(log: &LogReader, from: Offset, max_bytes: u64) -> Option<u64> {
 /// The ISR members that have held back a leader's high watermark for a noticeable time.
 pub(crate) fn late_followers(status: &ReplicaStatus, now: Mono) -> Vec<i32> {
     followers_behind(status, now, NOTICEABLE_LAG)
+}
+
+/// The key of a partition whose leader has failing ISR members, and their ids. A replica that is locked is skipped.
+fn lagging_members(hosted: &Partition, now: Mono) -> Option<(String, Vec<i32>)> {
+    let status = hosted.lock_if_free().filter(|it| it.replica.leads())?.replica.status();
+    let members = followers_behind(&status, now, FAILING_LAG);
+    (!members.is_empty()).then(|| (partition_key(&hosted.topic, hosted.at.partition.0), members))
 }
 
 fn followers_behind(status: &ReplicaStatus, now: Mono, limit: Duration) -> Vec<i32> {

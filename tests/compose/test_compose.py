@@ -3,6 +3,8 @@ import json
 import time
 
 import pytest
+from confluent_kafka import Consumer
+from confluent_kafka.admin import AdminClient, NewTopic
 
 import clients
 from lab_client import Lab
@@ -52,6 +54,24 @@ def test_a_broker_goes_and_returns(c, way, back):
     c.whole(topic)
     c.healthy()
     assert [value for _, value in clients.read_all(OUTSIDE, topic, count=2)] == [b"before", b"meanwhile"]
+
+
+def test_a_stock_client_starts_the_first_group_while_a_broker_is_stopped(c):
+    assert "__consumer_offsets" not in AdminClient({"bootstrap.servers": OUTSIDE}).list_topics(timeout=30).topics
+    c.inside("kafka1", "minikafka", "topic", "create", "led-by-3", "--assignment", "3:1:2", "-b", INSIDE)
+    c("stop", "kafka3")
+    admin = AdminClient({"bootstrap.servers": OUTSIDE})
+    admin.create_topics([NewTopic("while-stopped", 1, 3)])["while-stopped"].result(60)
+    write("while-stopped", [b"read by the first group"])
+    consumer = Consumer({"bootstrap.servers": OUTSIDE, "group.id": "first", "auto.offset.reset": "earliest"})
+    consumer.subscribe(["while-stopped"])
+    record = eventually("the group reads it", lambda: consumer.consume(1, 1), 60)[0]
+    assert record.value() == b"read by the first group"
+    consumer.commit(asynchronous=False)
+    consumer.close()
+    c("start", "kafka3")
+    c.whole("while-stopped")
+    c.healthy()
 
 
 def test_the_web_ui_stops_and_starts_a_node(c):

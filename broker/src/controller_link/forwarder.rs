@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{ErrorCode, NOT_EXECUTED};
+use minikafka_proto::cluster::admin_response::Answer;
 use minikafka_proto::cluster::{AdminRequest, AdminResponse, QuotaClient, Status, admin_request};
 use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
 use tokio::sync::{mpsc, oneshot};
@@ -46,7 +47,8 @@ pub(crate) struct Forward {
     retry: Option<admin_request::Command>,
     client: Option<QuotaClient>,
     within: Duration,
-    reply: oneshot::Sender<Result<Forwarded<AdminResponse>, CallError>>,
+    /// `None` if nobody waits for the result.
+    reply: Option<oneshot::Sender<Result<Forwarded<AdminResponse>, CallError>>>,
 }
 
 /// The active controller's response to a command.
@@ -125,7 +127,7 @@ impl Forwarder {
             retry: retry.map(C::wrap),
             client: self.client.clone(),
             within,
-            reply,
+            reply: Some(reply),
         })?;
         let Forwarded { response, resent, throttle_time_ms } =
             receiver.await.map_err(|_| CallError::Stopping)??;
@@ -139,9 +141,8 @@ impl Forwarder {
         Ok(Forwarded { response, resent, throttle_time_ms })
     }
 
-    /// Sends a command without waiting for its result, as automatic topic creation does.
+    /// Sends a command without waiting for its result, as automatic topic creation does. A refusal is logged.
     pub(crate) fn forward_detached<C: AdminCommand>(&self, command: C, within: Duration) {
-        let (reply, _receiver) = oneshot::channel();
         // If the queue is full, the client's next request triggers the command again.
         let _full = self.send(Forward {
             name: C::NAME,
@@ -149,7 +150,7 @@ impl Forwarder {
             retry: None,
             client: self.client.clone(),
             within,
-            reply,
+            reply: None,
         });
     }
 
@@ -192,12 +193,53 @@ async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnosti
     if let Err(CallError::TimedOut { last }) = &outcome {
         diagnostics.emit(NodeEvent::ForwardTimeout { request: name, reason: last.clone() });
     }
+    let Some(reply) = reply else {
+        if let Ok(response) = &outcome {
+            report_refusals(name, &command, response, diagnostics);
+        }
+        return;
+    };
     let forwarded = |response: AdminResponse| Forwarded {
         throttle_time_ms: response.throttle_time_ms,
         response,
         resent: resent.get(),
     };
     let _client_gone = reply.send(outcome.map(forwarded));
+}
+
+/// Reports what the controller has refused of a command for which no client waits.
+fn report_refusals(
+    name: &str,
+    command: &admin_request::Command,
+    response: &AdminResponse,
+    diagnostics: &Diagnostics,
+) {
+    let reason = |code: i32, message: &Option<String>| {
+        let code =
+            i16::try_from(code).ok().and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError);
+        // Several brokers may create a topic at once.
+        let is_refusal = !matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists);
+        is_refusal.then(|| message.clone().unwrap_or_else(|| code.to_string()))
+    };
+    match (response_error(response.status.as_ref()), command, &response.answer) {
+        (Some((_, message)), admin_request::Command::CreateTopics(request), _) => {
+            request.topics.iter().for_each(|topic| diagnostics.topic_refused(&topic.name, message.clone()));
+        }
+        (Some((_, message)), ..) => tracing::warn!("The controller refused {name}: {message}"),
+        (None, _, Some(Answer::CreatedTopics(created))) => {
+            for topic in &created.topics {
+                if let Some(reason) = reason(topic.error_code, &topic.message) {
+                    diagnostics.topic_refused(&topic.name, reason);
+                }
+            }
+        }
+        (None, _, Some(Answer::Outcomes(results))) => {
+            for reason in results.outcomes.iter().filter_map(|it| reason(it.error_code, &it.message)) {
+                tracing::warn!("The controller refused {name}: {reason}");
+            }
+        }
+        (None, ..) => {}
+    }
 }
 
 /// Turns a message that exceeds the gRPC limit into a refusal. A retry would fail too, and would drop the

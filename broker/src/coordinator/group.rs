@@ -71,7 +71,12 @@ impl GroupCoordinator {
             slots: RwLock::default(),
             longest_load_ms: AtomicU64::new(0),
         });
-        let topic = InternalTopic::new(OFFSETS_TOPIC, "offsets.topic", Arc::clone(config));
+        let topic = InternalTopic::new(
+            OFFSETS_TOPIC,
+            "offsets.topic",
+            Arc::clone(config),
+            Arc::clone(&runtime.replicas.diagnostics),
+        );
         GroupCoordinator { metadata_applied: Arc::default(), runtime, topic, counters }
     }
 

@@ -13,6 +13,7 @@ use minikafka_proto::cluster::{
 use parking_lot::Mutex;
 
 use crate::controller_link::Forwarder;
+use crate::diagnostics::Diagnostics;
 
 /// How long brokers that start together may take to register.
 const STARTUP_GRACE: Duration = Duration::from_secs(5);
@@ -30,6 +31,7 @@ pub(super) struct InternalTopic {
     /// The common start of the topic's broker keys.
     prefix: &'static str,
     config: Arc<Resolved>,
+    diagnostics: Arc<Diagnostics>,
     state: Mutex<State>,
 }
 
@@ -42,8 +44,13 @@ struct State {
 }
 
 impl InternalTopic {
-    pub(super) fn new(name: &'static str, prefix: &'static str, config: Arc<Resolved>) -> InternalTopic {
-        InternalTopic { name, prefix, config, state: Mutex::default() }
+    pub(super) fn new(
+        name: &'static str,
+        prefix: &'static str,
+        config: Arc<Resolved>,
+        diagnostics: Arc<Diagnostics>,
+    ) -> InternalTopic {
+        InternalTopic { name, prefix, config, diagnostics, state: Mutex::default() }
     }
 
     fn key(&self, suffix: &str) -> String {
@@ -115,10 +122,11 @@ impl InternalTopic {
         let (name, factor, key) = (self.name, self.replication_factor(image), self.key("replication.factor"));
         let brokers = image.uncordoned_brokers();
         if brokers < factor {
-            return tracing::warn!(
-                "Cannot create {name} yet: it needs {factor} brokers and has {brokers}; start more, or \
-                 set {key}. Cordoned brokers do not count"
+            let reason = format!(
+                "The cluster is too small: it needs {factor} brokers and has {brokers}; start more, or set {key}. \
+                 Cordoned brokers do not count."
             );
+            return self.diagnostics.topic_refused(name, reason);
         }
         let segment_bytes = self.config.int(&self.key("segment.bytes")).max(MIN_SEGMENT_BYTES).to_string();
         let mut configs = vec![

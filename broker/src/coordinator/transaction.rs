@@ -96,7 +96,12 @@ impl TransactionCoordinator {
         TransactionCoordinator {
             metadata_applied: Arc::default(),
             runtime,
-            topic: InternalTopic::new(TRANSACTION_TOPIC, "transaction.state.log", Arc::clone(&config)),
+            topic: InternalTopic::new(
+                TRANSACTION_TOPIC,
+                "transaction.state.log",
+                Arc::clone(&config),
+                Arc::clone(&context.replicas.diagnostics),
+            ),
             config,
             verification_failures: Count::default(),
             groups,
@@ -192,7 +197,7 @@ impl TransactionCoordinator {
         marker: Marker,
         v2: bool,
     ) -> impl Future<Output = ErrorCode> + use<> {
-        let hosted = self.runtime.replicas.get(at).filter(|it| !it.is_hung());
+        let hosted = self.runtime.replicas.get(at).filter(|it| !it.is_suspended());
         let (sender, appended) = oneshot::channel();
         if let Some(hosted) = &hosted {
             let this = Arc::clone(self);
@@ -205,7 +210,7 @@ impl TransactionCoordinator {
                 }
             });
         }
-        let committed = async move { Some(hosted?.unless_hung(appended).await?.ok()?.await) };
+        let committed = async move { Some(hosted?.unless_suspended(appended).await?.ok()?.await) };
         committed.map(|code| code.unwrap_or(ErrorCode::NotLeaderOrFollower))
     }
 

@@ -5,6 +5,7 @@
 mod clients;
 mod disk_monitor;
 mod followers;
+mod refused_topics;
 mod stalls;
 mod tracer;
 mod write_failures;
@@ -37,6 +38,7 @@ pub(crate) struct Diagnostics {
     pub(crate) tracer: tracer::Tracer,
     pub(crate) followers: followers::Followers,
     pub(crate) disk: Arc<DiskMonitor>,
+    pub(crate) refused_topics: refused_topics::RefusedTopics,
     pub(crate) queries: Semaphore,
     limiter: write_failures::FailureLimiter,
     clock: Clock,
@@ -51,6 +53,7 @@ impl Diagnostics {
             tracer: tracer::Tracer::new(id, clock),
             followers: followers::Followers::default(),
             disk: Arc::new(disk),
+            refused_topics: refused_topics::RefusedTopics::default(),
             queries: Semaphore::new(MAX_QUERIES),
             limiter: write_failures::FailureLimiter::default(),
             clock,
@@ -70,6 +73,13 @@ impl Diagnostics {
         match event.into() {
             event if event.needs_attention() => self.events.warn(self.clock.wall(), event),
             event => self.events.emit(self.clock.wall(), event),
+        }
+    }
+
+    /// Records that a topic could not be created automatically, and emits a rate-limited event.
+    pub(crate) fn topic_refused(&self, topic: &str, reason: String) {
+        if self.refused_topics.record(topic, &reason, self.clock.mono()) {
+            self.emit(NodeEvent::TopicCreationRefused { topic: topic.to_owned(), reason });
         }
     }
 

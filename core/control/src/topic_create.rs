@@ -4,15 +4,17 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use minikafka_metadata::{ConfigResource, PartitionState, Record};
+use minikafka_metadata::{BrokerRegistration, ConfigResource, PartitionState, Record};
 use minikafka_model::config::check_compaction_lags;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition, Uuid};
 
 use crate::command::{Assignment, CreateTopics, NewTopic, Overrides};
 use crate::draft::Draft;
 use crate::event::ControlEvent;
+use crate::letter_case::LetterCase;
 use crate::placement::{Candidate, place};
 use crate::response::{CreatedTopic, NewTopicMetadata, Refusal, Response};
+use crate::session::Sessions;
 use crate::size_limits::check_config;
 use crate::topic_name::{METADATA_TOPIC, check_topic_name, collision_key};
 
@@ -27,12 +29,24 @@ fn with_request_bits(bits: u128, request_id: Option<u64>) -> u128 {
     request_id.map_or(bits, |id| (bits & !REQUEST_BITS) | (u128::from(id) & REQUEST_BITS))
 }
 
+/// Whether a broker is still handing its partitions over. Once it has stopped, it keeps the flag until it registers
+/// again, but takes replicas like any fenced broker.
+fn is_stopping(broker: &BrokerRegistration) -> bool {
+    broker.in_controlled_shutdown && !broker.fenced
+}
+
 pub(crate) fn too_many_partitions() -> Refusal {
     Refusal::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")
 }
 
 impl Draft<'_> {
-    pub(crate) fn create_topics(&mut self, it: CreateTopics, request_id: Option<u64>) -> Response {
+    pub(crate) fn create_topics(
+        &mut self,
+        sessions: &Sessions,
+        it: CreateTopics,
+        request_id: Option<u64>,
+    ) -> Response {
+        self.letter_case = LetterCase::new(sessions.ignoring_case(), &self.image);
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
         for topic in &it.topics {
             *count.entry(&topic.name).or_default() += 1;
@@ -120,7 +134,8 @@ impl Draft<'_> {
     /// `colliding` looks up an existing topic by its collision key.
     fn check_name<'a>(&self, name: &str, colliding: impl Fn(&str) -> Option<&'a str>) -> Result<(), Refusal> {
         if name == METADATA_TOPIC {
-            return Err(Refusal::bare(ErrorCode::TopicAuthorizationFailed));
+            let text = format!("Creation of internal topic {name} is prohibited.");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         check_topic_name(name).map_err(|text| Refusal::new(ErrorCode::InvalidTopicException, text))?;
         if self.image.topic_id(name).is_some() {
@@ -147,6 +162,7 @@ impl Draft<'_> {
         let configs = self.check_topic_configs(&topic.configs)?;
         let partitions =
             if topic.assignments.is_empty() { self.placed(&topic)? } else { self.assigned(&topic)? };
+        self.check_letter_case(&topic.name, &partitions)?;
         self.charge_mutations(partitions.len())?;
         let replication_factor = partitions.first().map_or(0, |state| state.replicas.len());
         let id = self.new_topic_id(request_id);
@@ -234,7 +250,7 @@ impl Draft<'_> {
             .image
             .brokers()
             .values()
-            .filter(|broker| !broker.in_controlled_shutdown && !self.image.is_cordoned(broker.id))
+            .filter(|broker| !is_stopping(broker) && !self.image.is_cordoned(broker.id))
             .map(|broker| Candidate { broker: broker.id, rack: broker.rack.clone(), fenced: broker.fenced })
             .collect();
         let refused = |text: String| {

@@ -81,6 +81,12 @@ pub enum Cause {
     DnsFailure,
     /// Another node responds at a node's address.
     WrongPeer,
+    /// A node responds, but is starting, stopping or fenced.
+    NodeNotReady,
+    /// The nodes report no problem, but a replica is outside its ISR or lags inside it.
+    ReplicaOutOfSync,
+    /// The topic of the transaction coordinators cannot be created.
+    TransactionTopicMissing,
 }
 
 /// The predicted outcome of a write.

@@ -138,6 +138,9 @@ fn coordinator_state(diagnostics: &CoordinatorDiagnostics, view: &ClusterView<'_
                  the cluster has {brokers}."
             ),
         ),
+        (CoordinatorState::NoTopic { .. }, _) if let Some(reason) = view.refusal_of(OFFSETS_TOPIC) => {
+            (Cause::OffsetsTopicMissing, format!("{no_topic} {reason}"))
+        }
         (CoordinatorState::NoTopic { .. } | CoordinatorState::Active { .. }, _) => {
             (Cause::Unknown, "does not exist: it has no members and no committed offsets.".to_owned())
         }

@@ -21,6 +21,7 @@ transcripts! {
     controlled_shutdown: "controlled-shutdown.txt",
     alter_partition: "alter-partition.txt",
     topics: "topics.txt",
+    placement: "placement.txt",
     elections: "elections.txt",
     elr: "elr.txt",
     elr_examples: "elr-examples.txt",
