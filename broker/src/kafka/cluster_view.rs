@@ -2,8 +2,11 @@
 
 use minikafka_metadata::{BrokerRegistration, Image, Listener, TopicImage};
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
+use minikafka_wire::metadata::MetadataBroker;
 use rand::seq::IteratorRandom;
 use std::sync::Arc;
+
+use super::reply::CloseReason;
 
 /// Identifies a topic in a request. Fetch uses names up to version 12 and ids from version 13.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,6 +31,22 @@ impl<'a> ClusterView<'a> {
             .values()
             .filter(|broker| !broker.fenced)
             .filter_map(move |broker| Some((&**broker, broker.listener(listener)?)))
+    }
+
+    /// The brokers for a Metadata response.
+    ///
+    /// # Errors
+    /// All are fenced. After an empty list, librdkafka drops every broker that it knows, and never returns to its
+    /// bootstrap servers.
+    pub(crate) fn metadata_brokers(&self) -> Result<Vec<MetadataBroker>, CloseReason> {
+        let describe = |(broker, at): (&BrokerRegistration, &Listener)| MetadataBroker {
+            node_id: broker.id.0,
+            host: at.host.clone(),
+            port: i32::from(at.port),
+            rack: broker.rack.clone(),
+        };
+        let brokers: Vec<_> = self.alive().map(describe).collect();
+        if brokers.is_empty() { Err(CloseReason::NoBrokers) } else { Ok(brokers) }
     }
 
     /// The address of a broker on the client's listener, fenced or not.

@@ -17,6 +17,7 @@ use minikafka_wire::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use minikafka_wire::fetch::FetchRequest;
 use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::JoinGroupRequest;
+use minikafka_wire::metadata::{MetadataRequest, MetadataResponse};
 use minikafka_wire::offset_commit::OffsetCommitRequest;
 use minikafka_wire::share_fetch::ShareFetchRequest;
 use minikafka_wire::share_group_heartbeat::ShareGroupHeartbeatRequest;
@@ -216,12 +217,22 @@ impl KafkaApis {
             ApiKey::SaslAuthenticate => call.read()?.now(sasl::authenticate),
             ApiKey::Metadata => {
                 let view = ClusterView { image: &self.metadata.client_image(), listener: &client.listener };
-                call.read()?.now(|it: minikafka_wire::metadata::MetadataRequest| {
+                let brokers = view.metadata_brokers()?;
+                call.read()?.now(|it: MetadataRequest| {
                     let topics = it.topics.iter().flatten();
                     client.activity.looks_up(
                         topics.map(|it| view.topic_name(it.name.as_deref().unwrap_or_default(), it.topic_id)),
                     );
-                    metadata::handle(&it, version, &view, access, settings, (groups, transactions), forwarder)
+                    let response = metadata::handle(
+                        &it,
+                        version,
+                        &view,
+                        access,
+                        settings,
+                        (groups, transactions),
+                        forwarder,
+                    );
+                    MetadataResponse { brokers, ..response }
                 })
             }
             ApiKey::FindCoordinator => {

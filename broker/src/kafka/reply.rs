@@ -51,6 +51,9 @@ pub(crate) enum CloseReason {
     /// The client has authenticated, but got no slot while it waited.
     #[error("max.connections ({0}) is reached")]
     TooManyConnections(usize),
+    /// A Metadata response would list no broker.
+    #[error("every broker is fenced, so there is no metadata to send")]
+    NoBrokers,
     /// A rule of the lab closed it.
     #[error("injected fault")]
     Injected,

@@ -128,7 +128,11 @@ impl Interceptor {
             }
             // As after a real error, a producer without responses learns only that its connection closed.
             Ok(None) if after.entry.acks == Some(0) => Err(CloseReason::Injected),
-            Ok(None) => refusal::refuse(&request, error).map(Reply::Now).map_err(CloseReason::from),
+            Ok(None) => {
+                let brokers =
+                    if request.key == ApiKey::Metadata { view.metadata_brokers() } else { Ok(Vec::new()) };
+                brokers.and_then(|brokers| Ok(Reply::Now(refusal::refuse(&request, error, brokers)?)))
+            }
             Err(error) => Err(error.into()),
         };
         after.entry.error = Some(error.name().to_owned());

@@ -12,10 +12,15 @@ use minikafka_wire::{
 use super::subject::decode;
 
 /// Builds a response that fails every item of the request.
+/// Only a Metadata response uses `brokers`.
 ///
 /// # Panics
 /// If [`minikafka_request_rules::can_fail`] is false for the API. Such a rule is never installed.
-pub(super) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Frame, WireError> {
+pub(super) fn refuse(
+    request: &RequestFrame,
+    error: ErrorCode,
+    brokers: Vec<metadata::MetadataBroker>,
+) -> Result<Frame, WireError> {
     let code = error.code();
     macro_rules! top_level {
         ($module:ident :: $response:ident) => {
@@ -26,7 +31,7 @@ pub(super) fn refuse(request: &RequestFrame, error: ErrorCode) -> Result<Frame, 
         ApiKey::Produce => encode(request, &produced(&decode(request)?, code)),
         ApiKey::Fetch => encode(request, &fetched(&decode(request)?, request.version, code)),
         ApiKey::ListOffsets => encode(request, &listed(&decode(request)?, code)),
-        ApiKey::Metadata => encode(request, &described(&decode(request)?, code)),
+        ApiKey::Metadata => encode(request, &described(&decode(request)?, brokers, code)),
         ApiKey::CreateTopics => encode(request, &created(&decode(request)?, code)),
         ApiKey::DeleteTopics => encode(request, &deleted(&decode(request)?, code)),
         ApiKey::OffsetForLeaderEpoch => encode(request, &epochs(&decode(request)?, code)),
@@ -213,7 +218,11 @@ pub(super) fn listed(
     }
 }
 
-fn described(request: &metadata::MetadataRequest, code: i16) -> metadata::MetadataResponse {
+fn described(
+    request: &metadata::MetadataRequest,
+    brokers: Vec<metadata::MetadataBroker>,
+    code: i16,
+) -> metadata::MetadataResponse {
     let topic = |topic: &metadata::RequestTopic| metadata::MetadataTopic {
         error_code: code,
         name: topic.name.clone(),
@@ -221,7 +230,7 @@ fn described(request: &metadata::MetadataRequest, code: i16) -> metadata::Metada
         ..Default::default()
     };
     let topics = request.topics.iter().flatten().map(topic).collect();
-    metadata::MetadataResponse { topics, error_code: code, ..Default::default() }
+    metadata::MetadataResponse { brokers, topics, error_code: code, ..Default::default() }
 }
 
 fn created(request: &create_topics::CreateTopicsRequest, code: i16) -> create_topics::CreateTopicsResponse {
@@ -288,7 +297,8 @@ mod tests {
         let requested = produce::ProduceRequest { acks: -1, topic_data: vec![topic], ..Default::default() };
         let bytes = encode_request(7, None, 9, &requested).expect("fits").to_bytes().slice(4..);
         let frame = RequestFrame::parse(bytes).expect("served");
-        let refused = refuse(&frame, ErrorCode::NotEnoughReplicas).expect("fits").to_bytes().slice(4..);
+        let refused =
+            refuse(&frame, ErrorCode::NotEnoughReplicas, Vec::new()).expect("fits").to_bytes().slice(4..);
         let response = decode_response::<produce::ProduceRequest>(&refused, 7, 9).expect("an answer");
         let codes: Vec<(i32, i16)> =
             response.responses[0].partition_responses.iter().map(|one| (one.index, one.error_code)).collect();
@@ -304,7 +314,7 @@ mod tests {
             let mut bytes = [api.key.code().to_be_bytes(), api.versions.min.to_be_bytes()].concat();
             bytes.extend([0, 0, 0, 7, 0xff, 0xff].into_iter().chain([0; 64]));
             let frame = RequestFrame::parse(bytes.into()).expect("served");
-            assert!(refuse(&frame, ErrorCode::NotCoordinator).is_ok(), "{}", api.key);
+            assert!(refuse(&frame, ErrorCode::NotCoordinator, Vec::new()).is_ok(), "{}", api.key);
         }
     }
 }
