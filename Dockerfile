@@ -25,7 +25,7 @@ RUN packaging/docker/pack /minikafka /slim /full
 FROM ${BASE_IMAGE} AS full
 COPY --from=build /full /
 RUN echo 'kafka:x:1000:0:minikafka:/var/lib/kafka:/bin/bash' >>/etc/passwd
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
@@ -41,7 +41,7 @@ CMD ["/etc/kafka/docker/run"]
 
 FROM scratch AS slim
 COPY --from=build /slim /
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="minikafka" \
       org.opencontainers.image.description="A Kafka-compatible cluster that explains why writes fail" \
       org.opencontainers.image.version="${VERSION}" \
