@@ -1,4 +1,4 @@
-"""The procedure in docs/operating/upgrade.md, with nodes of the previous release."""
+"""The procedure in docs/operating/upgrade.md, with nodes of earlier releases."""
 
 import json
 import shutil
@@ -6,12 +6,12 @@ import subprocess
 
 import barrier
 import kafka_tools
-import previous_release
 import pytest
 from cases_share import ACCEPT, results
-from clients import ask, produce_all
+from clients import ask, produce_all, read_all
 from cluster import BINARY, Cluster, eventually
 from maintenance import FEATURE, HIGHEST, level, run, stock_clients
+from previous_release import LEVEL_0, PREVIOUS
 from upgrade_fixture import (
     FIXTURES,
     QUOTA_ENTITY,
@@ -33,11 +33,20 @@ CONFIG = {
 }
 
 
+def binary_of(release):
+    if not release.binary.exists():
+        pytest.skip(release.why_missing)
+    return release.binary
+
+
 @pytest.fixture
 def old():
-    if not previous_release.BINARY.exists():
-        pytest.skip("needs MINIKAFKA_TEST_PREVIOUS_BIN, or `tests/run programs` with the full Git history")
-    return previous_release.BINARY
+    return binary_of(LEVEL_0)
+
+
+@pytest.fixture
+def previous():
+    return binary_of(PREVIOUS)
 
 
 def await_versions(c, exceptions):
@@ -116,6 +125,40 @@ def test_up_says_once_that_it_finalizes_old_data(tmp_path):
 def test_a_new_cluster_has_the_highest_level():
     with Cluster("--combined", config={"minikafka.auto.finalize.enable": "false"}) as c:
         assert level(c) == HIGHEST
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
+def test_clients_lose_nothing_in_an_upgrade_from_the_previous_release_and_back(previous, layout):
+    with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
+        c.create("jobs", [[1, 2, 3]])
+        StoredShareGroup(c).configure(auto_offset_reset="earliest")
+        assert fill_share_updates(c)
+
+        def replace(node, binary):
+            assert run(c, "wait", "safe-to-stop", str(node.id)).returncode == 0
+            restart(c, {node: binary})
+            assert run(c, "wait", "healthy").returncode == 0
+            advance()
+            accept_two_jobs(c)
+
+        def not_upgraded():
+            nodes = json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["nodes"]
+            assert len(nodes) == 6 and all(it["release"] for it in nodes), nodes
+            return [it["node"] for it in nodes if it["release"] == PREVIOUS.version]
+
+        # Each release opens directories that the other has created, also in the mixed cluster.
+        topics = []
+        for binary, remaining in [(BINARY, 0), (previous, 6)]:
+            for node in c.nodes:
+                replace(node, binary)
+                topics.append(c.create(f"added-{len(topics)}", [[1, 2, 3]]))
+                assert produce_all(c.bootstrap, topics[-1], [b"kept"]) == [(b"kept", None, 0)]
+            eventually("the releases", lambda count=remaining: len(not_upgraded()) == count, 30)
+            assert level(c) == HIGHEST
+
+        assert [read_all(c.bootstrap, topic, count=1) for topic in topics] == [[(0, b"kept")]] * len(topics)
+        check_share_updates(c)
 
 
 @pytest.mark.slow

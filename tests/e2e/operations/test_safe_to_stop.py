@@ -6,10 +6,10 @@ import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import previous_release
 import pytest
 from clients import produce_all
 from cluster import BINARY, Cluster, Node, eventually
+from previous_release import LEVEL_0
 
 # A killed or lagging broker stays in the ISR for the whole test.
 TIMERS = {
@@ -100,9 +100,9 @@ def test_it_waits_for_a_follower_that_lags_or_has_restarted() -> None:
 
 @pytest.mark.slow
 def test_one_upgraded_broker_is_enough() -> None:
-    if not previous_release.BINARY.exists():
-        pytest.skip("needs MINIKAFKA_TEST_PREVIOUS_BIN, or `tests/run programs` with the full Git history")
-    with Cluster("--combined", timers=TIMERS, binary=previous_release.BINARY) as c:
+    if not LEVEL_0.binary.exists():
+        pytest.skip(LEVEL_0.why_missing)
+    with Cluster("--combined", timers=TIMERS, binary=LEVEL_0.binary) as c:
         c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
         assert "minikafka wait healthy" in wait(c, 3, code=1).stderr
         c.brokers[3].stop()

@@ -1,5 +1,6 @@
 """Data directories written by earlier releases open and serve every record."""
 
+import json
 import subprocess
 
 import cluster as lab
@@ -17,6 +18,7 @@ from upgrade_fixture import (
     PARTITIONS,
     QUOTA_ENTITY,
     StoredShareGroup,
+    check_move,
     check_share_updates,
     in_sync,
     transact,
@@ -24,7 +26,8 @@ from upgrade_fixture import (
 )
 
 # The name of each pair of archives, and its format version.
-ARCHIVES = {f"format-{version}": version for version in range(1, 7)} | {"release-0.2.0": 5}
+RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6}
+ARCHIVES = {f"format-{version}": version for version in range(1, 8)} | RELEASES
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
@@ -55,6 +58,8 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
                 assert read_all(c.bootstrap, "trimmed", start=OFFSET_BEGINNING, count=1) == [(1, b"kept")]
             if version >= 6 and added == [b"first"]:
                 check_share_updates(c)
+            if version >= 7 and added == [b"first"]:
+                check_move(c)
             lab.eventually("`up` finalizes the highest level", lambda: level(c) == HIGHEST, 30)
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]
@@ -99,8 +104,9 @@ def check_quotas_and_share_groups(c):
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
-def test_the_stored_state_of_a_release_is_loaded(ending, tmp_path):
-    subprocess.run(["tar", "xzf", FIXTURES / f"release-0.2.0-{ending}.tar.gz", "-C", tmp_path], check=True)
+@pytest.mark.parametrize("name", RELEASES)
+def test_the_stored_state_of_a_release_is_loaded(name, ending, tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
     # An offset that a transaction commits has no retention of its own, and the archives grow older.
     config = AUTHORIZER | LONG_SESSIONS | {"offsets.retention.minutes": 2**31 - 1}
     with lab.Cluster(data=tmp_path, config=config) as c:
@@ -112,6 +118,15 @@ def test_the_stored_state_of_a_release_is_loaded(ending, tmp_path):
         assert (broker["message.max.bytes"], broker["num.replica.fetchers"]) == ("2000000", "2")
         topics = ask(c.brokers[1], "Metadata", 12, {"Topics": None})["Topics"]
         assert "removed" not in [topic["Name"] for topic in topics]
+
+
+def test_the_shutdown_markers_of_0_3_0_count_as_clean(tmp_path):
+    subprocess.run(["tar", "xzf", FIXTURES / "release-0.3.0-stopped.tar.gz", "-C", tmp_path], check=True)
+    markers = [json.loads(path.read_text()) for path in tmp_path.rglob(".kafka_cleanshutdown")]
+    assert ["recoveryPointsCrc" in marker for marker in markers] == [True] * 3
+    with lab.Cluster(data=tmp_path) as c:
+        for node in c.brokers.values():
+            assert "after a clean shutdown; 0 were recovered" in node.log()
 
 
 def check_groups(c):
