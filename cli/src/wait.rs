@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use minikafka_client::{Client, Offset, OffsetSpec, Start};
-use minikafka_cluster::PartitionHealth;
 use minikafka_command::{
     Connection, Failure, Kind, LocalCluster, Outcome, Output, connect, print_line, printable,
 };
+use minikafka_explain::PartitionHealth;
 use minikafka_request_rules::LAB_CLIENT_ID;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -131,6 +131,8 @@ async fn healthy(client: &Client, flags: &Connection) -> Outcome<Progress> {
     if nodes.cause != "nothing" {
         return Ok(Err(nodes.text));
     }
+
+    // Up to 0.3.0, the diagnosis ignores replicas that are out of sync. This command guides an upgrade from there.
     for topic in client.admin().describe_all_topics().await?.topics.values() {
         for it in topic.partitions.values() {
             let health = PartitionHealth {

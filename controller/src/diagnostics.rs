@@ -9,14 +9,15 @@ use minikafka_explain::{
     Step, StepKind,
 };
 use minikafka_metadata::BrokerRegistration;
+use minikafka_model::config::Resolved;
 use minikafka_model::{Mono, TraceId};
 use minikafka_node::net::host_port;
 use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_caller, collect_reports, collect_trace, identity_response, node_response,
-    partition_diagnostics, read_query, steps_response,
+    Peer, check_caller, collect_reports, collect_trace, describe_partition, identity_response, node_response,
+    read_query, steps_response,
 };
 use minikafka_quorum::ControllerEvent;
 use minikafka_raft::VoterStatus;
@@ -33,6 +34,7 @@ const DECISIONS: usize = 100;
 #[derive(Debug, Clone)]
 pub(crate) struct DiagnosticsService {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) config: Arc<Resolved>,
     /// The brokers' gRPC listener (`inter.broker.listener.name`), if it is configured on the controllers.
     pub(crate) broker_listener: String,
     pub(crate) security: NodeSecurity,
@@ -60,7 +62,6 @@ impl DiagnosticsService {
     pub(crate) async fn safe_to_stop(
         &self,
         params: &BTreeMap<String, String>,
-        config: &BTreeMap<String, String>,
     ) -> Result<StopVerdict, StopError> {
         let query = StopQuery::parse(self.shared.id.0, params)?;
         let reports = collect_reports(
@@ -71,7 +72,7 @@ impl DiagnosticsService {
         )
         .await;
         let picture = self.shared.picture.load_full();
-        let metadata = Metadata::newer_than(None, &picture.image, |key| config.get(key).map(String::as_str));
+        let metadata = Metadata::summarize(None, &picture.image, &self.config);
         safe_to_stop(query, &reports, &metadata.unwrap_or_default())
     }
 
@@ -134,7 +135,7 @@ impl DiagnosticsService {
             term: picture.quorum.term,
             voters: self.shared.addresses.voters().len(),
             metadata_offset: picture.image.offset(),
-            partition: partition_diagnostics(&picture.image, query),
+            partition: describe_partition(&picture.image, &self.config, query),
             brokers: picture.image.brokers().values().map(incarnation).collect(),
             shortage: picture.shortage.clone(),
             quorum: Some(self.quorum(&picture, now)),

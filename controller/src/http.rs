@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_explain::{NodeDiagnostics, Query};
+use minikafka_explain::{NodeDiagnostics, PartitionQuery, Query};
 use minikafka_model::TraceId;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
+use minikafka_proto::address_faults;
 use minikafka_raft::VoterStatus;
-use minikafka_watch::{ControllerReport, Metadata, Raft, Roles, WatchRequest};
+use minikafka_watch::{ControllerReport, Metadata, NodeCondition, Raft, Roles, WatchRequest};
 use serde_json::{Value, json};
 
 use crate::diagnostics::DiagnosticsService;
@@ -82,10 +83,9 @@ impl HttpHandler for ControllerHttpHandler {
             }
             DiagnosticQuery::SafeToStop => {
                 let diagnostics = self.diagnostics.clone();
-                let config = self.settings.given.clone();
                 Box::pin(async move {
                     let verdict =
-                        diagnostics.safe_to_stop(&words, &config).await.map_err(|error| error.to_string())?;
+                        diagnostics.safe_to_stop(&words).await.map_err(|error| error.to_string())?;
                     Ok(serde_json::to_value(verdict).unwrap_or_default())
                 })
             }
@@ -99,9 +99,14 @@ impl HttpHandler for ControllerHttpHandler {
 
     fn watch(&self, request: &str) -> serde_json::Result<Value> {
         let request: WatchRequest = serde_json::from_str(request)?;
-        let ControllerSettings { control, timers, given, .. } = &self.settings;
+        let ControllerSettings { control, timers, .. } = &self.settings;
         let Picture { quorum, active, sessions, image, .. } = &**self.shared.picture.load();
-        let configured = |key: &str| given.get(key).map(String::as_str);
+        let config = &self.diagnostics.config;
+        let diagnostics = |query: &PartitionQuery| NodeDiagnostics {
+            broker: None,
+            controller: Some(self.diagnostics.diagnostics(query)),
+        };
+
         let report = ControllerReport {
             id: Some(self.shared.id.0),
             raft: Raft { role: quorum.role.word().to_owned(), term: quorum.term.0, active: *active },
@@ -111,9 +116,12 @@ impl HttpHandler for ControllerHttpHandler {
             election_ms: ms(timers.patience.max + timers.retry.max),
             fast_failover: self.settings.fast_failover(),
             sessions_ms: sessions.iter().filter_map(|(id, left)| Some((id.0, ms((*left)?)))).collect(),
-            metadata: Metadata::newer_than(request.metadata_offset, image, configured),
-            facts: request.evaluate(|it| {
-                Some(NodeDiagnostics { broker: None, controller: Some(self.diagnostics.diagnostics(it)) })
+            metadata: Metadata::summarize(request.metadata_offset, image, config),
+            facts: request.evaluate(|it| Some(diagnostics(it))),
+            default_unclean: Some(image.default_replication_config(config, None).unclean_leader_election),
+            condition: Some(NodeCondition {
+                diagnostics: diagnostics(&PartitionQuery::without_partition()),
+                address_faults: address_faults(&self.diagnostics.security),
             }),
         };
         serde_json::to_value(Roles { broker: None, controller: Some(report) })

@@ -14,10 +14,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
-use minikafka_model::config::{Given, Source, resolve};
 use minikafka_node::{
-    Clock, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, NodeSecurity, OsDisk,
-    PanicScope, ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
+    Clock, DescriptorCache, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, IoMonitor,
+    NodeSecurity, OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
 };
 use minikafka_proto::cluster::cluster_server::ClusterServer;
 use minikafka_proto::raft::raft_server::RaftServer;
@@ -127,6 +126,7 @@ impl Controller {
         let (stop_network, stop_rest) = (Shutdown::new(), Shutdown::new());
         let work = WorkQueue(sender);
         let diagnostics = DiagnosticsService {
+            config: Arc::new(settings.node_config()),
             voter_timeout: settings.timers.patience.min,
             shared: Arc::clone(&shared),
             broker_listener: settings.broker_listener.clone(),
@@ -280,10 +280,7 @@ fn join(name: &str, thread: JoinHandle<()>) {
 
 fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartError> {
     let Some(config) = settings.control.rules.node_config() else {
-        // The caller has replaced the rules, and `given` lacks the secrets.
-        let given = settings.given.clone().into_iter();
-        let config = resolve(given.map(|(key, value)| Given { key, value, source: Source::CommandLine }));
-        if minikafka_node::restricts_http(&config.resolved) {
+        if minikafka_node::restricts_http(&settings.node_config()) {
             return Err(StartError::Bind("a secured controller needs ConfigRules::node_config".to_owned()));
         }
         return Ok(NodeSecurity::default());
@@ -296,8 +293,14 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
 }
 
 fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
-    let disk: Arc<dyn Disk> =
-        settings.fault_table.disk(Arc::new(OsDisk), &settings.directory, settings.faults);
+    let disk: Arc<dyn Disk> = if settings.faults {
+        // The monitor only applies the fault that holds the disk.
+        let monitor = IoMonitor::with_faults(Duration::MAX, Arc::clone(&settings.fault_table));
+        Arc::new(DescriptorCache::new(usize::MAX).monitored(monitor))
+    } else {
+        Arc::new(OsDisk)
+    };
+    let disk = settings.fault_table.disk(disk, &settings.directory, settings.faults);
     let path = settings.directory.clone();
     let mut reported = false;
     let opened = loop {
@@ -385,6 +388,7 @@ fn start_network(
         transport: diagnostics.security.brokers.clone(),
     });
     let thread = block_on_thread("controller-io", move || async move {
+        minikafka_node::never_block_on_log();
         let listener = match net::bind(&listen).and_then(net::BoundSocket::listen) {
             Ok(listener) => listener,
             Err(error) => {

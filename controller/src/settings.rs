@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use minikafka_control::{ControlConfig, KeyRules};
 use minikafka_model::ControllerId;
-use minikafka_model::config::{Key, Resolved, keys};
+use minikafka_model::config::{Given, Key, Resolved, Source, keys, resolve};
 use minikafka_node::net::{host_port, split_host_port};
 use minikafka_node::{EventOrder, Faults, platform};
 use minikafka_quorum::EngineConfig;
@@ -169,6 +169,14 @@ impl ControllerSettings {
         let Limits { append_bytes, snapshot_chunk_bytes, uncommitted_bytes, .. } = self.limits;
         let raft = append_bytes.max(snapshot_chunk_bytes).max(uncommitted_bytes);
         raft.max(request.unwrap_or(DEFAULT_REQUEST_BYTES)).saturating_mul(2)
+    }
+
+    /// The node's configuration. If the caller has replaced the rules, it comes from `given`, which lacks the secrets.
+    pub(crate) fn node_config(&self) -> Resolved {
+        self.control.rules.node_config().cloned().unwrap_or_else(|| {
+            let given = self.given.clone().into_iter();
+            resolve(given.map(|(key, value)| Given { key, value, source: Source::CommandLine })).resolved
+        })
     }
 
     pub(crate) fn fast_failover(&self) -> bool {

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use futures::future::{join, join_all, select_ok};
 use minikafka_explain::{
     AddressFault, AddressFaultKind, BrokerClients, CoordinatorDiagnostics, Node, NodeDiagnostics, NodeReport,
-    PartitionDiagnostics, PartitionQuery, Problem, Query, Stability, Step, Trace, diagnose, diagnose_cluster,
-    diagnose_group, diagnose_stability, merge_clients, offsets_query, problems, representative_partitions,
-    severity, troubled_partitions,
+    PartitionDiagnostics, PartitionHealth, PartitionQuery, Problem, Query, Stability, Step, Trace, diagnose,
+    diagnose_group, diagnose_health, diagnose_stability, merge_clients, offsets_query, problems,
+    representative_partitions, severity, troubled_partitions,
 };
-use minikafka_metadata::{ConfigResource, Image, MAX_LEVEL};
+use minikafka_metadata::{Image, MAX_LEVEL};
+use minikafka_model::config::Resolved;
 use minikafka_model::{ClusterId, PartitionIndex, TraceId};
 use minikafka_node::{AddressError, AddressFailure, ClusterVersions, NodeSecurity, NodeVersion, Transport};
 use serde::de::DeserializeOwned;
@@ -88,8 +89,8 @@ pub async fn explain(peers: Vec<Peer>, security: &NodeSecurity, image: &Image, q
         Query::Write(query) => return explain_write(nodes.state(query.clone()).await),
         Query::Topic(query) => return explain_write(nodes.worst_partition(query).await),
         Query::Cluster => {
-            let state = nodes.state(PartitionQuery::without_partition()).await;
-            (diagnose_cluster(&state.reports, &leaderless(image)), state)
+            let state = nodes.state(PartitionQuery::health()).await;
+            (diagnose_health(&state.reports, partition_health(image)), state)
         }
         Query::Group(group) => {
             let request = diagnostics_request(image.cluster(), &GroupQuery { group: group.clone() });
@@ -146,7 +147,7 @@ impl Nodes<'_> {
     /// those that the brokers point out.
     async fn worst_partition(&self, query: &PartitionQuery) -> PartitionState {
         let of = |partition| PartitionQuery { partition, ..query.clone() };
-        let all = (0..).map_while(|index| partition_diagnostics(self.image, &of(index)));
+        let all = (0..).map_while(|index| partition_state(self.image, &of(index)));
         let first = representative_partitions(all);
         let mut states = join_all(first.iter().map(|index| self.state(of(*index)))).await;
         let troubled = troubled_partitions(&states[0].reports);
@@ -204,11 +205,18 @@ pub async fn collect_versions(peers: &[Peer], security: &NodeSecurity, image: &I
     }
 }
 
-fn leaderless(image: &Image) -> Vec<String> {
-    let partitions = image.partitions().filter(|(_, state)| state.leader.is_none());
+fn partition_health(image: &Image) -> Vec<PartitionHealth<'_>> {
+    let mut partitions = Vec::new();
+    for topic in image.topics_by_name() {
+        partitions.extend(topic.partitions.iter().map(|(index, state)| PartitionHealth {
+            topic: &topic.name,
+            index: index.0,
+            has_leader: state.leader.is_some(),
+            replicas: state.replicas.len(),
+            in_sync: state.isr.len(),
+        }));
+    }
     partitions
-        .filter_map(|(at, _)| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
-        .collect()
 }
 
 /// Returns the facts of the brokers that respond.
@@ -462,11 +470,16 @@ pub fn diagnostics_response(diagnostics: &NodeDiagnostics) -> FactsResponse {
 
 /// Like [`diagnostics_response`], with the addresses at which this node fails to reach others.
 pub fn node_response(diagnostics: &NodeDiagnostics, security: &NodeSecurity) -> FactsResponse {
-    let failures = [&security.brokers, &security.controllers].map(|it| it.dialer().failures());
-    let address_faults = failures.into_iter().flatten().map(address_fault).collect();
+    let address_faults = address_faults(security);
     let release = Some(env!("CARGO_PKG_VERSION").to_owned());
     let response = Versioned { release, max_level: MAX_LEVEL, address_faults, state: diagnostics };
     FactsResponse { facts: serde_json::to_string(&response).unwrap_or_default() }
+}
+
+/// The addresses at which this node fails to reach others.
+pub fn address_faults(security: &NodeSecurity) -> Vec<AddressFault> {
+    let failures = [&security.brokers, &security.controllers].map(|it| it.dialer().failures());
+    failures.into_iter().flatten().map(address_fault).collect()
 }
 
 /// Steps as they travel.
@@ -474,14 +487,22 @@ pub fn steps_response(steps: &[Step]) -> StepsResponse {
     StepsResponse { steps: serde_json::to_string(steps).unwrap_or_default() }
 }
 
-/// The partition in question, as this metadata has it.
-pub fn partition_diagnostics(image: &Image, query: &PartitionQuery) -> Option<PartitionDiagnostics> {
-    const UNCLEAN: &str = "unclean.leader.election.enable";
-    let topic = image.topic_by_name(&query.topic)?;
-    let state = topic.partitions.get(&PartitionIndex(query.partition))?;
-    let unclean = image
-        .config(ConfigResource::Topic(topic.id), UNCLEAN)
-        .or_else(|| image.config(ConfigResource::ClusterDefault, UNCLEAN));
+/// The partition in question, as this metadata and the configuration of this node have it.
+pub fn describe_partition(
+    image: &Image,
+    node: &Resolved,
+    query: &PartitionQuery,
+) -> Option<PartitionDiagnostics> {
+    let config = image.replication_config(image.topic_id(&query.topic)?, node);
+    Some(PartitionDiagnostics {
+        unclean_allowed: config.unclean_leader_election,
+        ..partition_state(image, query)?
+    })
+}
+
+/// The partition in question, without its settings.
+fn partition_state(image: &Image, query: &PartitionQuery) -> Option<PartitionDiagnostics> {
+    let state = image.topic_by_name(&query.topic)?.partitions.get(&PartitionIndex(query.partition))?;
     Some(PartitionDiagnostics {
         replicas: state.replicas.clone(),
         isr: state.isr.clone(),
@@ -490,6 +511,6 @@ pub fn partition_diagnostics(image: &Image, query: &PartitionQuery) -> Option<Pa
         leader: state.leader,
         leader_epoch: state.leader_epoch,
         partition_epoch: state.partition_epoch,
-        unclean_allowed: unclean == Some("true"),
+        unclean_allowed: false,
     })
 }

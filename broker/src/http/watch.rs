@@ -3,7 +3,10 @@
 use minikafka_explain::{NodeDiagnostics, PartitionQuery};
 use minikafka_model::{Mono, PartitionIndex, TopicPartition};
 use minikafka_node::net::host_port;
-use minikafka_watch::{BrokerReport, Fetcher, Led, Log, Metadata, WatchRequest, partition_key};
+use minikafka_proto::address_faults;
+use minikafka_watch::{
+    BrokerReport, Fetcher, Led, Log, Metadata, NodeCondition, WatchRequest, partition_key,
+};
 
 use crate::explain::{Explainer, late_followers};
 use crate::partition::Partition;
@@ -32,6 +35,12 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         broker.groups.read_all(|shard| groups.extend(shard.summaries()));
     }
     let trace = request.trace.as_ref().and_then(|id| id.parse().ok());
+    let diagnostics = |query: &PartitionQuery| NodeDiagnostics {
+        broker: Some(broker.diagnostics(query)),
+        controller: None,
+    };
+    let defaults = image.default_replication_config(&settings.config, Some(broker.id));
+
     BrokerReport {
         id: Some(broker.id.0),
         address: listener.map(|it| host_port(&it.host, it.port)),
@@ -39,15 +48,19 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
         groups,
         heartbeat_ms: settings.heartbeat_interval.as_millis() as u64,
         lag_ms: settings.replica_lag_time_max.as_millis() as u64,
-        metadata: Metadata::newer_than(request.metadata_offset, &image, |key| settings.config.text(key)),
+        metadata: Metadata::summarize(request.metadata_offset, &image, &settings.config),
         led: request.led.then(|| broker.partitions.all().iter().filter_map(|it| led(it, now)).collect()),
-        facts: request
-            .evaluate(|it| Some(NodeDiagnostics { broker: Some(broker.diagnostics(it)), controller: None })),
+        facts: request.evaluate(|it| Some(diagnostics(it))),
         logs: request.evaluate(|query| log(&*hosted(query)?, now)),
         transactions: request.evaluate(|query| Some(broker.transaction_diagnostics(query))),
         fetchers: fetchers.collect(),
         steps: trace.map(|id| broker.diagnostics.tracer.steps(id)).unwrap_or_default(),
         failed_writes: broker.diagnostics.clients.failed_writes(None),
+        default_min_isr: Some(defaults.min_insync_replicas),
+        condition: Some(NodeCondition {
+            diagnostics: diagnostics(&PartitionQuery::without_partition()),
+            address_faults: address_faults(&broker.security),
+        }),
         ..BrokerReport::default()
     }
 }

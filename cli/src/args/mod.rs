@@ -91,7 +91,7 @@ pub(crate) enum Command {
     Node(Role),
     /// Run a node as a container's entry point, configured by environment variables
     Container(Container),
-    /// Check whether a local node or a cluster is ready (exit code 10 if it is not)
+    /// Check whether a local node is ready or a cluster is healthy (exit code 10 if it is not)
     Health(Health),
     Explain(Explain),
     Clients(Clients),
@@ -266,7 +266,7 @@ pub(crate) struct Container {
     pub(crate) print: bool,
 }
 
-/// Check whether a local node or a cluster is ready.
+/// Check whether a local node is ready, or a cluster is healthy.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Without flags: the node at 127.0.0.1:9644, or else the cluster that `up` runs in this directory.

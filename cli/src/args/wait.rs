@@ -25,7 +25,7 @@ pub(crate) struct Wait {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WaitFor {
-    /// All nodes respond, and every replica is in sync
+    /// All nodes serve and report no problem, and every replica is in sync
     Healthy(Brokers),
     /// Stopping a node would not lose the controller quorum, a leader or a minimum ISR
     #[command(mut_arg("timeout", |arg| {

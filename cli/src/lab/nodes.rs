@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line};
+use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
 use minikafka_lab::view::Fault;
 use minikafka_lab::{Action, ActionKind, Heal, RollingRestart};
 use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
@@ -199,8 +199,10 @@ fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
     let (status, active) = (cell(&health["status"]), cell(&cluster["quorum"]["active"]));
     let producer = tables.producer_topic().map(|topic| format!("the lab's producer writes to {topic}\n"));
     let producer = producer.unwrap_or_default();
+    let problem = health["problem"].as_str().map(|text| format!("problem: {}\n", printable(text)));
+    let problem = problem.unwrap_or_default();
     print_line(&format!(
-        "status: {status}\nactive controller: {active}\nweb UI: {ui}\n{producer}{}",
+        "status: {status}\n{problem}active controller: {active}\nweb UI: {ui}\n{producer}{}",
         table.render()
     ))
 }

@@ -5,18 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_metadata::quota::Bucket;
-use minikafka_metadata::{ConfigResource, Image, PartitionChange, PartitionState, Position, Record};
+use minikafka_metadata::{
+    ConfigResource, Image, PartitionChange, PartitionState, Position, Record, ReplicationConfig,
+};
+use minikafka_model::config::keys;
 use minikafka_model::{BrokerId, DirectoryId, Mono, Now, ProducerId, TopicId, TopicPartition};
 
 use crate::command::Overrides;
 use crate::config::ControlConfig;
 use crate::election::{Change, Elected, ElectionKind, ElectionRules, PartitionUpdate, change_partition};
 use crate::event::ControlEvent;
+use crate::letter_case::LetterCase;
 use crate::reason::Reason;
 use crate::rng::SeededRng;
 
-pub(crate) const MIN_ISR: &str = "min.insync.replicas";
-pub(crate) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+pub(crate) const MIN_ISR: &str = keys::topic::MIN_INSYNC_REPLICAS.name();
 
 /// The quota of the client that a decision is for.
 #[derive(Debug)]
@@ -51,6 +54,7 @@ pub(crate) struct Draft<'a> {
     /// Brokers that are elected only if no other is equally eligible.
     pub(crate) avoided_leaders: BTreeSet<BrokerId>,
     pub(crate) mutation_quota: Option<MutationQuota>,
+    pub(crate) letter_case: LetterCase,
     /// Lower ids may have been allocated in metadata that was lost.
     pub(crate) min_producer_id: ProducerId,
 }
@@ -80,6 +84,7 @@ impl<'a> Draft<'a> {
             rng: SeededRng::new(at.seed),
             avoided_leaders,
             mutation_quota: None,
+            letter_case: LetterCase::default(),
             min_producer_id: ProducerId(0),
         }
     }
@@ -100,23 +105,24 @@ impl<'a> Draft<'a> {
         self.image.topic_name(topic).cloned().unwrap_or_else(|| topic.to_string().into())
     }
 
-    fn topic_value(&self, topic: TopicId, key: &str) -> Option<String> {
+    fn replication_config(&self, topic: TopicId) -> ReplicationConfig {
         let none = Arc::new(Overrides::new());
         let own = self.image.configs(ConfigResource::Topic(topic)).unwrap_or(&none);
         let cluster = self.image.configs(ConfigResource::ClusterDefault).unwrap_or(&none);
-        self.config.rules.topic_value(key, own, cluster)
+        ReplicationConfig::read(|key| self.config.rules.topic_value(key.name(), own, cluster))
     }
 
     /// The effective min ISR of a partition: no more than its own replicas, as its leader counts it.
     pub(crate) fn min_isr(&self, at: TopicPartition) -> usize {
-        let configured =
-            self.topic_value(at.topic, MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1);
-        self.image.partition(at).map_or(configured, |state| configured.min(state.replicas.len()))
+        let config = self.replication_config(at.topic);
+        self.image
+            .partition(at)
+            .map_or(config.min_insync_replicas, |state| config.min_isr(state.replicas.len()))
     }
 
     /// Whether the topic enables unclean leader election.
     pub(crate) fn unclean_allowed(&self, topic: TopicId) -> bool {
-        self.topic_value(topic, UNCLEAN_ELECTION).is_some_and(|value| value == "true")
+        self.replication_config(topic).unclean_leader_election
     }
 
     /// The kind of election to run when the ISR changes.

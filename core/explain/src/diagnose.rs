@@ -29,7 +29,8 @@ const CHECKS: [Check; 9] = [
 /// Predicts the outcome of a write from the state that the nodes reported.
 pub fn diagnose(query: &PartitionQuery, reports: &[NodeReport]) -> Explanation {
     let view = ClusterView::of(query, reports);
-    let verdict = view.frame().or_else(|| view.topic()).or_else(|| view.obstacle());
+    let verdict =
+        view.frame().or_else(|| view.topic_refused()).or_else(|| view.topic()).or_else(|| view.obstacle());
     let verdict =
         verdict.or_else(|| view.failed_writes()).or_else(|| view.throttled()).unwrap_or_else(|| view.fine());
     Explanation {
@@ -131,10 +132,7 @@ impl ClusterView<'_> {
     /// Describes the data loss that an unclean election would cause.
     fn unclean(&self, partition: &PartitionDiagnostics, clean: &[BrokerId]) -> String {
         let others = || partition.replicas.iter().copied().filter(|id| !clean.contains(id));
-        // The controller knows no log ends. It takes the first unfenced broker of the assignment.
-        let is_electable =
-            |id: &BrokerId| self.liveness(*id).map_or(self.brokers.contains_key(id), |it| !it.fenced);
-        let Some(candidate) = others().find(is_electable) else {
+        let Some(candidate) = self.successor(partition, clean, true) else {
             return "No other replica is reachable and unfenced, so an unclean election is not possible."
                 .to_owned();
         };
@@ -150,7 +148,7 @@ impl ClusterView<'_> {
         format!(
             "An unclean election ({}) would choose broker {candidate}, whose log ends at {end}. All \
              records from that offset on would be lost, {}.",
-            if partition.unclean_allowed {
+            if self.is_unclean_allowed(partition) {
                 "enabled, so it happens automatically"
             } else {
                 "unclean.leader.election.enable=false: only on demand"
@@ -217,17 +215,16 @@ impl ClusterView<'_> {
             "Broker {leader} leads {} but is not responding: it is down, paused or unreachable. ",
             self.at()
         );
+        let next = self.after_fencing(self.partition?, leader);
         let text = text
             + &match (
                 self.has_quorum() && self.partition?.replicas.len() > 1,
                 self.liveness(leader).and_then(|liveness| liveness.session_left_ms),
             ) {
                 (true, Some(left)) => {
-                    format!(
-                        "Its session expires in {left} ms. It will then be fenced and a new leader elected."
-                    )
+                    format!("Its session expires in {left} ms. It will then be fenced, and {next}.")
                 }
-                (true, None) => "It is about to be fenced, and another leader elected.".to_owned(),
+                (true, None) => format!("It is about to be fenced, and {next}."),
                 (false, _) if self.has_quorum() => {
                     "The partition has no other replica and is unavailable until it returns.".to_owned()
                 }

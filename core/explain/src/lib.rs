@@ -14,12 +14,15 @@ mod clients;
 mod delay;
 mod deprecated;
 mod diagnose;
+mod election;
 mod explanation;
 mod group;
+mod health;
 mod hung_disk;
 mod lagging;
 mod problems;
 mod query;
+mod refused_topics;
 mod report;
 mod risks;
 mod stability;
@@ -36,8 +39,10 @@ pub use client_activity::{
 };
 pub use client_problems::{FailedWrites, ThrottledClient, Throttling};
 pub use diagnose::diagnose;
+pub use election::Election;
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
 pub use group::{CoordinatorDiagnostics, diagnose_group, offsets_query};
+pub use health::{ClusterHealth, PartitionHealth, Unhealthy, diagnose_health};
 pub use problems::{diagnose_cluster, problems};
 pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{

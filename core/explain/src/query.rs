@@ -102,6 +102,11 @@ impl PartitionQuery {
         PartitionQuery::new("", -1)
     }
 
+    /// Also asks leaders for the ISR members that lag. Unlike [`PartitionQuery::all_replicas`], it waits for no lock.
+    pub fn health() -> PartitionQuery {
+        PartitionQuery::new("", -2)
+    }
+
     /// Parses query parameters. Only `topic` is required.
     ///
     /// # Errors

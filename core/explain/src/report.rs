@@ -112,7 +112,10 @@ pub struct BrokerDiagnostics {
     /// Set while a disk operation hangs.
     #[serde(default)]
     pub hung_disk: Option<HungDisk>,
-    /// Filled only in a query of all replicas, and never by 0.2.0.
+    /// Why it has just failed to create the queried topic or an internal one, by name.
+    #[serde(default)]
+    pub refused_topics: BTreeMap<String, String>,
+    /// Its maps are complete only in a query of all replicas. Absent from 0.2.0.
     #[serde(default)]
     pub service: ServiceDiagnostics,
 }

@@ -5,6 +5,8 @@
 //! guided scenarios. All times are milliseconds on the caller's clock.
 
 mod action;
+#[cfg(test)]
+mod election_tests;
 mod observed;
 mod operation;
 mod predict;

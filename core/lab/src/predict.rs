@@ -204,6 +204,12 @@ impl Model<'_> {
             }
         }
         self.elect(&mut next)?;
+
+        // What a full disk does to the ISR and to writes depends on when retention frees space.
+        if !before.replicas.iter().all(|id| self.can_append(*id)) {
+            return None;
+        }
+
         let certain = !has_quorum || self.replicate(row, &mut next);
         self.first_writes(before);
         if certain {
@@ -216,6 +222,10 @@ impl Model<'_> {
         Some(())
     }
 
+    fn can_append(&self, broker: i32) -> bool {
+        self.view.nodes[&broker].shortage.is_none()
+    }
+
     fn earliest_lag_expiry(&self) -> u64 {
         self.timers.lag_ms.saturating_sub(2 * JITTER_MS)
     }
@@ -226,7 +236,7 @@ impl Model<'_> {
             return Some(());
         }
         let stays = |id| !self.view.nodes[&id].fenced && !self.departures.contains_key(&id);
-        let leader = next.successor(stays);
+        let leader = next.election().winner(stays, |id| self.can_append(id));
         if leader.is_none() && next.replicas.iter().any(|id| self.arrivals.contains_key(id)) {
             // A crash removes a broker from the ELR, because it may have lost records.
             let is_clean =

@@ -1,4 +1,11 @@
-use minikafka_watch::{BrokerReport, ControllerReport, Metadata, Partition, Raft, Report, Roles};
+use minikafka_explain::{
+    BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, HungDisk, Limits, NodeDiagnostics,
+    ServiceDiagnostics,
+};
+use minikafka_model::{BrokerId, ControllerId, Term};
+use minikafka_watch::{
+    BrokerReport, ControllerReport, Metadata, NodeCondition, Partition, Raft, Report, Roles, TopicOverrides,
+};
 
 use crate::ActionKind::{Cut, Kill, Pause, Resume, SlowDisk, Start, Stop, StopFetching};
 use crate::Condition::{Fenced, Leader, LeavesIsr, NoQuorum, Unchanged};
@@ -12,6 +19,11 @@ const COMBINED: [i32; 3] = [1, 2, 3];
 
 /// A healthy cluster with Kafka's default timers, and the partition `lab:0` on brokers 1, 3 and 2.
 fn cluster(voters: [i32; 3]) -> Observed {
+    cluster_with(voters, |_, _| {})
+}
+
+/// The same, after `change` has seen each node's id and report.
+fn cluster_with(voters: [i32; 3], change: impl Fn(i32, &mut Roles)) -> Observed {
     let partition = Partition {
         topic: "lab".into(),
         replicas: vec![1, 3, 2],
@@ -24,6 +36,7 @@ fn cluster(voters: [i32; 3]) -> Observed {
         offset: Some(9),
         unfenced: vec![1, 2, 3],
         partitions: vec![partition],
+        overrides: Some(TopicOverrides::default()),
         ..Metadata::default()
     };
     let mut observed = Observed { metadata, ..Observed::default() };
@@ -32,6 +45,7 @@ fn cluster(voters: [i32; 3]) -> Observed {
             registered: true,
             heartbeat_ms: 2000,
             lag_ms: 30_000,
+            condition: Some(broker_condition(id, |_| {})),
             metadata: Some(Metadata { offset: Some(8), ..Metadata::default() }),
             ..BrokerReport::default()
         };
@@ -40,15 +54,63 @@ fn cluster(voters: [i32; 3]) -> Observed {
             voters: 3,
             session_ms: 9000,
             sessions_ms: vec![(2, 8000), (3, 8000)],
+            condition: Some(controller_condition(id, |it| it.active = id == voters[0])),
             ..ControllerReport::default()
         };
-        let roles = Roles {
+        let mut roles = Roles {
             broker: (id <= 3).then_some(broker),
             controller: voters.contains(&id).then_some(controller),
         };
+        change(id, &mut roles);
         observed.update(0, id, Some(Process::Running(7)), Ok(Report { roles, ..Report::default() }));
     }
     observed
+}
+
+/// That of a broker without problems, after `change`.
+pub(crate) fn broker_condition(id: i32, change: impl Fn(&mut BrokerDiagnostics)) -> NodeCondition {
+    let mut broker = BrokerDiagnostics {
+        id: BrokerId(id),
+        fenced: false,
+        controller_silence_ms: Some(0),
+        metadata_offset: None,
+        partition: None,
+        replica: None,
+        limits: Limits { request: u64::MAX, batch: u64::MAX, segment: u64::MAX },
+        recent: Vec::new(),
+        shortage: None,
+        blocked_repairs: Vec::new(),
+        failed_writes: Vec::new(),
+        throttled_clients: Vec::new(),
+        auto_creation: None,
+        troubled_partitions: Vec::new(),
+        below_min_isr: Vec::new(),
+        hung_disk: None,
+        refused_topics: Default::default(),
+        service: ServiceDiagnostics::default(),
+    };
+    change(&mut broker);
+    NodeCondition {
+        diagnostics: NodeDiagnostics { broker: Some(broker), controller: None },
+        ..Default::default()
+    }
+}
+
+fn controller_condition(id: i32, change: impl Fn(&mut ControllerDiagnostics)) -> NodeCondition {
+    let mut controller = ControllerDiagnostics {
+        id: ControllerId(id),
+        active: id == SEPARATE[0],
+        term: Term(0),
+        voters: 3,
+        metadata_offset: None,
+        partition: None,
+        brokers: Vec::new(),
+        shortage: None,
+        quorum: None,
+    };
+    change(&mut controller);
+    let diagnostics = NodeDiagnostics { broker: None, controller: Some(controller) };
+    NodeCondition { diagnostics, ..NodeCondition::default() }
 }
 
 fn without(mut observed: Observed, id: i32) -> Observed {
@@ -77,6 +139,61 @@ fn health_names_the_worst_problem() {
     assert_eq!(status(without(cluster(SEPARATE), 3)), Severity::Waiting);
     assert_eq!(status(without(cluster(SEPARATE), 1)), Severity::LeaderSilent);
     assert_eq!(status(without(without(cluster(COMBINED), 2), 3)), Severity::NoQuorum);
+}
+
+#[test]
+fn a_problem_of_a_running_node_is_not_healthy() {
+    let session = |id, fenced, heard_ms_ago| BrokerLiveness {
+        id: BrokerId(id),
+        fenced,
+        heard_ms_ago: Some(heard_ms_ago),
+        session_left_ms: Some(1000),
+    };
+    let full = || Some("the disk is full".to_owned());
+    let hung = || Some(HungDisk { reason: "a sync does not return".to_owned(), stops_replica: false });
+    for (node, condition, expected) in [
+        (2, broker_condition(2, |it| it.shortage = full()), "Broker 2 cannot append"),
+        (2, broker_condition(2, |it| it.hung_disk = hung()), "Broker 2 has a hung disk"),
+        (2, broker_condition(2, |it| it.blocked_repairs = vec!["t-0".to_owned()]), "only eligible replica"),
+        (2, broker_condition(2, |it| it.controller_silence_ms = Some(5000)), "received no metadata"),
+        (102, controller_condition(102, |it| it.shortage = full()), "Controller 102 is short of storage"),
+        (101, controller_condition(101, |it| it.brokers = vec![session(3, false, 8000)]), "will be fenced"),
+        (101, controller_condition(101, |it| it.brokers = vec![session(4, true, 8000)]), "Broker 4 "),
+    ] {
+        let observed = cluster_with(SEPARATE, |id, roles| match roles {
+            Roles { broker: Some(broker), .. } if id == node => broker.condition = Some(condition.clone()),
+            Roles { controller: Some(it), .. } if id == node => it.condition = Some(condition.clone()),
+            _ => {}
+        });
+        let health = observed.view(0, &[]).health;
+        assert_eq!(health.status, Severity::NodeProblem, "{expected}");
+        assert!(health.problem.as_ref().is_some_and(|it| it.contains(expected)), "{health:?}");
+    }
+}
+
+#[test]
+fn nodes_of_an_earlier_release_are_judged_by_what_they_report() {
+    let old =
+        || cluster_with(SEPARATE, |_, roles| roles.broker.iter_mut().for_each(|it| it.condition = None));
+    assert_eq!(old().view(0, &[]).health.status, Severity::Healthy);
+    assert_eq!(without(old(), 103).view(0, &[]).health.status, Severity::NodeDown);
+}
+
+#[test]
+fn a_topic_inherits_from_its_leader_and_from_the_active_controller() {
+    let mut observed = cluster_with(SEPARATE, |id, roles| {
+        roles.broker.iter_mut().for_each(|it| it.default_min_isr = Some(if id == 1 { 5 } else { 1 }));
+        roles.controller.iter_mut().for_each(|it| it.default_unclean = Some(id == SEPARATE[0]));
+    });
+    let settings = |observed: &Observed| {
+        let state = &observed.view(0, &[]).partitions["lab:0"].state;
+        (state.min_isr, state.unclean)
+    };
+    assert_eq!(settings(&observed), (3, true));
+
+    let topics = || ["lab".to_owned()].into();
+    observed.metadata.overrides = Some(TopicOverrides { min_isr: topics(), unclean: topics() });
+    assert_eq!(settings(&observed), (2, false));
 }
 
 #[test]

@@ -89,6 +89,9 @@ pub struct Quorum {
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Health {
     pub status: Severity,
+    /// The first reason for which the cluster is not healthy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
     /// The number of partitions with this status.
     pub count: usize,
     pub partitions: usize,
@@ -112,6 +115,8 @@ pub enum Severity {
     Waiting,
     UnderReplicated,
     NodeDown,
+    /// A node runs but has a problem, such as a full or hung disk.
+    NodeProblem,
     Healthy,
 }
 
@@ -140,6 +145,18 @@ impl State {
     pub fn responds(self) -> bool {
         !matches!(self, Self::Paused | Self::Silent | Self::Exited)
     }
+
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Starting => "starting",
+            Self::Fenced => "fenced",
+            Self::Stopping => "stopping",
+            Self::Paused => "paused",
+            Self::Silent => "silent",
+            Self::Exited => "exited",
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -152,6 +169,9 @@ pub struct Node {
     pub seen_at_ms: Option<u64>,
     /// Why the node is silent or not ready.
     pub reason: Option<String>,
+    /// Why its broker cannot append, if it lacks disk space or file descriptors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<String>,
     pub fenced: bool,
     /// Set while the broker's heartbeats are overdue.
     pub fenced_at_ms: Option<Window>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_metadata::ConfigResource;
+use minikafka_metadata::{ConfigResource, ReplicationConfig};
 use minikafka_model::TopicId;
 use minikafka_model::batch::{CheckRules, Compression, CompressionType, TimestampType};
 use minikafka_model::config::TopicKey;
@@ -52,6 +52,7 @@ impl TopicSettings {
         let number = |key: TopicKey| text(key).and_then(|value| value.trim().parse::<i64>().ok());
         let limit = |key: TopicKey| number(key).filter(|value| *value >= 0);
         let unsigned = |key: TopicKey| limit(key).and_then(|value| u64::try_from(value).ok());
+        let replication = ReplicationConfig::read(text);
         let policy = text(topic::CLEANUP_POLICY).unwrap_or_default();
         let cleans = |wanted: &str| policy.split(',').any(|word| word.trim() == wanted);
         let narrow = |key: TopicKey, default: u32| {
@@ -73,6 +74,8 @@ impl TopicSettings {
         TopicSettings {
             rules: CheckRules {
                 max_message_bytes: narrow(topic::MAX_MESSAGE_BYTES, u32::MAX >> 1) as usize,
+                max_decompressed_record_bytes: narrow(topic::MAX_DECOMPRESSED_MESSAGE_BYTES, u32::MAX >> 1)
+                    as usize,
                 compacted: cleans("compact"),
                 timestamp_type: if log_append_time {
                     TimestampType::LogAppendTime
@@ -87,14 +90,13 @@ impl TopicSettings {
                 }),
             },
             replica: ReplicaConfig {
-                min_insync_replicas: narrow(topic::MIN_INSYNC_REPLICAS, 1) as usize,
+                min_insync_replicas: replication.min_insync_replicas,
                 log_append_time,
                 ..config.replica.clone()
             },
             segment_jitter_ms: limit(topic::SEGMENT_JITTER_MS).unwrap_or(0),
             flush_after: Duration::from_millis(unsigned(topic::FLUSH_MS).unwrap_or(NEVER)),
-            unclean_elections: text(topic::UNCLEAN_LEADER_ELECTION_ENABLE)
-                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
+            unclean_elections: replication.unclean_leader_election,
             compaction: cleans("compact").then(|| CompactionConfig {
                 min_dirty_ratio: text(topic::MIN_CLEANABLE_DIRTY_RATIO)
                     .and_then(|value| value.trim().parse().ok())

@@ -20,6 +20,7 @@ mod partition;
 mod plan;
 pub mod quota;
 mod record;
+mod replication_config;
 mod snapshot;
 mod used_ids;
 
@@ -39,5 +40,6 @@ pub use record::{
     BrokerChange, ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, Record, RegisterBroker,
     TRANSACTION_TOPIC, TRANSACTION_VERSION,
 };
+pub use replication_config::ReplicationConfig;
 pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot, snapshot_len};
 pub use used_ids::{BrokerHistory, MetadataLoss, SKIPPED_PRODUCER_IDS, UsedIds};

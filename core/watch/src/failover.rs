@@ -1,5 +1,7 @@
 //! What remains after nodes leave. The lab's predictions and the safe-to-stop check share these rules.
 
+use minikafka_explain::Election;
+
 use crate::Partition;
 
 /// The number of voters that a quorum of this size needs.
@@ -8,11 +10,21 @@ pub fn majority(voters: usize) -> usize {
 }
 
 impl Partition {
-    /// Chooses a new leader among the live replicas as the controller will, after the others have left the ISR.
+    /// The election that follows once the lost brokers have left the ISR.
+    pub fn election(&self) -> Election<'_, i32> {
+        Election {
+            replicas: &self.replicas,
+            isr: &self.isr,
+            elr: &self.elr,
+            // It is elected in the decision that unfences it, so it is never live while it waits.
+            last_known_leader: None,
+            unclean: self.unclean,
+        }
+    }
+
+    /// The winner of [`Partition::election`] if every live replica can append.
     pub fn successor(&self, is_live: impl Fn(i32) -> bool) -> Option<i32> {
-        let first_of =
-            |set: &[i32]| self.replicas.iter().copied().find(|id| is_live(*id) && set.contains(id));
-        first_of(&self.isr).or(first_of(&self.elr)).or(first_of(&self.replicas).filter(|_| self.unclean))
+        self.election().winner(is_live, |_| true)
     }
 
     /// Whether the ISR is large enough for writes with `acks=all`.

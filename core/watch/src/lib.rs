@@ -9,11 +9,15 @@ mod failover;
 mod log_page;
 mod stop;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_explain::{FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics};
+use minikafka_explain::{
+    AddressFault, FailedWrites, NodeDiagnostics, PartitionQuery, Step, TransactionDiagnostics,
+};
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::BrokerId;
+use minikafka_model::config::keys::topic::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
+use minikafka_model::config::{Given, Resolved, Source, TopicKey, resolve};
 use minikafka_model::group::GroupSummary;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -134,6 +138,18 @@ pub struct BrokerReport {
     pub steps: Vec<Step>,
     #[serde(default)]
     pub failed_writes: Vec<FailedWrites>,
+    /// The `min.insync.replicas` that it applies to a topic without its own. Absent up to 0.3.0.
+    pub default_min_isr: Option<usize>,
+    /// Absent up to 0.3.0.
+    pub condition: Option<NodeCondition>,
+}
+
+/// What one role of a node contributes to the health of the cluster.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct NodeCondition {
+    /// The response to [`PartitionQuery::without_partition`].
+    pub diagnostics: NodeDiagnostics,
+    pub address_faults: Vec<AddressFault>,
 }
 
 /// A partition as its leader sees it.
@@ -196,6 +212,10 @@ pub struct ControllerReport {
     pub sessions_ms: Vec<(i32, u64)>,
     pub metadata: Option<Metadata>,
     pub facts: BTreeMap<String, NodeDiagnostics>,
+    /// The `unclean.leader.election.enable` that it applies to a topic without its own. Absent up to 0.3.0.
+    pub default_unclean: Option<bool>,
+    /// Absent up to 0.3.0.
+    pub condition: Option<NodeCondition>,
 }
 
 /// A controller's own view of its place in the quorum.
@@ -216,6 +236,15 @@ pub struct Metadata {
     #[serde(default)]
     pub shutting_down: Vec<i32>,
     pub partitions: Vec<Partition>,
+    /// Absent up to 0.3.0.
+    pub overrides: Option<TopicOverrides>,
+}
+
+/// The topics that have their own value of a setting. The others inherit a default, which may differ between nodes.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct TopicOverrides {
+    pub min_isr: BTreeSet<String>,
+    pub unclean: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -235,25 +264,30 @@ pub struct Partition {
 }
 
 impl Metadata {
-    /// Summarizes `image` if it is newer than `known`. `configured` looks up the node's static configuration.
+    #[deprecated(note = "use `summarize`")]
     pub fn newer_than<'a>(
         known: Option<i64>,
         image: &'a Image,
         configured: impl Fn(&str) -> Option<&'a str>,
     ) -> Option<Self> {
+        let given = [MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE].into_iter().filter_map(|key| {
+            let value = configured(key.name())?.to_owned();
+            Some(Given { key: key.name().to_owned(), value, source: Source::CommandLine })
+        });
+        Self::summarize(known, image, &resolve(given).resolved)
+    }
+
+    /// Summarizes `image` if it is newer than `known`. `node` is the configuration of the reporting node.
+    pub fn summarize(known: Option<i64>, image: &Image, node: &Resolved) -> Option<Self> {
         let offset = image.offset().map(|offset| offset.0);
         if offset <= known {
             return None;
         }
+
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
         let mut partitions = Vec::new();
         for topic in image.topics_by_name() {
-            let config = |key| {
-                let levels = [ConfigResource::Topic(topic.id), ConfigResource::ClusterDefault];
-                levels.into_iter().find_map(|level| image.config(level, key)).or_else(|| configured(key))
-            };
-            let min_isr = config("min.insync.replicas").and_then(|value| value.parse().ok()).unwrap_or(1);
-            let unclean = config("unclean.leader.election.enable") == Some("true");
+            let config = image.replication_config(topic.id, node);
             partitions.extend(topic.partitions.iter().map(|(index, state)| Partition {
                 topic: topic.name.to_string(),
                 partition: index.0,
@@ -263,10 +297,21 @@ impl Metadata {
                 leader: state.leader.map(|id| id.0),
                 leader_epoch: state.leader_epoch.0,
                 partition_epoch: state.partition_epoch.0,
-                min_isr: state.replicas.len().min(min_isr),
-                unclean,
+                min_isr: config.min_isr(state.replicas.len()),
+                unclean: config.unclean_leader_election,
             }));
         }
+
+        let overriding = |key: TopicKey| {
+            let topics = image.topics().values();
+            let topics = topics.filter(|it| image.config(ConfigResource::Topic(it.id), key.name()).is_some());
+            topics.map(|it| it.name.to_string()).collect()
+        };
+        let overrides = Some(TopicOverrides {
+            min_isr: overriding(MIN_INSYNC_REPLICAS),
+            unclean: overriding(UNCLEAN_LEADER_ELECTION_ENABLE),
+        });
+
         let unfenced = image.brokers().values().filter(|it| !it.fenced).map(|it| it.id.0).collect();
         let shutting_down = image
             .brokers()
@@ -274,6 +319,13 @@ impl Metadata {
             .filter(|it| !it.fenced && it.in_controlled_shutdown)
             .map(|it| it.id.0)
             .collect();
-        Some(Self { cluster_id: image.cluster().0.clone(), offset, unfenced, shutting_down, partitions })
+        Some(Self {
+            cluster_id: image.cluster().0.clone(),
+            offset,
+            unfenced,
+            shutting_down,
+            partitions,
+            overrides,
+        })
     }
 }

@@ -21,12 +21,15 @@ struct Finding {
 
 impl Finding {
     fn is_problem(&self) -> bool {
-        // The loss of a minority of the controllers makes no command fail, nor do another client's writes.
+        // The loss of a minority of the controllers makes no command fail, nor do another client's writes. A node or
+        // replica that is still catching up does so only through another cause.
         ![
             "nothing",
             "unknown",
             "group_empty",
             "controller_silent",
+            "node_not_ready",
+            "replica_out_of_sync",
             "internal_topic",
             "client_writes_fail",
             "client_throttled",

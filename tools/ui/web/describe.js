@@ -19,7 +19,7 @@ export const STATUSES = [
 /** @param {string} status Of a partition or of the cluster. @returns {Tone} */
 export function statusTone(status) {
   if (status === "healthy") return "ok";
-  return ["waiting", "under_replicated", "node_down"].includes(status) ? "warn" : "bad";
+  return ["waiting", "under_replicated", "node_down", "node_problem"].includes(status) ? "warn" : "bad";
 }
 
 /** @param {string} outcome @returns {Tone} */

@@ -67,6 +67,7 @@ export const META = {
   }),
   health: object({
     status: string,
+    problem: optional(string),
     count: number,
     partitions: number,
     nodes: list(number),

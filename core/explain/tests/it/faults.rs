@@ -1,7 +1,8 @@
 //! Every kind of fault on every role, as the nodes report it, with Kafka's default timers.
 
 use minikafka_explain::{
-    Acks, BrokerLiveness, Cause, Fetching, IsrChange, Outcome, StreamDiagnostics, diagnose_cluster, problems,
+    Acks, BrokerLiveness, Cause, ClusterHealth, Fetching, IsrChange, Outcome, PartitionHealth,
+    StreamDiagnostics, diagnose_cluster, diagnose_health, problems,
 };
 use minikafka_model::{BrokerId, LeaderEpoch};
 
@@ -159,6 +160,31 @@ fn faults_on_controllers() {
         has(&diagnosis.text, &[text]);
         assert!(!diagnosis.text.contains("Broker"), "a consequence is not a problem: {}", diagnosis.text);
     }
+}
+
+#[test]
+fn the_cluster_is_healthy_only_if_every_node_serves_and_every_replica_is_in_sync() {
+    let cause = |in_sync, change: fn(&mut Cluster)| {
+        let mut cluster = Cluster::healthy();
+        change(&mut cluster);
+        let partition =
+            || vec![PartitionHealth { topic: "t", index: 0, has_leader: true, replicas: 3, in_sync }];
+        let cause = diagnose_health(&cluster.reports(), partition()).cause;
+        assert_eq!(
+            ClusterHealth::of(&cluster.reports(), partition()).check().is_ok(),
+            cause == Cause::Nothing
+        );
+        cause
+    };
+    assert_eq!(cause(3, |_| {}), Cause::Nothing);
+    assert_eq!(cause(2, |_| {}), Cause::ReplicaOutOfSync);
+    assert_eq!(
+        cause(3, |it| it.brokers[0].service.failing_replicas = [("t:0".to_owned(), vec![3])].into()),
+        Cause::ReplicaOutOfSync
+    );
+    assert_eq!(cause(3, |it| it.brokers[2].fenced = true), Cause::NodeNotReady);
+    assert_eq!(cause(3, |it| it.brokers[2].service.stopping = true), Cause::NodeNotReady);
+    assert_eq!(cause(2, |it| it.brokers[2].shortage = Some("the disk is full".to_owned())), Cause::DiskFull);
 }
 
 #[test]

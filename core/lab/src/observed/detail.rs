@@ -3,16 +3,12 @@
 use std::collections::BTreeMap;
 
 use minikafka_explain::{
-    self as explain, Explanation, NodeReport, PartitionQuery, ReplicaDiagnostics, diagnose,
-    diagnose_stability,
+    self as explain, Explanation, PartitionQuery, ReplicaDiagnostics, diagnose, diagnose_stability,
 };
-use minikafka_model::BrokerId;
-use minikafka_watch::{Log, partition_key};
+use minikafka_watch::{Log, NodeCondition, partition_key};
 
-use super::node::ObservedNode;
-use crate::view::{
-    Countdown, Detail, LagCause, Node, PartitionRow, Replica, Role, Transaction, View, Window,
-};
+use super::node::{ObservedNode, node_reports};
+use crate::view::{Countdown, Detail, LagCause, Node, PartitionRow, Replica, Transaction, View, Window};
 
 /// An append that takes longer than this indicates a slow disk.
 const SLOW_APPEND_MS: u64 = 250;
@@ -129,26 +125,10 @@ fn cause(
 
 /// Returns `None` until every responding node has reported on the partition.
 fn verdict(nodes: &Nodes, query: &PartitionQuery, key: &str, now: u64) -> Option<Explanation> {
-    let mut reports = Vec::new();
-    for (&id, observed) in nodes {
-        let broker = (observed.role != Role::Controller)
-            .then(|| (explain::Node::Broker(BrokerId(id)), observed.broker().map(|it| &it.facts)));
-        let controller = (observed.role != Role::Broker)
-            .then(|| (explain::Node::Controller(id.to_string()), observed.controller().map(|it| &it.facts)));
-        for (node, diagnostics) in broker.into_iter().chain(controller) {
-            let result = if observed.responds(now) {
-                Ok(diagnostics?.get(key)?.clone())
-            } else {
-                Err(observed.error.clone().unwrap_or_else(|| "no response".to_owned()))
-            };
-            reports.push(NodeReport {
-                node,
-                age_ms: now.saturating_sub(observed.seen_at.unwrap_or(now)),
-                said: result,
-                address_faults: Vec::new(),
-            });
-        }
-    }
+    let reports = node_reports(nodes, now, |watched, condition| {
+        let address_faults = condition.map(|it| it.address_faults.clone()).unwrap_or_default();
+        Some(NodeCondition { diagnostics: watched.get(key)?.clone(), address_faults })
+    })?;
     // The ages of the reports would change the row at every update, and the node rows have them already.
     Some(Explanation { facts: Vec::new(), ..diagnose(query, &reports) })
 }

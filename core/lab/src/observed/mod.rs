@@ -1,6 +1,7 @@
 //! Merges the reports of all nodes into a [`View`].
 
 mod detail;
+mod health;
 mod node;
 
 use std::collections::BTreeMap;
@@ -8,9 +9,7 @@ use std::collections::BTreeMap;
 use minikafka_explain::PartitionQuery;
 use minikafka_watch::{ControllerReport, Metadata, Partition, Report, majority, partition_key};
 
-use crate::view::{
-    Cluster, Fault, Health, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window,
-};
+use crate::view::{Cluster, Fault, Node, PartitionRow, Quorum, Role, Severity, State, Timers, View, Window};
 pub use node::{ObservedNode, Process};
 
 /// The latest report of each node, and the newest metadata among them.
@@ -43,7 +42,10 @@ impl Observed {
             }
         }
         self.version += u64::from(report.roles.broker.as_ref().is_some_and(|it| it.led.is_some()));
+
+        let defaults = node.topic_defaults();
         node.update(now, report);
+        self.version += u64::from(node.topic_defaults() != defaults);
     }
 
     pub fn view(&self, now: u64, watched: &[PartitionQuery]) -> View {
@@ -66,10 +68,7 @@ impl Observed {
             view.partitions = self.metadata.partitions.iter().map(|it| self.partition(it, &view)).collect();
         }
         view.details = watched.iter().filter_map(|it| detail::of(&self.nodes, &view, it, now)).collect();
-        view.health = health(&view);
-        let brokers = self.nodes.values().filter(|node| node.responds(now)).filter_map(ObservedNode::broker);
-        view.health.failed_writes = brokers.flat_map(|it| it.failed_writes.clone()).collect();
-        view.health.failed_writes.sort_by_key(|it| it.ms_ago);
+        view.health = health::of(self, &view, now);
         view
     }
 
@@ -132,6 +131,7 @@ impl Observed {
             exit: if let Some(Process::Exited(how)) = &node.process { Some(how.clone()) } else { None },
             seen_at_ms: node.seen_at,
             reason: node.error.as_ref().or(node.report.not_ready.first()).cloned(),
+            shortage: if state.responds() { node.shortage().map(str::to_owned) } else { None },
             fenced,
             fenced_at_ms: self.fencing_time(id, state, cluster).filter(|_| !fenced),
             leads: self.metadata.partitions.iter().filter(|it| it.leader == Some(id)).count(),
@@ -150,7 +150,29 @@ impl Observed {
         overdue.then_some([expiry, expiry + timers.sweep_ms()])
     }
 
-    fn partition(&self, state: &Partition, view: &View) -> (String, PartitionRow) {
+    /// The metadata has the defaults of whichever node reported it. Those that count are the leader's minimum ISR,
+    /// and the active controller's permission of unclean elections.
+    fn with_effective_settings(&self, reported: &Partition, view: &View) -> Partition {
+        let mut state = reported.clone();
+        let Some(overrides) = &self.metadata.overrides else { return state };
+        let node = |id: Option<i32>| self.nodes.get(&id.filter(|id| view.responds(*id))?);
+
+        if !overrides.min_isr.contains(&state.topic)
+            && let Some(default) = node(reported.leader).and_then(|it| it.broker()?.default_min_isr)
+        {
+            state.min_isr = default.min(state.replicas.len());
+        }
+        if !overrides.unclean.contains(&state.topic)
+            && let Some(default) =
+                node(view.cluster.quorum.active).and_then(|it| it.controller()?.default_unclean)
+        {
+            state.unclean = default;
+        }
+        state
+    }
+
+    fn partition(&self, reported: &Partition, view: &View) -> (String, PartitionRow) {
+        let state = self.with_effective_settings(reported, view);
         let key = partition_key(&state.topic, state.partition);
         let leader = state.leader.and_then(|id| self.nodes.get(&id));
         let led = leader.and_then(|node| node.led.get(&key));
@@ -169,23 +191,6 @@ impl Observed {
         let watched = watched.and_then(|it| Some((it.log_end?.0, it.high_watermark?.0)));
         let (log_end, high_watermark) = watched.or(led.map(|it| (it.log_end, it.high_watermark))).unzip();
         let growing = leader.is_some_and(|node| node.growing.contains(&key));
-        (key, PartitionRow { state: state.clone(), log_end, high_watermark, waiting_for, status, growing })
+        (key, PartitionRow { state, log_end, high_watermark, waiting_for, status, growing })
     }
-}
-
-fn health(view: &View) -> Health {
-    let nodes: Vec<i32> =
-        view.nodes.values().filter(|it| it.state != State::Running).map(|it| it.id).collect();
-    let of_nodes = if !view.nodes.values().any(|node| node.state.responds()) {
-        Severity::Unreachable
-    } else if view.cluster.quorum.active.is_none() {
-        Severity::NoQuorum
-    } else if nodes.is_empty() {
-        Severity::Healthy
-    } else {
-        Severity::NodeDown
-    };
-    let status = view.partitions.values().map(|it| it.status).fold(of_nodes, Severity::min);
-    let count = view.partitions.values().filter(|it| it.status == status).count();
-    Health { status, count, partitions: view.partitions.len(), nodes, failed_writes: Vec::new() }
 }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use minikafka_explain::{self as explain, NodeDiagnostics, NodeReport};
+use minikafka_model::BrokerId;
 use minikafka_model::group::GroupSummary;
-use minikafka_watch::{BrokerReport, ControllerReport, Fetcher, Led, Report};
+use minikafka_watch::{BrokerReport, ControllerReport, Fetcher, Led, NodeCondition, Report};
 use serde::{Deserialize, Serialize};
 
 use crate::view::{FetcherRate, Role, State};
@@ -68,6 +70,16 @@ impl ObservedNode {
 
     pub(super) fn controller(&self) -> Option<&ControllerReport> {
         self.report.roles.controller.as_ref()
+    }
+
+    /// Why its broker cannot append, if it lacks disk space or file descriptors.
+    pub(super) fn shortage(&self) -> Option<&str> {
+        self.broker()?.condition.as_ref()?.diagnostics.broker.as_ref()?.shortage.as_deref()
+    }
+
+    /// The minimum ISR and the permission of unclean elections that topics inherit from it.
+    pub(super) fn topic_defaults(&self) -> (Option<usize>, Option<bool>) {
+        (self.broker().and_then(|it| it.default_min_isr), self.controller().and_then(|it| it.default_unclean))
     }
 
     pub fn responds(&self, now: u64) -> bool {
@@ -148,4 +160,37 @@ impl ObservedNode {
             busy_percent: (per_second(new.busy_ns, old.busy_ns) / 10_000_000).min(100),
         }
     }
+}
+
+/// One report for each role of each node, as `explain` collects them. `select` takes a role's part from its watched
+/// partitions or from its condition. Returns `None` if a node that responds has not reported that part.
+pub(super) fn node_reports(
+    nodes: &BTreeMap<i32, ObservedNode>,
+    now: u64,
+    select: impl Fn(&BTreeMap<String, NodeDiagnostics>, Option<&NodeCondition>) -> Option<NodeCondition>,
+) -> Option<Vec<NodeReport>> {
+    let mut reports = Vec::new();
+    for (&id, observed) in nodes {
+        let mut roles = Vec::new();
+        if observed.role != Role::Controller {
+            let part = observed.broker().and_then(|it| select(&it.facts, it.condition.as_ref()));
+            roles.push((explain::Node::Broker(BrokerId(id)), part));
+        }
+        if observed.role != Role::Broker {
+            let part = observed.controller().and_then(|it| select(&it.facts, it.condition.as_ref()));
+            roles.push((explain::Node::Controller(id.to_string()), part));
+        }
+
+        let age_ms = now.saturating_sub(observed.seen_at.unwrap_or(now));
+        for (node, part) in roles {
+            reports.push(if observed.responds(now) {
+                let NodeCondition { diagnostics, address_faults } = part?;
+                NodeReport { node, age_ms, said: Ok(diagnostics), address_faults }
+            } else {
+                let error = observed.error.clone().unwrap_or_else(|| "no response".to_owned());
+                NodeReport { node, age_ms, said: Err(error), address_faults: Vec::new() }
+            });
+        }
+    }
+    Some(reports)
 }

@@ -59,8 +59,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("quorum", &["model", "storage", "metadata", "control", "raft"]),
     ("log-manager", &["model", "storage", "metadata", "replication"]),
-    ("cluster", &["model", "security", "storage", "node"]),
-    ("chaos", &["model", "security", "wire", "storage", "node", "client", "cluster", "history"]),
+    ("cluster", &["model", "explain", "security", "storage", "node"]),
+    ("chaos", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "history"]),
     (
         "check",
         &[
@@ -81,13 +81,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "codec",
         ],
     ),
-    ("command", &["model", "security", "wire", "storage", "node", "client", "cluster"]),
-    ("bench", &["model", "security", "wire", "storage", "node", "client", "cluster", "command"]),
+    ("command", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster"]),
+    ("bench", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "command"]),
     (
         "kafka-tools",
         &[
             "model", "security", "wire", "storage", "metadata", "control", "node", "client", "cluster",
-            "command", "codec", "bench",
+            "command", "codec", "bench", "explain",
         ],
     ),
     ("codec", &["model", "wire", "security"]),

@@ -193,7 +193,7 @@ impl Lab {
         Ok(self.hub.lock().last_action.clone().filter(|it| it.id == record.id).unwrap_or(record))
     }
 
-    /// Waits until all nodes run, every replica is in sync and the preferred ones lead.
+    /// Waits until the cluster is healthy and the preferred replicas lead.
     pub async fn wait_until_healthy(&self) -> Result<(), Error> {
         self.recovery.start(Vec::new()).await
     }

@@ -4,8 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_client::ElectionType;
-use minikafka_cluster::{ClusterHealth, PartitionHealth};
-use minikafka_lab::view::State;
 use minikafka_lab::{ActionKind, View};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
@@ -18,6 +16,8 @@ use crate::hub::Hub;
 
 /// How long the cluster may take to become healthy, after healing or after one restart.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// No action of the lab frees a disk, so a wait ends sooner if one stays full.
+const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs one recovery at a time. It goes on if its caller is cancelled, and ends at the next action.
@@ -55,7 +55,7 @@ async fn restart(hub: &Hub, actions: &Arc<Actions>, nodes: &[i32]) -> Result<(),
         actions.predict(&ActionKind::Restart.on(id)).await?;
     }
     for &id in nodes {
-        wait_until(hub, problem).await?;
+        wait_until_healthy(hub).await?;
         let old = hub.lock().view.nodes[&id].pid;
         actions.perform(ActionKind::Restart.on(id)).await?;
         wait_until(hub, |view| (view.nodes[&id].pid == old).then(|| format!("node {id} has not restarted")))
@@ -70,7 +70,7 @@ async fn restore_leaders(hub: &Hub) -> Result<(), Error> {
         let (key, _) = rows.find(|(_, it)| it.state.leader != it.state.replicas.first().copied())?;
         Some(format!("{key} is not led by its preferred replica"))
     };
-    wait_until(hub, problem).await?;
+    wait_until_healthy(hub).await?;
     if misplaced(&hub.lock().view).is_none() {
         return Ok(());
     }
@@ -80,7 +80,7 @@ async fn restore_leaders(hub: &Hub) -> Result<(), Error> {
     loop {
         // One request elects a limited number of leaders, and a replica may leave its ISR in between.
         let elected = hub.admin()?.elect_leaders(ElectionType::Preferred, None).await;
-        wait_until(hub, problem).await?;
+        wait_until_healthy(hub).await?;
         match misplaced(&hub.lock().view) {
             None => return Ok(()),
             Some(problem) if Instant::now() > deadline => {
@@ -94,33 +94,31 @@ async fn restore_leaders(hub: &Hub) -> Result<(), Error> {
     }
 }
 
-/// Returns why the cluster is not healthy.
-fn problem(view: &View) -> Option<String> {
-    let unready = view.nodes.values().find(|it| it.state != State::Running || it.reason.is_some());
-    let partitions = view.partitions.values().map(|row| PartitionHealth {
-        topic: &row.state.topic,
-        index: row.state.partition,
-        has_leader: row.state.leader.is_some_and(|id| view.responds(id)),
-        replicas: row.state.replicas.len(),
-        in_sync: row.state.isr.iter().filter(|id| !row.waiting_for.contains(id)).count(),
-    });
-    let health = ClusterHealth {
-        unready_node: unready
-            .map(|it| (it.id, it.exit.as_deref().or(it.reason.as_deref()).unwrap_or("fenced"))),
-        has_active_controller: view.cluster.quorum.active.is_some(),
-        partitions: partitions.collect(),
+async fn wait_until_healthy(hub: &Hub) -> Result<(), Error> {
+    let timeout = |view: &View| {
+        if view.nodes.values().any(|node| node.shortage.is_some()) { SHORTAGE_TIMEOUT } else { TIMEOUT }
     };
-    health.check().err().map(|problem| problem.to_string())
+    poll(hub, timeout, |view| view.health.problem.clone()).await
 }
 
 /// Polls the nodes until `problem` finds none.
 pub(super) async fn wait_until(hub: &Hub, problem: impl Fn(&View) -> Option<String>) -> Result<(), Error> {
-    let deadline = Instant::now() + TIMEOUT;
+    poll(hub, |_| TIMEOUT, problem).await
+}
+
+async fn poll(
+    hub: &Hub,
+    timeout: impl Fn(&View) -> Duration,
+    problem: impl Fn(&View) -> Option<String>,
+) -> Result<(), Error> {
+    let started = Instant::now();
     loop {
         hub.refresh(POLL_TIMEOUT).await;
         let Some(problem) = problem(&hub.lock().view) else { return Ok(()) };
-        if Instant::now() > deadline {
-            return Err(Error::Unhealthy(TIMEOUT.as_secs(), problem));
+
+        let timeout = timeout(&hub.lock().view);
+        if started.elapsed() > timeout {
+            return Err(Error::Unhealthy(timeout.as_secs(), problem));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -49,6 +49,7 @@ export const en = {
   "health.waiting": "{count} {count|partition is|partitions are} waiting for a follower",
   "health.under_replicated": "{count} {count|partition has|partitions have} a replica out of sync",
   "health.node_down": "{nodes|Node|Nodes} {nodes} {nodes|is|are} unavailable",
+  "health.node_problem": "A node reports a problem",
   "health.healthy": "The cluster is healthy: every replica is in sync",
   "health.empty": "The cluster is healthy and has no topics yet",
   "health.nodes": "{n} of {n} {n|node is|nodes are} running.",
@@ -426,6 +427,9 @@ export const en = {
   "reason.epochs_part": "Its log diverged from the leader's",
   "reason.leader_ends_earlier": "The leader's log is shorter",
 
+  "event.clock_jumped": "Clock jumped",
+  "event.directory_name_taken": "Directory name taken",
+  "event.topic_creation_refused": "Automatic topic creation refused",
   // Other events, which are shown with the node's own message
   "event.bad_replica_data": "Invalid batch from the leader",
   "event.caught_up": "Metadata caught up",

@@ -47,6 +47,7 @@ export const zh = {
   "health.waiting": "{count} 个分区正在等待 follower",
   "health.under_replicated": "{count} 个分区有副本未同步",
   "health.node_down": "节点 {nodes} 不可用",
+  "health.node_problem": "有节点报告了问题",
   "health.healthy": "集群健康：所有副本均已同步",
   "health.empty": "集群健康，尚无主题",
   "health.nodes": "{n} 个节点全部在运行。",
@@ -423,6 +424,9 @@ export const zh = {
   "reason.epochs_part": "日志与 leader 分叉",
   "reason.leader_ends_earlier": "Leader 的日志更短",
 
+  "event.clock_jumped": "时钟跳变",
+  "event.directory_name_taken": "目录名已被占用",
+  "event.topic_creation_refused": "自动创建主题被拒绝",
   // Other events, which are shown with the node's own message
   "event.bad_replica_data": "Leader 发来无效批次",
   "event.caught_up": "元数据已追平",

@@ -12,7 +12,7 @@ import {
   statusTone,
 } from "../describe.js";
 import { h } from "../dom.js";
-import { clock, duration, seconds, t, term } from "../i18n.js";
+import { clock, duration, printable, seconds, t, term } from "../i18n.js";
 import { keyOf, outdated, shownPartitions, ui, update, visiblePartitions } from "../store.js";
 import { button, icon } from "./widgets.js";
 
@@ -40,6 +40,8 @@ function clusterHeadline(state) {
     if (node.state !== "running") return term("node_is", node.state, { name });
     return node.faults.length ? t("health.fault", { name }) : [];
   });
+  const reported = health.status === "node_problem" && health.problem;
+  if (reported) problems.unshift(printable(reported, 400));
   const detail = problems.join(" ") || t("health.nodes", { n: state.nodes.size });
   return { tone: statusTone(health.status), title: healthSentence(state), detail };
 }

@@ -1,0 +1,84 @@
+//! Predicts whom the controller will elect. `explain`, the lab and the safe-to-stop check all ask [`Election`].
+//!
+//! They have only what the nodes report, and a broker does not link the controller. A property test in `core/lab`
+//! compares each of them with the controller's `change_partition`.
+
+use minikafka_model::BrokerId;
+
+use crate::report::PartitionDiagnostics;
+use crate::view::ClusterView;
+
+/// A partition that needs a leader. The brokers that it has lost have already left `isr`.
+#[derive(Debug, Clone, Copy)]
+pub struct Election<'a, Id> {
+    pub replicas: &'a [Id],
+    pub isr: &'a [Id],
+    pub elr: &'a [Id],
+    pub last_known_leader: Option<Id>,
+    /// Whether any replica may be elected as a last resort.
+    pub unclean: bool,
+}
+
+impl<Id: Copy + PartialEq> Election<'_, Id> {
+    /// `is_active` holds for a broker that is neither fenced nor shutting down, and `can_append` for one that has
+    /// disk space and file descriptors. Among equals, the order of the assignment decides.
+    pub fn winner(&self, is_active: impl Fn(Id) -> bool, can_append: impl Fn(Id) -> bool) -> Option<Id> {
+        let active = || self.replicas.iter().copied().filter(|id| is_active(*id));
+        let complete = if self.isr.is_empty() { self.elr } else { self.isr };
+        let clean = || active().filter(|id| complete.contains(id));
+        if let Some(leader) = clean().find(|id| can_append(*id)).or_else(|| clean().next()) {
+            return Some(leader);
+        }
+
+        let last_leader = active().find(|id| Some(*id) == self.last_known_leader);
+        if complete.is_empty() && last_leader.is_some() {
+            return last_leader;
+        }
+
+        if self.unclean { active().next() } else { None }
+    }
+}
+
+impl ClusterView<'_> {
+    /// The leader after the brokers in `lost` have been fenced.
+    pub(crate) fn successor(
+        &self,
+        partition: &PartitionDiagnostics,
+        lost: &[BrokerId],
+        unclean: bool,
+    ) -> Option<BrokerId> {
+        let isr = Vec::from_iter(partition.isr.iter().copied().filter(|id| !lost.contains(id)));
+        let election = Election {
+            replicas: &partition.replicas,
+            isr: &isr,
+            elr: &partition.elr,
+            last_known_leader: partition.last_known_leader,
+            unclean,
+        };
+        election.winner(|id| !lost.contains(&id) && self.is_active(id), |id| self.shortage(id).is_none())
+    }
+
+    /// Without an active controller, a broker that responds is assumed to be unfenced once there is one.
+    fn is_active(&self, id: BrokerId) -> bool {
+        let broker = self.brokers.get(&id);
+        let is_unfenced = self.liveness(id).map_or(broker.is_some(), |it| !it.fenced);
+        is_unfenced && !broker.is_some_and(|it| it.service.stopping)
+    }
+
+    /// The nodes' files may set different defaults, and only that of the active controller counts.
+    pub(crate) fn is_unclean_allowed(&self, partition: &PartitionDiagnostics) -> bool {
+        let controller = self.active().or(self.controllers.first().copied());
+        controller.and_then(|it| it.partition.as_ref()).unwrap_or(partition).unclean_allowed
+    }
+
+    /// Says what follows when a silent leader is fenced.
+    pub(crate) fn after_fencing(&self, partition: &PartitionDiagnostics, leader: BrokerId) -> String {
+        match self.successor(partition, &[leader], self.is_unclean_allowed(partition)) {
+            Some(id) if partition.isr.contains(&id) || partition.elr.contains(&id) => {
+                format!("broker {id} will be elected")
+            }
+            Some(id) => format!("broker {id} will be elected uncleanly, which may lose acknowledged records"),
+            None => "the partition will have no leader, because no other replica is in sync".to_owned(),
+        }
+    }
+}

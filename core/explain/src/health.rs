@@ -1,0 +1,132 @@
+//! Defines a healthy cluster: every node serves and reports no problem, a controller is active, and every replica is
+//! in sync.
+//!
+//! [`ClusterHealth::check`] is the only definition. A node evaluates it for `health`, `wait healthy` and
+//! `explain --cluster`, and the lab for its status, its waits and the web UI.
+
+use crate::explanation::{Cause, Diagnosis};
+use crate::problems::diagnose_cluster;
+use crate::report::{NodeDiagnostics, NodeReport};
+
+/// The first reason for which a cluster is not healthy.
+#[derive(Debug, thiserror::Error)]
+pub enum Unhealthy {
+    #[error("node {id} is not ready ({reason})")]
+    Node { id: i32, reason: String },
+    #[error("there is no active controller")]
+    NoController,
+    #[error("{0}")]
+    Problem(String),
+    #[error("{topic}-{index} has a replica that is not in sync; see `minikafka explain {topic} -p {index}`")]
+    Partition { topic: String, index: i32 },
+}
+
+/// What decides whether a cluster is healthy.
+#[derive(Debug)]
+pub struct ClusterHealth<'a> {
+    /// The id of a node that is down, starting or fenced, with the reason.
+    pub unready_node: Option<(i32, &'a str)>,
+    pub has_active_controller: bool,
+    /// What the nodes' diagnostics reveal, such as a full disk or lost heartbeats.
+    pub problem: Option<String>,
+    pub partitions: Vec<PartitionHealth<'a>>,
+}
+
+impl<'a> ClusterHealth<'a> {
+    /// Combines the partitions in the metadata with each node's response to a query without a partition.
+    pub fn of(reports: &[NodeReport], partitions: Vec<PartitionHealth<'a>>) -> Self {
+        Self::diagnosed(&root_causes(reports, &partitions), reports, partitions)
+    }
+
+    fn diagnosed(
+        causes: &Diagnosis,
+        reports: &[NodeReport],
+        mut partitions: Vec<PartitionHealth<'a>>,
+    ) -> Self {
+        let nodes = || reports.iter().filter_map(|report| report.said.as_ref().ok());
+
+        let brokers = nodes().filter_map(|node| node.broker.as_ref());
+        for failing in brokers.map(|it| &it.service.failing_replicas).filter(|it| !it.is_empty()) {
+            for partition in &mut partitions {
+                let lagging = failing.get(&format!("{}:{}", partition.topic, partition.index));
+                partition.in_sync = partition.in_sync.saturating_sub(lagging.map_or(0, Vec::len));
+            }
+        }
+
+        ClusterHealth {
+            unready_node: nodes().find_map(unready),
+            has_active_controller: nodes().filter_map(|node| node.controller.as_ref()).any(|it| it.active),
+            problem: (causes.cause != Cause::Nothing).then(|| causes.text.clone()),
+            partitions,
+        }
+    }
+
+    /// Fails unless the cluster is healthy.
+    pub fn check(&self) -> Result<(), Unhealthy> {
+        if let Some((id, reason)) = self.unready_node {
+            return Err(Unhealthy::Node { id, reason: reason.to_owned() });
+        }
+        if !self.has_active_controller {
+            return Err(Unhealthy::NoController);
+        }
+        if let Some(problem) = &self.problem {
+            return Err(Unhealthy::Problem(problem.clone()));
+        }
+        self.partitions.iter().try_for_each(PartitionHealth::check)
+    }
+}
+
+/// What decides whether a partition is healthy.
+#[derive(Debug)]
+pub struct PartitionHealth<'a> {
+    pub topic: &'a str,
+    pub index: i32,
+    pub has_leader: bool,
+    pub replicas: usize,
+    /// The size of the ISR, without the members that are known to lag.
+    pub in_sync: usize,
+}
+
+impl PartitionHealth<'_> {
+    /// Fails unless the partition has a leader and all its replicas are in sync.
+    pub fn check(&self) -> Result<(), Unhealthy> {
+        if self.has_leader && self.in_sync >= self.replicas {
+            return Ok(());
+        }
+        Err(Unhealthy::Partition { topic: self.topic.to_owned(), index: self.index })
+    }
+}
+
+/// Describes the cluster. The cause is [`Cause::Nothing`] only if it is healthy.
+pub fn diagnose_health(reports: &[NodeReport], partitions: Vec<PartitionHealth<'_>>) -> Diagnosis {
+    let causes = root_causes(reports, &partitions);
+    let Err(unhealthy) = ClusterHealth::diagnosed(&causes, reports, partitions).check() else {
+        return causes;
+    };
+
+    // A root cause says more than the fenced broker or the lagging replica that follows from it.
+    let cause = match unhealthy {
+        Unhealthy::Node { .. } if causes.cause == Cause::Nothing => Cause::NodeNotReady,
+        Unhealthy::Partition { .. } => Cause::ReplicaOutOfSync,
+        Unhealthy::Node { .. } | Unhealthy::NoController | Unhealthy::Problem(_) => return causes,
+    };
+    Diagnosis { cause, text: unhealthy.to_string(), ..causes }
+}
+
+fn root_causes(reports: &[NodeReport], partitions: &[PartitionHealth<'_>]) -> Diagnosis {
+    let leaderless = partitions.iter().filter(|it| !it.has_leader);
+    diagnose_cluster(reports, &Vec::from_iter(leaderless.map(|it| format!("{}-{}", it.topic, it.index))))
+}
+
+/// The id of a node that responds but does not serve, with the reason.
+fn unready(node: &NodeDiagnostics) -> Option<(i32, &'static str)> {
+    match (&node.broker, &node.controller) {
+        (Some(broker), _) if broker.service.stopping => Some((broker.id.0, "stopping")),
+        (Some(broker), _) if broker.service.registering => Some((broker.id.0, "starting")),
+        (Some(broker), _) if broker.fenced => Some((broker.id.0, "fenced")),
+        (_, Some(controller)) if controller.quorum.as_ref().is_some_and(|it| it.stopping) => {
+            Some((controller.id.0, "stopping"))
+        }
+        _ => None,
+    }
+}

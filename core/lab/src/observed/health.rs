@@ -1,0 +1,80 @@
+//! Decides whether the observed cluster is healthy, and names its worst problem.
+
+use minikafka_explain::{self as explain, ClusterHealth, NodeReport, PartitionHealth};
+use minikafka_model::BrokerId;
+
+use super::Observed;
+use super::node::node_reports;
+use crate::view::{Health, Severity, State, View};
+
+pub(super) fn of(observed: &Observed, view: &View, now: u64) -> Health {
+    let problem = facts(observed, view, now).check().err().map(|it| it.to_string());
+    let nodes = Vec::from_iter(view.nodes.values().filter(|it| it.state != State::Running).map(|it| it.id));
+    let status = if problem.is_none() { Severity::Healthy } else { worst_symptom(view, &nodes) };
+
+    let brokers = observed.nodes.values().filter(|node| node.responds(now)).filter_map(|node| node.broker());
+    let mut failed_writes = Vec::from_iter(brokers.flat_map(|it| it.failed_writes.clone()));
+    failed_writes.sort_by_key(|it| it.ms_ago);
+
+    let count = view.partitions.values().filter(|it| it.status == status).count();
+    Health { status, problem, count, partitions: view.partitions.len(), nodes, failed_writes }
+}
+
+fn facts<'a>(observed: &Observed, view: &'a View, now: u64) -> ClusterHealth<'a> {
+    let partitions = view.partitions.values().map(|row| PartitionHealth {
+        topic: &row.state.topic,
+        index: row.state.partition,
+        has_leader: row.state.leader.is_some(),
+        replicas: row.state.replicas.len(),
+        in_sync: row.state.isr.iter().filter(|id| !row.waiting_for.contains(id)).count(),
+    });
+    let partitions = partitions.collect();
+    let reported = match conditions(observed, now) {
+        Some(reports) => ClusterHealth::of(&reports, partitions),
+        None => ClusterHealth { unready_node: None, has_active_controller: true, problem: None, partitions },
+    };
+
+    // The supervisor knows of an exit or a pause before any other node does.
+    let unready = view.nodes.values().find(|it| it.state != State::Running || it.reason.is_some());
+    let unready = unready.map(|node| {
+        let reason = node.exit.as_deref().or(node.reason.as_deref());
+        (node.id, reason.unwrap_or(node.state.word()))
+    });
+    ClusterHealth {
+        unready_node: unready.or(reported.unready_node),
+        has_active_controller: view.cluster.quorum.active.is_some(),
+        ..reported
+    }
+}
+
+/// What `explain --cluster` would collect. `None` while a node of 0.3.0 or older runs, which does not report it.
+fn conditions(observed: &Observed, now: u64) -> Option<Vec<NodeReport>> {
+    let mut reports = node_reports(&observed.nodes, now, |_, condition| condition.cloned())?;
+
+    // A broker that has left for good stays registered, also where the lab was never told of it.
+    let controllers = reports.iter().filter_map(|it| it.said.as_ref().ok()?.controller.as_ref());
+    let fenced = controllers.filter(|it| it.active).flat_map(|it| &it.brokers).filter(|it| it.fenced);
+    let unknown: Vec<BrokerId> =
+        fenced.map(|it| it.id).filter(|id| !observed.nodes.contains_key(&id.0)).collect();
+    reports.extend(unknown.into_iter().map(|id| NodeReport {
+        node: explain::Node::Broker(id),
+        age_ms: 0,
+        said: Err("it is fenced".to_owned()),
+        address_faults: Vec::new(),
+    }));
+    Some(reports)
+}
+
+/// The status of a cluster that is not healthy. `down` lists the nodes that do not run normally.
+fn worst_symptom(view: &View, down: &[i32]) -> Severity {
+    let of_nodes = if !view.nodes.values().any(|node| node.state.responds()) {
+        Severity::Unreachable
+    } else if view.cluster.quorum.active.is_none() {
+        Severity::NoQuorum
+    } else if !down.is_empty() {
+        Severity::NodeDown
+    } else {
+        Severity::NodeProblem
+    };
+    view.partitions.values().map(|it| it.status).fold(of_nodes, Severity::min)
+}

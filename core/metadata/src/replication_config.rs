@@ -1,0 +1,69 @@
+//! The effective settings of a topic that decide its ISR and its elections.
+//!
+//! The metadata stores a value as the user wrote it, such as `True` or ` 2`, and lacks the nodes' files. So nothing
+//! compares stored text: the controller, the brokers and the diagnostics all read these settings here.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::config::keys::topic;
+use minikafka_model::config::{Dynamic, Resolved, TopicKey};
+use minikafka_model::{BrokerId, TopicId};
+
+use crate::image::Image;
+use crate::record::ConfigResource;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicationConfig {
+    /// `min.insync.replicas`, which may exceed the replication factor. A partition's leader applies it.
+    pub min_insync_replicas: usize,
+    /// `unclean.leader.election.enable`. The active controller applies it.
+    pub unclean_leader_election: bool,
+}
+
+impl ReplicationConfig {
+    /// `effective` returns a key's value in the canonical form of [`Resolved::topic_value`].
+    pub fn read(effective: impl Fn(TopicKey) -> Option<String>) -> ReplicationConfig {
+        let min_insync_replicas = effective(topic::MIN_INSYNC_REPLICAS).and_then(|text| text.parse().ok());
+        let unclean_leader_election = effective(topic::UNCLEAN_LEADER_ELECTION_ENABLE);
+        ReplicationConfig {
+            min_insync_replicas: min_insync_replicas.unwrap_or(1),
+            unclean_leader_election: unclean_leader_election.as_deref() == Some("true"),
+        }
+    }
+
+    /// The minimum ISR of a partition with so many replicas.
+    pub fn min_isr(self, replicas: usize) -> usize {
+        self.min_insync_replicas.min(replicas)
+    }
+}
+
+impl Image {
+    /// Each setting is the topic's own, else the cluster's dynamic default, else that in the configuration of
+    /// `node`, else the built-in default.
+    pub fn replication_config(&self, topic: TopicId, node: &Resolved) -> ReplicationConfig {
+        self.resolve_replication(self.overrides(ConfigResource::Topic(topic)), node, None)
+    }
+
+    /// What `node` applies to a topic that overrides nothing. A `broker` may have dynamic values of its own.
+    pub fn default_replication_config(&self, node: &Resolved, broker: Option<BrokerId>) -> ReplicationConfig {
+        self.resolve_replication(None, node, broker)
+    }
+
+    fn resolve_replication(
+        &self,
+        own: Option<&BTreeMap<String, String>>,
+        node: &Resolved,
+        broker: Option<BrokerId>,
+    ) -> ReplicationConfig {
+        let nothing = BTreeMap::new();
+        let dynamic = Dynamic {
+            broker: broker.and_then(|id| self.overrides(ConfigResource::Broker(id))),
+            all: self.overrides(ConfigResource::ClusterDefault),
+        };
+        ReplicationConfig::read(|key| node.topic_value(key.name(), own.unwrap_or(&nothing), dynamic)?.value)
+    }
+
+    fn overrides(&self, resource: ConfigResource) -> Option<&BTreeMap<String, String>> {
+        self.configs(resource).map(|values| &**values)
+    }
+}
