@@ -99,7 +99,7 @@ impl Broker {
         let security = NodeSecurity::load(&settings.config).map_err(|it| SettingsError(it.to_string()))?;
         minikafka_node::warn_if_exposed(&settings.config);
         let secured = ListenerSecurity::load_all(&settings)?;
-        let io = IoMonitor::new(SLOW_APPEND);
+        let io = IoMonitor::with_faults(SLOW_APPEND, Arc::clone(&settings.fault_table));
         let (logs, dir_lock) = crate::log_dir::open(&settings, Arc::clone(&io), clock.mono())?;
         let stores = secured.values().filter_map(ListenerSecurity::stores).chain(security.brokers.stores());
         let components = Components::new(

@@ -1,8 +1,10 @@
 //! Reads the system clocks, so that the sans-io crates can take time as an argument.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{Mono, Now, WallMs};
+use serde::{Deserialize, Serialize};
 
 /// The monotonic and wall clocks. The monotonic clock starts at one hour, so that earlier times can be
 /// represented.
@@ -12,6 +14,17 @@ pub struct Clock {
 }
 
 const HEAD_START_US: u64 = 3_600_000_000;
+
+/// Only fault injection sets it. The nodes of one process share it, as they share the real clock.
+static AHEAD_MS: AtomicI64 = AtomicI64::new(0);
+
+/// How far the wall clock is from the system's, and the body of `POST /v1/faults/clock`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClockOffset {
+    /// Negative if it is behind.
+    pub ahead_ms: i64,
+}
 
 impl Clock {
     /// A clock that starts now.
@@ -31,14 +44,24 @@ impl Clock {
 
     /// The wall clock. Times before 1970 are clamped.
     pub fn wall(&self) -> WallMs {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        WallMs(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+        WallMs(self.wall_us() / 1000)
     }
 
     /// The wall clock in microseconds since 1970, for ordering events across local processes.
     pub fn wall_us(&self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+        let system = i64::try_from(since.as_micros()).unwrap_or(i64::MAX);
+        system.saturating_add(Clock::offset().ahead_ms.saturating_mul(1000)).max(0)
+    }
+
+    /// The offset that [`Clock::set_offset`] has given to the wall clock.
+    pub fn offset() -> ClockOffset {
+        ClockOffset { ahead_ms: AHEAD_MS.load(Ordering::Relaxed) }
+    }
+
+    /// Makes every wall clock of this process jump, as after a sleep of the machine.
+    pub fn set_offset(offset: ClockOffset) {
+        AHEAD_MS.store(offset.ahead_ms, Ordering::Relaxed);
     }
 
     /// Converts a monotonic time to a tokio instant for timers.

@@ -1,4 +1,4 @@
-//! Fault injection: delays, drops or holds traffic by peer and direction, stops fetching or slows the disk.
+//! Fault injection: delays, drops or holds traffic by peer and direction, stops fetching, slows or stalls the disk.
 //! Every fault expires. With no faults set, a check costs one atomic load.
 
 use std::path::Path;
@@ -27,7 +27,7 @@ pub enum FaultKind {
     Metadata,
     /// The fetcher threads of this broker; only with action `stop`.
     Fetching,
-    /// Appends of this broker; only with action `slow`.
+    /// Appends of this broker with action `slow`, and every write and sync of this node with `hold`.
     Disk,
 }
 
@@ -64,7 +64,7 @@ pub enum Direction {
 pub enum Action {
     /// Drops messages. The sender sees a broken connection or a timeout.
     Drop,
-    /// Holds messages until the fault ends.
+    /// Holds messages or disk operations until the fault ends.
     Hold,
     /// Delays messages by `delay_ms`.
     Delay,
@@ -118,6 +118,8 @@ struct Peer {
 const MAX_DURATION: Duration = Duration::from_secs(3600);
 /// How many faults may be set at a time.
 const MAX_FAULTS: usize = 64;
+/// How soon a held disk operation notices the end of its fault.
+const DISK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An active fault.
 #[derive(Debug, Clone)]
@@ -201,13 +203,13 @@ impl Faults {
     pub fn set(&self, spec: FaultSpec) -> Result<u64, String> {
         let fits = match spec.kind {
             FaultKind::Fetching => spec.action == Action::Stop,
-            FaultKind::Disk => spec.action == Action::Slow,
+            FaultKind::Disk => matches!(spec.action, Action::Slow | Action::Hold),
             _ => matches!(spec.action, Action::Drop | Action::Hold | Action::Delay),
         };
         if !fits {
             return Err(format!(
-                "{:?} does not take the action {:?}: fetching takes stop, disk takes slow, the others drop, \
-                 hold or delay",
+                "{:?} does not take the action {:?}: fetching takes stop, disk takes slow or hold, the others \
+                 drop, hold or delay",
                 spec.kind, spec.action
             ));
         }
@@ -366,7 +368,16 @@ impl Faults {
         if !self.any.load(Ordering::Acquire) {
             return None;
         }
-        self.strongest(FaultKind::Disk, None, Direction::Both, true).map(|(_, delay, _)| delay)
+        let (action, delay, _) = self.strongest(FaultKind::Disk, None, Direction::Both, true)?;
+        (action == Action::Slow).then_some(delay)
+    }
+
+    /// Blocks the thread while a fault holds the disk.
+    pub(crate) fn wait_for_disk(&self) {
+        let holds_disk = |it: &ListedFault| it.spec.kind == FaultKind::Disk && it.spec.action == Action::Hold;
+        while self.is_active() && self.list().iter().any(holds_disk) {
+            std::thread::sleep(DISK_POLL_INTERVAL);
+        }
     }
 
     /// Selects the fault to apply: drop, then hold, then the longest delay. Each message counts as one hit.

@@ -22,7 +22,7 @@ use crate::http_access::{HttpAccess, HttpRoutes};
 use crate::http_guard::reject_browsers;
 use crate::metrics::METRICS_TEXT;
 use crate::net::{self, BoundSocket, Listener};
-use crate::{Clock, FaultKind, FaultSpec, Faults, ListedFault, Scrape, Shutdown};
+use crate::{Clock, ClockOffset, FaultKind, FaultSpec, Faults, ListedFault, Scrape, Shutdown};
 
 /// A diagnostic query that needs data from other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -212,6 +212,7 @@ impl HttpServer {
             guarded = guarded
                 .route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults))
                 .route("/v1/faults/clients", post(client_faults))
+                .route("/v1/faults/clock", post(set_clock))
                 .route("/v1/faults/panic", post(inject_panic));
         }
         let guard = axum::middleware::from_fn_with_state(self.address(), reject_browsers);
@@ -342,6 +343,18 @@ async fn set_fault(State(shared): State<Shared>, body: String) -> (StatusCode, J
     }
 }
 
+async fn set_clock(body: String) -> (StatusCode, Json<Value>) {
+    match serde_json::from_str::<ClockOffset>(&body) {
+        Ok(offset) => {
+            Clock::set_offset(offset);
+            (StatusCode::OK, Json(json!(offset)))
+        }
+        Err(error) => {
+            (StatusCode::BAD_REQUEST, Json(json!({"error": format!("not a clock offset: {error}")})))
+        }
+    }
+}
+
 /// Panics in the next activity of the given kind, or in this handler if no kind is given.
 async fn inject_panic(State(shared): State<Shared>, Json(request): Json<PanicRequest>) -> StatusCode {
     let Some(faults) = shared.faults else { return StatusCode::NOT_FOUND };
@@ -432,6 +445,7 @@ mod tests {
         assert_eq!(ask(address, "GET /v1/explain", "").await, (400, json!({"error": "topic is missing"})));
         assert_eq!(ask(address, "GET /v1/faults", "").await.0, 404, "faults are not enabled");
         assert_eq!(ask(address, "POST /v1/faults", "{}").await.0, 404);
+        assert_eq!(ask(address, "POST /v1/faults/clock", "{}").await.0, 404);
         assert_eq!(ask(address, "POST /v1/faults/panic", "{}").await.0, 404);
         shutdown.request();
         task.await.expect("the task lives").expect("ended in order");

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::faults::Faults;
+
 /// How long a segment counts as slow if it is not used again.
 const SLOW_FOR: Duration = Duration::from_secs(10);
 
@@ -73,6 +75,11 @@ impl IoOperation {
         self.is_background && matches!(self.kind, IoKind::Sync | IoKind::Remove)
     }
 
+    /// Whether it is a read for which no client waits.
+    pub fn is_background_read(&self) -> bool {
+        self.is_background && self.kind == IoKind::Read
+    }
+
     /// Releases whoever waits for the task that runs it.
     pub fn abandon(&self) {
         self.handler.iter().for_each(|handler| handler());
@@ -131,11 +138,22 @@ pub struct IoMonitor {
     state: Mutex<State>,
     /// Whether any operation was slow when one last ended or was checked.
     is_troubled: AtomicBool,
+    faults: Arc<Faults>,
 }
 
 impl IoMonitor {
     pub fn new(threshold: Duration) -> Arc<IoMonitor> {
-        Arc::new(IoMonitor { threshold, state: Mutex::default(), is_troubled: AtomicBool::new(false) })
+        IoMonitor::with_faults(threshold, Arc::default())
+    }
+
+    /// Operations that change the disk wait while one of `faults` holds it, and show like those of a stalled disk.
+    pub fn with_faults(threshold: Duration, faults: Arc<Faults>) -> Arc<IoMonitor> {
+        Arc::new(IoMonitor {
+            threshold,
+            state: Mutex::default(),
+            is_troubled: AtomicBool::new(false),
+            faults,
+        })
     }
 
     /// Runs one operation. Calls must not nest.
@@ -145,6 +163,9 @@ impl IoMonitor {
         let is_background = IS_BACKGROUND.get();
         let started = Instant::now();
         self.state.lock().running.push(IoOperation { path, kind, thread, started, is_background, handler });
+        if !matches!(kind, IoKind::Open | IoKind::Inspect | IoKind::Read) {
+            self.faults.wait_for_disk();
+        }
         let result = operation();
         let mut state = self.state.lock();
         let position = state.running.iter().rposition(|it| it.thread == thread).expect("it was added above");
@@ -236,6 +257,25 @@ mod tests {
         assert!(is_slow(IoKind::Write) && !is_slow(IoKind::Read));
         write("t-10/7.log", &|| assert_eq!(stalled(), [false, true]));
         assert!(!is_slow(IoKind::Write));
+    }
+
+    #[test]
+    fn a_held_disk_blocks_writes_in_plain_sight_and_lets_reads_pass() {
+        let faults = Arc::new(Faults::new());
+        let hold = r#"{"kind": "disk", "action": "hold", "for_ms": 600000}"#;
+        faults.set(serde_json::from_str(hold).unwrap()).unwrap();
+        let monitor = IoMonitor::with_faults(Duration::ZERO, Arc::clone(&faults));
+        let is_held = |kind| monitor.run(kind, Path::new("t-0/0.log").into(), || faults.is_active());
+        assert!(is_held(IoKind::Read));
+
+        std::thread::scope(|scope| {
+            let write = scope.spawn(|| is_held(IoKind::Write));
+            while monitor.check().is_empty() && !write.is_finished() {
+                std::thread::yield_now();
+            }
+            faults.clear(None);
+            assert!(!write.join().unwrap());
+        });
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod idle_timeout;
 mod io_monitor;
 mod lazy_timer;
 mod load_config;
+mod log_output;
 mod metrics;
 pub mod net;
 mod os_disk;
@@ -40,7 +41,7 @@ mod volume;
 mod warning_limiter;
 
 pub use certificates::{CertificateAuthority, CertificateError};
-pub use clock::Clock;
+pub use clock::{Clock, ClockOffset};
 pub use descriptor_cache::DescriptorCache;
 pub use dialer::{AddressError, AddressFailure, DialHistory, Dialer};
 pub use dir_lock::{DirLock, DirLockError, LOCK_FILE};
@@ -59,6 +60,7 @@ pub use lazy_timer::LazyTimer;
 pub use load_config::{
     ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text, may_be_empty,
 };
+pub use log_output::never_block_on_log;
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;

@@ -15,6 +15,8 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
+use crate::log_output::LogOutput;
+
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {
@@ -61,7 +63,8 @@ pub fn init_telemetry(default: &str, format: LogFormat) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default));
     let (filter, handle) = reload::Layer::new(filter);
     let registry = tracing_subscriber::registry().with(filter);
-    let lines = tracing_subscriber::fmt::layer().with_ansi(std::io::stdout().is_terminal());
+    let lines =
+        tracing_subscriber::fmt::layer().with_writer(|| LogOutput).with_ansi(std::io::stdout().is_terminal());
     let started = match format {
         LogFormat::Text => registry.with(lines.event_format(KafkaLines)).try_init(),
         LogFormat::Json => registry.with(lines.json().flatten_event(true)).try_init(),

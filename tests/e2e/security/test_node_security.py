@@ -60,6 +60,7 @@ NODE_ROUTES = {
     "/v1/faults/clients": {"POST": 400},
     "/v1/watch": {"POST": 400},
     "/v1/faults": {"GET": 200, "POST": 400, "DELETE": 200},
+    "/v1/faults/clock": {"POST": 400},
     "/v1/faults/panic": {"POST": 400},
 }
 UI_ROUTES = {
