@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use minikafka_model::Mono;
 use minikafka_quorum::{Engine, Input, Output, QuorumError};
 
 use crate::peers::Peers;
@@ -33,12 +34,14 @@ impl RaftThread {
             tracing::warn!("controller {}: {why}", self.shared.id);
         }
         while !self.shared.stop.load(Ordering::Acquire) {
-            let sleep = self.engine.next_wake().since(self.shared.clock.mono()).min(MAX_SLEEP);
+            let now = self.shared.clock.mono();
+            let sleep = self.engine.next_wake().since(now).min(MAX_SLEEP);
             let first = match queue.recv_timeout(sleep) {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
             };
-            let result = self.round(first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS));
+            let result =
+                self.round(first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS), now.after(sleep));
             self.deliver();
             result?;
         }
@@ -48,7 +51,7 @@ impl RaftThread {
     }
 
     /// Inputs come before timers, so that a delay of this thread is not mistaken for a silent peer.
-    fn round(&mut self, inputs: impl Iterator<Item = Work>) -> Result<(), QuorumError> {
+    fn round(&mut self, inputs: impl Iterator<Item = Work>, due: Mono) -> Result<(), QuorumError> {
         let mut crashed = Vec::new();
         for work in inputs {
             let input = match work {
@@ -77,6 +80,7 @@ impl RaftThread {
         for (broker, contact) in self.shared.contacts.lock().iter() {
             self.engine.broker_contact(contact.at, *broker, contact.epoch);
         }
+        self.renew_sessions_after_pause(due, now.mono);
         self.report_connections();
         self.engine.poll(now)?;
         // After the queued commands, or the broker's last heartbeat would unfence it again.
@@ -84,6 +88,25 @@ impl RaftThread {
         // The followers sync their copies while the leader syncs its own.
         self.deliver();
         self.engine.sync(self.shared.clock.now())
+    }
+
+    /// A controller that was paused could receive no heartbeat, so it starts all sessions again, as a newly active
+    /// one does. Otherwise the brokers of a paused virtual machine would all be fenced when it resumes.
+    fn renew_sessions_after_pause(&mut self, due: Mono, now: Mono) {
+        let late = now.since(due);
+        if !self.engine.is_active() || late < self.engine.control().config().session_timeout / 2 {
+            return;
+        }
+
+        tracing::warn!(
+            "controller {} did not run for {} ms, so the sessions of all brokers start again",
+            self.shared.id,
+            late.as_millis()
+        );
+        let brokers: Vec<_> = self.engine.image().brokers().values().map(|it| (it.id, it.epoch)).collect();
+        for (broker, epoch) in brokers {
+            self.engine.broker_contact(now, broker, epoch);
+        }
     }
 
     fn report_connections(&mut self) {
