@@ -22,6 +22,7 @@ pub(crate) fn run(args: &Chaos) -> Outcome {
         rate: args.rate,
         only: args.only.clone(),
         combined: args.combined,
+        single_node: args.single_node,
         secure: args.secure,
         acks_all: args.acks != "1",
         unclean_elections: args.unclean_elections,
@@ -38,6 +39,9 @@ pub(crate) fn run(args: &Chaos) -> Outcome {
     let run = minikafka_chaos::run(&options, |event| drop(print(event, args.json)));
     let verdict = runtime.block_on(run).map_err(|error| match error {
         Error::Cluster(error) => error.into(),
+        Error::NeedsThreeNodes => {
+            Failure::usage(error).hint("name only those in --only, or leave out --single-node")
+        }
         other => Failure::error(other),
     })?;
     match verdict.outcome {

@@ -21,6 +21,7 @@ use minikafka_command::{duration, key_and_value};
   minikafka chaos
   minikafka chaos --seed 7 --combined --duration 10m
   minikafka chaos --faults 50 --writes 200000 --json
+  minikafka chaos --single-node --only sleep,stall-disk
   minikafka chaos --acks 1 --only kill-leader --faults 3")]
 pub(crate) struct Chaos {
     /// Seed of the fault schedule [default: random]
@@ -44,6 +45,9 @@ pub(crate) struct Chaos {
     /// Run three nodes that are both broker and controller
     #[arg(long)]
     pub(crate) combined: bool,
+    /// Run one node, with only the events of every day: sleep, pause-all, starve-cpu, stall-disk and the stops
+    #[arg(long, conflicts_with = "combined")]
+    pub(crate) single_node: bool,
     /// Secure the cluster as `up --secure` does
     #[arg(long)]
     pub(crate) secure: bool,

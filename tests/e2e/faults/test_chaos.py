@@ -20,6 +20,7 @@ KINDS = {
 }
 DISK_KINDS = {"full-disk", "full-disk-all", "power-loss", "power-loss-all", "second-fault"}
 OPERATOR_KINDS = {"delete-records", "alter-config", "move-replica", "add-partitions", "maintenance"}
+ORDINARY_KINDS = {"sleep", "pause-all", "starve-cpu", "stall-disk", "stop-one", "stop-all"}
 
 
 class Run:
@@ -80,7 +81,7 @@ def test_no_anomaly_under_every_kind_of_fault(tmp_path):
     with chaos(tmp_path, "--seed 1 --faults 130 --writes 200000") as run:
         verdict = run.verdict("passed", 0)
     assert verdict["faults"] >= 130
-    assert set(verdict["faults_by_kind"]) == KINDS | DISK_KINDS | OPERATOR_KINDS
+    assert set(verdict["faults_by_kind"]) == KINDS | DISK_KINDS | OPERATOR_KINDS | ORDINARY_KINDS
     assert verdict["acknowledged"] >= 200_000
     assert verdict["verified"] >= 0.75 * verdict["acknowledged"]
     assert min(verdict["expired"], verdict["reassignments"], verdict["topics_deleted"]) > 0
@@ -106,6 +107,27 @@ def test_a_disruption_fails_the_run(tmp_path):
     flags = "--only maintenance --faults 5 --no-groups --rate 50 -X socket.request.max.bytes=1000000"
     with chaos(tmp_path, flags) as run:
         assert run.verdict("failed", 1)["disruptions"]["count"] >= 2
+
+
+def test_a_single_node_serves_new_clients_through_a_sleep_and_a_stop(tmp_path):
+    with chaos(tmp_path, "--seed 1 --single-node --only sleep,stop-all --faults 2 --rate 50") as run:
+        assert run.verdict("passed", 0)["faults_by_kind"] == {"sleep": 1, "stop-all": 1}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", ["", "--combined", "--single-node"])
+def test_no_anomaly_under_ordinary_events(tmp_path, layout):
+    only = ",".join(ORDINARY_KINDS)
+    with chaos(tmp_path, f"--seed 1 {layout} --only {only} --faults 6 --transactions --rate 200") as run:
+        assert set(run.verdict("passed", 0)["faults_by_kind"]) == ORDINARY_KINDS
+
+
+@pytest.mark.slow
+def test_a_new_client_that_is_not_served_fails_the_run(tmp_path):
+    """Brokers refuse the timeout of the new transaction."""
+    flags = "--single-node --only sleep --rate 50 --recovery-timeout 20s -X transaction.max.timeout.ms=1000"
+    with chaos(tmp_path, flags) as run:
+        assert "the new transaction" in run.verdict("failed", 1)["recovery_failures"]["examples"][0]
 
 
 def test_no_anomaly_in_transactions(tmp_path):
@@ -255,6 +277,8 @@ def test_a_cluster_that_does_not_serve_fails_the_run(tmp_path):
         ("--rate 0", "--rate"),
         ("--duration soon", "--duration"),
         ("--only kill,flood", "damage-controller"),
+        ("--single-node --only wipe", "stall-disk"),
+        ("--single-node --combined", "--combined"),
         ("-X min.insync.replica=2", "min.insync.replicas"),
     ],
 )

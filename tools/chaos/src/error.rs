@@ -15,6 +15,10 @@ pub enum Error {
     Inject(#[from] minikafka_cluster::HttpError),
     #[error("cannot listen on a loopback port: {0}")]
     Proxy(io::Error),
+    #[error(
+        "a single node has only the faults sleep, pause-all, starve-cpu, stall-disk, stop-one and stop-all"
+    )]
+    NeedsThreeNodes,
     #[error("no recovery within {timeout:?}: {reason}")]
     NotRecovered { timeout: Duration, reason: String },
     #[error("interrupted before the final check")]

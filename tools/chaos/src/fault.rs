@@ -72,6 +72,30 @@ pub(crate) enum Fault {
     },
     Operator(Operation),
     Maintenance(Maintenance),
+    Ordinary(OrdinaryEvent),
+}
+
+/// What happens to a healthy cluster every day, while new clients start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OrdinaryEvent {
+    Sleep {
+        for_ms: u64,
+    },
+    PauseAll {
+        for_ms: u64,
+    },
+    StarveCpu {
+        for_ms: u64,
+    },
+    StallDisk {
+        for_ms: u64,
+    },
+    /// With `stays_down`, the new clients must be served before the node starts again.
+    StopOne {
+        node: i32,
+        stays_down: bool,
+    },
+    StopAll,
 }
 
 /// Changes to a scratch topic that keep its leader, while nothing else happens.
@@ -196,6 +220,12 @@ impl Fault {
             }
             Self::Operator(Operation::AddPartition(_)) => FaultKind::AddPartitions,
             Self::Maintenance(_) => FaultKind::Maintenance,
+            Self::Ordinary(OrdinaryEvent::Sleep { .. }) => FaultKind::Sleep,
+            Self::Ordinary(OrdinaryEvent::PauseAll { .. }) => FaultKind::PauseAll,
+            Self::Ordinary(OrdinaryEvent::StarveCpu { .. }) => FaultKind::StarveCpu,
+            Self::Ordinary(OrdinaryEvent::StallDisk { .. }) => FaultKind::StallDisk,
+            Self::Ordinary(OrdinaryEvent::StopOne { .. }) => FaultKind::StopOne,
+            Self::Ordinary(OrdinaryEvent::StopAll) => FaultKind::StopAll,
         }
     }
 }
@@ -256,6 +286,23 @@ impl fmt::Display for Fault {
             Self::Maintenance(Maintenance { brokers: [leader, ..], .. }) => {
                 write!(f, "move followers and change a topic that broker {leader} keeps leading")
             }
+            Self::Ordinary(event) => event.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for OrdinaryEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Sleep { for_ms } => write!(f, "wake all nodes from a sleep of {} s", for_ms / 1000),
+            Self::PauseAll { for_ms } => write!(f, "pause all nodes for {for_ms} ms"),
+            Self::StarveCpu { for_ms } => write!(f, "starve all nodes of CPU for {for_ms} ms"),
+            Self::StallDisk { for_ms } => write!(f, "stall the disks of all nodes for {for_ms} ms"),
+            Self::StopOne { node, stays_down: true } => {
+                write!(f, "stop node {node} until new clients are served")
+            }
+            Self::StopOne { node, stays_down: false } => write!(f, "stop and start node {node}"),
+            Self::StopAll => f.write_str("stop and start all nodes"),
         }
     }
 }

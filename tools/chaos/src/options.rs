@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::topics::BROKERS;
+
 /// A kind of fault that a schedule can contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -51,11 +53,23 @@ pub enum FaultKind {
     AddPartitions,
     /// The operator works on a healthy cluster, and clients must not notice.
     Maintenance,
+    /// The machine sleeps and wakes, so the wall clock jumps ahead.
+    Sleep,
+    /// All nodes freeze while the clocks go on, as in a paused virtual machine.
+    PauseAll,
+    /// Each node runs for a tenth of the time.
+    StarveCpu,
+    /// The disk that all nodes share takes no writes.
+    StallDisk,
+    /// One node is stopped cleanly in a healthy cluster.
+    StopOne,
+    /// All nodes are stopped cleanly in a healthy cluster.
+    StopAll,
 }
 
 impl FaultKind {
     /// Every kind, with its name on the command line.
-    pub const ALL: [(Self, &'static str); 21] = [
+    pub const ALL: [(Self, &'static str); 27] = [
         (Self::Kill, "kill"),
         (Self::Stop, "stop"),
         (Self::Pause, "pause"),
@@ -77,7 +91,19 @@ impl FaultKind {
         (Self::MoveReplica, "move-replica"),
         (Self::AddPartitions, "add-partitions"),
         (Self::Maintenance, "maintenance"),
+        (Self::Sleep, "sleep"),
+        (Self::PauseAll, "pause-all"),
+        (Self::StarveCpu, "starve-cpu"),
+        (Self::StallDisk, "stall-disk"),
+        (Self::StopOne, "stop-one"),
+        (Self::StopAll, "stop-all"),
     ];
+
+    /// Whether it is an event of every day. Only these apply to a single node.
+    pub fn is_ordinary(self) -> bool {
+        use FaultKind::{PauseAll, Sleep, StallDisk, StarveCpu, StopAll, StopOne};
+        matches!(self, Sleep | PauseAll | StarveCpu | StallDisk | StopOne | StopAll)
+    }
 }
 
 /// What to run, and for how long.
@@ -101,6 +127,8 @@ pub struct Options {
     pub only: Vec<FaultKind>,
     /// Runs three combined nodes instead of separate brokers and controllers.
     pub combined: bool,
+    /// Runs one combined node, and only the [ordinary](FaultKind::is_ordinary) kinds.
+    pub single_node: bool,
     /// Secures the cluster with TLS, SASL and ACLs.
     pub secure: bool,
     /// Produces with `acks=all` and idempotence, or else with `acks=1`.
@@ -119,4 +147,10 @@ pub struct Options {
     pub keep: bool,
     /// Additional configuration for all nodes.
     pub settings: Vec<(String, String)>,
+}
+
+impl Options {
+    pub(crate) fn brokers(&self) -> &'static [i32] {
+        if self.single_node { &[1] } else { &BROKERS }
+    }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use minikafka_history::{
     Anomaly, GroupHistory, GroupOffsets, History, RecordId, Report, ShareHistory, TransactionAnomaly,
     TransactionHistory,
 };
 use minikafka_model::Offset;
+use minikafka_node::Clock;
 
 use crate::topics::TopicSpec;
 use crate::verdict::Verdict;
@@ -18,7 +19,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_millis(500);
 
 /// The timestamp of `age` ago, in milliseconds since the epoch.
 pub(crate) fn timestamp(age: Duration) -> i64 {
-    (SystemTime::now() - age).duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+    Clock::new().wall().0 - age.as_millis() as i64
 }
 
 /// Encodes record ids with a tag of their partition, so that a misplaced record does not decode.

@@ -50,6 +50,8 @@ const NODE_SETTINGS: &[(&str, &str)] = &[
     ("log.cleaner.backoff.ms", "500"),
     ("log.flush.offset.checkpoint.interval.ms", "2000"),
     ("log.initial.task.delay.ms", "200"),
+    // After a sleep, a restarted node has the system's time for a moment.
+    ("log.message.timestamp.after.max.ms", "9223372036854775807"),
     ("log.retention.check.interval.ms", "500"),
     ("log.segment.bytes", "1048576"),
     ("log.segment.delete.delay.ms", "1000"),
@@ -78,6 +80,10 @@ const ROUNDS_PER_RECOVERY: u64 = 3;
 /// # Errors
 /// Fails only if the run cannot be set up. Later problems are part of the verdict.
 pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Verdict, Error> {
+    if options.single_node && !options.only.iter().all(|kind| kind.is_ordinary()) {
+        return Err(Error::NeedsThreeNodes);
+    }
+
     let started = Instant::now();
     let signals = StopSignals::install()?;
     let cluster = launch(options).create(|message| on_event(&Event::Warning { message: &message }))?;
@@ -113,11 +119,15 @@ pub async fn run(options: &Options, on_event: impl Fn(&Event<'_>)) -> Result<Ver
 }
 
 fn launch(options: &Options) -> Launch {
-    let durability = match options.unclean_elections {
-        true => [("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")],
-        false => [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "false")],
+    let durability = [
+        ("min.insync.replicas", if options.unclean_elections || options.single_node { "1" } else { "2" }),
+        ("unclean.leader.election.enable", if options.unclean_elections { "true" } else { "false" }),
+    ];
+    let shape = if options.single_node {
+        Shape { brokers: 1, controllers: 1, combined: true }
+    } else {
+        Shape { brokers: 3, controllers: 3, combined: options.combined }
     };
-    let shape = Shape { brokers: 3, controllers: 3, combined: options.combined };
     let name = format!("minikafka-chaos-{}-{:08x}", options.seed, rand::random::<u32>());
     let mut launch = Launch::new(options.program.clone(), shape, options.parent_dir.join(name));
     if options.secure {

@@ -1,7 +1,7 @@
 //! Generates the schedule. It depends on the seed and the layout, never on the state of the cluster.
 //!
 //! The schedule is an endless series of cycles. A cycle contains every kind of round, so that even a short
-//! run covers them all. Each of its halves is in a random order.
+//! run covers them all. Each of its halves is in a random order, and the ordinary events end it.
 
 use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec, PowerLoss};
 use rand::rngs::Xoshiro256PlusPlus;
@@ -10,8 +10,8 @@ use rand::{RngExt, SeedableRng};
 
 use crate::damage::{Damage, Method};
 use crate::fault::{
-    AdminOperation, Blackout, Fault, FullDisk, Interruption, Maintenance, MaintenanceStep, Operation, Remedy,
-    SecondFault, Shutdown,
+    AdminOperation, Blackout, Fault, FullDisk, Interruption, Maintenance, MaintenanceStep, Operation,
+    OrdinaryEvent, Remedy, SecondFault, Shutdown,
 };
 use crate::options::FaultKind;
 use crate::topics::{ARCHIVE, BROKERS, COMPACTED, DURABLE, METADATA_DIRECTORY, OPERATED, TRANSACTIONAL};
@@ -73,6 +73,8 @@ impl Round {
 pub(crate) struct Schedule {
     /// A generator whose output is the same on every platform and in every version of `rand`.
     rng: Xoshiro256PlusPlus,
+    /// The ordinary events have their own, so that a seed has the same other faults as in earlier releases.
+    ordinary_rng: Xoshiro256PlusPlus,
     controllers: Vec<i32>,
     only: Vec<FaultKind>,
     pending: Vec<Round>,
@@ -85,6 +87,7 @@ impl Schedule {
     pub(crate) fn new(seed: u64, controllers: Vec<i32>, only: Vec<FaultKind>) -> Self {
         Self {
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
+            ordinary_rng: Xoshiro256PlusPlus::seed_from_u64(!seed),
             controllers,
             only,
             pending: Vec::new(),
@@ -96,7 +99,11 @@ impl Schedule {
     pub(crate) fn next_round(&mut self) -> Round {
         loop {
             let Some(mut round) = self.pending.pop() else {
-                self.generate_half_cycle();
+                if self.is_single_node() {
+                    self.pending = self.ordinary_rounds();
+                } else {
+                    self.generate_half_cycle();
+                }
                 continue;
             };
             round.faults.retain(|(_, fault)| self.only.is_empty() || self.only.contains(&fault.kind()));
@@ -117,8 +124,31 @@ impl Schedule {
         self.pending.shuffle(&mut self.rng);
         if !is_first {
             self.pending.push(Round::of([self.maintenance()]));
+            let ordinary = self.ordinary_rounds();
+            self.pending.splice(..0, ordinary);
         }
         self.half_cycles += 1;
+    }
+
+    fn is_single_node(&self) -> bool {
+        self.controllers.len() == 1
+    }
+
+    fn ordinary_rounds(&mut self) -> Vec<Round> {
+        let is_single_node = self.is_single_node();
+        let rng = &mut self.ordinary_rng;
+        let node =
+            if is_single_node { self.controllers[0] } else { BROKERS[rng.random_range(0..BROKERS.len())] };
+        let mut events = [
+            OrdinaryEvent::Sleep { for_ms: rng.random_range(60..8 * 3600) * 1000 },
+            OrdinaryEvent::PauseAll { for_ms: rng.random_range(2000..12_000) },
+            OrdinaryEvent::StarveCpu { for_ms: rng.random_range(4000..12_000) },
+            OrdinaryEvent::StallDisk { for_ms: rng.random_range(5000..=40_000) },
+            OrdinaryEvent::StopOne { node, stays_down: !is_single_node && rng.random_ratio(2, 3) },
+            OrdinaryEvent::StopAll,
+        ];
+        events.shuffle(rng);
+        events.map(|event| Round::of([Fault::Ordinary(event)])).into()
     }
 
     /// Draws from a copy of the generator, so that a seed has the same faults as in earlier releases.
@@ -413,10 +443,21 @@ mod tests {
         for (seed, layout) in (0..20).flat_map(|seed| LAYOUTS.map(|layout| (seed, layout))) {
             let rounds = rounds(seed, layout, &[]);
             let cycle: Vec<_> =
-                rounds[..23].iter().flat_map(|round| &round.faults).map(|(_, it)| it.kind()).collect();
-            assert!((100..170).contains(&cycle.len()), "{}", cycle.len());
+                rounds[..29].iter().flat_map(|round| &round.faults).map(|(_, it)| it.kind()).collect();
+            assert!((106..176).contains(&cycle.len()), "{}", cycle.len());
             assert_eq!(cycle.iter().collect::<BTreeSet<_>>().len(), FaultKind::ALL.len(), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn a_single_node_gets_each_ordinary_event_and_is_never_left_down() {
+        let mut schedule = Schedule::new(3, vec![1], Vec::new());
+        let faults: Vec<_> = (0..60).flat_map(|_| schedule.next_round().faults).map(|(_, it)| it).collect();
+        let ordinary = FaultKind::ALL.into_iter().map(|(kind, _)| kind).filter(|kind| kind.is_ordinary());
+        assert_eq!(faults.iter().map(Fault::kind).collect::<BTreeSet<_>>(), ordinary.collect());
+
+        let restart = Fault::Ordinary(OrdinaryEvent::StopOne { node: 1, stays_down: false });
+        assert!(faults.iter().filter(|it| it.kind() == FaultKind::StopOne).all(|it| *it == restart));
     }
 
     #[test]

@@ -112,11 +112,15 @@ impl TopicSpec {
         Self::new(&format!("temporary-{generation}"), &[&[3, 1, 2]])
     }
 
-    pub(crate) fn request(&self) -> NewTopic {
+    /// A single broker gets all partitions.
+    pub(crate) fn request(&self, brokers: &[i32]) -> NewTopic {
         let topic = self
             .configs()
             .into_iter()
             .fold(NewTopic::new(&self.name), |it, (key, value)| it.config(key, value));
-        (0..).zip(self.assignment).fold(topic, |topic, (index, ids)| topic.assign(index, ids.iter().copied()))
+        (0..).zip(self.assignment).fold(topic, |topic, (index, ids)| {
+            let replicas = if brokers.len() == 1 { brokers } else { *ids };
+            topic.assign(index, replicas.iter().copied())
+        })
     }
 }

@@ -22,7 +22,7 @@ use crate::workload::accepted;
 
 const MAX_ATTEMPTS: u32 = 4;
 /// Half of `replica.lag.time.max.ms`.
-const MAX_BASELINE: Duration = Duration::from_millis(500);
+pub(super) const MAX_BASELINE: Duration = Duration::from_millis(500);
 /// Over this link a write is always waiting, and each fetch finds new records in the busy partition.
 const LINK_DELAY_MS: u64 = 40;
 /// Under the leader's throttle, a new replica copies these in several fetches.
@@ -43,7 +43,7 @@ struct NodeEvent {
     behind: Option<IgnoredAny>,
 }
 
-enum Attempt {
+pub(super) enum Attempt {
     Unnoticed,
     Disrupted(Vec<String>),
     Overloaded,
@@ -52,16 +52,24 @@ enum Attempt {
 impl Injector<'_> {
     pub(super) async fn maintenance(&self, fault: &Fault, plan: &Maintenance) -> Result<(), Error> {
         self.count(fault, None);
+        if self.repeat_if_disrupted(async || self.attempt_maintenance(plan).await).await? {
+            self.monitor.recorder.lock().verdict.unnoticed_maintenance += 1;
+        }
+        Ok(())
+    }
+
+    /// Reports the disruptions if two attempts have any. Returns whether an attempt went unnoticed.
+    pub(super) async fn repeat_if_disrupted(
+        &self,
+        attempt: impl AsyncFn() -> Result<Attempt, Error>,
+    ) -> Result<bool, Error> {
         let mut earlier = Vec::new();
         for _ in 0..MAX_ATTEMPTS {
             self.monitor.healthy().await?;
-            let attempt = self.attempt_maintenance(plan).await?;
+            let attempt = attempt().await?;
             let verdict = &mut self.monitor.recorder.lock().verdict;
             match attempt {
-                Attempt::Unnoticed => {
-                    verdict.unnoticed_maintenance += 1;
-                    break;
-                }
+                Attempt::Unnoticed => return Ok(true),
                 Attempt::Disrupted(again) if !earlier.is_empty() => {
                     earlier.iter().chain(&again).for_each(|text| verdict.disruptions.add(1, text));
                     break;
@@ -70,7 +78,7 @@ impl Injector<'_> {
                 Attempt::Overloaded => {}
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     async fn attempt_maintenance(&self, plan: &Maintenance) -> Result<Attempt, Error> {

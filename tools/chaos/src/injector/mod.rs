@@ -5,6 +5,7 @@
 
 mod full_disk;
 mod maintenance;
+mod ordinary;
 mod power_loss;
 mod second_fault;
 
@@ -18,7 +19,7 @@ use minikafka_cluster::state::Replica;
 use minikafka_cluster::{
     Cluster, Error as ClusterError, HOST, Health, HttpError, LaunchedCluster, Node, Role, Signal,
 };
-use minikafka_node::{Action, Direction, DiskFaults, FaultKind as Traffic, FaultSpec, Proxy};
+use minikafka_node::{Action, Clock, Direction, DiskFaults, FaultKind as Traffic, FaultSpec, Proxy};
 use parking_lot::Mutex;
 
 use crate::damage::{self, Damage};
@@ -102,7 +103,10 @@ impl<'a> Injector<'a> {
             let health = self.cluster.http(node).health().await;
             require(health != Health::Unreachable, format_args!("{node} does not respond after its start"))
         })
-        .await
+        .await?;
+
+        let has_slept = Clock::offset().ahead_ms != 0;
+        if has_slept { self.sync_clock(node).await } else { Ok(()) }
     }
 
     /// Completes when a node exits that should be running.
@@ -161,6 +165,7 @@ impl<'a> Injector<'a> {
                 Box::pin(self.move_replica(node(id)?, *how, *away_ms)).await?;
             }
             Fault::Maintenance(plan) => Box::pin(self.maintenance(fault, plan)).await?,
+            Fault::Ordinary(event) => Box::pin(self.ordinary(fault, *event)).await?,
             Fault::Operator(operation) => {
                 self.count(fault, None);
                 self.monitor.workload.submit(AdminOperation::Operator(operation.clone()));
@@ -185,11 +190,14 @@ impl<'a> Injector<'a> {
 
     /// Returns the id of the fault.
     async fn inject(&self, node: &Node, spec: &FaultSpec) -> Result<u64, Error> {
-        let response =
-            poll(self.monitor.timeout, async || match self.cluster.http(node).set_fault(spec).await {
-                Err(error @ HttpError::NoResponse { .. }) => Err(error.into()),
-                response => Ok(response),
-            });
+        self.until_response(async || self.cluster.http(node).set_fault(spec).await).await
+    }
+
+    async fn until_response<T>(&self, request: impl AsyncFn() -> Result<T, HttpError>) -> Result<T, Error> {
+        let response = poll(self.monitor.timeout, async || match request().await {
+            Err(error @ HttpError::NoResponse { .. }) => Err(error.into()),
+            response => Ok(response),
+        });
         Ok(response.await??)
     }
 

@@ -3,6 +3,7 @@
 mod consumer;
 mod context;
 mod group;
+mod newcomers;
 mod operator;
 mod producer;
 mod read_committed;
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::context::TopicContext;
+pub(crate) use self::newcomers::Newcomers;
 pub(crate) use self::operator::accepted;
 use self::read_committed::CommittedReader;
 use self::transactions::Transactor;

@@ -137,7 +137,7 @@ impl Workload<'_> {
     }
 
     async fn create(&self, admin: &Admin, spec: TopicSpec) -> Result<(), Error> {
-        let (request, done) = ([spec.request()], Some(ErrorCode::TopicAlreadyExists));
+        let (request, done) = ([spec.request(self.options.brokers())], Some(ErrorCode::TopicAlreadyExists));
         self.retry(async || accepted(admin.create_topics(&request, false).await, done)).await;
         if spec.producers > 0 {
             let indexes = 0..spec.assignment.len() as i32;

@@ -1,0 +1,197 @@
+//! Events of every day, most of which hit all nodes at once. New clients start during each and must be served.
+//! A sleep or a stalled disk must also move no leader, because no node is better off than another.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures::future::{try_join, try_join_all};
+use minikafka_client::PartitionView;
+use minikafka_cluster::{HttpError, Node, Signal};
+use minikafka_node::{Action, Clock, ClockOffset, Direction, FaultKind as Traffic, FaultSpec};
+use serde::de::IgnoredAny;
+
+use super::maintenance::{Attempt, MAX_BASELINE};
+use super::{Injector, sleep_ms};
+use crate::error::Error;
+use crate::event::Event;
+use crate::fault::{Fault, OrdinaryEvent, Shutdown};
+use crate::health::{Monitor, poll};
+use crate::topics::ARCHIVE;
+use crate::workload::Newcomers;
+
+/// A starved node runs for one slice of each period.
+const STARVED_SLICE_MS: u64 = 100;
+const STARVED_SLICES: usize = 10;
+/// More than a session, because a leader can also move just after an event.
+const SETTLE_MS: u64 = 1500;
+
+impl Injector<'_> {
+    pub(super) async fn ordinary(&self, fault: &Fault, event: OrdinaryEvent) -> Result<(), Error> {
+        self.monitor.healthy().await?;
+        self.count(fault, None);
+
+        let result = match event {
+            OrdinaryEvent::Sleep { .. } | OrdinaryEvent::StallDisk { .. } => {
+                self.repeat_if_disrupted(async || Box::pin(self.watch_leaders(event)).await).await.map(drop)
+            }
+            _ => Box::pin(self.undergo(event)).await,
+        };
+        match result {
+            Err(Error::Inject(HttpError::Status { status: 400 | 404, .. })) => {
+                let message = &format!("skipped, because the nodes' program is too old for it: {fault}");
+                (self.report)(&Event::Warning { message });
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    async fn watch_leaders(&self, event: OrdinaryEvent) -> Result<Attempt, Error> {
+        let mut before = self.archive_partitions().await?;
+        // The controller may return the others to their preferred leaders at any time.
+        before.retain(|_, it| it.leader == it.replicas.first().copied());
+
+        let work = async {
+            self.undergo(event).await?;
+            sleep_ms(SETTLE_MS).await;
+            self.archive_partitions().await
+        };
+        let mut longest_delay = Duration::ZERO;
+        let after = tokio::select! {
+            after = work => after?,
+            () = measure_timer_delay(&mut longest_delay) => unreachable!("it measures until it is dropped"),
+        };
+
+        before.retain(|index, it| after.get(index).is_none_or(|now| now.leader_epoch != it.leader_epoch));
+        Ok(if before.is_empty() {
+            Attempt::Unnoticed
+        } else if longest_delay < MAX_BASELINE {
+            let describe = |index| format!("{ARCHIVE}-{index} lost its leader: {event}");
+            Attempt::Disrupted(before.into_keys().map(describe).collect())
+        } else {
+            Attempt::Overloaded
+        })
+    }
+
+    async fn archive_partitions(&self) -> Result<BTreeMap<i32, PartitionView>, Error> {
+        let Monitor { admin, timeout, .. } = self.monitor;
+        let view = poll(*timeout, async || Ok(admin.describe_all_topics().await?)).await?;
+        let partitions = view.topics.get(ARCHIVE).into_iter().flat_map(|topic| topic.partitions.values());
+        Ok(partitions.map(|it| (it.index.0, it.clone())).collect())
+    }
+
+    /// Returns when the event has ended, the new clients were served and the cluster is healthy.
+    async fn undergo(&self, event: OrdinaryEvent) -> Result<(), Error> {
+        let number = self.scratch_topics.replace(self.scratch_topics.get() + 1);
+        let new = &Newcomers::new(self.monitor.workload, format!("new-{number}"));
+
+        match event {
+            OrdinaryEvent::Sleep { for_ms } => self.beside(new, self.sleep(for_ms)).await?,
+            OrdinaryEvent::PauseAll { for_ms } => self.beside(new, self.pause_all(for_ms)).await?,
+            OrdinaryEvent::StarveCpu { for_ms } => self.beside(new, self.starve(for_ms)).await?,
+            OrdinaryEvent::StallDisk { for_ms } => {
+                self.hold_all_disks(for_ms).await?;
+                let stall = async {
+                    sleep_ms(for_ms).await;
+                    Ok(())
+                };
+                self.beside(new, stall).await?;
+            }
+            OrdinaryEvent::StopOne { node, stays_down } => {
+                let node = self.cluster.node(node)?;
+                self.shut_down(node, Shutdown::Stop).await?;
+                if stays_down {
+                    self.beside(new, async { Ok(()) }).await?;
+                    self.start(node).await?;
+                } else {
+                    self.beside(new, self.start(node)).await?;
+                }
+            }
+            OrdinaryEvent::StopAll => {
+                let order: Vec<_> = self.cluster.nodes().iter().map(|node| (node.id, 0)).collect();
+                self.beside(new, self.restart_all(Shutdown::Stop, &order)).await?;
+            }
+        }
+
+        self.monitor.healthy().await?;
+        poll(self.monitor.timeout, async || new.delete_topic().await).await
+    }
+
+    /// Starts the new clients together with `event`. Their timeout begins when it ends.
+    async fn beside(
+        &self,
+        new: &Newcomers<'_>,
+        event: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let served = async {
+            event.await?;
+            poll(self.monitor.timeout, async || new.check_served()).await
+        };
+        try_join(Box::pin(served), Box::pin(new.run())).await.map(drop)
+    }
+
+    /// Takes no time: nothing runs during a suspend and the monotonic clock stands still, so all that a process
+    /// can observe is the jump of the wall clock.
+    async fn sleep(&self, for_ms: u64) -> Result<(), Error> {
+        let sync_all = || try_join_all(self.cluster.nodes().iter().map(|node| self.sync_clock(node)));
+        // This finds nodes that cannot follow, before the clients' clock moves.
+        sync_all().await?;
+
+        // The clients' clock must never be behind, or an expired record would count as lost.
+        Clock::set_offset(ClockOffset { ahead_ms: Clock::offset().ahead_ms + for_ms as i64 });
+        sync_all().await.map(drop)
+    }
+
+    /// Gives a node the wall clock of this process.
+    pub(super) async fn sync_clock(&self, node: &Node) -> Result<(), Error> {
+        let offset = Clock::offset();
+        let post = async || self.cluster.http(node).post::<IgnoredAny>("/v1/faults/clock", &offset).await;
+        self.until_response(post).await.map(drop)
+    }
+
+    async fn pause_all(&self, for_ms: u64) -> Result<(), Error> {
+        self.signal_all(Signal::STOP);
+        sleep_ms(for_ms).await;
+        self.signal_all(Signal::CONT);
+        Ok(())
+    }
+
+    /// The nodes take turns, and no two run at the same time.
+    async fn starve(&self, for_ms: u64) -> Result<(), Error> {
+        for slice in (0..STARVED_SLICES).cycle().take((for_ms / STARVED_SLICE_MS) as usize) {
+            self.signal_all(Signal::STOP);
+            if let Some(node) = self.cluster.nodes().get(slice) {
+                self.cluster.signal(node, Signal::CONT);
+            }
+            sleep_ms(STARVED_SLICE_MS).await;
+        }
+        self.signal_all(Signal::CONT);
+        Ok(())
+    }
+
+    fn signal_all(&self, signal: Signal) {
+        self.cluster.nodes().iter().for_each(|node| self.cluster.signal(node, signal));
+    }
+
+    async fn hold_all_disks(&self, for_ms: u64) -> Result<(), Error> {
+        let hold = FaultSpec {
+            kind: Traffic::Disk,
+            peer: "*".to_owned(),
+            direction: Direction::Both,
+            action: Action::Hold,
+            delay_ms: 0,
+            for_ms,
+        };
+        try_join_all(self.cluster.nodes().iter().map(|node| self.inject(node, &hold))).await.map(drop)
+    }
+}
+
+/// Keeps the longest time by which a timer was late, which shows how busy the machine is.
+async fn measure_timer_delay(longest: &mut Duration) {
+    const INTERVAL: Duration = Duration::from_millis(50);
+    loop {
+        let due = Instant::now() + INTERVAL;
+        tokio::time::sleep(INTERVAL).await;
+        *longest = due.elapsed().max(*longest);
+    }
+}
