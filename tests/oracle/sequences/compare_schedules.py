@@ -2,6 +2,7 @@
 
 import argparse
 import concurrent.futures
+import contextlib
 import json
 import os
 import pathlib
@@ -19,14 +20,33 @@ sys.path[:0] = [
 ]
 
 import kafka_cluster
-from schedule_cluster import running_cluster
-from schedule_generator import generate
+import ordinary_generator
+import ordinary_runner
+import schedule_generator
+from ordinary_generator import OrdinarySchedule
+from schedule_cluster import ScheduleCluster, running_cluster
+from schedule_generator import Schedule
 from schedule_history import SHORTEST_STALL, Measures
 from schedule_runner import Runner, java_classpath
 
 RESULTS = HERE / "schedules-kafka-4.4.jsonl"
 # A difference counts if the same measure exceeds its bound in this many runs in a row.
 RUNS = 3
+
+
+def generate(seed: int) -> Schedule:
+    generator = ordinary_generator if seed >= ordinary_generator.FIRST_SEED else schedule_generator
+    return generator.generate(seed)
+
+
+def cluster_for(schedule: Schedule, is_kafka: bool) -> contextlib.AbstractContextManager[ScheduleCluster]:
+    config = ordinary_runner.CONFIG if isinstance(schedule, OrdinarySchedule) else {}
+    return running_cluster(is_kafka, schedule.layout, config)
+
+
+def run_on(cluster: ScheduleCluster, schedule: Schedule) -> Measures:
+    runner = ordinary_runner.OrdinaryRunner if isinstance(schedule, OrdinarySchedule) else Runner
+    return runner(cluster, schedule).run()
 
 
 def bound(key: str, kafka: float) -> float:
@@ -53,15 +73,22 @@ def recorded(results: pathlib.Path) -> dict[int, Measures]:
 
 
 def record(results: pathlib.Path, seeds: list[int], jobs: int) -> None:
-    """Appends a run on Kafka for each seed. Each job keeps one cluster."""
+    """Appends a run on Kafka for each seed. A job keeps its cluster for as long as that suits the seeds."""
     kafka_cluster.install()
     writing = threading.Lock()
 
     def job(remaining: Iterator[int]) -> None:
-        with running_cluster(is_kafka=True) as cluster:
+        with contextlib.ExitStack() as stack:
+            running = None
             for seed in remaining:
                 schedule = generate(seed)
-                measures = Runner(cluster, schedule).run()
+                needed = type(schedule), schedule.layout
+                if needed != running or schedule.is_first_use:
+                    stack.close()
+                    cluster = stack.enter_context(cluster_for(schedule, is_kafka=True))
+                    running = needed
+
+                measures = run_on(cluster, schedule)
                 load = round(os.getloadavg()[0])
                 run = {"seed": seed, "schedule": schedule.digest(), "load": load, "measures": measures}
                 with writing, results.open("a") as file:
@@ -73,10 +100,11 @@ def record(results: pathlib.Path, seeds: list[int], jobs: int) -> None:
 
 
 def runs_on_minikafka(seed: int, logs: pathlib.Path | None) -> Iterator[Measures]:
+    schedule = generate(seed)
     while True:
-        with running_cluster(is_kafka=False) as cluster:
+        with cluster_for(schedule, is_kafka=False) as cluster:
             try:
-                measures = Runner(cluster, generate(seed)).run()
+                measures = run_on(cluster, schedule)
             finally:
                 if logs:
                     no_data = shutil.ignore_patterns("data")

@@ -60,8 +60,8 @@ def kafka_cluster(config):
         yield brokers
 
 
-def is_ready(address):
+def is_ready(address, brokers=BROKERS):
     connection = probe.Conn(address)
     with connection.s:
         response = connection.call("Metadata", 12, {"Topics": []})
-    return not isinstance(response, str) and len(response["Brokers"]) == len(BROKERS)
+    return not isinstance(response, str) and len(response["Brokers"]) == len(brokers)

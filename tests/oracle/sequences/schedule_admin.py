@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import probe
 from schedule_cluster import ScheduleCluster
-from schedule_generator import BROKERS, Topic
+from schedule_generator import Topic
 from waiting import eventually
 
 TIMEOUT_MS = 10_000
@@ -58,7 +58,7 @@ class Admin:
     def await_replicas(self) -> None:
         def are_in_sync() -> bool:
             self.cluster.check_processes()
-            for broker in BROKERS:
+            for broker in self.cluster.brokers:
                 for topic, partitions in self.metadata(broker).items():
                     for it in partitions:
                         assert set(it["IsrNodes"]) == set(it["ReplicaNodes"]), (topic, it)
@@ -72,10 +72,11 @@ class Admin:
             self.call("FindCoordinator", 6, {"KeyType": key_type, "CoordinatorKeys": [key]})
         self.await_replicas()
         for topic in filter(lambda name: name.startswith("__"), self.metadata()):
-            self.move(topic, list(BROKERS))
+            self.move(topic, list(self.cluster.brokers))
             self.elect(topic)
 
-    def create(self, name: str, topic: Topic) -> None:
+    def create(self, name: str, topic: Topic, configs: dict | None = None) -> None:
+        configs = {"min.insync.replicas": topic.min_isr, **(configs or {})}
         created = {
             "Name": name,
             "NumPartitions": -1,
@@ -83,7 +84,7 @@ class Admin:
             "Assignments": [
                 {"PartitionIndex": it, "BrokerIds": topic.replicas} for it in range(topic.partitions)
             ],
-            "Configs": [{"Name": "min.insync.replicas", "Value": str(topic.min_isr)}],
+            "Configs": [{"Name": key, "Value": str(value)} for key, value in configs.items()],
         }
         self.call("CreateTopics", 7, {"Topics": [created], "timeoutMs": TIMEOUT_MS}, (TOPIC_ALREADY_EXISTS,))
         self.await_partitions(name, topic.partitions)
@@ -112,7 +113,9 @@ class Admin:
         def attempt() -> bool:
             # The new partition needs as many replicas as the first, which has extra ones during a move.
             partitions = self.metadata()[topic]
-            brokers = list(dict.fromkeys([*replicas, *BROKERS]))[: len(partitions[0]["ReplicaNodes"])]
+            brokers = list(dict.fromkeys([*replicas, *self.cluster.brokers]))[
+                : len(partitions[0]["ReplicaNodes"])
+            ]
             topics = [{"Name": topic, "Count": count, "Assignments": [{"BrokerIds": brokers}]}]
             response = self.request("CreatePartitions", 3, {"Topics": topics, "TimeoutMs": TIMEOUT_MS})
             assert len(partitions) == count or not any(error_codes(response)), response
@@ -134,7 +137,7 @@ class Admin:
         self.call("AlterClientQuotas", 1, {"Entries": [{"Entity": entity, "Ops": [operation]}]})
 
     def roll(self) -> None:
-        for broker in BROKERS:
+        for broker in self.cluster.brokers:
             self.await_replicas()
             self.cluster.stop(broker)
             self.cluster.start(broker)
@@ -144,7 +147,7 @@ class Admin:
     def stored_bytes(self, prefix: str) -> int:
         """The size of the topics whose names start with `prefix`, by each partition's largest replica."""
         sizes: dict[tuple[str, int], int] = {}
-        for broker in BROKERS:
+        for broker in self.cluster.brokers:
             for topic in self.request("DescribeLogDirs", 4, {"Topics": None}, broker)["Results"][0]["Topics"]:
                 for partition in topic["Partitions"]:
                     key = topic["Name"], partition["PartitionIndex"]

@@ -28,6 +28,7 @@ PRODUCER_CONFIG = {
     "idempotent": {"enable.idempotence": True},
     "unbatched": {"batch.size": 16_384},
     "acks0": {"acks": 0},
+    "acks1": {"acks": 1},
 }
 GROUP_CONFIG = {"auto.offset.reset": "earliest", "auto.commit.interval.ms": 1000}
 CONSUMER_CONFIG = {

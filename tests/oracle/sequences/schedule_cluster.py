@@ -1,4 +1,4 @@
-"""One controller and three brokers, of Kafka or of minikafka, with the same settings and the same faults."""
+"""A cluster of Kafka or of minikafka, with the same settings and the same faults."""
 
 import contextlib
 import pathlib
@@ -10,13 +10,13 @@ from collections.abc import Iterator
 import kafka_cluster
 from cluster import BINARY
 from ports import free_base, release
-from schedule_generator import BROKERS
+from schedule_generator import Layout
 from schedule_proxy import DelayProxy
+from shared_machine import SharedMachine
 from waiting import eventually
 
-CONTROLLER = 9
 # The offsets of the blocks of ports.
-INTERNAL, PROXY = 100, 200
+INTERNAL, PROXY, CONTROLLER = 100, 200, 300
 CONFIG = {
     "auto.create.topics.enable": "false",
     "auto.leader.rebalance.enable": "false",
@@ -38,48 +38,66 @@ CONFIG = {
     "transaction.state.log.num.partitions": 1,
 }
 KAFKA_CONFIG = {"log.cleaner.dedupe.buffer.size": 2 << 20, "share.coordinator.state.topic.num.partitions": 1}
+# Kafka's defaults for the internal topics need three brokers.
+KAFKA_SINGLE_CONFIG = {
+    "offsets.topic.replication.factor": 1,
+    "share.coordinator.state.topic.min.isr": 1,
+    "share.coordinator.state.topic.replication.factor": 1,
+    "transaction.state.log.min.isr": 1,
+    "transaction.state.log.replication.factor": 1,
+}
 MINIKAFKA_CONFIG = {"minikafka.cluster.id": kafka_cluster.CLUSTER_ID}
 
 
 class ScheduleCluster:
-    def __init__(self, is_kafka: bool, directory: pathlib.Path, base: int) -> None:
+    def __init__(self, is_kafka: bool, directory: pathlib.Path, layout: Layout, config: dict) -> None:
         self.is_kafka = is_kafka
         self.directory = directory
-        self.base = base
+        # Has a directory for each node, with its configuration, log and data.
+        self.nodes_directory = directory / "nodes"
+        self.brokers, self.controllers = layout.brokers, layout.controllers
+        self.config = config
+        self.machine = SharedMachine(directory)
+        self.base = base = free_base()
         self.processes: dict[int, subprocess.Popen] = {}
         # The brokers that have started and are not paused.
         self.responsive: set[int] = set()
-        self.proxies = [DelayProxy(base + PROXY + it, base + INTERNAL + it) for it in BROKERS]
-        self.bootstrap = ",".join(f"127.0.0.1:{base + it}" for it in BROKERS)
+        self.proxies = [DelayProxy(base + PROXY + it, base + INTERNAL + it) for it in self.brokers]
+        self.bootstrap = ",".join(f"127.0.0.1:{base + it}" for it in self.brokers)
 
     def address(self, node: int) -> tuple[str, int]:
         return "127.0.0.1", self.base + node
 
     def properties(self, node: int) -> dict[str, object]:
         port = self.base + node
-        common = {
+        voters = (f"{it}@127.0.0.1:{self.base + CONTROLLER + it}" for it in self.controllers)
+        properties = {
             **CONFIG,
+            **self.config,
+            **(KAFKA_SINGLE_CONFIG if self.is_kafka and len(self.brokers) == 1 else {}),
             **(KAFKA_CONFIG if self.is_kafka else MINIKAFKA_CONFIG),
             "node.id": node,
-            "log.dirs": self.directory / str(node) / "data",
+            "log.dirs": self.nodes_directory / str(node) / "data",
             "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": f"{CONTROLLER}@127.0.0.1:{self.base + CONTROLLER}",
+            "controller.quorum.voters": ",".join(voters),
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
         }
-        if node == CONTROLLER:
-            return common | {"process.roles": "controller", "listeners": f"CONTROLLER://127.0.0.1:{port}"}
-        return common | {
-            "process.roles": "broker",
-            "inter.broker.listener.name": "INTERNAL",
-            "listeners": f"PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{port + INTERNAL}",
-            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{port + PROXY}",
-        }
+        listeners = {}
+        if node in self.brokers:
+            client = f"PLAINTEXT://127.0.0.1:{port}"
+            listeners["broker"] = f"{client},INTERNAL://127.0.0.1:{port + INTERNAL}"
+            properties["advertised.listeners"] = f"{client},INTERNAL://127.0.0.1:{port + PROXY}"
+            properties["inter.broker.listener.name"] = "INTERNAL"
+        if node in self.controllers:
+            listeners["controller"] = f"CONTROLLER://127.0.0.1:{port + CONTROLLER}"
+        return properties | {"process.roles": ",".join(listeners), "listeners": ",".join(listeners.values())}
 
     def launch(self, node: int) -> None:
-        file = self.directory / str(node) / "server.properties"
+        file = self.nodes_directory / str(node) / "server.properties"
         is_new = not file.exists()
-        file.parent.mkdir(exist_ok=True)
-        file.write_text("".join(f"{key}={value}\n" for key, value in self.properties(node).items()))
+        file.parent.mkdir(parents=True, exist_ok=True)
+        properties = self.properties(node)
+        file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
         with file.with_name("server.log").open("ab") as log:
             if self.is_kafka:
                 java = [*kafka_cluster.JAVA, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
@@ -88,15 +106,21 @@ class ScheduleCluster:
                     subprocess.run([*java, *tool], stdout=log, stderr=log, check=True)
                 command = [*java, "kafka.Kafka", file]
             else:
-                command = [BINARY, "controller" if node == CONTROLLER else "broker", "--config", file]
+                role = properties["process.roles"].replace("broker,controller", "node")
+                command = [BINARY, role, "--config", file]
             self.processes[node] = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+                env=self.machine.environment,
             )
 
     def await_broker(self, node: int) -> None:
         def is_ready() -> bool:
             self.check_processes()
-            return kafka_cluster.is_ready(self.address(node))
+            return kafka_cluster.is_ready(self.address(node), self.brokers)
 
         eventually(f"broker {node} has started", is_ready, 180, 0.2)
         self.responsive.add(node)
@@ -104,12 +128,18 @@ class ScheduleCluster:
     def check_processes(self) -> None:
         for node, process in self.processes.items():
             if process.poll() is not None:
-                log = (self.directory / str(node) / "server.log").read_text()
+                log = (self.nodes_directory / str(node) / "server.log").read_text()
                 raise RuntimeError(f"node {node} exited with status {process.returncode}:\n{log[-2000:]}")
 
     def start(self, node: int) -> None:
         self.launch(node)
         self.await_broker(node)
+
+    def start_all(self) -> None:
+        for node in dict.fromkeys([*self.controllers, *self.brokers]):
+            self.launch(node)
+        for node in self.brokers:
+            self.await_broker(node)
 
     def stop(self, node: int, number: int = signal.SIGTERM) -> None:
         self.responsive.discard(node)
@@ -142,13 +172,10 @@ class ScheduleCluster:
 
 
 @contextlib.contextmanager
-def running_cluster(is_kafka: bool) -> Iterator[ScheduleCluster]:
+def running_cluster(is_kafka: bool, layout: Layout, config: dict) -> Iterator[ScheduleCluster]:
     with (
         tempfile.TemporaryDirectory(prefix="schedule-") as directory,
-        contextlib.closing(ScheduleCluster(is_kafka, pathlib.Path(directory), free_base())) as cluster,
+        contextlib.closing(ScheduleCluster(is_kafka, pathlib.Path(directory), layout, config)) as cluster,
     ):
-        for node in (CONTROLLER, *BROKERS):
-            cluster.launch(node)
-        for node in BROKERS:
-            cluster.await_broker(node)
+        cluster.start_all()
         yield cluster

@@ -21,6 +21,15 @@ TOPIC_CONFIGS = (
 )
 
 
+@dataclass(frozen=True)
+class Layout:
+    brokers: tuple[int, ...]
+    controllers: tuple[int, ...]
+
+
+SEPARATE, COMBINED, SINGLE = Layout(BROKERS, (9,)), Layout(BROKERS, BROKERS), Layout((1,), (1,))
+
+
 @dataclass
 class Topic:
     replicas: list[int]
@@ -51,6 +60,11 @@ class Schedule:
     clients: list[Client] = field(default_factory=list)
     # Each is the time in seconds, the name of an action, and its arguments.
     steps: list[tuple] = field(default_factory=list)
+    layout: Layout = SEPARATE
+    # Clients that a step starts.
+    newcomers: list[Client] = field(default_factory=list)
+    # Whether they are the cluster's first group and transaction, and so create the internal topics.
+    is_first_use: bool = False
 
     def __str__(self) -> str:
         return "\n".join(map(str, [*self.topics.items(), *self.clients, *self.steps]))

@@ -54,8 +54,8 @@ class Runner:
         self.admin = Admin(cluster)
         # Starts the names of topics, groups and client ids, because runs may share a cluster.
         self.prefix = f"{uuid.uuid4().hex[:8]}-"
-        self.clients = {it.name: it for it in schedule.clients}
-        self.members = [it for it in schedule.clients if it.is_consumer]
+        self.clients = {it.name: it for it in schedule.clients + schedule.newcomers}
+        self.members = [it for it in self.clients.values() if it.is_consumer]
         self.partitions = {name: topic.partitions for name, topic in schedule.topics.items()}
         self.programs: dict[str, subprocess.Popen] = {}
         # A record's key is its index.
@@ -66,7 +66,8 @@ class Runner:
         self.errors: collections.Counter[str] = collections.Counter()
 
     def run(self) -> Measures:
-        self.admin.place_coordinators()
+        if not self.schedule.is_first_use:
+            self.admin.place_coordinators()
         for name, topic in self.schedule.topics.items():
             self.admin.create(self.prefix + name, topic)
         with contextlib.ExitStack() as stack:
@@ -84,7 +85,7 @@ class Runner:
             self.read_logs(records)
             due = [(it, member.client_id) for it in records for member in self.members if it.is_due(member)]
             drain(lambda: sum(group not in it.deliveries for it, group in due))
-        measures = measure(self.schedule.clients, records) | self.errors
+        measures = measure(list(self.clients.values()), records) | self.errors
         overhead = self.admin.stored_bytes(self.prefix) - sum(
             it.size * len(it.offsets) for it in self.records
         )
@@ -96,7 +97,8 @@ class Runner:
     def start_program(self, library: str, stack: contextlib.ExitStack) -> None:
         command = [*client_program(library), self.cluster.bootstrap]
         with (self.cluster.directory / f"{library}.log").open("wb") as log:
-            program = subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+            program = subprocess.Popen(command, 0, **pipes, stderr=log, env=self.cluster.machine.environment)
         self.programs[library] = stack.enter_context(program)
         listener = threading.Thread(target=self.listen, args=[program])
         listener.start()
@@ -146,7 +148,8 @@ class Runner:
             self.open(client)
             if not client.is_consumer:
                 self.send(client, client.record_bytes)
-        expected = {(it.client_id, *partition) for it in self.members for partition in self.partitions_of(it)}
+        members = [it for it in self.schedule.clients if it.is_consumer]
+        expected = {(it.client_id, *partition) for it in members for partition in self.partitions_of(it)}
 
         def is_warm() -> bool:
             waiting = {it.producer.name for it in self.records if it.outcome is None}
