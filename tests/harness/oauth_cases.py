@@ -41,6 +41,12 @@ def encode(data):
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
+def respelled(jwk, kid, spell):
+    """The key under another id, with its numbers encoded by `spell`."""
+    numbers = {name: base64.urlsafe_b64decode(it + "==") for name, it in jwk.items() if name in {*"nexy"}}
+    return jwk | {name: spell(it).decode() for name, it in numbers.items()} | {"kid": kid}
+
+
 def openssl(arguments, data=b""):
     return subprocess.run(["openssl", *arguments.split()], input=data, capture_output=True, check=True).stdout
 
@@ -109,6 +115,9 @@ class Provider:
         published.append(self.keys["rsa"].jwk | {"kid": "pinned", "alg": "RS256"})
         published.append(self.keys["rsa"].jwk | {"kid": "encryption", "use": "enc"})
         published.append({"kty": "future", "kid": "future"})
+        for name in ("rsa", *COORDINATE_BYTES):
+            published.append(respelled(self.keys[name].jwk, f"standard {name}", base64.b64encode))
+        published.append(respelled(self.keys["rsa"].jwk, "wrapped", base64.encodebytes))
         self.jwks = {"keys": published}
         self.responses, self.requests = {"/jwks": (200, self.jwks)}, []
         self.servers = [http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) for _ in range(2)]
@@ -196,6 +205,12 @@ def cases(p):
         "ES384": p.token("P-384", "ES384"),
         "ES512": p.token("P-521", "ES512"),
         "EdDSA": p.token("Ed25519", "EdDSA"),
+        "standard base64: RSA": p.token(header={"kid": "standard rsa"}),
+        "standard base64: P-256": p.token("P-256", "ES256", header={"kid": "standard P-256"}),
+        "standard base64: P-384": p.token("P-384", "ES384", header={"kid": "standard P-384"}),
+        "standard base64: P-521": p.token("P-521", "ES512", header={"kid": "standard P-521"}),
+        "standard base64: Ed25519": p.token("Ed25519", "EdDSA", header={"kid": "standard Ed25519"}),
+        "base64 with line breaks": p.token(header={"kid": "wrapped"}),
         "expired": p.token(iat=-200, exp=-100),
         "expired within the clock skew": p.token(iat=-200, exp=-1),
         "fractional expiry": p.token(exp=LIFETIME - 0.5),

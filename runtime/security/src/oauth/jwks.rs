@@ -1,5 +1,7 @@
 //! A JSON Web Key Set (RFC 7517): the public keys with which a provider's tokens are verified.
 
+use base64::Engine;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use jsonwebtoken::DecodingKey;
 use p521::ecdsa::signature::Verifier;
 use serde::{Deserialize, Serialize};
@@ -87,7 +89,7 @@ impl Jwk {
         {
             return None;
         }
-        let [x, y] = [&self.x, &self.y].map(|it| it.trim_end_matches('='));
+        let (x, y) = (&*self.x, &*self.y);
         let (algorithms, key) = match (&*self.kty, &*self.crv) {
             ("RSA", _) => {
                 let modulus = integer(&self.n).filter(|it| it.len() >= MIN_MODULUS_BYTES)?;
@@ -100,7 +102,10 @@ impl Jwk {
                 let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(&point).ok()?;
                 (&["ES512"][..], PublicKey::P521(Box::new(key)))
             }
-            ("OKP", "Ed25519") => (&["EdDSA"][..], PublicKey::Ring(DecodingKey::from_ed_components(x).ok()?)),
+            ("OKP", "Ed25519") => {
+                let key = DecodingKey::from_ed_components(&jwt::encode(decode(x)?)).ok()?;
+                (&["EdDSA"][..], PublicKey::Ring(key))
+            }
             _ => return None,
         };
         let named = self.alg.as_deref();
@@ -116,9 +121,17 @@ fn is_supported(algorithm: &str) -> bool {
     RSA.iter().chain(ELLIPTIC).any(|it| *it == algorithm)
 }
 
+/// Decodes a key's field as leniently as Kafka: in either base64 alphabet, with padding, line breaks or stray last bits.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+    let text = text.replace('+', "-").replace('/', "_").replace(char::is_whitespace, "");
+    LENIENT.decode(text.trim_end_matches('=')).ok()
+}
+
 /// Providers written in Java often put a zero before a number, which `ring` would refuse.
 fn integer(text: &str) -> Option<Vec<u8>> {
-    Some(jwt::decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
+    Some(decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
 /// Some providers write a coordinate like any other number, with a byte too few or too many.
