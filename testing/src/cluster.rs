@@ -1,7 +1,6 @@
 //! The embedded cluster: combined nodes, each with its own directory and a proxy for client traffic.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +8,8 @@ use std::time::Duration;
 use minikafka_broker::{Broker, BrokerSettings, RequestFaults};
 use minikafka_client::{Client, ClientBuilder};
 use minikafka_controller::{Controller, ControllerSettings};
+use minikafka_model::config::log_dirs_value;
+use minikafka_model::properties;
 use minikafka_node::net::ReservedPort;
 use minikafka_node::{Faults, PanicScope, Proxy, load_config_text, platform};
 use minikafka_wire::ApiKey;
@@ -439,13 +440,12 @@ fn start_node(
 /// Builds a node's configuration. Clients connect through the proxy, and other nodes directly.
 fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, proxy: u16) -> String {
     let quorum: Vec<String> = voters.iter().map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-    let mut text = TEST_DEFAULTS.to_owned();
     let replicas = voters.len().min(3);
-    for (key, value) in [
+    let settings = [
         ("process.roles", "broker,controller".to_owned()),
         ("node.id", id.to_string()),
         ("minikafka.cluster.id", "minikafka-testing".to_owned()),
-        ("log.dirs", directory.path().join(id.to_string()).display().to_string()),
+        ("log.dirs", log_dirs_value(&directory.path().join(id.to_string()).to_string_lossy())),
         (
             "listeners",
             format!("INSIDE://127.0.0.1:0,BETWEEN://127.0.0.1:0,CONTROLLER://127.0.0.1:{}", voters[&id]),
@@ -464,8 +464,6 @@ fn properties(id: i32, voters: &BTreeMap<i32, u16>, directory: &TempDir, proxy: 
         ("transaction.state.log.min.isr", replicas.div_ceil(2).to_string()),
         ("default.replication.factor", replicas.to_string()),
         ("min.insync.replicas", replicas.div_ceil(2).to_string()),
-    ] {
-        writeln!(text, "{key}={value}").expect("writing to a String cannot fail");
-    }
-    text
+    ];
+    TEST_DEFAULTS.to_owned() + &properties::format(&settings.map(|(key, value)| (key.to_owned(), value)))
 }

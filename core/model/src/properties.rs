@@ -1,4 +1,4 @@
-//! Reads Java's `.properties` format, in the encodings that editors save.
+//! Reads and writes Java's `.properties` format, in the encodings that editors save.
 
 use std::io::{self, Read};
 
@@ -78,6 +78,20 @@ pub fn parse(text: &str) -> Vec<(usize, String, String)> {
         }
     }
     settings
+}
+
+/// Formats settings for [`parse`]. The result is ASCII, because Java reads `.properties` files as Latin-1.
+pub fn format<'a>(settings: impl IntoIterator<Item = &'a (String, String)>) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => r"\\".to_owned(),
+        Ok(b'\n') => r"\n".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    let line = |(key, value): &(String, String)| {
+        format!("{key}={}\n", value.encode_utf16().map(escape).collect::<String>())
+    };
+    settings.into_iter().map(line).collect()
 }
 
 /// Whether the line ends with an unescaped backslash.

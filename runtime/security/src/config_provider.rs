@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
+use minikafka_model::config::split_log_dirs;
 use minikafka_model::properties;
 
 use crate::java_pattern::JavaPattern;
@@ -66,9 +67,11 @@ impl ConfigProviders {
                 |(name, _): &(&str, &str)| !self.settings.is_empty() || USUAL_NAMES.contains(name);
             resolved.push_str(before);
             resolved.push_str(&match inner.split_once(':').filter(is_placeholder) {
-                Some((name, reference)) => self
-                    .get(name, reference, variable)
-                    .map_err(|reason| Unresolved { placeholder, reason })?,
+                Some((name, reference)) => match self.get(name, reference, variable) {
+                    Ok(found) => found,
+                    Err(_) if is_in_a_path(&placeholder, value) => placeholder,
+                    Err(reason) => return Err(Unresolved { placeholder, reason }),
+                },
                 None => placeholder,
             });
             rest = after;
@@ -121,6 +124,15 @@ impl ConfigProviders {
             )),
         }
     }
+}
+
+/// Whether the value is a path, in which the text of the placeholder belongs to the name of something that exists.
+fn is_in_a_path(placeholder: &str, value: &str) -> bool {
+    // `log.dirs` escapes a comma inside the placeholder too.
+    let placeholder = placeholder.replace(r"\,", ",");
+    let has_placeholder = |path: &&Path| path.to_string_lossy().contains(&placeholder);
+    let exists = |text: &str| Path::new(text).ancestors().take_while(has_placeholder).any(Path::exists);
+    exists(value) || split_log_dirs(value).iter().any(|directory| exists(directory))
 }
 
 /// Checks a path against `allowed.paths` (KIP-993). As in Kafka, links are not followed first.

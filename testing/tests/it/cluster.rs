@@ -55,6 +55,19 @@ async fn the_second_call_is_refused_and_made_again() {
     assert_eq!(refused.happened(), 1);
 }
 
+/// Runs the test above in another process, because the variable applies to all threads.
+#[test]
+fn the_temporary_directory_may_have_any_name() {
+    let directory = tempfile::TempDir::with_prefix(r"a, b\c=${env:HOME} ").expect("a directory");
+    let output = std::process::Command::new(std::env::current_exe().expect("this program"))
+        .args(["--exact", "cluster::the_second_call_is_refused_and_made_again"])
+        .env("TMPDIR", directory.path())
+        .output()
+        .expect("it runs");
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("ok. 1 passed"), "{report}");
+}
+
 #[tokio::test]
 async fn a_write_with_a_lost_response_is_stored_once() {
     let cluster = long_timers().start().await.expect("it starts");

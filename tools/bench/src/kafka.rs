@@ -176,11 +176,14 @@ fn properties(id: u16, voters: &[u16], base: u16, data: &Path, set: &[(&str, Str
         ("controller", format!("CONTROLLER://127.0.0.1:{}", controller(id)))
     };
     let mut text = format!(
-        "process.roles={role}\nnode.id={id}\nlisteners={listener}\nlog.dirs={}\n\
+        "process.roles={role}\nnode.id={id}\nlisteners={listener}\n{}\
          controller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
          inter.broker.listener.name=PLAINTEXT\n{SOCKET_BUFFERS}",
-        data.join("data").display(),
+        minikafka_model::properties::format(&[(
+            "log.dirs".to_owned(),
+            data.join("data").display().to_string()
+        )]),
         voters.join(",")
     );
     for (key, value) in set {

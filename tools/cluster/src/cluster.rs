@@ -65,10 +65,12 @@ impl Spec {
 
     /// Validates the configuration of every node, and passes each distinct warning to `warn`.
     fn validate(&self, secure: bool, oauth: bool, warn: impl FnMut(String)) -> Result<(), Error> {
-        let nodes = layout::nodes(self.shape, self.base_port, &self.data_dir);
+        // The data directory does not exist yet, and its name is no setting of the user's.
+        let directory = Path::new("data");
+        let nodes = layout::nodes(self.shape, self.base_port, directory);
         let placeholder = ClusterId("new".to_owned());
         let mut security =
-            if secure { Credentials::new(&self.data_dir, "new", "new") } else { Credentials::default() };
+            if secure { Credentials::new(directory, "new", "new") } else { Credentials::default() };
         if oauth {
             security.accept_tokens(token_endpoint::port(self.base_port));
         }

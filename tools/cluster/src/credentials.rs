@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_model::properties;
 use minikafka_node::CertificateAuthority;
 use minikafka_security::oauth::TokenSigner;
 use minikafka_security::{Secret, random_token};
@@ -17,7 +18,6 @@ use minikafka_security::{Secret, random_token};
 use crate::data_dir::write_atomically;
 use crate::error::Error;
 use crate::external::ExternalHost;
-use crate::layout::properties_text;
 use crate::token_endpoint::{self, AUDIENCE, TokenEndpoint};
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -107,7 +107,7 @@ impl Credentials {
         let credentials = Self::new(directory, &password, &token);
         let head =
             format!("# Connects as admin. Overwritten at every start.\nbootstrap.servers={bootstrap}\n");
-        write("client.properties", &format!("{head}{}", properties_text(&credentials.client)))?;
+        write("client.properties", &format!("{head}{}", properties::format(&credentials.client)))?;
         let librdkafka = format!(
             "{head}security.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=PLAIN\n\
              sasl.username=admin\nsasl.password={password}\n",
@@ -144,7 +144,7 @@ impl Credentials {
         let module = format!(
             "{OAUTH_PACKAGE}.OAuthBearerLoginModule required clientId=\"admin\" clientSecret=\"{secret}\";"
         );
-        let java = properties_text(&owned(&[
+        let java = properties::format(&owned(&[
             (
                 "sasl.login.callback.handler.class",
                 &format!("{OAUTH_PACKAGE}.OAuthBearerLoginCallbackHandler"),

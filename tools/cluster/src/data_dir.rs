@@ -123,9 +123,18 @@ impl DataDir {
     /// Creates the directory if necessary and locks it. Fails if a supervisor or a node is using it.
     pub(crate) fn lock(directory: &Path) -> Result<Self, Error> {
         read_manifest(directory)?;
+        if directory.to_str().is_none() {
+            return Err(Error::NotUnicode(directory.to_owned()));
+        }
+
         let failed = Error::at(directory);
         fs::create_dir_all(directory).map_err(failed)?;
-        let path = directory.canonicalize().map_err(failed)?;
+        let mut path = directory.canonicalize().map_err(failed)?;
+        if path.to_str().is_none() {
+            // Settings are text. The nodes inherit the working directory, and so need not name it.
+            path = Path::new(".").join(directory);
+        }
+
         let mut lock = OpenOptions::new().append(true).create(true).open(path.join(LOCK)).map_err(failed)?;
         if rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
             let pid = fs::read_to_string(path.join(LOCK)).ok().and_then(|text| text.trim().parse().ok());

@@ -18,6 +18,10 @@ pub enum Error {
     Io { path: PathBuf, source: io::Error },
     #[error("data directory {path} was not created by `minikafka up`: it contains {entry}")]
     ForeignDirectory { path: PathBuf, entry: String },
+    #[error(
+        "the name of data directory {0:?} is not UTF-8; change into its parent and give a relative path, or use a symbolic link"
+    )]
+    NotUnicode(PathBuf),
     #[error("nothing was removed, because {0} was not created by `minikafka up`")]
     ForeignFile(PathBuf),
     #[error("cannot store the cluster's credentials in {0}, which exists already; move it away")]

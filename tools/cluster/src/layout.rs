@@ -3,7 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use minikafka_model::ClusterId;
+use minikafka_model::config::log_dirs_value;
+use minikafka_model::{ClusterId, properties};
 use serde::{Deserialize, Serialize};
 
 use crate::external::{self, ExternalHost};
@@ -158,7 +159,7 @@ pub(crate) fn properties(
         ("process.roles".to_owned(), roles(node.role).to_owned()),
         ("node.id".to_owned(), node.id.to_string()),
         ("minikafka.cluster.id".to_owned(), cluster.to_string()),
-        ("log.dirs".to_owned(), node.data.display().to_string()),
+        ("log.dirs".to_owned(), log_dirs_value(&node.data.to_string_lossy())),
         ("minikafka.http.listen".to_owned(), format!("{HOST}:{}", node.http)),
     ];
     let mut listeners = Vec::new();
@@ -201,21 +202,8 @@ pub(crate) fn properties(
         lines.retain(|(known, _)| known != key);
         lines.push((key.clone(), value.clone()));
     }
-    let text = properties_text(&lines);
+    let text = properties::format(&lines);
     format!("# {node}. Overwritten at every start. Set a key with `up -X {}:key=value`.\n{text}", node.id)
-}
-
-/// Formats settings in ASCII, because Java reads `.properties` files as Latin-1.
-pub(crate) fn properties_text(settings: &[(String, String)]) -> String {
-    let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(b'\\') => r"\\".to_owned(),
-        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    let line = |(key, value): &(String, String)| {
-        format!("{key}={}\n", value.encode_utf16().map(escape).collect::<String>())
-    };
-    settings.iter().map(line).collect()
 }
 
 const fn roles(role: Role) -> &'static str {

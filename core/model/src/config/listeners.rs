@@ -205,8 +205,7 @@ impl Resolved {
 
     /// `log.dirs`, else `log.dir`.
     pub fn log_dirs(&self) -> Vec<&str> {
-        let dirs = self.get(keys::LOG_DIRS);
-        if dirs.is_empty() { self.get(keys::LOG_DIR) } else { dirs }
+        self.log_dirs.iter().map(String::as_str).collect()
     }
 
     /// Checks the entries of `cordoned.log.dirs`.
@@ -245,8 +244,10 @@ impl Resolved {
                     .to_owned(),
             ),
         }
-        if self.get(keys::LOG_DIRS).len() > 1 {
-            found.push("log.dirs: only one directory is supported".to_owned());
+        if !self.get(keys::LOG_DIRS).is_empty() && self.log_dirs.len() > 1 {
+            found.push(
+                r"log.dirs: only one directory is supported; write a comma in its name as \, (in a file: \\,)".to_owned(),
+            );
         }
         let checks = [
             self.listeners().map(|_| ()),

@@ -47,6 +47,26 @@ pub fn split_address(text: &str) -> Option<(&str, u16)> {
     Some((host, port.parse().ok()?))
 }
 
+/// Returns the value of `log.dirs` that names exactly this directory, even if it has commas.
+pub fn log_dirs_value(directory: &str) -> String {
+    directory.replace(',', r"\,")
+}
+
+/// Splits `log.dirs` into its directories. `\,` is a comma in a name, and any other backslash is itself.
+pub fn split_log_dirs(value: &str) -> Vec<String> {
+    let mut directories = Vec::new();
+    let mut name = String::new();
+    for part in value.split(',') {
+        match part.strip_suffix('\\') {
+            Some(start) => name.extend([start, ","]),
+            None => directories.push(std::mem::take(&mut name) + part),
+        }
+    }
+    // A backslash at the very end escapes nothing.
+    directories.extend(name.strip_suffix(',').map(|start| format!("{start}\\")));
+    directories.iter().map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect()
+}
+
 /// Checks that a PEM value is complete. Otherwise its other lines, which may hold a private key, would be
 /// reported as unknown keys.
 ///
@@ -76,5 +96,18 @@ impl ListenerKey<'_> {
             }
             _ => ListenerKey { listener, mechanism: None, key: rest },
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_directory_can_be_named_in_log_dirs() {
+        for directory in ["/a", "/a, Inc/b", "/a,/b", "/,,a", r"/a\,b", r"/a\\,b", r"/a\b", r"/a\", "/a,"] {
+            assert_eq!(split_log_dirs(&log_dirs_value(directory)), [directory]);
+        }
+        assert_eq!(split_log_dirs(" /a , /b,"), ["/a", "/b"]);
     }
 }

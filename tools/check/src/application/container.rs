@@ -33,10 +33,7 @@ impl Container {
         let is_mounted =
             |path: &PathBuf| words.iter().any(|it| it.contains(&format!("{0}:{0}", path.display())));
         flags.extend(
-            directories
-                .iter()
-                .filter(|it| !is_mounted(it))
-                .map(|it| format!("--volume={0}:{0}", it.display())),
+            directories.iter().filter(|it| !is_mounted(it)).map(|it| mount_flag(&it.to_string_lossy())),
         );
         words.splice(run + 1..run + 1, flags);
         Some(Self { engine, label })
@@ -55,9 +52,24 @@ impl Container {
     }
 }
 
+/// Mounts a directory at its own path.
+fn mount_flag(directory: &str) -> String {
+    if !directory.contains(':') {
+        return format!("--volume={directory}:{directory}");
+    }
+    // `--volume` splits at colons, and `--mount` takes a line of CSV.
+    let quoted = directory.replace('"', r#""""#);
+    format!(r#"--mount=type=bind,"source={quoted}","target={quoted}""#)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_with_a_colon_is_mounted_without_volume() {
+        assert_eq!(mount_flag(r#"/a:b,"c"#), r#"--mount=type=bind,"source=/a:b,""c","target=/a:b,""c""#);
+    }
 
     #[test]
     fn only_what_is_missing_is_added_to_a_run() {

@@ -128,7 +128,9 @@ impl Launcher<'_> {
             self.variables().into_iter().rfind(|(name, _)| *name == JAVA_OPTIONS).map(|(_, value)| value);
         let given = given.or_else(|| std::env::var(JAVA_OPTIONS).ok()).unwrap_or_default();
         // Kafka Streams keeps its state there by default, and state from another cluster would be wrong.
-        let mut options = format!("\"-Djava.io.tmpdir={}\" {given}", self.host_directory().display());
+        // The JVM has no escapes, but joins pieces in either kind of quotes.
+        let directory = text_of(&self.host_directory()).replace('"', r#""'"'""#);
+        let mut options = format!("\"-Djava.io.tmpdir={directory}\" {given}");
         // Since Kafka 4.0, a Java client uses only the token endpoints in this list.
         let allowed =
             |it: &OAuth| format!(" -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={}", it.token_url);
