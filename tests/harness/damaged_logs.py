@@ -5,6 +5,7 @@ import os
 import cluster as lab
 from clients import Raw, ask
 
+CORRUPT_MESSAGE = 2
 VALUES = [b"%04d" % n + b"." * 200 for n in range(400)]
 RECORDS = list(enumerate(VALUES))
 SCRUB_RATE, SCRUB_INTERVAL = "minikafka.log.scrub.bytes.per.second", "minikafka.log.scrub.interval.ms"

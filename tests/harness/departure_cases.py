@@ -31,6 +31,16 @@ CONFIG = {
     "transaction.state.log.replication.factor": 1,
     "transaction.state.log.min.isr": 1,
 }
+# DescribeConfigs lists these keys only because they are set.
+HIDDEN_KEYS = {
+    "log.initial.task.delay.ms": 30_000,
+    "listener.name.plaintext.ssl.client.auth": "none",
+    "listener.name.plaintext.ssl.key.password": "secret",
+    "listener.name.plaintext.max.connection.creation.rate": 5000,
+    "leader.replication.throttled.rate": 1 << 40,
+    "super.users": "User:admin",
+    "vendor.Setting": "secret",
+}
 # The coordinator is loading or busy.
 RETRIABLE = (14, 15, 16, 51)
 
@@ -44,7 +54,7 @@ def name(response):
 
 
 class Server:
-    """One combined node. `x` sends it raw requests."""
+    """One node, combined unless `config` says otherwise. `x` sends it raw requests."""
 
     def __init__(self, directory, command, config=None):
         self.base = free_base()
@@ -55,7 +65,10 @@ class Server:
             "controller.quorum.voters": f"1@127.0.0.1:{self.base + 100}",
             "log.dirs": self.data,
         }
-        self.file.write_text("".join(f"{key}={it}\n" for key, it in (CONFIG | own | (config or {})).items()))
+        self.config = CONFIG | HIDDEN_KEYS | own | (config or {})
+        if "controller" not in self.config["process.roles"]:
+            self.config["listeners"] = f"PLAINTEXT://{self.bootstrap}"
+        self.file.write_text("".join(f"{key}={it}\n" for key, it in self.config.items()))
 
     def start(self):
         """Returns as soon as the port accepts a connection."""
@@ -227,6 +240,80 @@ def restart(s):
     }
 
 
+def hidden_keys(s):
+    resources = [{"ResourceType": BROKER, "ResourceName": "1", "ConfigurationKeys": list(HIDDEN_KEYS)}]
+    [result] = s.call("DescribeConfigs", 4, Resources=resources, IncludeSynonyms=True)["Results"]
+    return sorted(result["Configs"], key=lambda it: it["Name"])
+
+
+def group_order(s):
+    """The order of the groups of one partition of the offsets topic."""
+    groups = ["grp-1", "grp-3", "grp-4"]
+    offsets = [{"Name": "first", "Partitions": [{"PartitionIndex": 0}]}]
+    for group in groups:
+        s.call("OffsetCommit", 8, GroupId=group, GenerationIdOrMemberEpoch=-1, Topics=offsets)
+    return [it["GroupId"] for it in s.call("ListGroups", 4)["Groups"] if it["GroupId"] in groups]
+
+
+def limit_below_a_stored_record(s):
+    """Lowers max.decompressed.message.bytes for all topics, and then writes, reads and searches by time."""
+    topic = s.x.topic(rf=1)
+    timestamp = now()
+    large = {"value": bytes(2000), "codec": 1, "ts": timestamp}
+    assert s.write(topic, **large) == "NONE"
+    s.configure(BROKER, "", "max.decompressed.message.bytes", "1000")
+    refusal = wait("the limit applies", lambda: (it := s.write(topic, **large)) != "NONE" and it)
+    results = [refusal, name(s.x.fetch(topic, 0)), name(s.x.list_offsets(topic, timestamp))]
+    s.configure(BROKER, "", "max.decompressed.message.bytes", None)
+    return results
+
+
+def damaged_sole_replica(s):
+    """What readers of a segment get that no longer starts with a batch, before and after a restart."""
+    topic = s.x.topic(rf=1, internal_segment_bytes=200)
+    timestamp = now()
+    assert [s.write(topic, value=bytes(100), ts=timestamp) for _ in range(3)] == ["NONE"] * 3
+
+    def reopen():
+        s.stop()
+        s.start()
+        wait("a leader", lambda: not s.x.list_offsets(topic, -1)["ErrorCode"])
+
+    def read():
+        return [name(s.x.fetch(topic, 0)), name(s.x.list_offsets(topic, timestamp))]
+
+    # No batch is cached after this.
+    reopen()
+    segment = min((s.data / f"{topic.name}-0").glob("*.log"))
+    segment.write_bytes(bytes(12) + segment.read_bytes())
+    running = read()
+    reopen()
+    return [running, read()]
+
+
+def stopped_follower(s):
+    """The error, the replicas and the ISR in Metadata versions 0 and 1."""
+    (directory := s.data.with_name("second")).mkdir()
+    voters = {"controller.quorum.voters": s.config["controller.quorum.voters"]}
+    with contextlib.closing(
+        s.create(directory, voters | {"process.roles": "broker", "node.id": 2})
+    ) as second:
+        second.start()
+        wait("two brokers", lambda: len(s.call("Metadata", 12, Topics=[])["Brokers"]) == 2)
+        for topic, brokers in [("pair", [1, 2]), ("away", [2])]:
+            request = {"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1}
+            request["Assignments"] = [{"PartitionIndex": 0, "BrokerIds": brokers}]
+            s.call("CreateTopics", 7, Topics=[request], timeoutMs=30_000)
+        second.stop()
+    wait("one broker", lambda: len(s.call("Metadata", 12, Topics=[])["Brokers"]) == 1)
+
+    def describe(topic, version):
+        [it] = s.call("Metadata", version, Topics=[{"Name": topic}])["Topics"][0]["Partitions"]
+        return [name(it), it["ReplicaNodes"], it["IsrNodes"]]
+
+    return {topic: [describe(topic, 0), describe(topic, 1)] for topic in ("pair", "away")}
+
+
 CASES = [
     first_connection,
     connection_limit,
@@ -240,12 +327,19 @@ CASES = [
     named_twice,
     init_with_an_old_epoch,
     restart,
+    hidden_keys,
+    group_order,
+    limit_below_a_stored_record,
+    damaged_sole_replica,
+    stopped_follower,
 ]
 
 
-def run(server):
+def run(create, directory):
+    """`create` is `minikafka` or `kafka`."""
     results = {}
-    with contextlib.closing(server):
+    with contextlib.closing(create(directory)) as server:
+        server.create = create
         server.start()
         for case in CASES:
             results[case.__name__] = case(server)
@@ -254,19 +348,26 @@ def run(server):
     return results
 
 
-def minikafka(directory):
-    return Server(directory, [BINARY, "node", "--config"], {"minikafka.cluster.id": "departures"})
+def minikafka(directory, config=None):
+    config = {"minikafka.cluster.id": "departures"} | (config or {})
+    role = "broker" if config.get("process.roles") == "broker" else "node"
+    return Server(directory, [BINARY, role, "--config"], config)
 
 
-def record():
+def kafka(directory, config=None):
     from kafka_cluster import CLUSTER_ID, JAVA, install
 
     install()
+    server = Server(directory, [*JAVA, "kafka.Kafka"], config)
+    format_storage = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", server.file]
+    subprocess.run([*JAVA, *format_storage], check=True)
+    return server
+
+
+def record():
     with tempfile.TemporaryDirectory() as directory:
-        server = Server(Path(directory), [*JAVA, "kafka.Kafka"])
-        format_storage = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", server.file]
-        subprocess.run([*JAVA, *format_storage], check=True)
-        lines = (f"{json.dumps(case)}: {json.dumps(result)}" for case, result in run(server).items())
+        results = run(kafka, Path(directory))
+    lines = (f"{json.dumps(case)}: {json.dumps(result)}" for case, result in results.items())
     RECORDED.write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 

@@ -117,10 +117,7 @@ impl ReplicaManager {
                     bounds,
                     last_stable,
                 },
-                Err(error) => {
-                    self.read_failed(hosted, &error);
-                    ReadResult::Refused(NotServed::Offline)
-                }
+                Err(error) => self.client_read_failed(hosted, request.at, &error),
             },
             ConsumerFetchResult::Empty { bounds } => ReadResult::Records {
                 records: Vec::new(),
@@ -145,6 +142,32 @@ impl ReplicaManager {
     /// Reports a failed read: damage starts a repair, and a disk error takes the directory offline.
     pub(crate) fn read_failed(&self, hosted: &Arc<Partition>, error: &LogError) {
         self.logs.replica_error(self, hosted, error);
+    }
+
+    /// Reports a client's failed read, and returns its result. Clients retry KAFKA_STORAGE_ERROR in silence, which
+    /// suits damage only if another replica is about to take over.
+    pub(crate) fn client_read_failed(
+        &self,
+        hosted: &Arc<Partition>,
+        at: TopicPartition,
+        error: &LogError,
+    ) -> ReadResult {
+        self.read_failed(hosted, error);
+
+        let is_damage = matches!(error, LogError::Unreadable(_) | LogError::Damaged { .. });
+        if is_damage && hosted.summary().leader_since.is_some() && !self.has_other_candidate(at) {
+            ReadResult::Corrupt
+        } else {
+            ReadResult::Refused(NotServed::Offline)
+        }
+    }
+
+    /// Whether a broker other than the leader could be elected now.
+    fn has_other_candidate(&self, at: TopicPartition) -> bool {
+        let image = self.metadata.image();
+        let Some(state) = image.partition(at) else { return true };
+        let mut others = state.isr.iter().chain(&state.elr).filter(|id| Some(**id) != state.leader);
+        others.any(|id| image.broker(*id).is_some_and(|broker| !broker.fenced))
     }
 }
 

@@ -35,6 +35,8 @@ pub(crate) enum ReadResult {
     OutOfRange,
     /// The replica cannot serve the request.
     Refused(NotServed),
+    /// The records are damaged, and no other replica can serve them.
+    Corrupt,
     /// This broker hosts no replica of the partition.
     NotHosted,
 }
@@ -65,6 +67,7 @@ impl HasErrorCode for ReadResult {
             ReadResult::Records { .. } | ReadResult::Diverging { .. } => ErrorCode::None,
             ReadResult::OutOfRange => ErrorCode::OffsetOutOfRange,
             ReadResult::Refused(refused) => HasErrorCode::code(refused),
+            ReadResult::Corrupt => ErrorCode::CorruptMessage,
             ReadResult::NotHosted => ErrorCode::NotLeaderOrFollower,
         }
     }

@@ -238,7 +238,8 @@ impl ResponseHandler {
         if refreshes_metadata(error.code) || error.code == ErrorCode::UnknownLeaderEpoch {
             self.shared.metadata_cache.refresh();
         }
-        if is_retriable(error.code) {
+        // A write may succeed when it is sent again, but a damaged log stays damaged.
+        if is_retriable(error.code) && error.code != ErrorCode::CorruptMessage {
             tracing::debug!("{topic}-{partition}: {error}");
             return None;
         }

@@ -257,7 +257,8 @@ impl ShareConsumer {
                     | ErrorCode::UnknownTopicId
             )
         );
+        let may_pass = error.is_retriable() && error.kafka_code() != Some(ErrorCode::CorruptMessage);
         // With records, a lasting error waits for the next fetch to repeat it.
-        if error.is_retriable() || is_session_error || !records.is_empty() { Ok(records) } else { Err(error) }
+        if may_pass || is_session_error || !records.is_empty() { Ok(records) } else { Err(error) }
     }
 }

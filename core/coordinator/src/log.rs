@@ -17,6 +17,7 @@ const LOAD_STEP_BYTES: usize = 128 << 10;
 /// them.
 const RULES: CheckRules = CheckRules {
     max_message_bytes: i32::MAX as usize,
+    max_decompressed_record_bytes: usize::MAX,
     compacted: true,
     timestamp_type: TimestampType::CreateTime,
     timestamp_before_max_ms: i64::MAX,

@@ -12,7 +12,7 @@ use minikafka_wire::consumer_group_heartbeat::{
 use minikafka_wire::consumer_protocol::{Assignment, PROTOCOL_TYPE};
 use minikafka_wire::embedded;
 use minikafka_wire::heartbeat::HeartbeatRequest;
-use minikafka_wire::join_group::JoinGroupRequest;
+use minikafka_wire::join_group::{JoinGroupRequest, JoinGroupResponse};
 use minikafka_wire::leave_group::LeavingMember;
 use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use minikafka_wire::sync_group::SyncGroupRequest;
@@ -159,13 +159,24 @@ impl Group {
         caller: &Caller,
         mut request: JoinGroupRequest,
     ) -> Reply {
-        normalize_join(op, caller, &mut request)?;
+        // Only a classic group repeats the member id in a refusal.
+        let refuse = |code: ErrorCode| {
+            let response = JoinGroupResponse { error_code: code.code(), ..JoinGroupResponse::default() };
+            Ok(Outcome::Now(Response::Join(response)))
+        };
+        let normalized = normalize_join(op, caller, &mut request);
         match self {
-            Group::Classic(group) => group.join(op, ticket, caller, request),
-            Group::Consumer(group) if !group.members.is_empty() => group.classic_join(op, caller, request),
-            Group::Share(_) => Err(ErrorCode::InconsistentGroupProtocol),
-            _ if !request.member_id.is_empty() => Err(ErrorCode::UnknownMemberId),
-            _ => {
+            Group::Consumer(group) if !group.members.is_empty() => {
+                normalized.and_then(|()| group.classic_join(op, caller, request)).or_else(refuse)
+            }
+            Group::Share(_) => refuse(ErrorCode::InconsistentGroupProtocol),
+            Group::Classic(group) => normalized.and_then(|()| group.join(op, ticket, caller, request)),
+            Group::Absent | Group::Consumer(_) => {
+                normalized?;
+                if !request.member_id.is_empty() {
+                    return Err(ErrorCode::UnknownMemberId);
+                }
+
                 self.erase(op);
                 let mut group = ClassicGroup::default();
                 group.store_empty(op);
@@ -274,6 +285,12 @@ impl Group {
     ) -> Result<&mut ConsumerGroup, Rejection> {
         match self {
             Group::Consumer(_) | Group::Share(_) => {}
+            Group::Absent if request.member_epoch > 0 => {
+                return Err((
+                    ErrorCode::GroupIdNotFound,
+                    format!("Consumer group {} not found.", op.group_id),
+                ));
+            }
             _ if request.member_epoch != 0 => {}
             Group::Classic(group) if !group.members.is_empty() => {
                 *self = Group::Consumer(upgrade(op, group, request.instance_id.as_deref())?);

@@ -24,25 +24,24 @@ pub(crate) fn upgrade(
     instance: Option<&str>,
 ) -> Result<ConsumerGroup, Rejection> {
     let reject = |reason: &str| {
-        let text = format!("Cannot upgrade classic group {} to a consumer group: {reason}.", op.group_id);
+        let text =
+            format!("Cannot upgrade classic group {} to consumer group because {reason}.", op.group_id);
         (ErrorCode::GroupIdNotFound, text)
     };
     if !op.config.may_upgrade {
-        return Err(reject("group.consumer.migration.policy does not allow it"));
+        return Err(reject("online upgrade is disabled"));
     }
     if group.protocol_type != PROTOCOL_TYPE {
-        return Err(reject("its members are not consumers"));
+        return Err(reject("the group does not use the consumer embedded protocol"));
     }
     if group.members.len() + usize::from(holder(&group.members, instance).is_none())
         > op.config.consumer_max_size
     {
-        return Err(reject("it would exceed group.consumer.max.size"));
+        return Err(reject("the group size exceeds the consumer group maximum size"));
     }
-    let convert = |(id, member): (&String, _)| {
-        Some((id.clone(), upgrade_member(member, group.generation, op.cx.image)?))
-    };
-    let members = group.members.iter().map(convert).collect::<Option<BTreeMap<_, _>>>();
-    let members = members.ok_or_else(|| reject("its members use a custom assignor or malformed metadata"))?;
+    let convert =
+        |(id, member): (&String, _)| Ok((id.clone(), upgrade_member(member, group.generation, op.cx.image)?));
+    let members = group.members.iter().map(convert).collect::<Result<BTreeMap<_, _>, _>>().map_err(reject)?;
     let values: Option<usize> = members.values().map(Member::stored_bytes).sum();
     if !values.is_some_and(|bytes| is_atomic(op, &members, bytes)) {
         return Err(reject("its records would exceed max.message.bytes of the offsets topic"));
@@ -65,17 +64,24 @@ fn is_atomic(op: &Operation, members: &BTreeMap<String, Member>, value_bytes: us
     op.check_size(keys + value_bytes).is_ok()
 }
 
-fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Option<Member> {
-    let mut subscription: Subscription = embedded::decode(&member.protocols.first()?.metadata, false).ok()?;
-    subscription.topics.sort();
+/// The error is the reason for refusing the upgrade, in Kafka's words.
+fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Result<Member, &'static str> {
+    const MALFORMED: &str = "the embedded consumer protocol is malformed";
+    const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation \
+        or switch to a default assignor before re-attempting the upgrade";
+
     let assignment = if member.assignment.is_empty() {
         Assignment::default()
     } else {
-        embedded::decode(&member.assignment, false).ok()?
+        embedded::decode(&member.assignment, false).or(Err(MALFORMED))?
     };
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
-        return None;
+        return Err(CUSTOM_ASSIGNOR);
     }
+
+    let protocol = member.protocols.first().ok_or(MALFORMED)?;
+    let mut subscription: Subscription = embedded::decode(&protocol.metadata, false).or(Err(MALFORMED))?;
+    subscription.topics.sort();
     let metadata = MemberMetadata {
         instance_id: member.instance_id.clone(),
         rack_id: subscription.rack_id,
@@ -91,7 +97,7 @@ fn upgrade_member(member: &ClassicMember, epoch: i32, image: &Image) -> Option<M
         }),
     };
     let target = from_names(&assignment.assigned_partitions, image);
-    Some(Member { metadata, progress: Progress::stable(epoch, &target), target, ..Member::default() })
+    Ok(Member { metadata, progress: Progress::stable(epoch, &target), target, ..Member::default() })
 }
 
 /// Converts a consumer group in which only classic members remain, if the policy and the limits allow it.

@@ -162,6 +162,11 @@ pub(crate) fn fetch(
         None => fetch_all(op, offsets, older, unstable),
         Some(mut topics) => {
             remove_duplicates(&mut topics);
+            if caller.version >= FETCH_BY_ID {
+                // As in Kafka, the topics that fail come last.
+                topics.sort_by_key(|topic| image.topic_name(TopicId(topic.topic_id)).is_none());
+            }
+
             let fetch_topic = |topic: RequestGroupTopic| {
                 let name = if caller.version < FETCH_BY_ID {
                     Some(topic.name.as_str())

@@ -11,8 +11,20 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// Returns the partition of a coordinator's topic that stores `key`, using Java's string hash as Kafka does.
 pub fn coordinator_partition(key: &str, partitions: usize) -> PartitionIndex {
-    let hash = key.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-    PartitionIndex((hash.checked_abs().unwrap_or(0) as usize % partitions.max(1)) as i32)
+    PartitionIndex((java_hash(key).checked_abs().unwrap_or(0) as usize % partitions.max(1)) as i32)
+}
+
+/// The key by which responses sort the ids of groups and members.
+///
+/// Kafka lists them from a table with Fibonacci hashing, whose slot is the top bits of this number. Only ids
+/// that share a slot can come in another order there.
+pub fn listing_order(id: &str) -> u64 {
+    const TWO_TO_THE_64_BY_GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
+    i64::from(java_hash(id)).cast_unsigned().wrapping_mul(TWO_TO_THE_64_BY_GOLDEN_RATIO)
+}
+
+fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
 /// One broker's view of a group and of the offsets partition that stores it.

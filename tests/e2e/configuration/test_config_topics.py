@@ -11,6 +11,7 @@ from metrics import Metrics
 
 RECOVERY_POINTS = "recovery-point-offset-checkpoint"
 MESSAGE_TOO_LARGE, INVALID_TIMESTAMP, INVALID_RECORD = 10, 32, 87
+INVALID_RECORD = 87
 CODECS = ["uncompressed", "gzip", "snappy", "lz4", "zstd"]
 TEXT = b" ".join(b"word%d" % n for n in random.Random(1).choices(range(300), k=5000))
 QUICK_TASKS = {"log.retention.check.interval.ms": 20, "log.flush.offset.checkpoint.interval.ms": 30}
@@ -112,6 +113,10 @@ def size_errors(log):
     return [log.produce(value=b"x" * size) for size in (10, 1000)]
 
 
+def compressed_size_errors(log):
+    return [log.produce(value=b"x" * size, codec=1) for size in (10, 1000)]
+
+
 def timestamp_errors(*ages):
     return lambda log: [log.produce(age=age) for age in ages]
 
@@ -179,6 +184,8 @@ CASES = [
     Case("flush.messages", "log.flush.interval.messages", synced_of_three, 0, {3: 3, 4: 0}),
     Case("flush.ms", "log.flush.interval.ms", synced_of_three, 0, {0: 3, DAY: 0}),
     Case("index.interval.bytes", "log.index.interval.bytes", index_entries, 0, {0: 5, 300: 2}, KEEP),
+    Case("max.decompressed.message.bytes", "max.decompressed.message.bytes", compressed_size_errors, [0, 0],
+         {500: [0, INVALID_RECORD], 1: [INVALID_RECORD] * 2}),
     Case("max.message.bytes", "message.max.bytes", size_errors, [0, 0],
          {" +500 ": [0, MESSAGE_TOO_LARGE], 0: [MESSAGE_TOO_LARGE] * 2}),
     Case("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms",
@@ -294,3 +301,19 @@ def test_librdkafka_reads_recompressed_batches(c, target):
     for number, value in sent:
         log.append(codec=number, value=value)
     assert [value for _, value in read_all(c.bootstrap, log.name)] == [value for _, value in sent]
+
+
+def test_stored_records_above_the_decompression_limit_are_copied_recovered_and_compacted():
+    with small_cluster({"log.cleaner.backoff.ms": 20}, brokers=2) as c:
+        log = Log(c, {"internal.segment.bytes": 150, "min.insync.replicas": 1}, replicas=(1, 2))
+        c.brokers[2].stop()
+        for value in (b"a", b"b", b"c"):
+            log.append(value=value * 2000, codec=1)
+        compact = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0}
+        log.alter(TOPIC, log.name, {"max.decompressed.message.bytes": 100} | compact)
+        assert log.produce(value=bytes(2000), codec=1) == INVALID_RECORD
+
+        log.broker.kill()
+        c.heal()
+        wait("the first record is compacted away", lambda: read_all(c.bootstrap, log.name)[0][0] > 0)
+        assert read_all(c.bootstrap, log.name)[-1] == (2, b"c" * 2000)

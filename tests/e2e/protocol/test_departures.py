@@ -28,13 +28,14 @@ DIFFERENCES = {
         "writes without the directory": False,
         "serves damage": False,
     },
+    "limit_below_a_stored_record": ["INVALID_RECORD", "NONE", "NONE"],
 }
 LONG_SESSION = {"broker.session.timeout.ms": 600_000, "broker.heartbeat.interval.ms": 50}
 
 
 def test_one_node_differs_from_kafka_only_as_listed(tmp_path):
     kafka = json.loads(departure_cases.RECORDED.read_text())
-    ours = departure_cases.run(departure_cases.minikafka(tmp_path))
+    ours = departure_cases.run(departure_cases.minikafka, tmp_path)
     assert {case: ours[case] for case in kafka if ours[case] != kafka[case]} == DIFFERENCES
 
 

@@ -398,7 +398,7 @@ def test_only_unauthenticated_connections_time_out(s):
 
 def test_secrets_are_hidden(s):
     refusal = configure(s.node, 4, "1", **{"ssl.key.password": PASSWORD})
-    assert refusal[0] == 40
+    assert refusal[0] == 42
     request = {
         "Resources": [{"ResourceType": 4, "ResourceName": "1", "ConfigurationKeys": None}],
         "IncludeSynonyms": True,
@@ -432,11 +432,11 @@ def test_a_secured_broker_rejects_dynamic_security_settings_with_a_plaintext_con
             "sasl.enabled.mechanisms": "SCRAM-SHA-256",
         }
         broker = cluster.add("broker", config)
-        assert configure(broker, 4, "2", **{"ssl.key.password": PASSWORD})[0] == 40
+        assert configure(broker, 4, "2", **{"ssl.client.auth": "required"})[0] == 40
         resource = {
             "ResourceType": 4,
             "ResourceName": "2",
-            "Configs": [{"Name": "ssl.key.password", "Value": "x"}],
+            "Configs": [{"Name": "ssl.client.auth", "Value": "required"}],
         }
         assert ask(broker, "AlterConfigs", 2, {"Resources": [resource]})["Responses"][0]["ErrorCode"] == 40
         assert configure(broker, 4, "2", **{"num.replica.fetchers": "2"})[0] == 0

@@ -2,12 +2,14 @@
 
 import os
 import shutil
+import subprocess
 
 import cluster as lab
 import pytest
 from clients import ask, described, elect, produce_all, read_all
 from config_support import covers
 from damaged_logs import (
+    CORRUPT_MESSAGE,
     RECORDS,
     SCRUB_INTERVAL,
     SCRUB_RATE,
@@ -122,7 +124,10 @@ def test_a_sole_replica_with_an_unreadable_batch_keeps_working(c, topic):
     bad, after = (int(path.stem) for path in segments(directory)[1:3])
     flip(segments(directory)[1], 100)
     before = contents(directory)
-    assert [fetch(node, topic, offset)["ErrorCode"] for offset in (bad, 0, after)] == [STORAGE_ERROR, 0, 0]
+    assert [fetch(node, topic, offset)["ErrorCode"] for offset in (bad, 0, after)] == [CORRUPT_MESSAGE, 0, 0]
+    consume = [lab.BINARY, "consume", topic, "--from=beginning", "-b", c.bootstrap]
+    result = subprocess.run(consume, capture_output=True, timeout=60, check=False)
+    assert result.returncode and b"CORRUPT_MESSAGE" in result.stderr, result.stderr
     blocked(c, topic, 1)
     assert write(node, topic) == (0, len(VALUES))
     assert contents(directory).startswith(before)
@@ -172,7 +177,7 @@ def test_damage_that_extends_past_the_log_start_is_not_forgotten(c, topic):
     start_offset = int(damaged.stem) + 1
     topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": start_offset}]}]
     ask(node, "DeleteRecords", 2, {"Topics": topics, "TimeoutMs": 10000})
-    assert fetch(node, topic, start_offset)["ErrorCode"] == STORAGE_ERROR
+    assert fetch(node, topic, start_offset)["ErrorCode"] == CORRUPT_MESSAGE
     blocked(c, topic, 1)
     assert "repair_completed" not in kinds(c, topic, 1)
 

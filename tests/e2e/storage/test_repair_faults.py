@@ -9,6 +9,7 @@ import pytest
 from clients import BROKER, TOPIC, Raw, ask, codec, configure, produce_all, read_all
 from config_support import Log, restart
 from damaged_logs import (
+    CORRUPT_MESSAGE,
     RECORDS,
     SCRUB_RATE,
     VALUES,
@@ -246,7 +247,7 @@ def test_damage_found_while_running_is_not_truncated_after_a_crash(c, topic):
     assert all(raw.produce(topic, value)[0] == 0 for value in VALUES[:20])
     raw.close()
     bad = damage(c, topic, 1, 0)
-    assert fetch(node, topic, 0)["ErrorCode"] == STORAGE_ERROR
+    assert fetch(node, topic, 0)["ErrorCode"] == CORRUPT_MESSAGE
     checkpoint = node.data / "recovery-point-offset-checkpoint"
     wait("the recovery point passes the damage", lambda: f"{topic} 0 20" in checkpoint.read_text())
     node.kill()

@@ -4,6 +4,7 @@ import io
 import re
 import struct
 import time
+import uuid
 from typing import Any
 
 from cases_groups import commit, coordinator, join
@@ -159,3 +160,83 @@ def admin(x: Any) -> Any:
         group = {"GroupId": g.name, "MemberId": member, "MemberEpoch": epoch, "Topics": None}
         steps.append(g.connection.call("OffsetFetch", 10, {"Groups": [group]}))
     return [*steps, g.beat("a", -1), g.call("OffsetDelete", 0, Topics=topics)]
+
+
+def refusal(response: Any) -> Any:
+    return {key: response[key] for key in ("ErrorCode", "ErrorMessage")}
+
+
+@case("group.consumer.messages", "the messages of refused heartbeats")
+def _(x: Any) -> Any:
+    g = Group(x)
+    full = {"RebalanceTimeoutMs": 60000, "SubscribedTopicNames": [g.topic.name], "TopicPartitions": []}
+
+    def beat(member: str, epoch: int, **fields: Any) -> Any:
+        return refusal(g.call("ConsumerGroupHeartbeat", 1, MemberId=member, MemberEpoch=epoch, **fields))
+
+    return {
+        "no group id": [beat(member, 0, GroupId=name, **full) for member in ("a", "") for name in ("", " ")],
+        "unknown group": [beat("a", 1), beat("a", -1)],
+        "joined": beat("a", 0, InstanceId="i", **full),
+        "epochs": [beat("a", 9), beat("a", 1)],
+        "unknown member": [beat("b", 2), beat("b", -1)],
+        "unknown instance": [beat("a", epoch, InstanceId="j") for epoch in (2, -1, -2)],
+        "instance in use": [beat("b", 0, InstanceId="i", **full), beat("b", 2, InstanceId="i")],
+    }
+
+
+@case("group.consumer.refused-upgrade", "why a classic group cannot become a consumer group")
+def _(x: Any) -> Any:
+    def upgrade(protocol_type: str, subscription: bytes | None, user_data: bytes) -> Any:
+        g = Group(x)
+        protocols = [{"Name": "range", "Metadata": g.embedded() if subscription is None else subscription}]
+        member = join(g.connection, g.name, "", 3, 60000, 60000, protocols, protocol_type)["MemberId"]
+        assignment = struct.pack(">hii", 0, 0, len(user_data)) + user_data
+        assignments = [{"MemberId": member, "Assignment": assignment}]
+        g.call("SyncGroup", 3, MemberId=member, GenerationId=1, Assignments=assignments)
+        full = {"RebalanceTimeoutMs": 60000, "SubscribedTopicNames": [g.topic.name], "TopicPartitions": []}
+        return refusal(g.call("ConsumerGroupHeartbeat", 1, MemberId="a", MemberEpoch=0, **full))
+
+    return [upgrade("connect", None, b""), upgrade("consumer", b"", b""), upgrade("consumer", None, b"data")]
+
+
+@case(
+    "group.consumer.classic-join",
+    "a classic member gets an id before its metadata is read, and none with a refusal",
+)
+def _(x: Any) -> Any:
+    g = Group(x)
+    g.first("a")
+    valid, empty = ([{"Name": "range", "Metadata": it}] for it in (g.embedded(), b""))
+
+    def attempt(member: str, version: int, protocols: Any, **fields: Any) -> Any:
+        return join(g.connection, g.name, member, version, 60000, 60000, protocols, **fields)
+
+    first = attempt("", 9, empty)
+    member = first["MemberId"]
+    return {
+        "empty metadata": [first, attempt(member, 9, empty), attempt("", 3, empty)],
+        "another protocol type": attempt(member, 9, valid, ptype="connect"),
+        "no protocols": attempt(member, 9, []),
+        "unknown instance": attempt(member, 9, valid, instance="i"),
+    }
+
+
+@case("group.consumer.member-order", "members are described in the order of Kafka's hash table")
+def _(x: Any) -> Any:
+    g = Group(x)
+    for member in ("member-1", "member-2", "member-3"):
+        g.first(member)
+    [group] = g.connection.call("ConsumerGroupDescribe", 1, {"GroupIds": [g.name]})["Groups"]
+    return [member["MemberId"] for member in group["Members"]]
+
+
+@case("group.offset-fetch.unknown-id-last", "topics with an unknown id follow the others")
+def _(x: Any) -> Any:
+    g = Group(x)
+    g.commit("", -1, 0)
+    topics = [{"TopicId": it, "PartitionIndexes": [0]} for it in (uuid.UUID(int=5), g.topic.id)]
+    [group] = g.connection.call("OffsetFetch", 10, {"Groups": [{"GroupId": g.name, "Topics": topics}]})[
+        "Groups"
+    ]
+    return [[topic["TopicId"], topic["Partitions"][0]["ErrorCode"]] for topic in group["Topics"]]

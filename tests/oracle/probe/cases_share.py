@@ -390,3 +390,40 @@ def _(g):
         "renew_acknowledge_enable": ("maybe",),
     }.items():
         yield from ([name, value, g.configure(**{name: value})] for value in values)
+
+
+@shares(
+    "fetch.idle-partitions", "an idle partition is in the response that follows its addition to the session"
+)
+def _(group):
+    member = group.join()
+    # Kafka leaves out a partition whose state it is still loading. The next fetch opens the session again.
+    until(lambda: results(member.fetch(ShareSessionEpoch=0, MaxWaitMs=100)), bool)
+    yield member.fetch(MaxWaitMs=100)
+    yield member.fetch(MaxWaitMs=100)
+    forgotten = [{"TopicId": group.topic.id, "Partitions": [0]}]
+    yield member.fetch(MaxWaitMs=100, Topics=[], ForgottenTopicsData=forgotten)
+    yield member.fetch(MaxWaitMs=100, MaxRecords=0)
+    yield member.fetch(MaxWaitMs=100)
+    yield member.fetch(MaxWaitMs=100)
+
+
+@shares("member-order", "members are described in the order of Kafka's hash table")
+def _(group):
+    for member in ("member-1", "member-2", "member-3"):
+        group.heartbeat(member, 0, SubscribedTopicNames=[group.topic.name])
+    yield [member["MemberId"] for member in group.describe()["Members"]]
+
+
+@shares("assignment-interval", "the epochs of two members that join within share.assignment.interval.ms")
+def _(group):
+    group.configure(assignment_interval_ms=15000)
+    for member in ("a", "b"):
+        yield group.heartbeat(member, 0, SubscribedTopicNames=[group.topic.name])["MemberEpoch"]
+
+
+@shares("classic-join", "the refusal of a classic member has no member id")
+def _(group):
+    group.join()
+    request = {"GroupId": group.id, "SessionTimeoutMs": 10000, "MemberId": "a", "ProtocolType": "consumer"}
+    yield group.call("JoinGroup", 9, request | {"Protocols": [{"Name": "range", "Metadata": b""}]})

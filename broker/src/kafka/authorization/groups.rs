@@ -155,6 +155,12 @@ impl Authorize for offset_fetch::OffsetFetchRequest {
                         };
                     }
                 }
+                // As in Kafka, the topics that failed come last.
+                let denied = ErrorCode::TopicAuthorizationFailed.code();
+                let unknown = ErrorCode::UnknownTopicId.code();
+                group.topics.sort_by_key(|topic| {
+                    topic.partitions.first().is_some_and(|it| [denied, unknown].contains(&it.error_code))
+                });
             }
         })
     }

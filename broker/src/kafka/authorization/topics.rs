@@ -3,6 +3,7 @@
 use minikafka_model::acl::Operation::{Alter, Delete, Describe, DescribeConfigs};
 use minikafka_model::acl::{CLUSTER_NAME, ResourceType};
 use minikafka_model::{ErrorCode, TopicId, Uuid};
+use minikafka_storage::KAFKA_METADATA_TOPIC;
 use minikafka_wire::{create_partitions, create_topics, delete_topics, describe_topic_partitions, metadata};
 
 use super::access::Access;
@@ -63,7 +64,10 @@ impl Authorize for create_topics::CreateTopicsRequest {
         let bare = |name| TopicResult { name, configs: Some(Vec::new()), ..Default::default() };
         Verdict::each(
             &mut self.topics,
-            |topic| access.create_topic(&topic.name),
+            // The controller refuses the name of the metadata log to everyone alike.
+            |topic| {
+                if topic.name == KAFKA_METADATA_TOPIC { Ok(()) } else { access.create_topic(&topic.name) }
+            },
             move |response: &mut Self::Response, topic, error_code| {
                 let error_message = Some("Authorization failed.".to_owned());
                 response.topics.push(TopicResult { error_code, error_message, ..bare(topic.name) });

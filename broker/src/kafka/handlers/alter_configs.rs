@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use minikafka_metadata::{ConfigResource as Overridden, Image};
 use minikafka_model::config::keys::CORDONED_LOG_DIRS;
-use minikafka_model::config::{Dynamic, EACH_ONCE, broker_key, check_changed_keys, is_store_key};
+use minikafka_model::config::{
+    Dynamic, EACH_ONCE, broker_key, check_changed_keys, check_dynamic_broker_value, is_security_key,
+    is_store_key,
+};
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_proto::AdminCommand;
 use minikafka_proto::cluster::config_resource::Of;
@@ -69,7 +72,7 @@ pub(crate) async fn incremental(
             Target::Topic(name) => Of::Topic(name),
             Target::Broker(of) => {
                 check_lists(&changes, |key| broker_key(key).is_some())?;
-                broker.check_security(&changes)?;
+                broker.check_security(&of, &changes)?;
                 broker.check_reachable(&changes)?;
                 broker.check_cordon(&changes)?;
                 of
@@ -140,7 +143,7 @@ pub(crate) async fn replace(
             Target::Topic(name) => Of::Topic(name),
             Target::Broker(of) => {
                 let changes = as_changes(&it.configs);
-                broker.check_security(&changes)?;
+                broker.check_security(&of, &changes)?;
                 broker.check_reachable(&changes)?;
                 broker.check_cordon(&changes)?;
                 of
@@ -359,10 +362,16 @@ impl Broker<'_> {
     }
 
     /// Rejects most security settings if this broker is secured. The controller knows only whether it is itself.
-    fn check_security(&self, changes: &[ConfigChange]) -> Result<(), ApiError> {
-        let mut set = changes.iter().filter(|it| it.operation() != ConfigOperation::Delete);
-        set.try_for_each(|it| self.settings.config.check_dynamic_security(&it.key))
-            .map_err(|text| (ErrorCode::InvalidConfig, Some(text)))
+    fn check_security(&self, resource: &Of, changes: &[ConfigChange]) -> Result<(), ApiError> {
+        let one_broker = matches!(resource, Of::Broker(_));
+        let set = changes.iter().filter(|it| it.operation() != ConfigOperation::Delete);
+        for change in set.filter(|it| is_security_key(&it.key)) {
+            // What Kafka refuses too gets Kafka's error.
+            check_dynamic_broker_value(&change.key, change.value(), one_broker).map_err(invalid)?;
+            let allowed = self.settings.config.check_dynamic_security(&change.key);
+            allowed.map_err(|text| (ErrorCode::InvalidConfig, Some(text)))?;
+        }
+        Ok(())
     }
 
     /// Rejects a connection limit that no client could undo. With several listeners, the inter-broker

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use minikafka_metadata::{ConfigResource, Image, STATIC_CORDON};
 use minikafka_model::ErrorCode;
 use minikafka_model::config::{
-    ConfigSource, Dynamic, GroupKey, KeyDef, Resolved, Synonym, TopicValue, Update, broker_key, is_store_key,
+    ConfigSource, Dynamic, GroupKey, KeyDef, Synonym, TopicValue, Update, broker_key, broker_keys,
+    without_listener,
 };
 use minikafka_wire::describe_configs::{
     self as wire, ConfigEntry, ConfigResult, ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResponse,
@@ -26,6 +27,15 @@ pub(super) const GROUP: i8 = 32;
 const MAX_REPEATS: usize = 100;
 /// The longest string that Kafka's clients decode.
 const MAX_STRING_BYTES: usize = i16::MAX as usize;
+
+/// Kafka's broker leaves these to its authorizer, and describes them like unknown keys.
+const AUTHORIZER_KEYS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+/// Kafka lists no default among the synonyms of these.
+const THROTTLE_RATES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
 
 type Refused = (ErrorCode, String);
 
@@ -134,65 +144,67 @@ fn of_topic(
 }
 
 fn of_group(name: &str, image: &Image, settings: &BrokerSettings, extras: Extras) -> Vec<ConfigEntry> {
+    let layers = broker_layers(image, settings);
     let describe = |key: &GroupKey| {
         let default = match broker_key(key.default) {
-            Some(default) => of_broker_key(default, &settings.config, dynamic(image, settings), extras),
+            Some(default) => of_broker_key(default.name, &layers, extras),
             None => group_configs::built_in(key, extras.synonyms),
         };
         group_configs::describe(key, name, image, default)
     };
-    GroupKey::ALL.iter().map(describe).collect()
+    GroupKey::ALL.iter().filter(|key| group_configs::is_listed(key, name, image)).map(describe).collect()
 }
 
+/// The broker settings from one source.
+struct Layer<'a> {
+    source: ConfigSource,
+    values: BTreeMap<&'a str, &'a str>,
+}
+
+/// Returns this broker's settings, highest precedence first.
+fn broker_layers<'a>(image: &'a Image, settings: &'a BrokerSettings) -> [Layer<'a>; 4] {
+    let stored = |values: Option<&'a BTreeMap<String, String>>| {
+        let values = values.into_iter().flatten().map(|(name, value)| (name.as_str(), value.as_str()));
+        values.filter(|(name, _)| GroupKey::group_of(name).is_none() && *name != STATIC_CORDON).collect()
+    };
+    let dynamic = dynamic(image, settings);
+
+    // Our own keys appear only in `/v1/config`.
+    let mut explicit: BTreeMap<_, _> =
+        settings.config.explicit().filter(|(name, _)| !name.starts_with("minikafka.")).collect();
+    if let Some(&id) = explicit.get("node.id") {
+        explicit.insert("broker.id", id);
+    }
+
+    let with_default = broker_keys().filter(|key| !THROTTLE_RATES.contains(&key.name));
+    let defaults = with_default.filter_map(|key| Some((key.name, key.default?))).collect();
+    [
+        Layer { source: ConfigSource::DynamicBroker, values: stored(dynamic.broker) },
+        Layer { source: ConfigSource::DynamicDefaultBroker, values: stored(dynamic.all) },
+        Layer { source: ConfigSource::StaticBroker, values: explicit },
+        Layer { source: ConfigSource::Default, values: defaults },
+    ]
+}
+
+/// Lists Kafka's public keys and every key that is set. The empty name has only the cluster defaults.
 fn of_broker(
     name: &str,
     image: &Image,
     settings: &BrokerSettings,
     extras: Extras,
 ) -> Result<Vec<ConfigEntry>, Refused> {
+    let mut layers = Vec::from(broker_layers(image, settings));
+    let mut names = BTreeSet::new();
     if name.is_empty() {
-        let all = image.configs(ConfigResource::ClusterDefault);
-        let set = all.into_iter().flat_map(|values| values.iter());
-        return Ok(set
-            .filter(|(key, _)| GroupKey::group_of(key).is_none())
-            .map(|(key, value)| set_live(key, value, ConfigSource::DynamicDefaultBroker, extras))
-            .collect());
+        layers.retain(|layer| layer.source == ConfigSource::DynamicDefaultBroker);
+    } else {
+        own_name(name, settings)?;
+        names.extend(broker_keys().filter(|key| key.is_described()).map(|key| key.name));
     }
-    own_name(name, settings)?;
-    let dynamic = dynamic(image, settings);
-    let config = &settings.config;
-    let is_set =
-        |name: &str| [dynamic.broker, dynamic.all].into_iter().flatten().any(|it| it.contains_key(name));
-    let described = config.entries().filter(|(key, _)| key.is_described() || is_set(key.name));
-    let known = described.map(|(key, _)| of_broker_key(key, config, dynamic, extras));
-    let set = dynamic.broker.into_iter().flat_map(|values| values.iter());
-    let unknown = set.filter(|(key, _)| broker_key(key).is_none() && *key != STATIC_CORDON);
-    let unknown = unknown.map(|(key, value)| set_live(key, value, ConfigSource::DynamicBroker, extras));
-    let per_listener =
-        config.listener_entries().filter(|(name, ..)| !is_set(name)).map(|(name, key, value)| ConfigEntry {
-            name: name.to_owned(),
-            ..entry(key, value.text().map(str::to_owned), ConfigSource::StaticBroker, extras)
-        });
-    Ok(known.chain(per_listener).chain(unknown).collect())
-}
 
-/// Describes one dynamic value. Kafka accepts unknown keys and treats them as sensitive.
-fn set_live(key: &str, value: &str, source: ConfigSource, extras: Extras) -> ConfigEntry {
-    let known =
-        broker_key(key).or_else(|| broker_key(key.splitn(4, '.').nth(3).filter(|_| is_store_key(key))?));
-    let value = Some(value.to_owned()).filter(|_| known.is_some_and(|key| !key.is_secret()));
-    let synonym = ConfigSynonym { name: key.to_owned(), value: value.clone(), source: source.code() };
-    let synonyms = if extras.synonyms { vec![synonym] } else { Vec::new() };
-    match known {
-        Some(known) => ConfigEntry { name: key.to_owned(), synonyms, ..entry(known, value, source, extras) },
-        None => ConfigEntry {
-            name: key.to_owned(),
-            config_source: source.code(),
-            is_sensitive: true,
-            synonyms,
-            ..ConfigEntry::default()
-        },
-    }
+    let set = layers.iter().filter(|layer| layer.source != ConfigSource::Default);
+    names.extend(set.flat_map(|layer| layer.values.keys().copied()));
+    Ok(names.into_iter().map(|name| of_broker_key(name, &layers, extras)).collect())
 }
 
 /// Checks that the resource name is this broker's id.
@@ -208,33 +220,37 @@ fn own_name(name: &str, settings: &BrokerSettings) -> Result<(), Refused> {
     }
 }
 
-fn of_broker_key(
-    key: &'static KeyDef,
-    config: &Resolved,
-    dynamic: Dynamic<'_>,
-    extras: Extras,
-) -> ConfigEntry {
-    let mut places: Vec<Synonym> = Vec::new();
-    let mut put = |value: Option<&str>, source| {
-        places.extend(value.map(|value| Synonym { name: key.name, value: value.to_owned(), source }));
-    };
-    let in_map = |values: Option<&BTreeMap<String, String>>| values.and_then(|it| it.get(key.name)).cloned();
-    put(in_map(dynamic.broker).as_deref(), ConfigSource::DynamicBroker);
-    put(in_map(dynamic.all).as_deref(), ConfigSource::DynamicDefaultBroker);
-    // `broker.id` is an alias of `node.id`.
-    let given = if key.name == "broker.id" { "node.id" } else { key.name };
-    if config.is_given(given) {
-        put(config.text(given), ConfigSource::StaticBroker);
-    }
-    put(key.default, ConfigSource::Default);
-    let (value, source) = match places.first() {
-        Some(first) => (Some(first.value.clone()), first.source),
+/// Describes a broker key, with or without a listener's prefix. An unknown key counts as sensitive.
+fn of_broker_key(name: &str, layers: &[Layer<'_>], extras: Extras) -> ConfigEntry {
+    let base = without_listener(name);
+    let key = broker_key(base).filter(|key| !AUTHORIZER_KEYS.contains(&key.name));
+    let is_sensitive = key.is_none_or(KeyDef::is_secret);
+
+    let names = if name == base { &[name][..] } else { &[name, base][..] };
+    let found = layers.iter().flat_map(|layer| {
+        names.iter().filter_map(move |name| Some((*name, *layer.values.get(name)?, layer.source)))
+    });
+    // A listener's own value precedes every value of the key that it overrides.
+    let found: Vec<_> = found.skip_while(|(found, ..)| *found != name).collect();
+    let (value, source) = match found.first() {
+        Some(&(_, value, source)) => (Some(value.to_owned()), source),
         None => (None, ConfigSource::Default),
     };
+
+    let synonym = |&(name, value, source): &(&str, &str, ConfigSource)| ConfigSynonym {
+        name: name.to_owned(),
+        value: (!is_sensitive).then(|| value.to_owned()),
+        source: source.code(),
+    };
+    let described = match key {
+        Some(key) => entry(key, value, source, extras),
+        None => ConfigEntry { config_source: source.code(), is_sensitive, ..ConfigEntry::default() },
+    };
     ConfigEntry {
-        read_only: key.update == Update::ReadOnly,
-        synonyms: if extras.synonyms && !key.is_secret() { synonyms(&places) } else { Vec::new() },
-        ..entry(key, value, source, extras)
+        name: name.to_owned(),
+        read_only: broker_key(name).is_none_or(|key| key.update == Update::ReadOnly),
+        synonyms: if extras.synonyms { found.iter().map(synonym).collect() } else { Vec::new() },
+        ..described
     }
 }
 

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use minikafka_group::{Body, Caller};
 use minikafka_model::ErrorCode;
+use minikafka_model::group::listing_order;
 use minikafka_wire::consumer_group_describe::{
     self, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
@@ -32,7 +33,7 @@ pub(crate) fn list(request: &ListGroupsRequest, groups: &GroupCoordinator) -> Li
     let (states, types) = (words(&request.states_filter), words(&request.types_filter));
     let passes =
         |filter: &BTreeSet<String>, word: &str| filter.is_empty() || filter.contains(&word.to_lowercase());
-    let mut listed = Vec::new();
+    let mut listed: Vec<ListedGroup> = Vec::new();
     let visited = groups.list(|groups| {
         let all = groups.list().map(|(id, (kind, state, protocol_type))| ListedGroup {
             group_id: id.to_owned(),
@@ -40,7 +41,9 @@ pub(crate) fn list(request: &ListGroupsRequest, groups: &GroupCoordinator) -> Li
             group_state: state.to_string(),
             group_type: kind.to_string(),
         });
+        let first = listed.len();
         listed.extend(all.filter(|it| passes(&states, &it.group_state) && passes(&types, &it.group_type)));
+        listed[first..].sort_by_cached_key(|it| listing_order(&it.group_id));
     });
     if let Err(code) = visited {
         return ListGroupsResponse { error_code: code.code(), ..Default::default() };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use minikafka_group::share::StartAt;
 use minikafka_metadata::{ConfigResource, Image};
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{ConfigSource, GroupKey, GroupValue, Kind, Resolved};
+use minikafka_model::config::{Check, ConfigSource, GroupKey, GroupValue, Kind, Resolved, broker_key};
 use minikafka_proto::cluster::config_resource::Of;
 use minikafka_proto::cluster::{
     self, ChangedResource, ConfigChange, ConfigOperation, IncrementalAlterConfigs,
@@ -26,6 +26,12 @@ pub(super) fn configured(image: &Image) -> BTreeSet<&str> {
 
 fn own_value<'a>(key: &GroupKey, group: &str, image: &'a Image) -> Option<&'a str> {
     image.config(ConfigResource::ClusterDefault, &key.stored_name(group))
+}
+
+/// Whether DescribeConfigs lists the key. An internal one must be set for the group.
+pub(super) fn is_listed(key: &GroupKey, group: &str, image: &Image) -> bool {
+    broker_key(key.default).is_none_or(|default| default.is_described())
+        || own_value(key, group, image).is_some()
 }
 
 /// Returns the default of a key that has no broker key.
@@ -112,22 +118,33 @@ fn parse(key: &GroupKey, text: &str, config: &Resolved) -> Result<String, String
         GroupValue::OneOf(words) => format!("String must be one of: {}", words.join(", ")),
         GroupValue::OffsetReset if StartAt::parse(text).is_some() => return Ok(text.to_owned()),
         GroupValue::OffsetReset => {
-            "The value must be earliest, latest or by_duration:PnDTnHnMn.nS".to_owned()
+            format!(
+                "Invalid value `{text}` for configuration {}. The value must be either 'earliest', 'latest' or of \
+                 the format 'by_duration:<PnDTnHnMn.nS>'.",
+                key.name
+            )
         }
     };
     Err(format!("Invalid value {text} for configuration {}: {expected}", key.name))
 }
 
 fn parse_number(key: &GroupKey, text: &str, config: &Resolved) -> Result<i64, String> {
-    let (name, min, max) = (key.name, config.int(key.min), config.int(key.max));
-    match text.parse::<i32>().map(i64::from) {
-        Err(_) => Err(format!("Invalid value {text} for configuration {name}: Not a number of type INT")),
-        Ok(value) if value < min => {
-            Err(format!("{name} must be greater than or equal to {} ({min})", key.min))
-        }
-        Ok(value) if value > max => Err(format!("{name} must be less than or equal to {} ({max})", key.max)),
-        Ok(value) => Ok(value),
+    let name = key.name;
+    let invalid = |reason: &str| format!("Invalid value {text} for configuration {name}: {reason}");
+    let value = i64::from(text.parse::<i32>().map_err(|_| invalid("Not a number of type INT"))?);
+
+    // The key has the same fixed minimum as its default.
+    if let Some(Check::AtLeast(least) | Check::Between(least, _)) = broker_key(key.default).map(|it| it.check)
+        && value < least
+    {
+        return Err(invalid(&format!("Value must be at least {least}")));
     }
+
+    let (min, max) = (config.int(key.min), config.int(key.max));
+    if !(min..=max).contains(&value) {
+        return Err(format!("{name} must be in the range {min} to {max} inclusive."));
+    }
+    Ok(value)
 }
 
 /// Stores the translated changes of each group, and sets the result at its index.

@@ -104,9 +104,15 @@ pub(crate) fn consumer_heartbeat(
     caller: Caller,
     groups: &GroupCoordinator,
 ) -> impl Future<Output = ConsumerGroupHeartbeatResponse> + use<> {
-    groups.submit(take(&mut request.group_id), caller, Body::ConsumerHeartbeat(request)).map(|result| {
+    // The coordinator refuses a request without a group id before any group could give the reason.
+    let is_unnamed = request.group_id.trim().is_empty();
+    let lacks_member_id = caller.version >= 1 && request.member_id.trim().is_empty();
+    let reason = if lacks_member_id { "MemberId can't be empty." } else { "GroupId can't be empty." };
+
+    groups.submit(take(&mut request.group_id), caller, Body::ConsumerHeartbeat(request)).map(move |result| {
         result.unwrap_or_else(|code| ConsumerGroupHeartbeatResponse {
             error_code: code.code(),
+            error_message: (is_unnamed && code == ErrorCode::InvalidRequest).then(|| reason.to_owned()),
             ..Default::default()
         })
     })

@@ -158,10 +158,7 @@ fn look_up(
     let result = match result {
         ListOffsetsResult::Lookup(lookup) => match lookup.run() {
             Ok(result) => result,
-            Err(error) => {
-                replicas.read_failed(&hosted, &error);
-                return failed(ErrorCode::KafkaStorageError);
-            }
+            Err(error) => return failed(replicas.client_read_failed(&hosted, at, &error).code()),
         },
         result => result,
     };

@@ -9,7 +9,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics};
 use minikafka_wire::metadata::{
-    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic, RequestTopic,
+    MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic, RequestTopic,
 };
 
 use crate::controller_link::Forwarder;
@@ -28,7 +28,7 @@ const MAX_CREATED_TOPICS: usize = 10_000;
 pub(crate) const CLUSTER_OPERATIONS: i32 = 8096;
 pub(crate) const TOPIC_OPERATIONS: i32 = 3576;
 
-/// Responds from the metadata cache.
+/// Responds from the metadata cache. The caller adds [`ClusterView::metadata_brokers`].
 pub(crate) fn handle(
     request: &MetadataRequest,
     version: i16,
@@ -69,15 +69,6 @@ pub(crate) fn handle(
     }
     let cluster_operations = request.include_cluster_authorized_operations;
     MetadataResponse {
-        brokers: view
-            .alive()
-            .map(|(broker, at)| MetadataBroker {
-                node_id: broker.id.0,
-                host: at.host.clone(),
-                port: i32::from(at.port),
-                rack: broker.rack.clone(),
-            })
-            .collect(),
         cluster_id: Some(view.image.cluster().0.clone()),
         controller_id: view.controller().map_or(-1, |id| id.0),
         topics,
@@ -183,7 +174,12 @@ fn partition(
     version: i16,
     view: &ClusterView<'_>,
 ) -> MetadataPartition {
-    let ids = |brokers: &[minikafka_model::BrokerId]| brokers.iter().map(|id| id.0).collect();
+    // A client of version 0 looks up each replica among the brokers of the response.
+    let ids = |brokers: &[minikafka_model::BrokerId]| -> Vec<i32> {
+        brokers.iter().filter(|id| version > 0 || !view.offline(**id)).map(|id| id.0).collect()
+    };
+    let replica_nodes = ids(&state.replicas);
+
     let registered = state.leader.filter(|id| view.image.broker(*id).is_some_and(|broker| !broker.fenced));
     let code = match registered {
         None => ErrorCode::LeaderNotAvailable,
@@ -193,12 +189,15 @@ fn partition(
         Some(_) => ErrorCode::LeaderNotAvailable,
     };
     let leader = if code == ErrorCode::None { registered } else { None };
+    let lacks_replicas = leader.is_some() && replica_nodes.len() < state.replicas.len();
+    let code = if lacks_replicas { ErrorCode::ReplicaNotAvailable } else { code };
+
     MetadataPartition {
         error_code: code.code(),
         partition_index: index.0,
         leader_id: leader.map_or(-1, |id| id.0),
         leader_epoch: state.leader_epoch.0,
-        replica_nodes: ids(&state.replicas),
+        replica_nodes,
         isr_nodes: ids(&state.isr),
         offline_replicas: state.replicas.iter().filter(|id| view.offline(**id)).map(|id| id.0).collect(),
     }

@@ -41,6 +41,10 @@ pub(crate) fn fetch(
         // Locks that were taken first could expire while the response waits for a stalled coordinator.
         let acknowledged = results(pending).await;
         let mut responses = read(&share, &partitions, &request, arrived, &offload).await;
+        if request.max_records > 0 && request.max_bytes > 0 {
+            add_idle_partitions(&share, &mut responses);
+        }
+
         let node_endpoints = share.finish(acknowledged, &mut responses);
         let topics = by_topic(responses).map(|(topic_id, partitions)| TopicResponse { topic_id, partitions });
         ShareFetchResponse {
@@ -51,6 +55,14 @@ pub(crate) fn fetch(
             ..Default::default()
         }
     })
+}
+
+/// Tells the member that a partition can be read, once after it has joined the session or had an error.
+fn add_idle_partitions(share: &ShareRequest, responses: &mut Responses) {
+    let failed = responses.iter().filter(|(_, response)| response.error_code != 0).map(|(at, _)| *at);
+    for at in share.shares.update(|leader, _| leader.take_unreported(&share.key, failed)) {
+        responses.entry(at).or_default();
+    }
 }
 
 /// Updates the session and applies the acknowledgements. Returns the partitions to read.

@@ -305,6 +305,7 @@ impl<'a> Round<'a> {
                 self.repeat = true;
                 Ok(None)
             }
+            ReadResult::Corrupt => Err(ErrorCode::CorruptMessage),
             ReadResult::Refused(NotServed::Offline) => Err(ErrorCode::KafkaStorageError),
             ReadResult::Refused(_) | ReadResult::NotHosted | ReadResult::Diverging { .. } => {
                 Err(ErrorCode::NotLeaderOrFollower)

@@ -27,14 +27,18 @@ impl ConsumerGroup {
     ) -> Reply {
         let others =
             self.members.values().filter_map(|it| Some(&it.metadata.classic.as_ref()?.supported_protocols));
-        let allowed = op.config.may_upgrade || op.config.may_downgrade;
-        if !allowed || request.protocol_type != PROTOCOL_TYPE || !shares_protocol(&request.protocols, others)
-        {
+        if !op.config.may_upgrade && !op.config.may_downgrade {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let protocol = request.protocols[0].clone();
-        let subscription: Subscription =
-            embedded::decode(&protocol.metadata, false).map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
+        let is_member = self.members.contains_key(&request.member_id)
+            || holder(&self.members, request.group_instance_id.as_deref()).is_some();
+        if !is_member && self.members.len() >= op.config.consumer_max_size {
+            return Err(ErrorCode::GroupMaxSizeReached);
+        }
+        if request.protocol_type != PROTOCOL_TYPE || !shares_protocol(&request.protocols, others) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+
         let mut replaced = None;
         if request.member_id.is_empty() {
             if let Some(response) = issue_member_id(op, caller, &mut request) {
@@ -44,6 +48,10 @@ impl ConsumerGroup {
         } else if request.group_instance_id.is_some() {
             identify(&mut self.members, &request.member_id, request.group_instance_id.as_deref())?;
         }
+
+        let protocol = request.protocols[0].clone();
+        let subscription: Subscription =
+            embedded::decode(&protocol.metadata, false).map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let metadata = MemberMetadata {
             instance_id: request.group_instance_id,
             rack_id: subscription.rack_id,

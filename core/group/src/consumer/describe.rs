@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use minikafka_metadata::Image;
 use minikafka_model::Mono;
-use minikafka_model::group::{GroupStatus, GroupType, MemberStatus, Rebalance, WaitKind};
+use minikafka_model::group::{GroupStatus, GroupType, MemberStatus, Rebalance, WaitKind, listing_order};
 use minikafka_wire::consumer_group_describe::{Assignment, DescribedGroup, DescribedMember, TopicPartitions};
 
 use super::member::{Member, STATIC_LEAVE};
@@ -37,12 +37,15 @@ impl ConsumerGroup {
             target_assignment: assignment(by_id(&it.target)),
             member_type: i8::from(!it.is_classic()),
         };
+        let mut members: Vec<_> = self.members.iter().map(member).collect();
+        members.sort_by_cached_key(|it| listing_order(&it.member_id));
+
         DescribedGroup {
             group_state: self.state().to_string(),
             group_epoch: self.epoch,
             assignment_epoch: self.assignment_epoch,
             assignor_name: self.assignor(config).name().to_owned(),
-            members: self.members.iter().map(member).collect(),
+            members,
             ..DescribedGroup::default()
         }
     }

@@ -101,28 +101,6 @@ fn updated(old: MemberMetadata, caller: &Caller, request: Request) -> MemberMeta
     }
 }
 
-fn error_message(op: &Operation, member: &str, code: ErrorCode) -> String {
-    match code {
-        ErrorCode::UnknownMemberId => format!("Member {member} is not a member of group {}.", op.group_id),
-        ErrorCode::FencedMemberEpoch => {
-            format!("Member {member} has the wrong epoch. It must abandon its partitions and rejoin.")
-        }
-        ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => {
-            format!("The group.instance.id of member {member} is in use by another member.")
-        }
-        ErrorCode::GroupMaxSizeReached => {
-            format!(
-                "The consumer group has reached its maximum capacity of {} members.",
-                op.config.consumer_max_size
-            )
-        }
-        _ => format!(
-            "The subscription exceeds max.message.bytes of the offsets topic ({}).",
-            op.cx.max_batch_bytes
-        ),
-    }
-}
-
 impl ConsumerGroup {
     pub(crate) fn heartbeat(
         &mut self,
@@ -134,12 +112,56 @@ impl ConsumerGroup {
             request.member_id = Uuid(op.rng.u128(..)).to_string();
         }
         let id = request.member_id.clone();
-        let result = match request.member_epoch {
+        let instance = request.instance_id.clone();
+        let epoch = request.member_epoch;
+        let result = match epoch {
             LEAVE | STATIC_LEAVE => self.leave_by_heartbeat(op, &request),
             _ => self.update_member(op, &id, caller, request),
         };
-        let response = result.map_err(|code| (code, error_message(op, &id, code)))?;
+        let response =
+            result.map_err(|code| (code, self.error_message(op, code, &id, instance.as_deref(), epoch)))?;
         Ok(Response { member_id: Some(id), ..response })
+    }
+
+    /// Kafka's message for a refused heartbeat with these ids and this epoch.
+    fn error_message(
+        &self,
+        op: &Operation,
+        code: ErrorCode,
+        id: &str,
+        instance: Option<&str>,
+        epoch: i32,
+    ) -> String {
+        let owner = holder(&self.members, instance).unwrap_or_default();
+        match (code, instance) {
+            (ErrorCode::UnknownMemberId, Some(instance)) => format!("Instance id {instance} is unknown."),
+            (ErrorCode::UnknownMemberId, None) => {
+                format!("Member {id} is not a member of group {}.", op.group_id)
+            }
+            (ErrorCode::FencedMemberEpoch, _) => {
+                let known = self.members.get(id).map_or(JOIN, |member| member.progress.epoch);
+                let comparison = if epoch > known { "greater" } else { "smaller" };
+                format!(
+                    "The consumer group member has a {comparison} member epoch ({epoch}) than the one known by \
+                     the group coordinator ({known}). The member must abandon all its partitions and rejoin."
+                )
+            }
+            (ErrorCode::FencedInstanceId, Some(instance)) => {
+                format!("Static member {id} with instance id {instance} was fenced by member {owner}.")
+            }
+            (ErrorCode::UnreleasedInstanceId, Some(instance)) => format!(
+                "Static member {id} with instance id {instance} cannot join the group because the instance id \
+                 is owned by {owner} member."
+            ),
+            (ErrorCode::GroupMaxSizeReached, _) => format!(
+                "The consumer group has reached its maximum capacity of {} members.",
+                op.config.consumer_max_size
+            ),
+            _ => format!(
+                "The subscription exceeds max.message.bytes of the offsets topic ({}).",
+                op.cx.max_batch_bytes
+            ),
+        }
     }
 
     fn leave_by_heartbeat(&mut self, op: &mut Operation, request: &Request) -> Result<Response, ErrorCode> {

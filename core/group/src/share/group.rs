@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_metadata::Image;
 use minikafka_model::config::GroupKey;
-use minikafka_model::group::{GroupState, GroupStatus, GroupType, MemberStatus, Rebalance, RebalanceCause};
+use minikafka_model::group::{
+    GroupState, GroupStatus, GroupType, MemberStatus, Rebalance, RebalanceCause, listing_order,
+};
 use minikafka_model::{ErrorCode, Mono};
 use minikafka_wire::consumer_offsets::{ShareGroupMetadata, ShareMemberMetadata};
 use minikafka_wire::share_group_heartbeat::{
@@ -263,12 +265,15 @@ impl ShareGroup {
                     .collect(),
             },
         };
+        let mut members: Vec<_> = self.members.iter().map(member).collect();
+        members.sort_by_cached_key(|it| listing_order(&it.member_id));
+
         DescribedGroup {
             group_state: self.state().to_string(),
             group_epoch: self.epoch,
             assignment_epoch: self.epoch,
             assignor_name: "simple".to_owned(),
-            members: self.members.iter().map(member).collect(),
+            members,
             ..DescribedGroup::default()
         }
     }

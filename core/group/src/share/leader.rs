@@ -73,6 +73,8 @@ struct Session<W> {
     connection: u64,
     next_epoch: i32,
     partitions: BTreeSet<TopicPartition>,
+    /// Those that the next response names even without records: they are new, or last had an error.
+    unreported: BTreeSet<TopicPartition>,
     parked: Option<W>,
     /// The broker's count of acquired records when the member last got some. The lowest has the next turn.
     last_served: i64,
@@ -133,6 +135,7 @@ impl<W> ShareLeader<W> {
                 connection: 0,
                 next_epoch: 0,
                 partitions: BTreeSet::new(),
+                unreported: BTreeSet::new(),
                 parked: None,
                 last_served: 0,
                 is_queued: false,
@@ -172,12 +175,14 @@ impl<W> ShareLeader<W> {
         let before = session.partitions.len();
         for at in added.iter().filter(|at| !session.partitions.contains(at)).collect::<Vec<_>>() {
             session.partitions.insert(*at);
+            session.unreported.insert(*at);
             if let Some(partition) = group.partitions.get_mut(at) {
                 partition.revalidate();
             }
         }
         for at in forgotten {
             session.partitions.remove(at);
+            session.unreported.remove(at);
         }
         self.session_partitions = self.session_partitions + session.partitions.len() - before;
         let partitions = Vec::from_iter(session.partitions.iter().copied());
@@ -189,6 +194,18 @@ impl<W> ShareLeader<W> {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         Ok(partitions)
+    }
+
+    /// Returns the partitions that a fetch's response names even if they have neither records nor an error: those
+    /// that are new in the session, and those that failed last time. `failed` are the ones that fail this time.
+    pub fn take_unreported(
+        &mut self,
+        key: &SessionKey,
+        failed: impl Iterator<Item = TopicPartition>,
+    ) -> BTreeSet<TopicPartition> {
+        let Some(session) = self.session(key) else { return BTreeSet::new() };
+        let failed = failed.filter(|at| session.partitions.contains(at)).collect();
+        std::mem::replace(&mut session.unreported, failed)
     }
 
     /// Ends a session, and releases the member's records.

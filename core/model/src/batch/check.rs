@@ -21,6 +21,9 @@ use super::{
 pub struct CheckRules {
     /// `max.message.bytes`: the largest batch, header included.
     pub max_message_bytes: usize,
+    /// `max.decompressed.message.bytes`: the largest record of a compressed batch. [`MAX_DECOMPRESSED_BYTES`]
+    /// bounds the batch whatever this is.
+    pub max_decompressed_record_bytes: usize,
     /// `cleanup.policy` includes `compact`, so every record needs a key.
     pub compacted: bool,
     /// `message.timestamp.type`.
@@ -38,6 +41,7 @@ impl Default for CheckRules {
     fn default() -> CheckRules {
         CheckRules {
             max_message_bytes: 1_048_588,
+            max_decompressed_record_bytes: 2_147_483_639,
             compacted: false,
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
@@ -105,10 +109,14 @@ impl Batch<Received> {
         let limit = MAX_DECOMPRESSED_BYTES.min(*budget);
         let decompress = || Decompressor::new(codec, packed, limit).map_err(BatchRefusal::Undecompressable);
         let (max_timestamp, trace) = if codec == CompressionType::None {
-            check_records(&header, &mut &*packed, rules, now)?
+            check_records(&header, &mut &*packed, usize::MAX, rules, now)?
         } else {
             let mut plain = decompress()?;
-            let checked = check_records(&header, &mut plain, rules, now);
+            let checked = check_records(&header, &mut plain, rules.max_decompressed_record_bytes, rules, now);
+            if matches!(checked, Err(BatchRefusal::RecordTooLarge(_))) {
+                // The limit is there to spare the broker this work.
+                plain.stop();
+            }
             plain.finish(budget).map_err(BatchRefusal::Undecompressable)?;
             checked?
         };
@@ -156,6 +164,7 @@ fn check_header(header: &BatchHeader) -> Result<(), BatchRefusal> {
 fn check_records(
     header: &BatchHeader,
     plain: &mut impl BufRead,
+    max_record_bytes: usize,
     rules: &CheckRules,
     now: WallMs,
 ) -> Result<(i64, Option<TraceId>), BatchRefusal> {
@@ -163,7 +172,7 @@ fn check_records(
     let mut trace = None;
     let mut misplaced = None;
     let mut faults = FaultyRecords::default();
-    scan(header, plain, |index, record| {
+    scan(header, plain, max_record_bytes, |index, record| {
         largest = largest.max(record.timestamp);
         trace = trace.or(record.trace);
         if record.offset_delta != i64::from(index) && misplaced.is_none() {
@@ -175,6 +184,7 @@ fn check_records(
     })
     .map_err(|error| match error {
         RecordError::Fewer { .. } | RecordError::More { .. } => BatchRefusal::CountOfRecords(error),
+        RecordError::TooLarge { .. } => BatchRefusal::RecordTooLarge(error),
         other => BatchRefusal::Unreadable(other),
     })?;
     if faults.total > 0 {

@@ -42,6 +42,20 @@ fn code(bytes: Vec<u8>, rules: &CheckRules) -> ErrorCode {
 }
 
 #[test]
+fn a_record_above_the_topics_limit_is_refused_before_it_is_decompressed() {
+    let rules = CheckRules { max_decompressed_record_bytes: 1000, ..CheckRules::default() };
+    let mut builder = BatchBuilder::new();
+    builder.push(0, None, Some(&vec![0; 10 << 20]), &[]);
+    let batch =
+        Batch::from_client(builder.build(CompressionType::Zstd, None).expect("built")).expect("one batch");
+
+    let mut budget = 20 << 20;
+    let refusal = batch.check_within(&rules, WallMs(0), &mut budget).expect_err("too large");
+    assert!(matches!(refusal, BatchRefusal::RecordTooLarge(_)), "{refusal}");
+    assert!(budget > 19 << 20, "{budget}");
+}
+
+#[test]
 fn every_codec_is_accepted_as_it_came() {
     for codec in CODECS {
         let bytes = built(3, codec);

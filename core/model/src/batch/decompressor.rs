@@ -84,6 +84,11 @@ impl<'a> Decompressor<'a> {
         Ok(self.chunk)
     }
 
+    /// Leaves the rest compressed.
+    pub(super) fn stop(&mut self) {
+        self.source = Source::Ended;
+    }
+
     /// Decompresses the rest, and subtracts all that was decompressed from `budget`.
     pub(super) fn finish(mut self, budget: &mut usize) -> Result<(), DecompressError> {
         while !matches!(self.source, Source::Ended) {

@@ -36,6 +36,17 @@ pub enum RecordError {
         /// Bytes left.
         left: usize,
     },
+    /// A record exceeds the limit of its topic.
+    #[error(
+        "record {index} of the batch takes {size} bytes, more than max.decompressed.message.bytes={limit}"
+    )]
+    TooLarge {
+        /// The record's index in the batch.
+        index: i32,
+        /// Its size, without its length field.
+        size: usize,
+        limit: usize,
+    },
     /// A record is malformed.
     #[error("record {index} of the batch is malformed: {what}")]
     Malformed {

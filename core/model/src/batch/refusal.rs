@@ -60,6 +60,9 @@ pub enum BatchRefusal {
     /// A record is malformed.
     #[error(transparent)]
     Unreadable(RecordError),
+    /// A record of a compressed batch is larger than `max.decompressed.message.bytes`.
+    #[error(transparent)]
+    RecordTooLarge(RecordError),
     /// The header's count and offsets do not agree, or there is no record.
     #[error("the batch announces {announced} records and takes {offsets} offsets")]
     Count {
@@ -177,6 +180,7 @@ impl BatchRefusal {
             | BatchRefusal::BaseOffset { .. }
             | BatchRefusal::Count { .. }
             | BatchRefusal::CountOfRecords(_)
+            | BatchRefusal::RecordTooLarge(_)
             | BatchRefusal::ControlRecords
             | BatchRefusal::NegativeSequence { .. }
             | BatchRefusal::InnerOffset { .. }
@@ -211,6 +215,7 @@ impl BatchRefusal {
             | BatchRefusal::Unreadable(_)
             | BatchRefusal::Count { .. }
             | BatchRefusal::CountOfRecords(_)
+            | BatchRefusal::RecordTooLarge(_)
             | BatchRefusal::ControlRecords
             | BatchRefusal::NegativeSequence { .. }
             | BatchRefusal::InnerOffset { .. }

@@ -27,10 +27,11 @@ pub(super) struct RecordSummary {
 /// Calls `visit` with each record and its index, in order.
 ///
 /// # Errors
-/// A record is malformed or the count is wrong. Earlier records have already been visited.
+/// A record is malformed or too large, or the count is wrong. Earlier records have already been visited.
 pub(super) fn scan(
     header: &BatchHeader,
     plain: &mut impl BufRead,
+    max_record_bytes: usize,
     mut visit: impl FnMut(i32, RecordSummary),
 ) -> Result<(), RecordError> {
     let announced = header.count.max(0);
@@ -42,6 +43,10 @@ pub(super) fn scan(
         let malformed = |what| RecordError::Malformed { index, what };
         let length = varint(plain).ok_or_else(|| malformed("its length is not a valid varint"))?;
         let length = usize::try_from(length).map_err(|_| malformed("its length is negative"))?;
+        if length > max_record_bytes {
+            return Err(RecordError::TooLarge { index, size: length, limit: max_record_bytes });
+        }
+
         // Most records lie within one buffer, and a slice is faster to parse.
         let (summary, unread) = if let Some(mut record) = buffered(plain).get(..length) {
             let parsed = (parse_record(header, &mut record), record.len());
@@ -166,7 +171,8 @@ mod tests {
         let good = &batch[HEADER_BYTES..];
         let run = |plain: &[u8], buffer: usize| {
             let mut seen = Vec::new();
-            let result = scan(&header, &mut BufReader::with_capacity(buffer, plain), |_, it| seen.push(it));
+            let mut plain = BufReader::with_capacity(buffer, plain);
+            let result = scan(&header, &mut plain, usize::MAX, |_, it| seen.push(it));
             (result, seen)
         };
         let (result, seen) = run(good, 1);

@@ -277,6 +277,7 @@ pub(super) const BROKER_KEYS: &[KeyDef] = &[
     key("remote.log.storage.manager.class.path", String, None, Any, ReadOnly),
     key("remote.log.storage.manager.impl.prefix", String, Some("rsm.config."), NonEmpty, ReadOnly),
     key("remote.log.storage.system.enable", Boolean, Some("false"), Any, ReadOnly),
+    key("replica.alter.log.dirs.io.max.bytes.per.second", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide),
     key("replica.fetch.backoff.ms", Int, Some("1000"), AtLeast(0), ReadOnly),
     key("replica.fetch.max.bytes", Int, Some("1048576"), AtLeast(0), ReadOnly),
     key("replica.fetch.min.bytes", Int, Some("1"), Any, ReadOnly),
@@ -429,13 +430,13 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
 ];
 
 impl KeyDef {
-    /// Whether DescribeConfigs lists the key. Internal and `minikafka.*` keys appear only in `/v1/config`.
+    /// Whether DescribeConfigs lists the key even if it is not set.
     pub fn is_described(&self) -> bool {
         !self.name.starts_with("minikafka.") && !INTERNAL_KEYS.contains(&self.name)
     }
 }
 
-/// Keys that Kafka accepts but omits from DescribeConfigs.
+/// Keys that Kafka omits from DescribeConfigs unless they are set.
 pub(super) const INTERNAL_KEYS: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "controller.performance.always.log.threshold.ms",
@@ -463,6 +464,7 @@ pub(super) const INTERNAL_KEYS: &[&str] = &[
     "remote.log.manager.task.retry.backoff.max.ms",
     "remote.log.manager.task.retry.backoff.ms",
     "remote.log.manager.task.retry.jitter",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
     "server.max.startup.time.ms",
     "share.coordinator.cold.partition.snapshot.interval.ms",
     "share.coordinator.state.topic.prune.interval.ms",

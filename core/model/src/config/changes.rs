@@ -2,6 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use super::key::Update;
+use super::syntax::ListenerKey;
+use super::{STORE_KEYS, broker_key};
+
+/// The keys whose value for one listener can be set for all brokers at once.
+const CLUSTER_WIDE_LISTENER_KEYS: [&str; 3] =
+    ["max.connection.creation.rate", "max.connections", "num.network.threads"];
+
 /// The error message for a resource that appears twice in one request.
 pub const EACH_ONCE: &str = "Each resource must appear at most once.";
 
@@ -22,6 +30,39 @@ pub fn check_changed_keys<'a>(keys: impl IntoIterator<Item = (&'a str, bool)>) -
         return Ok(());
     }
     Err(format!("Null value not supported for : {}", lacking.join(", ")))
+}
+
+/// Checks a value that is set at run time, for one broker or for all. Unknown keys are accepted, as in Kafka.
+///
+/// # Errors
+/// Kafka's message for INVALID_REQUEST.
+pub fn check_dynamic_broker_value(name: &str, value: &str, one_broker: bool) -> Result<(), String> {
+    let update = broker_key(name).map(|key| key.update);
+    if update == Some(Update::ReadOnly) {
+        return Err(format!("Cannot update these configs dynamically: [{name}]"));
+    }
+    if STORE_KEYS.contains(&name) {
+        return Err(format!(
+            "These security configs can be dynamically updated only per-listener using the listener prefix: \
+             [{name}]"
+        ));
+    }
+
+    let prefixed = ListenerKey::parse(name);
+    if let Some(key) = broker_key(prefixed.map_or(name, |prefixed| prefixed.key)) {
+        key.check(value).map_err(|bad| bad.to_string())?;
+    }
+
+    let needs_broker_id = match prefixed {
+        Some(prefixed) => !CLUSTER_WIDE_LISTENER_KEYS.contains(&prefixed.key),
+        None => update == Some(Update::PerBroker),
+    };
+    if needs_broker_id && !one_broker {
+        return Err(format!(
+            "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
+        ));
+    }
+    Ok(())
 }
 
 /// Checks that a topic's own compaction lags agree. `value` looks up an override.

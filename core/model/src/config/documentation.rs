@@ -166,7 +166,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("log.cleaner.min.compaction.lag.ms", "The default of min.compaction.lag.ms."),
     ("log.cleanup.policy", "The default of cleanup.policy."),
     ("log.dir", "The data directory, if log.dirs is not set."),
-    ("log.dirs", "The data directory. Only one is supported."),
+    ("log.dirs",
+        "The data directory. Only one is supported. A comma in its name needs a backslash before it, or two in a \
+         properties file."),
     ("log.flush.interval.messages", "The default of flush.messages."),
     ("log.flush.interval.ms", "The default of flush.ms."),
     ("log.flush.offset.checkpoint.interval.ms",
@@ -200,7 +202,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
      "The maximum number of open client connections to a broker. Replication is not counted, and the \
       inter-broker listener is not limited unless it is the only one. A broker with only one listener \
       refuses a dynamic value of 0, and ignores one that is stored."),
-    ("max.decompressed.message.bytes", "The maximum decompressed size of a batch."),
+    ("max.decompressed.message.bytes",
+        "The maximum size of one record of a compressed batch that a client writes. A larger one fails with \
+         INVALID_RECORD. Stored records are not affected, and no batch may decompress to more than 128 MiB."),
     ("max.incremental.fetch.session.cache.slots",
      "The maximum number of client fetch sessions on a broker; 0 disables sessions."),
     ("max.message.bytes",

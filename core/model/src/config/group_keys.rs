@@ -23,7 +23,7 @@ pub struct GroupKey {
     pub name: &'static str,
     /// Its values. Only a number has bounds.
     pub value: GroupValue,
-    /// The broker key of the default of a number, and otherwise the default itself.
+    /// The broker key that supplies the default or, if there is none, the default itself.
     pub default: &'static str,
     /// The broker key of the lowest allowed value.
     pub min: &'static str,
@@ -50,12 +50,21 @@ const fn text(name: &'static str, value: GroupValue, default: &'static str) -> G
 impl GroupKey {
     /// The minimum time between two target assignments.
     pub const ASSIGNMENT_INTERVAL: GroupKey = number!("consumer", "assignment.interval.ms");
+    /// Accepted for Kafka's sake. Assignors need no threads of their own.
+    const ASSIGNOR_OFFLOAD: GroupKey = text(
+        "consumer.assignor.offload.enable",
+        GroupValue::Boolean,
+        "group.consumer.assignor.offload.enable",
+    );
     /// The time between a member's heartbeats.
     pub const HEARTBEAT_INTERVAL: GroupKey = number!("consumer", "heartbeat.interval.ms");
     /// The time after which a silent member is removed.
     pub const SESSION_TIMEOUT: GroupKey = number!("consumer", "session.timeout.ms");
     /// Accepted for Kafka's sake. A share group is assigned at once.
     const SHARE_ASSIGNMENT_INTERVAL: GroupKey = number!("share", "assignment.interval.ms");
+    /// Accepted for Kafka's sake.
+    const SHARE_ASSIGNOR_OFFLOAD: GroupKey =
+        text("share.assignor.offload.enable", GroupValue::Boolean, "group.share.assignor.offload.enable");
     /// Where a share group starts in a partition that it has never read.
     pub const SHARE_OFFSET_RESET: GroupKey =
         text("share.auto.offset.reset", GroupValue::OffsetReset, "latest");
@@ -80,9 +89,11 @@ impl GroupKey {
     /// All group keys, sorted by name.
     pub const ALL: &[GroupKey] = &[
         Self::ASSIGNMENT_INTERVAL,
+        Self::ASSIGNOR_OFFLOAD,
         Self::HEARTBEAT_INTERVAL,
         Self::SESSION_TIMEOUT,
         Self::SHARE_ASSIGNMENT_INTERVAL,
+        Self::SHARE_ASSIGNOR_OFFLOAD,
         Self::SHARE_OFFSET_RESET,
         Self::SHARE_DELIVERY_LIMIT,
         Self::SHARE_HEARTBEAT_INTERVAL,

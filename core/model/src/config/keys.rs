@@ -130,6 +130,7 @@ pub mod topic {
     pub const INDEX_INTERVAL_BYTES: TopicKey = TopicKey::new("index.interval.bytes");
     pub const INTERNAL_SEGMENT_BYTES: TopicKey = TopicKey::new("internal.segment.bytes");
     pub const MAX_COMPACTION_LAG_MS: TopicKey = TopicKey::new("max.compaction.lag.ms");
+    pub const MAX_DECOMPRESSED_MESSAGE_BYTES: TopicKey = TopicKey::new("max.decompressed.message.bytes");
     pub const MAX_MESSAGE_BYTES: TopicKey = TopicKey::new("max.message.bytes");
     pub const MESSAGE_TIMESTAMP_AFTER_MAX_MS: TopicKey = TopicKey::new("message.timestamp.after.max.ms");
     pub const MESSAGE_TIMESTAMP_BEFORE_MAX_MS: TopicKey = TopicKey::new("message.timestamp.before.max.ms");

@@ -87,6 +87,7 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
     let mut ids = BTreeMap::new();
     // The settings whose keys are not in the table.
     let mut others: BTreeMap<String, Value> = BTreeMap::new();
+    let mut ignored = BTreeMap::new();
     for Given { key, mut value, source } in given {
         if key == "authorizer.class.name" && ZOOKEEPER_AUTHORIZERS.contains(&value.trim()) {
             notes.push(Note(format!(
@@ -110,7 +111,11 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
         let Some(definition) = broker_key(name) else {
             let name = name.to_ascii_lowercase();
             if others.get(&name).is_none_or(|known| takes_precedence(&source, known.source())) {
-                others.insert(name.clone(), Value::given(value.trim().to_owned(), source.clone()));
+                let value = Value::given(value.trim().to_owned(), source.clone());
+                if no_effect(&name).is_some() {
+                    ignored.insert(key.clone(), value.clone());
+                }
+                others.insert(name.clone(), value);
             }
             if name.starts_with(PER_LISTENER) {
                 notes.extend(warning(&name, &value, &source));
@@ -130,6 +135,7 @@ pub fn resolve(given: impl IntoIterator<Item = Given>) -> Resolution {
         }
     }
     let mut resolved = Resolved::new(values);
+    resolved.ignored = ignored;
     resolved.per_listener.extend(others.clone().into_iter().filter(|(key, _)| no_effect(key).is_none()));
     for (key, value) in resolved.entries().filter(|(key, _)| resolved.is_given(key.name)) {
         notes.extend(warning(key.name, value.text().unwrap_or_default(), value.source()));

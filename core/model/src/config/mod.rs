@@ -21,7 +21,7 @@ mod topic;
 mod topic_keys;
 mod typed_key;
 
-pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags};
+pub use changes::{EACH_ONCE, check_changed_keys, check_compaction_lags, check_dynamic_broker_value};
 pub use documentation::{documentation, reference};
 pub use effect::{
     RACK_AWARE_SELECTOR, STANDARD_AUTHORIZER, STORE_KEYS, Scope, UNSECURED_VALIDATOR, is_security_key,
@@ -34,7 +34,9 @@ pub use listeners::{Listener, Roles, Voter};
 pub use resolved::{Dynamic, Resolved, Value};
 pub use security::SecurityProtocol;
 pub use source::{Note, Source};
-pub use syntax::{check_pem_value, is_key_like, misspelled_key, split_address};
+pub use syntax::{
+    check_pem_value, is_key_like, log_dirs_value, misspelled_key, split_address, split_log_dirs,
+};
 pub use topic::{ConfigSource, Synonym, TopicRefusal, TopicValue, check_topic};
 pub use typed_key::{Key, List, Setting, Text, TopicKey};
 
@@ -56,6 +58,11 @@ pub fn broker_key(name: &str) -> Option<&'static KeyDef> {
     find(broker_keys::BROKER_KEYS).or_else(|| find(broker_keys::OWN_KEYS))
 }
 
+/// Returns the key that `listener.name.LISTENER.[MECHANISM.]KEY` overrides, and any other name as it is.
+pub fn without_listener(name: &str) -> &str {
+    syntax::ListenerKey::parse(name).map_or(name, |prefixed| prefixed.key)
+}
+
 /// What output shows in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
 
@@ -65,7 +72,7 @@ pub fn is_secret(name: &str) -> bool {
     if GroupKey::from_stored_name(name).is_some() {
         return false;
     }
-    let name = syntax::ListenerKey::parse(name).map_or(name, |prefixed| prefixed.key);
+    let name = without_listener(name);
     broker_key(name).or_else(|| topic_key(name)).is_none_or(KeyDef::is_secret)
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::effect::{Scope, setting_warning};
 use super::key::{KeyDef, items};
 use super::source::{Note, Source};
-use super::syntax::ListenerKey;
+use super::syntax::{ListenerKey, split_log_dirs};
 use super::{HIDDEN, broker_key, broker_keys};
 
 /// Values that were set while the cluster runs, by broker key.
@@ -53,6 +53,10 @@ pub struct Resolved {
     values: BTreeMap<&'static str, Value>,
     /// The `listener.name.*` settings by their full name in lower case.
     pub(super) per_listener: BTreeMap<String, Value>,
+    /// The settings that are neither in the table of keys nor in `per_listener`, by their name as written.
+    pub(super) ignored: BTreeMap<String, Value>,
+    /// The directories of `log.dirs`, else of `log.dir`.
+    pub(super) log_dirs: Vec<String>,
     /// The values that config providers supplied, as they were written.
     placeholders: BTreeMap<String, String>,
 }
@@ -65,7 +69,18 @@ impl fmt::Debug for Resolved {
 
 impl Resolved {
     pub(super) fn new(values: BTreeMap<&'static str, Value>) -> Resolved {
-        Resolved { values, per_listener: BTreeMap::new(), placeholders: BTreeMap::new() }
+        let directories = |key| split_log_dirs(values.get(key).and_then(Value::text).unwrap_or_default());
+        let mut log_dirs = directories("log.dirs");
+        if log_dirs.is_empty() {
+            log_dirs = directories("log.dir");
+        }
+        Resolved {
+            values,
+            per_listener: BTreeMap::new(),
+            ignored: BTreeMap::new(),
+            log_dirs,
+            placeholders: BTreeMap::new(),
+        }
     }
 
     /// Makes [`Resolved::lines`] show a key's placeholders instead of what they stand for.
@@ -180,6 +195,14 @@ impl Resolved {
     pub fn listener_entries(&self) -> impl Iterator<Item = (&str, &'static KeyDef, &Value)> {
         let entries = self.per_listener.iter();
         entries.filter_map(|(name, value)| Some((&**name, broker_key(ListenerKey::parse(name)?.key)?, value)))
+    }
+
+    /// The names and values of all explicit settings, with those of unknown keys and with secrets.
+    pub fn explicit(&self) -> impl Iterator<Item = (&str, &str)> {
+        let known = self.values.iter().map(|(name, value)| (*name, value));
+        let others = self.per_listener.iter().chain(&self.ignored).map(|(name, value)| (&**name, value));
+        let given = known.chain(others).filter(|(_, value)| value.source != Source::Default);
+        given.filter_map(|(name, value)| Some((name, value.text()?)))
     }
 
     /// The name, printable value and source of each explicit setting.

@@ -7,7 +7,7 @@ use super::effect::{STANDARD_AUTHORIZER, ignored_value, is_security_key, is_stor
 use super::layers::nearest_key;
 use super::resolved::Resolved;
 use super::syntax::ListenerKey;
-use super::{STORE_KEYS, broker_key, keys};
+use super::{broker_key, keys};
 
 /// How the connections of a listener are encrypted and authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -151,9 +151,6 @@ impl Resolved {
         }
         Err(match no_effect(key) {
             Some(reason) => format!("the security setting {key} cannot be applied: {reason}"),
-            None if STORE_KEYS.contains(&key) => {
-                format!("{key} can change only for one listener, as listener.name.NAME.{key}")
-            }
             None => format!("{key} is read only at start; set it in the configuration file and restart"),
         })
     }

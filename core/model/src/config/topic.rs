@@ -143,10 +143,10 @@ impl Resolved {
         Some(TopicValue { key: definition, value, source, synonyms })
     }
 
-    /// Returns a topic's effective values, sorted by name, without the internal keys.
+    /// Returns a topic's effective values, sorted by name. An internal key is left out unless it is set.
     pub fn topic_values(&self, own: &BTreeMap<String, String>, dynamic: Dynamic<'_>) -> Vec<TopicValue> {
         topic_keys()
-            .filter(|key| !key.name.starts_with("internal."))
+            .filter(|key| !key.name.starts_with("internal.") || own.contains_key(key.name))
             .filter_map(|key| self.topic_value(key.name, own, dynamic))
             .collect()
     }

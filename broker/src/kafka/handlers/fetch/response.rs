@@ -52,7 +52,7 @@ impl Fetch {
                 aborted_transactions: PartitionResponse::default().aborted_transactions,
                 ..self.without_records(LogOffsets::new(bounds, last_stable))
             },
-            ReadResult::OutOfRange | ReadResult::Refused(_) | ReadResult::NotHosted => {
+            ReadResult::OutOfRange | ReadResult::Corrupt | ReadResult::Refused(_) | ReadResult::NotHosted => {
                 self.handler.replicas.get(at).inspect(|hosted| hosted.traffic.failed_reads.one());
                 failed(result.code())
             }
