@@ -14,7 +14,7 @@ import cluster as lab
 from acl_cases import EVERY_ACL, acl, upsertion
 from cases_share import ACCEPT, REJECT, RELEASE, ranges, results
 from cases_share import Group as ShareGroup
-from clients import BROKER, ask, configure, produce_all, read_all
+from clients import BROKER, ask, configure, produce_all, read_all, reassign
 from confluent_kafka import Consumer, Producer, TopicPartition
 from group_support import Group
 
@@ -34,6 +34,9 @@ AUTHORIZER = {
 HTTP_TOKEN = "upgrade-fixture-http-token"
 # From format version 5 on.
 QUOTA_ENTITY = [{"EntityType": "user", "EntityName": "alice"}]
+# From format version 7 on: what compaction leaves of the topic "moving". Each record takes a fetch.
+MOVING_VALUE = bytes(600_000)
+MOVING = [(offset, MOVING_VALUE) for offset in (1, 3, 5, 7)]
 # Stored members must outlast the test that looks for them.
 LONG_SESSIONS = {
     f"group.{kind}.{key}": 600_000
@@ -155,6 +158,28 @@ def check_share_updates(c: lab.Cluster) -> None:
     assert group.acquire(group.join()) == [[offset, offset, 2] for offset in (0, 2, 4, 6, 8, 11)]
 
 
+def fill_move(c: lab.Cluster) -> None:
+    """Leaves a compacted log of which a throttle has let a new replica copy only the start."""
+    config = {"cleanup_policy": "compact", "max_compaction_lag_ms": 1, "segment_index_bytes": 1024}
+    c.create("moving", [[1]], follower_replication_throttled_replicas="*", **config)
+    for key in (b"a", b"b", b"c", b"d"):
+        produce_all(c.bootstrap, "moving", [MOVING_VALUE] * 2, key=key)
+    lab.eventually("compaction", lambda: read_all(c.bootstrap, "moving") == MOVING, 30)
+
+    assert configure(c.brokers[2], BROKER, "2", follower_replication_throttled_rate=1)[0] == 0
+    assert reassign(c.brokers[1], "moving", [1, 2]) == 0
+    checkpoint = c.brokers[2].data / "moving-0" / "minikafka-assignment-checkpoint"
+    lab.eventually("a copy", lambda: checkpoint.exists() and c.state("moving", 0, 2)["log_end_offset"], 30)
+
+
+def check_move(c: lab.Cluster) -> None:
+    assert c.partition("moving")["isr"] == [1]
+    assert configure(c.brokers[2], BROKER, "2", follower_replication_throttled_rate=None)[0] == 0
+    lab.eventually("the move is complete", lambda: c.partition("moving")["isr"] == [1, 2], 60)
+    assert "started_anew" not in {event["kind"] for event in c.kinds(c.brokers[2])}
+    assert read_all(c.bootstrap, "moving") == MOVING
+
+
 def fill_quota(c):
     entry = {"Entity": QUOTA_ENTITY, "Ops": [{"Key": "producer_byte_rate", "Value": 1024}]}
     assert ask(c.brokers[1], "AlterClientQuotas", 1, {"Entries": [entry]})["Entries"][0]["ErrorCode"] == 0
@@ -263,6 +288,8 @@ def write(ending: str, version: str, release: str | None = None) -> None:
                 _connected_member = fill_share_group(c)
             if int(version) >= 6:
                 assert fill_share_updates(c)
+            if int(version) >= 7:
+                fill_move(c)
             if release:
                 fill_release(c)
             for node in [*c.brokers.values(), *c.controllers.values()]:
