@@ -66,8 +66,7 @@ impl InternalTopic {
             .len()
             .max(config.get(keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS).len());
         let combined_nodes = if config.roles().controller { voters } else { 0 };
-        let size_is_known = self.state.lock().joined.is_some_and(|at| at.elapsed() >= STARTUP_GRACE);
-        if config.is_given(&key) || !size_is_known {
+        if config.is_given(&key) || !self.is_cluster_size_known() {
             return config.size(&key);
         }
         let size = image
@@ -75,6 +74,10 @@ impl InternalTopic {
             .max(combined_nodes)
             .max(usize::try_from(config.get(keys::DEFAULT_REPLICATION_FACTOR)).unwrap_or(0));
         config.size(&key).min(size.max(1))
+    }
+
+    fn is_cluster_size_known(&self) -> bool {
+        self.state.lock().joined.is_some_and(|at| at.elapsed() >= STARTUP_GRACE)
     }
 
     /// Warns once if the cluster has outgrown the topic's replication factor.
@@ -121,6 +124,9 @@ impl InternalTopic {
     fn create(&self, image: &Image, forwarder: &Forwarder) {
         let (name, factor, key) = (self.name, self.replication_factor(image), self.key("replication.factor"));
         let brokers = image.uncordoned_brokers();
+        if brokers < factor && !self.config.is_given(&key) && !self.is_cluster_size_known() {
+            return tracing::info!("Waiting up to {STARTUP_GRACE:?} for more brokers before creating {name}");
+        }
         if brokers < factor {
             let reason = format!(
                 "The cluster is too small: it needs {factor} brokers and has {brokers}; start more, or set {key}. \
