@@ -1,9 +1,10 @@
-//! Programs written against the client and testing APIs of the releases def44c5, d5705a1 and fdf76a1.
+//! Programs written against the client and testing APIs of the releases def44c5, d5705a1, fdf76a1 and 0828301.
 //!
 //! This file is frozen: if it stops compiling or passing, fix the library. The struct literals and matches
 //! are exhaustive on purpose, because a new field or variant would break users too.
 
 mod fdf76a1;
+mod v0_3_0;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
