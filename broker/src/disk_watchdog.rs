@@ -62,7 +62,6 @@ impl DiskWatchdog {
     pub(crate) fn start(mut self) -> io::Result<WatchdogThread> {
         let (running, stopped) = mpsc::channel();
         let thread = spawn_named("disk-watchdog", move || {
-            minikafka_node::never_block_on_log();
             let mut last_check = Instant::now();
             while stopped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if std::mem::replace(&mut last_check, Instant::now()).elapsed() >= PAUSE {

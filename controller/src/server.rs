@@ -388,7 +388,6 @@ fn start_network(
         transport: diagnostics.security.brokers.clone(),
     });
     let thread = block_on_thread("controller-io", move || async move {
-        minikafka_node::never_block_on_log();
         let listener = match net::bind(&listen).and_then(net::BoundSocket::listen) {
             Ok(listener) => listener,
             Err(error) => {

@@ -73,7 +73,6 @@ impl ControllerLink {
         let (end_sender, end) = watch::channel(None);
         let (broken_sender, broken) = watch::channel(None);
         let thread = block_on_thread("controller-link", move || async move {
-            minikafka_node::never_block_on_log();
             let tasks = LocalSet::new();
             tasks.run_until(run(parts, receiver, unfenced_sender, end_sender, broken_sender)).await;
         })?;

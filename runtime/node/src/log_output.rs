@@ -1,43 +1,35 @@
 //! Writes log lines to standard output, which is often a file on the same disk as the data.
 //!
-//! Most threads write their own lines, and so wait while that disk stalls. The threads that keep the node in the
-//! cluster must not, or the stall would expire its session. They pass their lines to a thread of its own.
+//! No thread that serves a request or sends a heartbeat may wait for that disk, or the node could neither keep its
+//! session nor send its clients to a new leader. So all lines pass through a thread of their own.
 
-use std::cell::Cell;
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use crate::threads::spawn_named;
 
-/// A thread waits this long for its line, so that lines stay in order and precede an exit.
+/// A thread waits this long for its line, which keeps a burst from filling the queue.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_QUEUED_LINES: usize = 1000;
-
-thread_local! {
-    static IS_RELAYED: Cell<bool> = const { Cell::new(false) };
-}
+const RELAY_THREAD: &str = "log-output";
 
 static RELAY: LazyLock<io::Result<Relay>> = LazyLock::new(|| Relay::start(io::stdout()));
-
-/// Lets the calling thread go on while the log takes no writes. Its lines are written later.
-pub fn never_block_on_log() {
-    IS_RELAYED.set(true);
-}
 
 /// Takes one complete line with each write.
 pub(crate) struct LogOutput;
 
 impl Write for LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if IS_RELAYED.get()
-            && let Ok(relay) = &*RELAY
-        {
-            relay.send(line);
-        } else {
-            io::stdout().write_all(line)?;
+        let thread = std::thread::current();
+        let may_exit_next = thread.name() == Some("main") || std::thread::panicking();
+        match &*RELAY {
+            Ok(_) if thread.name() == Some(RELAY_THREAD) => io::stdout().write_all(line)?,
+            Ok(relay) if may_exit_next => relay.send_and_wait(line),
+            Ok(relay) => relay.send(line),
+            Err(_) => io::stdout().write_all(line)?,
         }
         Ok(line.len())
     }
@@ -50,12 +42,13 @@ impl Write for LogOutput {
 struct Relay {
     /// Each line comes with a sender that is dropped once it is written.
     lines: SyncSender<(Vec<u8>, SyncSender<()>)>,
-    counts: Arc<Counts>,
+    backlog: Arc<Backlog>,
 }
 
 #[derive(Default)]
-struct Counts {
-    unwritten: AtomicUsize,
+struct Backlog {
+    /// Whether a thread has waited in vain since the last line was written.
+    is_stalled: AtomicBool,
     /// The lines that did not fit into the queue, and have not been reported.
     dropped: AtomicUsize,
 }
@@ -63,16 +56,16 @@ struct Counts {
 impl Relay {
     fn start(mut output: impl Write + Send + 'static) -> io::Result<Relay> {
         let (lines, queue) = sync_channel(MAX_QUEUED_LINES);
-        let relay = Relay { lines, counts: Arc::default() };
-        let counts = Arc::clone(&relay.counts);
+        let relay = Relay { lines, backlog: Arc::default() };
+        let backlog = Arc::clone(&relay.backlog);
 
-        spawn_named("log-output", move || {
+        spawn_named(RELAY_THREAD, move || {
             for (line, _written) in queue {
                 // There is nowhere to report a failure.
                 let _ = output.write_all(&line);
-                counts.unwritten.fetch_sub(1, Ordering::Relaxed);
+                backlog.is_stalled.store(false, Ordering::Relaxed);
 
-                let dropped = counts.dropped.swap(0, Ordering::Relaxed);
+                let dropped = backlog.dropped.swap(0, Ordering::Relaxed);
                 if dropped > 0 {
                     tracing::warn!("dropped {dropped} log lines while standard output took no writes");
                 }
@@ -82,14 +75,21 @@ impl Relay {
     }
 
     fn send(&self, line: &[u8]) {
-        let is_behind = self.counts.unwritten.fetch_add(1, Ordering::Relaxed) > 0;
         let (written, until_written) = sync_channel(0);
-
         if self.lines.try_send((line.to_vec(), written)).is_err() {
-            self.counts.unwritten.fetch_sub(1, Ordering::Relaxed);
-            self.counts.dropped.fetch_add(1, Ordering::Relaxed);
-        } else if !is_behind {
-            let _ = until_written.recv_timeout(WRITE_TIMEOUT);
+            self.backlog.dropped.fetch_add(1, Ordering::Relaxed);
+        } else if !self.backlog.is_stalled.load(Ordering::Relaxed)
+            && until_written.recv_timeout(WRITE_TIMEOUT) == Err(RecvTimeoutError::Timeout)
+        {
+            self.backlog.is_stalled.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns once this line and all before it are written, however long that takes.
+    fn send_and_wait(&self, line: &[u8]) {
+        let (written, until_written) = sync_channel(0);
+        if self.lines.send((line.to_vec(), written)).is_ok() {
+            let _dropped_when_written = until_written.recv();
         }
     }
 }
@@ -111,7 +111,7 @@ mod tests {
         // The thread has taken that line from the queue once it begins to write it.
         reader.read_exact(&mut [0]).unwrap();
         lines.iter().for_each(|line| relay.send(line.as_bytes()));
-        assert_eq!(relay.counts.dropped.load(Ordering::Relaxed), MAX_QUEUED_LINES);
+        assert_eq!(relay.backlog.dropped.load(Ordering::Relaxed), MAX_QUEUED_LINES);
 
         drop(relay);
         let written = io::read_to_string(reader).unwrap();
