@@ -20,11 +20,14 @@ pub(crate) struct RaftThread {
     engine: Engine<Reply>,
     peers: Peers,
     transfer_requested: bool,
+    /// When the sessions were last checked.
+    last_poll: Mono,
 }
 
 impl RaftThread {
     pub(crate) fn new(shared: Arc<Shared>, engine: Engine<Reply>, peers: Peers) -> RaftThread {
-        RaftThread { shared, engine, peers, transfer_requested: false }
+        let last_poll = shared.clock.mono();
+        RaftThread { shared, engine, peers, transfer_requested: false, last_poll }
     }
 
     /// Runs until the controller stops or the engine fails.
@@ -40,8 +43,10 @@ impl RaftThread {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
             };
-            let result =
-                self.round(first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS), now.after(sleep));
+            let result = self.round(
+                first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS),
+                self.last_poll.after(sleep),
+            );
             self.deliver();
             result?;
         }
@@ -81,6 +86,7 @@ impl RaftThread {
             self.engine.broker_contact(contact.at, *broker, contact.epoch);
         }
         self.renew_sessions_after_pause(due, now.mono);
+        self.last_poll = now.mono;
         self.report_connections();
         self.engine.poll(now)?;
         // After the queued commands, or the broker's last heartbeat would unfence it again.
@@ -91,7 +97,8 @@ impl RaftThread {
     }
 
     /// A controller that was paused could receive no heartbeat, so it starts all sessions again, as a newly active
-    /// one does. Otherwise the brokers of a paused virtual machine would all be fenced when it resumes.
+    /// one does. Otherwise the brokers of a paused virtual machine would all be fenced when it resumes. The pause may
+    /// begin anywhere in a round, also in its sync.
     fn renew_sessions_after_pause(&mut self, due: Mono, now: Mono) {
         let late = now.since(due);
         if !self.engine.is_active() || late < self.engine.control().config().session_timeout / 2 {

@@ -191,6 +191,7 @@ impl ReplicaManager {
             let Some(hosted) = self.partitions.get(at) else { continue };
             self.when_unlocked(&hosted, move |this, hosted, mut core| {
                 core.armed = None;
+                core.replica.postpone_late_isr_check(this.clock.mono());
                 let ((), effects) = this.input_locked(hosted, core, |replica, out| replica.tick(now, out));
                 this.perform(hosted, effects);
             });

@@ -15,7 +15,7 @@ use crate::isr::Isr;
 use crate::leader::Leader;
 use crate::metadata::PartitionMetadata;
 use crate::reason::{LaggingReplica, Reason};
-use crate::replica::Replica;
+use crate::replica::{Online, Replica};
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
@@ -32,6 +32,20 @@ impl Replica {
             leader.handle_isr_response(replica, now, proposal, response, out);
         });
     }
+
+    /// Postpones an ISR check that is overdue by a whole interval. Call it before a tick.
+    ///
+    /// The leader itself has then been paused, or has waited for its disk, and could take no fetch. Its followers
+    /// would all seem to lag. The next check is made however late it is, so that a slow leader still shrinks its ISR.
+    pub fn postpone_late_isr_check(&mut self, now: Mono) {
+        let Some(Online { role, state }) = self.online_mut() else { return };
+        let Some(leader) = role.as_leader_mut() else { return };
+        let interval = state.config.isr_check_interval();
+        if now.since(leader.next_isr_check) >= interval && !leader.is_isr_check_postponed {
+            leader.next_isr_check = now.after(interval);
+            leader.is_isr_check_postponed = true;
+        }
+    }
 }
 
 impl Leader {
@@ -45,6 +59,7 @@ impl Leader {
             return;
         }
         self.next_isr_check = now.after(replica.config.isr_check_interval());
+        self.is_isr_check_postponed = false;
         if self.isr.in_flight() {
             return;
         }

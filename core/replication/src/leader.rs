@@ -46,6 +46,8 @@ pub(crate) struct Leader {
     /// Follower streams that wait for this partition to change, in ascending order.
     pub(crate) parked_streams: Vec<(BrokerId, StreamId)>,
     pub(crate) next_isr_check: Mono,
+    /// See [`Replica::postpone_late_isr_check`](crate::Replica::postpone_late_isr_check).
+    pub(crate) is_isr_check_postponed: bool,
     /// When the pending ISR change was proposed.
     pub(crate) isr_proposed_at: Mono,
     /// The partition epoch of the last NOT_ENOUGH_REPLICAS event, so that retries do not flood the event log.
@@ -78,6 +80,7 @@ impl Leader {
             batch_cache: BatchCache::new(metadata.leader_epoch, &replica.config.recent),
             parked_streams: Vec::new(),
             next_isr_check: now.after(replica.config.isr_check_interval()),
+            is_isr_check_postponed: false,
             isr_proposed_at: now,
             rejection_reported: None,
             disk_full: None,
