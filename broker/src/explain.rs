@@ -50,6 +50,8 @@ const RECENT_MS: i64 = 60_000;
 /// Maximum number of transactions that a coordinator reports for one partition, oldest first.
 const MAX_TRANSACTIONS: usize = 100;
 const MAX_BLOCKED_REPAIRS: usize = 100;
+/// Each comes with a long reason, which is usually the same.
+const MAX_OFFLINE_LEADERS: usize = 3;
 const MAX_TROUBLED: usize = 4;
 /// A follower that is behind for less than this is merely fetching.
 const NOTICEABLE_LAG: Duration = Duration::from_millis(300);
@@ -207,6 +209,11 @@ impl Explainer {
             auto_creation: self.auto_creation(&image, query),
             troubled_partitions: self.troubled_partitions(&image, &query.topic, now),
             below_min_isr: if query.topic.is_empty() { self.below_min_isr(&image) } else { Vec::new() },
+            offline_leaders: if query.topic.is_empty() {
+                self.offline_leaders(&image)
+            } else {
+                BTreeMap::new()
+            },
             hung_disk: self.hung_disk(find(&image, query)),
             refused_topics,
             service: self.service(query, &image, now),
@@ -250,6 +257,17 @@ impl Explainer {
         below
             .filter_map(|(at, _)| Some(format!("{}-{}", image.topic_name(at.topic)?, at.partition)))
             .collect()
+    }
+
+    fn offline_leaders(&self, image: &Image) -> BTreeMap<String, String> {
+        let leads = |at| image.partition(at).is_some_and(|state| state.leader == Some(self.id));
+        let without_log =
+            self.partitions.all().into_iter().filter(|it| it.summary().bounds.is_none() && leads(it.at));
+        let described = without_log.filter_map(|hosted| {
+            let (status, _) = hosted.status(image);
+            Some((format!("{}-{}", hosted.topic, hosted.at.partition), status.offline_reason?))
+        });
+        described.take(MAX_OFFLINE_LEADERS).collect()
     }
 
     /// Describes the topic that a write would create.

@@ -413,7 +413,8 @@ async fn read_all(
         }
         if !waiting.is_empty() && shared.first_request.get() == Some(&next_response) {
             return format!(
-                "{CLOSED} at the first request; it may require SASL (security.protocol), or its log names another cause"
+                "{CLOSED} at the first request; it may require SASL (security.protocol), or every broker is fenced. \
+                 Its log names the cause"
             );
         }
         CLOSED.to_owned()

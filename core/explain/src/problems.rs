@@ -26,6 +26,14 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
         );
         problems.push(on_broker(*id, Cause::ReplicaOffline, text));
     }
+    for (id, broker) in &view.brokers {
+        for (name, reason) in
+            broker.offline_leaders.iter().filter(|(name, _)| !broker.blocked_repairs.contains(name))
+        {
+            let text = format!("Broker {id} leads {name}, but its replica is offline: {reason}.");
+            problems.push(on_broker(*id, Cause::ReplicaOffline, text));
+        }
+    }
     if !leaderless.is_empty() {
         let text = format!("There is no leader for {}.", some_names(leaderless));
         problems.push(Problem { cause: Cause::NoLeader, node: None, text });
@@ -38,6 +46,7 @@ pub fn diagnose_cluster(reports: &[NodeReport], leaderless: &[String]) -> Diagno
         );
         problems.push(Problem { cause: Cause::IsrTooSmall, node: None, text });
     }
+    problems.extend(view.internal_topic_problems());
     problems.sort_by_key(|problem| problem.cause == Cause::ControllerSilent);
     let (cause, text) = match problems.first() {
         Some(first) => {

@@ -109,6 +109,9 @@ pub struct BrokerDiagnostics {
     /// In a query of the cluster: the partitions that it leads with too small an ISR, as `topic-partition`.
     #[serde(default)]
     pub below_min_isr: Vec<String>,
+    /// In a query of the cluster: some partitions that it leads with an offline replica, as `topic-partition`, and why.
+    #[serde(default)]
+    pub offline_leaders: BTreeMap<String, String>,
     /// Set while a disk operation hangs.
     #[serde(default)]
     pub hung_disk: Option<HungDisk>,

@@ -86,6 +86,7 @@ def test_a_replica_that_is_moved_onto_such_a_disk_touches_no_other_log(exfat):
 
         move_second_spelling()
         restart(node, on_exfat)
+        assert "after a clean shutdown" in node.log()
         assert values(c, "orders") == [b"kept"]
         assert c.partition("Orders")["isr"] == [1]
 
@@ -94,3 +95,19 @@ def test_a_replica_that_is_moved_onto_such_a_disk_touches_no_other_log(exfat):
         assert reassign(other, "Orders", [2]) == 0
         eventually("it leads", lambda: c.partition("Orders")["leader"] == 2, 30)
         assert values(c, "Orders") == [b"other"]
+
+
+def test_a_second_spelling_in_an_added_partition_makes_the_cluster_unhealthy(exfat):
+    with small_cluster(brokers=2) as c:
+        restart(c.brokers[2], {"log.dirs": exfat / "data"})
+        c.create("orders", [[2]])
+        c.create("Orders", [[1]])
+        for name in ("orders", "Orders"):
+            topic = {"Name": name, "Count": 2, "Assignments": [{"BrokerIds": [2]}]}
+            response = ask(c.brokers[1], "CreatePartitions", 3, {"Topics": [topic], "TimeoutMs": 20_000})
+            assert response["Results"][0]["ErrorCode"] == 0
+
+        problem = "Broker 2 leads Orders-1, but its replica is offline"
+        eventually(
+            "explain says so", lambda: problem in c.brokers[1].get("/v1/explain?cluster=true")["text"], 30
+        )

@@ -80,6 +80,8 @@ impl Cluster {
             troubled_partitions: Vec::new(),
             below_min_isr: Vec::new(),
             hung_disk: None,
+            refused_topics: std::collections::BTreeMap::new(),
+            offline_leaders: std::collections::BTreeMap::new(),
             service: Default::default(),
             id: BrokerId(id),
             fenced: false,

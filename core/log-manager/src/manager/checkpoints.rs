@@ -74,7 +74,11 @@ impl<H: Clone> LogManager<H> {
             State::Running(logs) if !self.has_failed() => {
                 self.checkpoint_metadata(rt, &logs.image);
                 self.checkpoint_history(rt, &logs);
-                self.close_logs(rt, &logs.hosted.into_values().collect::<Vec<_>>())?
+                let has_directory = |hosted: &Hosted<H>| !logs.name_conflicts.contains_key(&hosted.at);
+                self.close_logs(
+                    rt,
+                    &logs.hosted.values().filter(|it| has_directory(it)).cloned().collect::<Vec<_>>(),
+                )?
             }
             State::Running(_) | State::Closed => false,
         };

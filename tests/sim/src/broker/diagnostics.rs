@@ -32,6 +32,7 @@ impl Broker {
             below_min_isr: Vec::new(),
             hung_disk: None,
             refused_topics: std::collections::BTreeMap::new(),
+            offline_leaders: std::collections::BTreeMap::new(),
             service: Default::default(),
         }
     }
