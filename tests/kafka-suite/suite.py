@@ -12,6 +12,7 @@ import tomllib
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -24,6 +25,7 @@ import programs
 KINDS = {"missing-feature", "internals", "difference", "fails-on-kafka"}
 # The tests would report the thread that keeps HTTP connections alive as a leak.
 JVM_FLAGS = [*programs.JVM, "-Xmx1g", "-Xverify:none", "-Dhttp.keepAlive=false"]
+JVM_FLAGS += ["--add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED"]  # for their Kerberos server
 # The methods to run of each class. An empty list stands for all.
 Selection = dict[str, list[str]]
 
@@ -34,9 +36,10 @@ class Result:
     directory: Path
     failure: str | None  # the stack trace
 
-    def names(self) -> set[str]:
-        """The names that can list this test: its own, its method's and its class's."""
-        return {self.test, self.test.partition("#")[0], self.test.partition(".")[0]}
+    def matches(self, pattern: str) -> bool:
+        """Whether a pattern names this test, its method or its class."""
+        names = [self.test, self.test.partition("#")[0], self.test.partition(".")[0]]
+        return any(fnmatchcase(name, pattern) for name in names)
 
 
 @dataclass
@@ -45,6 +48,7 @@ class ExpectedFailure:
     reason: str
     error: str  # a regular expression that the stack trace must contain
     tests: list[str]
+    may_pass: bool = False
 
 
 def read_classes() -> dict[str, str]:
@@ -127,9 +131,15 @@ def read_result(directory: Path) -> Result:
 
 def judge(result: Result, expected: list[ExpectedFailure]) -> tuple[str, str | None]:
     """Returns how to count a result, and what is surprising about it."""
-    listed = [entry for entry in expected if result.names() & set(entry.tests)]
+    listed = [entry for entry in expected if any(map(result.matches, entry.tests))]
     if result.failure is None:
-        return "passed", f"PASSED {result.test}: remove it from expected-failures.toml" if listed else None
+        if not listed:
+            return "passed", None
+        # One that passes by chance counts as listed, so that the counts are the same in every run.
+        if listed[0].may_pass:
+            return listed[0].kind, None
+        return "passed", f"PASSED {result.test}: remove it from expected-failures.toml"
+
     for entry in listed:
         if re.search(entry.error, result.failure):
             return entry.kind, None
@@ -141,20 +151,18 @@ def judge(result: Result, expected: list[ExpectedFailure]) -> tuple[str, str | N
 
 def report(directory: Path, selection: Selection, expected: list[ExpectedFailure]) -> bool:
     """Prints every surprise, and the counts. Returns whether there was no surprise."""
-    counts: Counter[str] = Counter()
-    surprises = []
+    results = []
+    wanted = []
     for name, methods in selection.items():
-        results = [read_result(path) for path in test_directories(directory / name, methods)]
-        for result in results:
-            outcome, surprise = judge(result, expected)
-            counts[outcome] += 1
-            if surprise:
-                surprises.append(surprise)
+        results += [read_result(path) for path in test_directories(directory / name, methods)]
+        wanted += [f"{name}.{method}" for method in methods] or [name]
+    if selection == select([]):
+        wanted += [pattern for entry in expected for pattern in entry.tests]
 
-        listed = [test for entry in expected for test in entry.tests if test.startswith(f"{name}.")]
-        wanted = [f"{name}.{method}" for method in methods] or [name, *listed]
-        found = {alias for result in results for alias in result.names()}
-        surprises += [f"NO RESULT for {test}" for test in wanted if test not in found]
+    verdicts = [judge(result, expected) for result in results]
+    counts = Counter(outcome for outcome, _ in verdicts)
+    surprises = [surprise for _, surprise in verdicts if surprise]
+    surprises += [f"NO RESULT for {name}" for name in wanted if not any(it.matches(name) for it in results)]
 
     totals = ", ".join(f"{count} {outcome}" for outcome, count in counts.most_common())
     print(*surprises, f"{counts.total()} tests: {totals}", sep="\n")

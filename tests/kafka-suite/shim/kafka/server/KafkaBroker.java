@@ -10,6 +10,7 @@ import minikafka.suite.Partial;
 import minikafka.suite.QuotaView;
 import minikafka.suite.ReplicaView;
 import org.apache.kafka.common.internals.Plugin;
+import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.metadata.BrokerState;
@@ -92,6 +93,14 @@ public interface KafkaBroker {
 
     default QuotaManagers quotaManagers() {
         return QuotaView.managers(broker());
+    }
+
+    default QuotaManagers quotas() {
+        return quotaManagers();
+    }
+
+    default Metrics metrics() {
+        return QuotaView.metrics(broker());
     }
 
     default GroupCoordinator groupCoordinator() {

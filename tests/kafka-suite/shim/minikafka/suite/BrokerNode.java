@@ -12,6 +12,8 @@ import java.util.function.Function;
 import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.Endpoint;
+import org.apache.kafka.common.message.MetadataRequestData;
+import org.apache.kafka.common.message.MetadataResponseData;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
 import org.apache.kafka.common.utils.Utils;
@@ -36,6 +38,7 @@ public final class BrokerNode {
     private final Map<String, Listener> listeners = new LinkedHashMap<>();
     private final List<Relay> relays = new ArrayList<>();
     private volatile boolean started;
+    private volatile MetadataResponseData lastMetadata;
 
     public BrokerNode(SharedServer server) {
         this.server = server;
@@ -73,6 +76,9 @@ public final class BrokerNode {
     }
 
     public void stop() {
+        if (isReady()) {
+            Utils.swallow(() -> lastMetadata = metadata());
+        }
         started = false;
         node.stop();
         relays.forEach(Relay::close);
@@ -90,6 +96,11 @@ public final class BrokerNode {
     /** The port of the first listener that the test configured. */
     public int firstPort() {
         return listeners.values().iterator().next().publicPort();
+    }
+
+    /** All brokers and topics. Like Kafka's metadata cache, a stopped broker still has its last view. */
+    MetadataResponseData metadata() {
+        return started ? send(new MetadataRequestData().setTopics(null)) : lastMetadata;
     }
 
     /** Sends a request with every permission. */
@@ -143,6 +154,7 @@ public final class BrokerNode {
         settings.put("inter.broker.listener.name", NODES);
         settings.merge("super.users", "User:" + SHIM, (others, shim) -> others + ";" + shim);
         String builder = settings.get(Settings.PRINCIPAL_BUILDER);
+        boolean offersOAuth = settings.getOrDefault("sasl.enabled.mechanisms", "").contains("OAUTHBEARER");
         for (Listener listener : listeners.values()) {
             boolean relayed = listener.port() != listener.publicPort();
             if (relayed) {
@@ -152,7 +164,7 @@ public final class BrokerNode {
             if (relayed || listener.name().equals(SHIM)) {
                 settings.put("listener.name." + listener.name().toLowerCase() + ".sasl.enabled.mechanisms", "OAUTHBEARER");
                 Settings.acceptUnsignedTokens(settings, listener.name());
-            } else if (settings.getOrDefault("sasl.enabled.mechanisms", "").contains("OAUTHBEARER")) {
+            } else if (offersOAuth && listener.protocol().name.startsWith("SASL")) {
                 Settings.acceptUnsignedTokens(settings, listener.name());
             }
         }

@@ -2,10 +2,10 @@ package minikafka.suite;
 
 import static java.util.stream.Collectors.joining;
 
-import com.yammer.metrics.core.MetricName;
 import java.nio.file.Files;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import javax.security.auth.login.Configuration;
 import kafka.server.SharedServer;
@@ -48,13 +48,20 @@ public final class ControllerNode {
             settings.put("minikafka.initial.scram.credentials", scramCredentials());
         }
         node.start(settings);
-
-        new MeterView(node, "kafka_controller_controllerstats_uncleanleaderelections_total")
-            .register(new MetricName("kafka.controller", "ControllerStats", "UncleanLeaderElectionsPerSec"));
+        registerMeters();
     }
 
     public void stop() {
         node.stop();
+    }
+
+    /** Kafka has one registry for all nodes of a test. */
+    private void registerMeters() {
+        new MeterView(() -> (long) node.metric("kafka_controller_controllerstats_uncleanleaderelections_total"))
+            .register("kafka.controller", "ControllerStats", "UncleanLeaderElectionsPerSec", "");
+        Map.of("Produce", "producer_byte_rate", "FetchConsumer", "consumer_byte_rate").forEach((request, key) ->
+            new MeterView(() -> cluster.brokers.stream().mapToLong(it -> new QuotaView(it, key).throttleMs()).sum())
+                .register("kafka.network", "RequestMetrics", "ThrottleTimeMs", ",request=" + request));
     }
 
     private String scramCredentials() {

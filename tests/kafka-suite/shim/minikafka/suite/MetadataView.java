@@ -10,8 +10,6 @@ import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.DescribeConfigsRequestData;
 import org.apache.kafka.common.message.DescribeConfigsRequestData.DescribeConfigsResource;
 import org.apache.kafka.common.message.DescribeConfigsResponseData;
-import org.apache.kafka.common.message.MetadataRequestData;
-import org.apache.kafka.common.message.MetadataResponseData;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponsePartition;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponseTopic;
 import org.apache.kafka.common.network.ListenerName;
@@ -22,7 +20,7 @@ import org.apache.kafka.metadata.LeaderRecoveryState;
 /** The methods of Kafka's MetadataCache that tests wait on, from a broker's responses. */
 public record MetadataView(BrokerNode broker) {
     public boolean hasAliveBroker(int id) {
-        return metadata().brokers().find(id) != null;
+        return broker.metadata().brokers().find(id) != null;
     }
 
     public boolean contains(String topic) {
@@ -40,7 +38,7 @@ public record MetadataView(BrokerNode broker) {
 
     public Optional<org.apache.kafka.common.Node> getPartitionLeaderEndpoint(String topic, int index, ListenerName listener) {
         return partition(topic, index)
-            .map(it -> metadata().brokers().find(it.leaderId()))
+            .map(it -> broker.metadata().brokers().find(it.leaderId()))
             .map(leader -> new org.apache.kafka.common.Node(leader.nodeId(), leader.host(), leader.port()));
     }
 
@@ -61,7 +59,7 @@ public record MetadataView(BrokerNode broker) {
 
     public Map<String, Uuid> topicIds() {
         var ids = new HashMap<String, Uuid>();
-        metadata().topics().forEach(topic -> ids.put(topic.name(), topic.topicId()));
+        broker.metadata().topics().forEach(topic -> ids.put(topic.name(), topic.topicId()));
         return ids;
     }
 
@@ -70,10 +68,6 @@ public record MetadataView(BrokerNode broker) {
     }
 
     private Optional<MetadataResponseTopic> topic(String name) {
-        return Optional.ofNullable(metadata().topics().find(name));
-    }
-
-    private MetadataResponseData metadata() {
-        return broker.send(new MetadataRequestData().setTopics(null));
+        return Optional.ofNullable(broker.metadata().topics().find(name));
     }
 }

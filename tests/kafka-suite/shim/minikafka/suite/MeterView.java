@@ -5,11 +5,13 @@ import com.yammer.metrics.core.Metric;
 import com.yammer.metrics.core.MetricName;
 import com.yammer.metrics.core.MetricProcessor;
 import com.yammer.metrics.core.MetricsRegistry;
+import java.util.function.LongSupplier;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
-/** A meter in Kafka's registry that shows a counter of a node's /metrics. */
-public record MeterView(Node node, String counter) {
-    void register(MetricName name) {
+/** A meter in Kafka's registry whose count comes from minikafka's /metrics. */
+public record MeterView(LongSupplier counter) {
+    void register(String group, String type, String meter, String tags) {
+        var name = new MetricName(group, type, meter, null, "%s:type=%s,name=%s%s".formatted(group, type, meter, tags));
         MetricsRegistry registry = KafkaYammerMetrics.defaultRegistry();
         registry.removeMetric(name);
         // The registry's public methods add only meters that it creates itself.
@@ -21,8 +23,7 @@ public record MeterView(Node node, String counter) {
     }
 
     public long count() {
-        String line = node.metrics().lines().filter(it -> it.startsWith(counter + " ")).findFirst().orElseThrow();
-        return Long.parseLong(line.substring(counter.length() + 1));
+        return counter.getAsLong();
     }
 
     /** The registry calls this to publish the meter over JMX, where no test looks. */

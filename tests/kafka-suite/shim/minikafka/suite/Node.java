@@ -86,8 +86,10 @@ public final class Node {
         return Unchecked.get(() -> JSON.readTree(get("/v1/state")));
     }
 
-    String metrics() {
-        return Unchecked.get(() -> get("/metrics"));
+    /** The value of a series of /metrics, given with its labels. */
+    double metric(String series) {
+        var lines = Unchecked.get(() -> get("/metrics")).lines().filter(line -> line.startsWith(series + " "));
+        return Double.parseDouble(lines.findFirst().orElseThrow().substring(series.length()));
     }
 
     private boolean isReady() {

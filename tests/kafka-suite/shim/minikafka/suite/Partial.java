@@ -2,6 +2,7 @@ package minikafka.suite;
 
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import org.mockito.MockMakers;
 import org.mockito.Mockito;
 import org.mockito.invocation.InvocationOnMock;
@@ -12,7 +13,9 @@ public final class Partial {
 
     /** An instance of `type` that forwards to the public methods of `methods` with the same name and parameters. */
     public static <T> T of(Class<T> type, Object methods) {
-        var settings = Mockito.withSettings().mockMaker(MockMakers.SUBCLASS).stubOnly();
+        // The inline maker is slow to start.
+        String maker = Modifier.isFinal(type.getModifiers()) ? MockMakers.INLINE : MockMakers.SUBCLASS;
+        var settings = Mockito.withSettings().mockMaker(maker).stubOnly();
         return Mockito.mock(type, settings.defaultAnswer(call -> forward(type, call, methods)));
     }
 
