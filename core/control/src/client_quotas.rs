@@ -69,6 +69,11 @@ fn entity(entry: &QuotaAlteration) -> Result<QuotaEntity, Refusal> {
         let part = match kind.as_str() {
             USER => &mut entity.user,
             CLIENT_ID => &mut entity.client_id,
+            IP if entry.entity.iter().any(|(other, _)| other != IP) => {
+                return invalid(
+                    "Invalid quota entity combination, IP entity should not be combined with User or ClientId",
+                );
+            }
             IP => return invalid("Quotas of IP addresses are not supported. Use max.connections."),
             _ => return invalid(format!("Unhandled client quota entity type: {kind:.255}")),
         };

@@ -1,6 +1,6 @@
 //! Sets and deletes SCRAM credentials (KIP-554).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use minikafka_metadata::Record;
 use minikafka_model::ErrorCode;
@@ -15,17 +15,25 @@ const MAX_FIELD_BYTES: usize = 4096;
 
 impl Draft<'_> {
     pub(crate) fn alter_scram_credentials(&mut self, changes: Vec<ScramChange>) -> Response {
-        let mut seen = BTreeSet::new();
-        let repeated: BTreeSet<String> =
-            changes.iter().map(|it| &it.user).filter(|user| !seen.insert(*user)).cloned().collect();
-        let alter = |change: ScramChange| {
-            if repeated.contains(&change.user) {
-                let message = "A user credential cannot be altered twice in the same request";
-                return Err(Refusal::new(ErrorCode::DuplicateResource, message));
-            }
-            self.scram_record(change).map(|record| self.put(record))
-        };
-        Response::AlteredScramCredentials(changes.into_iter().map(alter).collect())
+        let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
+
+        // A user's first error stands. A second change is an error too, and cancels the first.
+        let mut by_user: BTreeMap<String, Result<Record, Refusal>> = BTreeMap::new();
+        for change in changes {
+            let user = change.user.clone();
+            let outcome = match by_user.get(&user) {
+                None => self.scram_record(change),
+                Some(Ok(_)) => {
+                    let message = "A user credential cannot be altered twice in the same request";
+                    Err(Refusal::new(ErrorCode::DuplicateResource, message))
+                }
+                Some(Err(_)) => continue,
+            };
+            by_user.insert(user, outcome);
+        }
+
+        let apply = |user: &String| by_user[user].clone().map(|record| self.put(record));
+        Response::AlteredScramCredentials(users.iter().map(apply).collect())
     }
 
     fn scram_record(&self, change: ScramChange) -> Result<Record, Refusal> {

@@ -29,7 +29,7 @@ pub(crate) fn upgrade(
         (ErrorCode::GroupIdNotFound, text)
     };
     if !op.config.may_upgrade {
-        return Err(reject("online upgrade is disabled"));
+        return Err(reject("online upgrade is disabled. See group.consumer.migration.policy"));
     }
     if group.protocol_type != PROTOCOL_TYPE {
         return Err(reject("the group does not use the consumer embedded protocol"));

@@ -55,9 +55,8 @@ def test_a_cluster_runs_below_a_name_that_is_no_line_of_text(tmp_path, name):
 
 
 def test_a_data_directory_that_settings_cannot_name_is_refused(tmp_path):
-    result = subprocess.run(
-        [BINARY, "up", "--data-dir", b"caf\xe9"], cwd=tmp_path, capture_output=True, check=False
-    )
+    up = [BINARY, "up", "--until-eof", "--data-dir", b"caf\xe9"]
+    result = subprocess.run(up, cwd=tmp_path, input=b"", capture_output=True, check=False)
     assert result.returncode and b"is not UTF-8" in result.stderr and not list(tmp_path.iterdir())
 
 

@@ -50,7 +50,7 @@ def test_topic_settings(c, topic, key, value, reason):
         ("--all-brokers", "num.recovery.threads.per.data.dir=3", "restart"),
         ("--broker=1", "listeners=PLAINTEXT://127.0.0.1:0", "restart"),
         ("--broker=1", "unclean.leader.election.enable=true", "per-broker"),
-        ("--broker=1", "ssl.key.password=hunter2", "TLS"),
+        ("--broker=1", "sasl.jaas.config=hunter2", "SASL"),
     ],
 )
 def test_dynamic_broker_settings(c, target, setting, reason):
@@ -69,7 +69,7 @@ def test_dynamic_secrets_are_not_shown(c):
         return result.stdout + result.stderr
 
     change = ["configs", "set", "-b", c.bootstrap]
-    texts = {"set": output(*change, "--broker=1", "ssl.key.password=hunter3", "vendor.license=hunter3")}
+    texts = {"set": output(*change, "--broker=1", "sasl.jaas.config=hunter3", "vendor.license=hunter3")}
     for flags in [["--broker=1"], [], ["--broker=1", "a=b", "-X"]]:
         texts[str(flags)] = output(*change, *flags, "ssl.key.password:hunter3", code=2)
     for flag in ["produce --command-property", "compare --node-config"]:
@@ -86,9 +86,9 @@ def test_dynamic_secrets_are_not_shown(c):
     ]:
         for path in [segment, segment.name, f"./{segment.name}"]:
             texts[dump, path] = output(*dump.split(), path, cwd=segment.parent)
-    output("configs", "unset", "-b", c.bootstrap, "--broker=1", "ssl.key.password", "vendor.license")
+    output("configs", "unset", "-b", c.bootstrap, "--broker=1", "sasl.jaas.config", "vendor.license")
     assert [where for where, text in texts.items() if "hunter3" in text] == []
-    assert "ssl.key.password=[hidden]" in texts["set"] and "payload: [hidden]" in texts[dump, path]
+    assert "sasl.jaas.config=[hidden]" in texts["set"] and "payload: [hidden]" in texts[dump, path]
 
 
 def test_only_applied_settings_without_effect_are_logged(c, topic):

@@ -251,6 +251,11 @@ def join_two_partitions(c, g, batches):
     return member
 
 
+def with_records(response):
+    """A response also names the idle partitions that are new in the session."""
+    return [it for it in results(response) if it["AcquiredRecords"]]
+
+
 def topic_on(c, g, assignment, **config):
     name = c.create(g.x.name(), assignment, **config)
     return probe.Topic(name, uuid.UUID(c.metadata(name)["Topics"][0]["TopicId"]), len(assignment))
@@ -259,7 +264,7 @@ def topic_on(c, g, assignment, **config):
 def test_a_member_that_commits_after_each_fetch_reads_every_partition(c, g):
     member, served = join_two_partitions(c, g, 30), []
     while len(served) < 20:
-        for result in results(member.fetch(Topics=[], MaxRecords=1)):
+        for result in with_records(member.fetch(Topics=[], MaxRecords=1)):
             [held], partition = result["AcquiredRecords"], result["PartitionIndex"]
             member.acknowledge((held["FirstOffset"], held["LastOffset"], ACCEPT), partition=partition)
             served.append(partition)
@@ -270,7 +275,7 @@ def test_a_last_delivery_has_no_records_of_other_partitions(c, g):
     g.configure(delivery_count_limit=3)
     member, deliveries = join_two_partitions(c, g, 1), []
     while sum(map(len, deliveries)) < 6:
-        found = results(member.fetch(Topics=[]))
+        found = with_records(member.fetch(Topics=[]))
         deliveries.append([it["AcquiredRecords"][0]["DeliveryCount"] for it in found])
         for result in found:
             member.acknowledge((0, 0, RELEASE), partition=result["PartitionIndex"])

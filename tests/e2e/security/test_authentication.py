@@ -259,6 +259,11 @@ def test_nothing_is_served_before_authentication(s):
             if stage:
                 connection.call("SaslHandshake", 1, {"Mechanism": "PLAIN"})
             connection.send(api["ApiKey"], api["MaxVersion"], {})
+    versions = {api["ApiKey"]: api["MaxVersion"] for api in apis}
+    for key in map(codec.BY_NAME.get, ("ApiVersions", "SaslHandshake")):
+        refusal = connections[1, key].answer(key, versions[key])
+        assert codec.ERRORS[refusal["ErrorCode"]] == "ILLEGAL_SASL_STATE"
+        assert not refusal.get("ApiKeys")
     assert {it.read() for it in connections.values()} == {"closed"}
     with logs(s, "it sent ApiVersions without completing SASL"):
         fails(s, s.java("SASL_SSL") | {"security.protocol": "SSL"}, "explain t")

@@ -395,7 +395,7 @@ def test_dynamic_settings_replace_a_listeners_stores(s):
         ("1", {key: s / "pipe"}, "not a regular file"),
         ("1", {key.replace("location", "password"): "x"}, "password is wrong"),
         ("1", {key.replace(".ssl.", ".plaintext.", 1): "x"}, "names no TLS listener"),
-        ("1", {"ssl.keystore.location": "x"}, "listener.name.NAME.ssl.keystore.location"),
+        ("1", {"ssl.keystore.location": "x"}, "only per-listener using the listener prefix"),
         ("", {key: "x"}, "broker id must be specified"),
     ]:
         code, text = configure(s.node, 4, name, **change)

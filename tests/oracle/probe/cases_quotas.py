@@ -1,4 +1,4 @@
-"""Client quotas, AlterReplicaLogDirs and delegation tokens. Each case has its own client ids and users."""
+"""Client quotas, AlterReplicaLogDirs, tokens and SCRAM users. Each case has its own client ids and users."""
 
 import time
 from typing import Any
@@ -298,3 +298,35 @@ for version in (1, 2):
 def _(x: Ctx) -> Any:
     versions = {"Create": (1, 3), "Renew": (1, 2), "Expire": (1, 2), "Describe": (1, 3)}
     return [x.b().call(f"{verb}DelegationToken", v, {}) for verb, both in versions.items() for v in both]
+
+
+@case("quotas.describe.messages", "the messages for invalid filters")
+def _(x: Ctx) -> Any:
+    filters = [
+        [("user", EXACT, None)],
+        [("user", DEFAULT, "u")],
+        [("user", ANY, "u")],
+        [("user", ANY, None)] * 2,
+    ]
+    filters += [[("client-id", ANY, None), ("ip", ANY, None)]]
+    return [describe(x, *it)["ErrorMessage"] for it in filters]
+
+
+@case("quotas.alter.entity.ip-and-user", "an address cannot be combined with a user")
+def _(x: Ctx) -> Any:
+    [result] = alter(x, entry([("user", "u"), ("ip", None)], [(PRODUCE, 5)]), validate=True)
+    return {"ErrorCode": result["ErrorCode"], "ErrorMessage": result["ErrorMessage"].split(",")[0]}
+
+
+@case("scram.alter.twice", "a user's first error stands, and a second change after a valid one is an error")
+def _(x: Ctx) -> Any:
+    def change(deletions: list[int], upsertions: list[int], user: str) -> Any:
+        credential = {"Name": user, "Iterations": 4096, "Salt": b"salt", "SaltedPassword": bytes(32)}
+        request = {
+            "Deletions": [{"Name": user, "Mechanism": it} for it in deletions],
+            "Upsertions": [credential | {"Mechanism": it} for it in upsertions],
+        }
+        return x.b().call("AlterUserScramCredentials", 0, request)["Results"]
+
+    mechanisms = [([0, 1], []), ([], [0, 1]), ([], [1, 0]), ([], [1, 2]), ([1], [1])]
+    return [change([1], [1], ""), *(change(*it, x.name()) for it in mechanisms)]

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use minikafka_model::ErrorCode;
 use minikafka_security::oauth::TokenError;
 use minikafka_security::sasl::{Mechanism, SaslError, scram};
+use minikafka_wire::api_versions::ApiVersionsResponse;
 use minikafka_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use minikafka_wire::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use minikafka_wire::{ApiKey, Frame, RequestFrame, RequestRefusal};
@@ -119,6 +120,7 @@ impl<'a> SaslSession<'a> {
             {
                 self.handshake(&request)
             }
+            (State::Exchanging(_), Ok(request)) => out_of_turn(&request),
             (_, Ok(request)) => Err(SessionError::Unexpected(request.key)),
             (_, Err(_)) => Err(SessionError::Malformed),
         }
@@ -212,6 +214,23 @@ impl<'a> SaslSession<'a> {
         self.state = State::Authenticated { lifetime: exchange.lifetime, expires };
         Ok(last)
     }
+}
+
+/// Refuses a request in the middle of an exchange. Only the APIs of the handshake get a response, because that of
+/// most others would need the request to be decoded.
+fn out_of_turn(request: &RequestFrame) -> Result<Step, SessionError> {
+    let error = SessionError::Unexpected(request.key);
+    let error_code = ErrorCode::IllegalSaslState.code();
+    let response = match request.key {
+        ApiKey::ApiVersions => {
+            responder(request).frame(&ApiVersionsResponse { error_code, ..Default::default() })
+        }
+        ApiKey::SaslHandshake => {
+            responder(request).frame(&SaslHandshakeResponse { error_code, mechanisms: Vec::new() })
+        }
+        _ => return Err(error),
+    };
+    Ok(Step::Reject(response?, error))
 }
 
 /// Whether the request is ApiVersions without a diagnostic query in it.

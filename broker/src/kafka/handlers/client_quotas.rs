@@ -70,16 +70,27 @@ fn filter(components: &[Component]) -> Result<Filter<'_>, (ErrorCode, String)> {
             (0, Some(name)) => Match::Exact(Some(name)),
             (1, None) => Match::Exact(None),
             (2, None) => Match::Any,
-            (0, None) => return invalid(format!("The exact match for {kind} needs a name.")),
-            (1 | 2, Some(_)) => return invalid(format!("Only an exact match for {kind} may have a name.")),
+            (0, None) => {
+                return invalid(
+                    "Request specified MATCH_TYPE_EXACT, but set match string to null.".to_owned(),
+                );
+            }
+            (1 | 2, Some(_)) => {
+                let name = if *match_type == 1 { "DEFAULT" } else { "SPECIFIED" };
+                return invalid(format!(
+                    "Request specified MATCH_TYPE_{name}, but also specified a match string."
+                ));
+            }
             _ => return invalid(format!("Unknown match type {match_type}")),
         };
         if filter.insert(kind, accepted).is_some() {
-            return invalid(format!("The filter has more than one {kind}."));
+            return invalid(format!("Entity type {kind} cannot appear more than once in the filter."));
         }
     }
     if filter.contains_key(IP) && filter.len() > 1 {
-        return invalid("A filter cannot combine ip with user or client-id.".to_owned());
+        let text = "Invalid entity filter component combination. IP filter component should not be used with user \
+            or clientId filter component.";
+        return invalid(text.to_owned());
     }
     Ok(filter)
 }

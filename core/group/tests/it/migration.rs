@@ -43,7 +43,7 @@ fn the_policy_limits_groups_with_members_only() {
         f.leave(&old);
         f.beat(first_beat("new")).unwrap();
         f.version = 3;
-        assert_eq!(f.join(join("", &[])).is_ok(), up || down);
+        assert_eq!(f.join(join("", &[])).unwrap().error_code == 0, up || down);
         f.beat(beat("new", -1)).unwrap();
         assert_eq!(f.status().group_type == GroupType::Classic, down);
     }

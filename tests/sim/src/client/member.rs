@@ -146,6 +146,12 @@ impl Member {
                 );
                 return Some(confirmed);
             }
+            // A consumer group refuses a member without naming it.
+            Ok(Response::Join(it)) if it.member_id.is_empty() => {
+                if it.error_code == ErrorCode::UnknownMemberId.code() {
+                    *self = Member::new(self.classic);
+                }
+            }
             Ok(Response::Join(it)) => {
                 (self.id, self.epoch) = (it.member_id, it.generation_id);
                 if it.error_code == 0 {
