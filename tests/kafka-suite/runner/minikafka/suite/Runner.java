@@ -7,10 +7,12 @@ import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.platform.engine.FilterResult;
 import org.junit.platform.engine.TestExecutionResult;
+import org.junit.platform.engine.TestSource;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
 import org.junit.platform.engine.support.descriptor.MethodSource;
 import org.junit.platform.launcher.PostDiscoveryFilter;
@@ -20,8 +22,8 @@ import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 
 /**
- * Runner DIRECTORY CLASS [METHOD...] runs tests one after another. For each it writes DIRECTORY/TEST/result, whose first
- * line is SUCCESSFUL, FAILED or ABORTED. The shim puts the logs of the nodes beside that file.
+ * Runner DIRECTORY CLASS [METHOD...] runs tests one after another. For each it writes DIRECTORY/TEST/result, whose
+ * first line is SUCCESSFUL, FAILED or ABORTED. The shim puts the logs of the nodes beside that file.
  */
 public final class Runner implements TestExecutionListener {
     private static volatile Path currentTest;
@@ -34,8 +36,8 @@ public final class Runner implements TestExecutionListener {
 
     public static void main(String[] arguments) {
         var methods = List.of(arguments).subList(2, arguments.length);
-        PostDiscoveryFilter wanted = test -> FilterResult.includedIf(methods.isEmpty()
-            || test.getSource().orElse(null) instanceof MethodSource method && methods.contains(method.getMethodName()));
+        PostDiscoveryFilter wanted =
+            test -> FilterResult.includedIf(methods.isEmpty() || methods.contains(methodName(test.getSource())));
         var request = LauncherDiscoveryRequestBuilder.request()
             .selectors(DiscoverySelectors.selectClass(arguments[1]))
             .filters(wanted)
@@ -92,10 +94,12 @@ public final class Runner implements TestExecutionListener {
 
     /** The method's name, and for one with several invocations their number, as in testFetch#2. */
     private static String name(TestIdentifier test) {
-        if (!(test.getSource().orElse(null) instanceof MethodSource method)) {
-            return "class";
-        }
         var last = test.getUniqueIdObject().getLastSegment();
-        return method.getMethodName() + (last.getType().equals("test-template-invocation") ? last.getValue() : "");
+        String number = last.getType().equals("test-template-invocation") ? last.getValue() : "";
+        return methodName(test.getSource()) + number;
+    }
+
+    private static String methodName(Optional<TestSource> source) {
+        return source.orElse(null) instanceof MethodSource method ? method.getMethodName() : "class";
     }
 }

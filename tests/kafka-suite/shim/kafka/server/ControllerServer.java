@@ -45,7 +45,7 @@ public class ControllerServer {
     }
 
     public void shutdown() {
-        controller.stop();
+        controller.node.stop();
     }
 
     public SharedServer sharedServer() {

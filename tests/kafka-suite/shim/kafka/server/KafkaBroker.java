@@ -107,8 +107,10 @@ public interface KafkaBroker {
         return Partial.of(GroupCoordinator.class, new Object() {
             /** The harness creates the offsets topic itself, with these configs. */
             public Map<String, String> groupMetadataTopicConfigs() {
-                String segmentBytes = config().getInt("offsets.topic.segment.bytes").toString();
-                return Map.of("cleanup.policy", "compact", "compression.type", "producer", "segment.bytes", segmentBytes);
+                return Map.of(
+                    "cleanup.policy", "compact",
+                    "compression.type", "producer",
+                    "segment.bytes", config().getInt("offsets.topic.segment.bytes").toString());
             }
         });
     }

@@ -1,7 +1,8 @@
 package minikafka.suite;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import org.apache.kafka.common.acl.AclBinding;
 import org.apache.kafka.common.acl.AclBindingFilter;
@@ -39,20 +40,22 @@ public record AuthorizerView(BrokerNode broker) {
         return DescribeAclsResponse.aclBindings(response.resources());
     }
 
-    public List<? extends CompletionStage<AclCreateResult>> createAcls(AuthorizableRequestContext context, List<AclBinding> acls) {
+    public List<? extends CompletionStage<AclCreateResult>> createAcls(
+            AuthorizableRequestContext context, List<AclBinding> acls) {
         var creations = acls.stream().map(CreateAclsRequest::aclCreation).toList();
         CreateAclsResponseData response = broker.send(new CreateAclsRequestData().setCreations(creations));
         response.results().forEach(result -> Errors.forCode(result.errorCode()).maybeThrow());
-        return response.results().stream().map(result -> CompletableFuture.completedFuture(AclCreateResult.SUCCESS)).toList();
+        return response.results().stream().map(result -> completedFuture(AclCreateResult.SUCCESS)).toList();
     }
 
-    public List<? extends CompletionStage<AclDeleteResult>> deleteAcls(AuthorizableRequestContext context, List<AclBindingFilter> filters) {
+    public List<? extends CompletionStage<AclDeleteResult>> deleteAcls(
+            AuthorizableRequestContext context, List<AclBindingFilter> filters) {
         var deletions = filters.stream().map(DeleteAclsRequest::deleteAclsFilter).toList();
         DeleteAclsResponseData response = broker.send(new DeleteAclsRequestData().setFilters(deletions));
         response.filterResults().forEach(result -> Errors.forCode(result.errorCode()).maybeThrow());
         return response.filterResults().stream()
-            .map(result -> result.matchingAcls().stream().map(DeleteAclsResponse::aclBinding).map(AclBindingDeleteResult::new).toList())
-            .map(deleted -> CompletableFuture.completedFuture(new AclDeleteResult(deleted)))
+            .map(result -> result.matchingAcls().stream().map(DeleteAclsResponse::aclBinding))
+            .map(deleted -> completedFuture(new AclDeleteResult(deleted.map(AclBindingDeleteResult::new).toList())))
             .toList();
     }
 }

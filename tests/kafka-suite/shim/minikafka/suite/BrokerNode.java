@@ -29,7 +29,7 @@ public final class BrokerNode {
     /** The broker binds `port`. Clients connect to `publicPort`, which differs if there is a relay. */
     private record Listener(String name, SecurityProtocol protocol, int port, int publicPort) {}
 
-    public final Node node = new Node("broker");
+    public final NodeProcess node = new NodeProcess("broker");
     public final SharedServer server;
     public final KafkaConfig config;
     public final File directory;
@@ -144,8 +144,8 @@ public final class BrokerNode {
     private void configureListeners(Map<String, String> settings) {
         settings.put("listeners", joined(it -> it.name() + "://localhost:" + it.port()));
         settings.put("advertised.listeners", joined(it -> it.name() + "://localhost:" + it.publicPort()));
-        settings.put(Settings.PROTOCOLS,
-            joined(it -> it.name() + ":" + it.protocol()) + "," + config.controllerListenerNames().get(0) + ":PLAINTEXT");
+        String controller = config.controllerListenerNames().get(0) + ":PLAINTEXT";
+        settings.put(Settings.PROTOCOLS, joined(it -> it.name() + ":" + it.protocol()) + "," + controller);
         if (!listeners.containsKey(SHIM)) {
             return;
         }
@@ -162,7 +162,7 @@ public final class BrokerNode {
                 relays.add(new Relay(builder, listener.name(), listener.publicPort(), listener.port()));
             }
             if (relayed || listener.name().equals(SHIM)) {
-                settings.put("listener.name." + listener.name().toLowerCase() + ".sasl.enabled.mechanisms", "OAUTHBEARER");
+                settings.put(Settings.prefix(listener.name()) + "sasl.enabled.mechanisms", "OAUTHBEARER");
                 Settings.acceptUnsignedTokens(settings, listener.name());
             } else if (offersOAuth && listener.protocol().name.startsWith("SASL")) {
                 Settings.acceptUnsignedTokens(settings, listener.name());

@@ -42,8 +42,8 @@ public final class Cluster {
         }
         hasFeatures = true;
 
-        ApiVersionsResponseData current =
-            broker.send(new ApiVersionsRequestData().setClientSoftwareName("kafka-suite").setClientSoftwareVersion("1"));
+        ApiVersionsResponseData current = broker.send(
+            new ApiVersionsRequestData().setClientSoftwareName("kafka-suite").setClientSoftwareVersion("1"));
         for (String feature : FEATURES) {
             short level = bootstrap.featureLevel(feature);
             if (level < current.finalizedFeatures().find(feature).maxVersionLevel()) {

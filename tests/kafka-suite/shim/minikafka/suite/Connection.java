@@ -35,8 +35,8 @@ final class Connection implements AutoCloseable {
         String token = base64("{\"alg\":\"none\"}") + "." + base64(claims) + ".";
 
         send(new SaslHandshakeRequestData().setMechanism("OAUTHBEARER"));
-        SaslAuthenticateResponseData response =
-            send(new SaslAuthenticateRequestData().setAuthBytes(("n,,\1auth=Bearer " + token + "\1\1").getBytes(UTF_8)));
+        byte[] message = ("n,,\1auth=Bearer " + token + "\1\1").getBytes(UTF_8);
+        SaslAuthenticateResponseData response = send(new SaslAuthenticateRequestData().setAuthBytes(message));
         Errors.forCode(response.errorCode()).maybeThrow();
     }
 
@@ -45,7 +45,8 @@ final class Connection implements AutoCloseable {
         ApiKeys api = ApiKeys.forId(request.apiKey());
         var header = new RequestHeader(api, api.latestVersion(false), "kafka-suite", 0);
         ByteBuffer bytes = RequestUtils.serialize(header.data(), header.headerVersion(), request, header.apiVersion());
-        socket.getOutputStream().write(ByteBuffer.allocate(4 + bytes.remaining()).putInt(bytes.remaining()).put(bytes).array());
+        ByteBuffer frame = ByteBuffer.allocate(4 + bytes.remaining()).putInt(bytes.remaining()).put(bytes);
+        socket.getOutputStream().write(frame.array());
 
         var input = new DataInputStream(socket.getInputStream());
         return (R) AbstractResponse.parseResponse(ByteBuffer.wrap(input.readNBytes(input.readInt())), header).data();

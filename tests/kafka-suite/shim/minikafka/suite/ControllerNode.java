@@ -15,7 +15,7 @@ import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
 
 /** The process of a controller. */
 public final class ControllerNode {
-    public final Node node = new Node("controller");
+    public final NodeProcess node = new NodeProcess("controller");
     public final CompletableFuture<Integer> port = new CompletableFuture<>();
     public final Cluster cluster;
 
@@ -49,10 +49,6 @@ public final class ControllerNode {
         }
         node.start(settings);
         registerMeters();
-    }
-
-    public void stop() {
-        node.stop();
     }
 
     /** Kafka has one registry for all nodes of a test. */

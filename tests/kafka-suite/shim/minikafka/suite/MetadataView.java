@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Properties;
+import org.apache.kafka.common.Node;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.DescribeConfigsRequestData;
@@ -32,14 +33,14 @@ public record MetadataView(BrokerNode broker) {
     }
 
     public Optional<LeaderAndIsr> getLeaderAndIsr(String topic, int index) {
-        return partition(topic, index)
-            .map(it -> new LeaderAndIsr(it.leaderId(), it.leaderEpoch(), it.isrNodes(), LeaderRecoveryState.RECOVERED, 0));
+        return partition(topic, index).map(it ->
+            new LeaderAndIsr(it.leaderId(), it.leaderEpoch(), it.isrNodes(), LeaderRecoveryState.RECOVERED, 0));
     }
 
-    public Optional<org.apache.kafka.common.Node> getPartitionLeaderEndpoint(String topic, int index, ListenerName listener) {
+    public Optional<Node> getPartitionLeaderEndpoint(String topic, int index, ListenerName listener) {
         return partition(topic, index)
             .map(it -> broker.metadata().brokers().find(it.leaderId()))
-            .map(leader -> new org.apache.kafka.common.Node(leader.nodeId(), leader.host(), leader.port()));
+            .map(leader -> new Node(leader.nodeId(), leader.host(), leader.port()));
     }
 
     /** The configs that are set on the topic itself. */
@@ -48,7 +49,8 @@ public record MetadataView(BrokerNode broker) {
             .setResourceType(ConfigResource.Type.TOPIC.id())
             .setResourceName(topic)
             .setConfigurationKeys(null);
-        DescribeConfigsResponseData response = broker.send(new DescribeConfigsRequestData().setResources(List.of(resource)));
+        DescribeConfigsResponseData response =
+            broker.send(new DescribeConfigsRequestData().setResources(List.of(resource)));
 
         var configs = new Properties();
         response.results().get(0).configs().stream()
@@ -64,7 +66,10 @@ public record MetadataView(BrokerNode broker) {
     }
 
     private Optional<MetadataResponsePartition> partition(String topic, int index) {
-        return topic(topic).flatMap(it -> it.partitions().stream().filter(p -> p.partitionIndex() == index).findFirst());
+        return topic(topic).stream()
+            .flatMap(it -> it.partitions().stream())
+            .filter(it -> it.partitionIndex() == index)
+            .findFirst();
     }
 
     private Optional<MetadataResponseTopic> topic(String name) {

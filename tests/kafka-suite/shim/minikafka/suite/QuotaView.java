@@ -52,9 +52,7 @@ public record QuotaView(BrokerNode broker, String key) {
                         if (!name.name().equals("throttle-time")) {
                             throw new NoSuchMethodError("the broker's metric " + name.name());
                         }
-                        var quota = new QuotaView(broker, KEYS.get(name.group()));
-                        // Kafka's average of no values is NaN.
-                        Measurable time = (config, now) -> quota.throttleMs() > 0 ? quota.throttleMs() : Double.NaN;
+                        var time = new ThrottleTime(new QuotaView(broker, KEYS.get(name.group())));
                         return new KafkaMetric(this, name, time, new MetricConfig(), Time.SYSTEM);
                     }
 
@@ -67,8 +65,29 @@ public record QuotaView(BrokerNode broker, String key) {
         });
     }
 
+    /** Tests read this in a busy loop, so it keeps a value for 200 ms. As in Kafka, it starts as NaN. */
+    private static final class ThrottleTime implements Measurable {
+        private final QuotaView quota;
+        private long milliseconds;
+        private long readAt;
+
+        ThrottleTime(QuotaView quota) {
+            this.quota = quota;
+        }
+
+        @Override
+        public double measure(MetricConfig config, long now) {
+            if (now - readAt > 200) {
+                milliseconds = quota.throttleMs();
+                readAt = System.currentTimeMillis();
+            }
+            return milliseconds > 0 ? milliseconds : Double.NaN;
+        }
+    }
+
     long throttleMs() {
-        return (long) Math.ceil(1000 * broker.node.metric("minikafka_quota_throttle_seconds_total{quota=\"" + key + "\"}"));
+        double seconds = broker.node.metric("minikafka_quota_throttle_seconds_total{quota=\"" + key + "\"}");
+        return (long) Math.ceil(1000 * seconds);
     }
 
     public Quota quota(KafkaPrincipal user, String clientId) {
@@ -84,8 +103,8 @@ public record QuotaView(BrokerNode broker, String key) {
             Map.of("client-id", clientId),
             Map.of("client-id", DEFAULT));
         var quotas = byEntity();
-        return Quota.upperBound(
-            byPrecedence.stream().filter(quotas::containsKey).map(quotas::get).findFirst().orElse((double) Long.MAX_VALUE));
+        var bound = byPrecedence.stream().filter(quotas::containsKey).map(quotas::get).findFirst();
+        return Quota.upperBound(bound.orElse((double) Long.MAX_VALUE));
     }
 
     private Map<Map<String, String>, Double> byEntity() {
@@ -93,7 +112,9 @@ public record QuotaView(BrokerNode broker, String key) {
         var quotas = new HashMap<Map<String, String>, Double>();
         for (var entry : response.entries()) {
             var entity = new HashMap<String, String>();
-            entry.entity().forEach(part -> entity.put(part.entityType(), part.entityName() == null ? DEFAULT : part.entityName()));
+            for (var part : entry.entity()) {
+                entity.put(part.entityType(), part.entityName() == null ? DEFAULT : part.entityName());
+            }
             entry.values().stream().filter(it -> it.key().equals(key)).forEach(it -> quotas.put(entity, it.value()));
         }
         return quotas;

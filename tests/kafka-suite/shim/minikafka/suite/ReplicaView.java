@@ -66,7 +66,8 @@ public record ReplicaView(BrokerNode broker) {
         }
 
         public Option<UnifiedLog> leaderLogIfLocal() {
-            return state.get("role").asText().equals("leader") ? Option.apply(Partial.of(UnifiedLog.class, this)) : Option.empty();
+            boolean leads = state.get("role").asText().equals("leader");
+            return leads ? Option.apply(Partial.of(UnifiedLog.class, this)) : Option.empty();
         }
 
         public long logStartOffset() {

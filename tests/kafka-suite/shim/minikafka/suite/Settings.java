@@ -8,6 +8,7 @@ import java.util.TreeMap;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.config.types.Password;
+import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler;
 import org.apache.kafka.metadata.authorizer.StandardAuthorizer;
 
@@ -65,8 +66,12 @@ final class Settings {
     /** Lets a listener's clients be any user, as Kafka's OAUTHBEARER does by default. */
     static void acceptUnsignedTokens(Map<String, String> settings, String listener) {
         settings.putIfAbsent(
-            "listener.name." + listener.toLowerCase() + ".oauthbearer.sasl.server.callback.handler.class",
+            prefix(listener) + "oauthbearer.sasl.server.callback.handler.class",
             OAuthBearerUnsecuredValidatorCallbackHandler.class.getName());
+    }
+
+    static String prefix(String listener) {
+        return ListenerName.normalised(listener).configPrefix();
     }
 
     private static String voters(SharedServer server) {

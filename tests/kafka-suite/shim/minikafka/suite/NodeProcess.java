@@ -14,7 +14,7 @@ import java.util.Properties;
 import java.util.concurrent.TimeUnit;
 
 /** One minikafka process. */
-public final class Node {
+public final class NodeProcess {
     private static final String HTTP_TOKEN = "kafka-suite-http-token";
     private static final String JAAS_FILE = "java.security.auth.login.config";
     private static final ObjectMapper JSON = new ObjectMapper();
@@ -23,7 +23,7 @@ public final class Node {
     private final int httpPort = Ports.next();
     private volatile Process process;
 
-    Node(String role) {
+    NodeProcess(String role) {
         this.role = role;
     }
 
@@ -67,7 +67,7 @@ public final class Node {
     }
 
     /** Sends SIGTERM, and waits for the exit. */
-    void stop() {
+    public void stop() {
         if (!isRunning()) {
             return;
         }
