@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use minikafka_storage::Disk;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -118,8 +118,6 @@ struct Peer {
 const MAX_DURATION: Duration = Duration::from_secs(3600);
 /// How many faults may be set at a time.
 const MAX_FAULTS: usize = 64;
-/// How soon a held disk operation notices the end of its fault.
-const DISK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An active fault.
 #[derive(Debug, Clone)]
@@ -157,6 +155,8 @@ pub struct Faults {
     any: AtomicBool,
     table: Mutex<Table>,
     changed: Notify,
+    /// Wakes the threads whose disk operations are held.
+    cleared: Condvar,
     volumes: Volumes,
 }
 
@@ -266,6 +266,7 @@ impl Faults {
         self.any.store(table.is_active(), Ordering::Release);
         drop(table);
         self.changed.notify_waiters();
+        self.cleared.notify_all();
         ended
     }
 
@@ -374,9 +375,17 @@ impl Faults {
 
     /// Blocks the thread while a fault holds the disk.
     pub(crate) fn wait_for_disk(&self) {
-        let holds_disk = |it: &ListedFault| it.spec.kind == FaultKind::Disk && it.spec.action == Action::Hold;
-        while self.is_active() && self.list().iter().any(holds_disk) {
-            std::thread::sleep(DISK_POLL_INTERVAL);
+        if !self.is_active() {
+            return;
+        }
+        let holds_disk = |fault: &&Fault| {
+            fault.spec.kind == FaultKind::Disk
+                && fault.spec.action == Action::Hold
+                && fault.until > Instant::now()
+        };
+        let mut table = self.table.lock();
+        while let Some(until) = table.faults.iter().find(holds_disk).map(|fault| fault.until) {
+            self.cleared.wait_until(&mut table, until);
         }
     }
 
