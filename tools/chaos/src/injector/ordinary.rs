@@ -36,8 +36,9 @@ impl Injector<'_> {
             }
             _ => Box::pin(self.undergo(event)).await,
         };
+        let is_optional = self.monitor.workload.options.only.is_empty();
         match result {
-            Err(Error::Inject(HttpError::Status { status: 400 | 404, .. })) => {
+            Err(Error::Inject(HttpError::Status { status: 400 | 404, .. })) if is_optional => {
                 let message = &format!("skipped, because the nodes' program is too old for it: {fault}");
                 (self.report)(&Event::Warning { message });
                 Ok(())

@@ -55,7 +55,7 @@ struct Tasks {
 }
 
 pub(crate) struct Workload<'a> {
-    options: &'a Options,
+    pub(crate) options: &'a Options,
     cluster: &'a Cluster,
     recorder: Arc<Mutex<Recorder>>,
     draining: Arc<AtomicBool>,
