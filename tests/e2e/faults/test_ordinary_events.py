@@ -48,9 +48,9 @@ def test_ten_events_move_no_leader_and_harm_no_producer_more_than_on_kafka(event
     seen = [f"{key} {ours} (Kafka {theirs})" for key, (ours, theirs) in totals.items() if ours or theirs]
     record_property("summary", f"{event}: {', '.join(seen) or 'no harm here or on Kafka'}")
 
-    for seed, run in runs.items():
-        assert not run.keys() & never, (seed, run)
-        assert all(run.get(key, 0) <= bound(key, kafka[seed].get(key, 0)) for key in harms), (seed, run)
+    assert not any(totals[key][0] for key in never), runs
+    # On Kafka too, chance decides in which of the longest stalls a write times out and is repeated.
+    assert all(ours <= bound(key, theirs) for key, (ours, theirs) in totals.items()), runs
 
 
 @pytest.mark.slow
