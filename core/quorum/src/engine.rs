@@ -196,7 +196,8 @@ pub struct Engine<R> {
     takeover: Takeover,
     peers: Peers,
     outputs: Vec<Output<R>>,
-    last_snapshot: Mono,
+    /// When the oldest change that is in no snapshot was applied.
+    changed_since: Option<Mono>,
     snapshot_retry_at: Mono,
     stats: Stats,
 }
@@ -239,7 +240,7 @@ impl<R> Engine<R> {
             takeover: Takeover::default(),
             peers: Peers::default(),
             outputs: Vec::new(),
-            last_snapshot: now.mono,
+            changed_since: None,
             snapshot_retry_at: now.mono,
             stats: Stats::default(),
         };
@@ -344,7 +345,10 @@ impl<R> Engine<R> {
         let config = &self.directory.config;
         let bytes = self.voter.committed.bytes_since_snapshot;
         let interval = config.snapshot_interval;
-        let aged = !interval.is_zero() && now.mono.since(self.last_snapshot) >= interval;
+        // The interval counts from the first change, so that a broker which restarts can still replay the latest ones.
+        self.changed_since = if bytes > 0 { self.changed_since.or(Some(now.mono)) } else { None };
+        let aged =
+            !interval.is_zero() && self.changed_since.is_some_and(|since| now.mono.since(since) >= interval);
         // Replacing a log that is longer than the snapshot gives space back to the reserve.
         let frees_space = self.stats.disk_full
             && bytes > 0
@@ -761,7 +765,7 @@ impl<R> Engine<R> {
         }
         store.log.take_snapshot(committed.applied, last.term, voters, &image, now.wall)?;
         committed.bytes_since_snapshot = 0;
-        self.last_snapshot = now.mono;
+        self.changed_since = None;
         // A timed snapshot leaves a short log, from which forced recovery can replace a damaged snapshot.
         let is_long = store.log.size() > self.directory.config.snapshot_bytes.max(DISK_BLOCK_BYTES);
         let must_trim = is_long || self.stats.disk_full;

@@ -537,3 +537,17 @@ def test_identity_directories_and_listeners(tmp_path):
         assert Metrics(SimpleNamespace(http=ready["http"]))("kafka_log_log_logendoffset") == 2
         assert (tmp_path / "metadata" / "__cluster_metadata-0").exists()
         assert not (tmp_path / "unused").exists()
+
+
+def test_the_interval_of_metadata_snapshots_counts_from_the_first_change():
+    with small_cluster({"metadata.log.max.snapshot.interval.ms": 3000}) as c:
+
+        def snapshots():
+            return set(c.controllers[101].data.glob("*/*.checkpoint"))
+
+        wait("a snapshot", snapshots)
+        time.sleep(3.5)
+        before, changed = snapshots(), time.monotonic()
+        Log(c)
+        wait("another", lambda: snapshots() - before)
+        assert time.monotonic() - changed >= 3
