@@ -111,3 +111,18 @@ def test_a_second_spelling_in_an_added_partition_makes_the_cluster_unhealthy(exf
         eventually(
             "explain says so", lambda: problem in c.brokers[1].get("/v1/explain?cluster=true")["text"], 30
         )
+
+
+def test_a_directory_that_an_older_release_has_relabelled_returns_to_its_topic(exfat):
+    with small_cluster(brokers=2) as c:
+        node, on_exfat = c.brokers[2], {"log.dirs": exfat / "data"}
+        restart(node, on_exfat)
+        produce_all(c.bootstrap, c.create("orders", [[2]]), [b"kept"])
+        c.create("Orders", [[1]])
+        node.stop()
+        label = (c.brokers[1].data / "Orders-0" / "partition.metadata").read_text()
+        (exfat / "data" / "orders-0" / "partition.metadata").write_text(label)
+
+        restart(node, on_exfat)
+        assert "The log was shared with topic Orders" in node.log()
+        assert values(c, "orders") == [b"kept"]

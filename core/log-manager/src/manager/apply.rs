@@ -79,6 +79,7 @@ impl<H: Clone> LogManager<H> {
         let Inventory { clean, is_outdated, mut partitions, damaged, events, .. } = found;
         let begun = rt.now().mono;
         events.into_iter().for_each(|event| rt.emit(event));
+        self.reclaim_shared_directories(rt, &image, &mut partitions);
         let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
         let mut sources = Vec::new();
         let mut wiped_leaders = Vec::new();

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use minikafka_metadata::Image;
 use minikafka_model::{PartitionIndex, TopicPartition};
-use minikafka_storage::KAFKA_METADATA_TOPIC;
+use minikafka_storage::{CheckpointName, KAFKA_METADATA_TOPIC, PartitionDir};
 
 use super::{LogManager, Logs};
 use crate::event::LogEvent;
@@ -60,6 +61,35 @@ impl<H: Clone> LogManager<H> {
     /// Whether this disk takes names that differ only in letter case for the same.
     pub fn ignores_case(&self) -> bool {
         self.store.ignores_case
+    }
+
+    /// Returns each directory that two topics have shared to the one whose name it has. Up to 0.3.0, the second topic
+    /// wrote its own id into it, and the next start took the records of the first for a stray log.
+    pub(super) fn reclaim_shared_directories(
+        &self,
+        rt: &impl Runtime,
+        image: &Image,
+        found: &mut BTreeMap<CheckpointName, PartitionDir>,
+    ) {
+        if !self.ignores_case() {
+            return;
+        }
+        for dir in found.values_mut() {
+            let Some(labelled) = dir.topic_id.and_then(|id| image.topic_name(id)) else { continue };
+            let is_shared = **labelled != dir.topic && labelled.eq_ignore_ascii_case(&dir.topic);
+            if !is_shared {
+                continue;
+            }
+            let Some(owner) = image.topic_id(&dir.topic) else { continue };
+
+            // If this fails, the next start does it again.
+            if let Err(error) = self.store.directory.write_topic_id(&dir.path, owner) {
+                self.directory_error(rt, &error);
+            }
+            dir.topic_id = Some(owner);
+            let reason = format!("The log was shared with topic {labelled}, and may hold records of both");
+            rt.emit(LogEvent::LogRecovered { topic: dir.topic.clone(), partition: dir.partition.0, reason });
+        }
     }
 
     /// Records which of the logs that are about to be opened would get the directory of another topic.
