@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -13,6 +13,8 @@ use crate::threads::spawn_named;
 
 /// A thread waits this long for its line, which keeps a burst from filling the queue.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
+/// A thread that may end the process next waits longer, also during a stall, so that its last line is not lost.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_QUEUED_LINES: usize = 1000;
 const RELAY_THREAD: &str = "log-output";
 
@@ -27,7 +29,7 @@ impl Write for LogOutput {
         let may_exit_next = thread.name() == Some("main") || std::thread::panicking();
         match &*RELAY {
             Ok(_) if thread.name() == Some(RELAY_THREAD) => io::stdout().write_all(line)?,
-            Ok(relay) if may_exit_next => relay.send_and_wait(line),
+            Ok(relay) if may_exit_next => relay.send_before_exit(line),
             Ok(relay) => relay.send(line),
             Err(_) => io::stdout().write_all(line)?,
         }
@@ -75,22 +77,28 @@ impl Relay {
     }
 
     fn send(&self, line: &[u8]) {
-        let (written, until_written) = sync_channel(0);
-        if self.lines.try_send((line.to_vec(), written)).is_err() {
-            self.backlog.dropped.fetch_add(1, Ordering::Relaxed);
-        } else if !self.backlog.is_stalled.load(Ordering::Relaxed)
-            && until_written.recv_timeout(WRITE_TIMEOUT) == Err(RecvTimeoutError::Timeout)
+        if let Some(written) = self.enqueue(line)
+            && !self.backlog.is_stalled.load(Ordering::Relaxed)
+            && written.recv_timeout(WRITE_TIMEOUT) == Err(RecvTimeoutError::Timeout)
         {
             self.backlog.is_stalled.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Returns once this line and all before it are written, however long that takes.
-    fn send_and_wait(&self, line: &[u8]) {
-        let (written, until_written) = sync_channel(0);
-        if self.lines.send((line.to_vec(), written)).is_ok() {
-            let _dropped_when_written = until_written.recv();
+    fn send_before_exit(&self, line: &[u8]) {
+        if let Some(written) = self.enqueue(line) {
+            let _written_or_stalled = written.recv_timeout(EXIT_TIMEOUT);
         }
+    }
+
+    /// Returns a channel that closes once the line is written, unless the line was dropped.
+    fn enqueue(&self, line: &[u8]) -> Option<Receiver<()>> {
+        let (written, until_written) = sync_channel(0);
+        if self.lines.try_send((line.to_vec(), written)).is_err() {
+            self.backlog.dropped.fetch_add(1, Ordering::Relaxed);
+            return None;
+        }
+        Some(until_written)
     }
 }
 

@@ -74,3 +74,11 @@ def test_a_broker_whose_log_takes_no_writes_sends_its_clients_on(machine):
 
         machine.resume_disk()
         eventually("the line is written later", lambda: "Refused a write" in c.brokers[1].log(), 30)
+
+
+def test_a_broker_whose_log_takes_no_writes_hands_over_and_exits(machine):
+    with cluster_on(machine, {"broker.session.timeout.ms": 600_000}) as c:
+        log = Log(c, replicas=(1, 2))
+        machine.stall_disk(c.brokers[1].data / "server.log")
+        c.brokers[1].stop(60)
+        assert c.partition(log.name)["leader"] == 2
