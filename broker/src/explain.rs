@@ -270,16 +270,19 @@ impl Explainer {
         described.take(MAX_OFFLINE_LEADERS).collect()
     }
 
-    /// Describes the topic that a write would create.
+    /// Describes the topic that a write would create, if that would then accept it.
     fn auto_creation(&self, image: &Image, query: &PartitionQuery) -> Option<AutoCreation> {
         let config = &self.settings.config;
         let partitions = usize::try_from(config.get(keys::NUM_PARTITIONS)).unwrap_or(0);
         let replication_factor = usize::try_from(config.get(keys::DEFAULT_REPLICATION_FACTOR)).unwrap_or(0);
+        let min_isr = image.default_replication_config(config, Some(self.id)).min_isr(replication_factor);
+        let active_brokers = image.brokers().values().filter(|broker| broker.is_active()).count();
         let creates = self.settings.auto_create_topics
             && image.topic_by_name(&query.topic).is_none()
             && check_topic_name(&query.topic).is_ok()
             && usize::try_from(query.partition).is_ok_and(|index| index < partitions)
-            && image.uncordoned_brokers() >= replication_factor;
+            && image.uncordoned_brokers() >= replication_factor
+            && active_brokers >= min_isr;
         creates.then_some(AutoCreation { partitions, replication_factor })
     }
 

@@ -71,6 +71,11 @@ impl MetadataPublisher {
             let fetched = rate(keys::FOLLOWER_REPLICATION_THROTTLED_RATE);
             follower_throttle.configure(now, fetched, &image, "follower.replication.throttled.replicas");
         }
+        if delta.is_some_and(|it| {
+            !it.brokers.is_empty() || !it.configs.is_empty() || !it.topics_deleted.is_empty()
+        }) {
+            self.replicas.diagnostics.refused_topics.clear();
+        }
         self.logs.apply(&*self.replicas, image, delta.unwrap_or(&Delta::default()))?;
         self.applied.iter().for_each(|coordinator| coordinator.notify_one());
         Ok(())

@@ -43,6 +43,11 @@ impl RefusedTopics {
         true
     }
 
+    /// Forgets all refusals, whose cause may be gone. A client that still waits brings its own back within a second.
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     /// The recent reasons for refusing `topic` and the internal topics, by name.
     pub(crate) fn concerning(&self, topic: &str, now: Mono) -> BTreeMap<String, String> {
         let refusals = self.0.lock();

@@ -4,13 +4,14 @@ import contextlib
 
 import confluent_kafka
 import pytest
-from clients import ask, produce_all, read_all
+from clients import BROKER, ask, configure, produce_all, read_all
 from cluster import Cluster, eventually, probe
 from config_support import small_cluster
 from group_support import OFFSETS, Group
 
 CONFIG = {
     "default.replication.factor": 3,
+    "min.insync.replicas": 2,
     "offsets.topic.replication.factor": 3,
     "offsets.topic.num.partitions": 3,
     "transaction.state.log.replication.factor": 3,
@@ -48,6 +49,9 @@ def test_a_stopped_broker_takes_replicas_of_every_kind_of_new_partition():
             return all(layouts(c, name) == [([1, 2, 3], isr)] * count for name, count in counts.items())
 
         eventually("every partition has three replicas", lambda: all_have([1, 2]), 30)
+        c.brokers[2].stop()
+        assert node.get("/v1/explain?topic=another")["outcome"] == "refused"
+        c.brokers[2].start()
         c.brokers[3].start()
         eventually("the stopped broker joins them", lambda: all_have([1, 2, 3]), 60)
 
@@ -76,6 +80,22 @@ def test_the_refusal_of_an_automatic_topic_is_logged_and_explained():
         ask(node, "Metadata", 12, {"Topics": [{"Name": "t"}], "AllowAutoTopicCreation": True})
         eventually("the log gives the reason", lambda: reason in node.log(), 30)
         assert reason in node.get("/v1/explain?topic=t")["text"]
+
+
+def test_a_refusal_is_forgotten_when_the_cluster_changes():
+    with small_cluster({"offsets.topic.replication.factor": 2}, brokers=2) as c:
+        node = c.brokers[1]
+        assert configure(c.brokers[2], BROKER, "2", cordoned_log_dirs="*")[0] == 0
+
+        def cause():
+            return node.get("/v1/explain?cluster=true")["cause"]
+
+        # Broker 1 then has the metadata with the cordon.
+        c.create("later", [[1]])
+        assert ask(node, "FindCoordinator", 3, {"Key": "g"})["ErrorCode"] == 15
+        eventually("it is explained", lambda: cause() == "offsets_topic_missing", 30)
+        assert configure(c.brokers[2], BROKER, "2", cordoned_log_dirs=None)[0] == 0
+        eventually("the cluster is healthy", lambda: cause() == "nothing", 30)
 
 
 def listed_brokers(node, topics=None, version=12):

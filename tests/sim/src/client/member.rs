@@ -148,7 +148,8 @@ impl Member {
             }
             // A consumer group refuses a member without naming it.
             Ok(Response::Join(it)) if it.member_id.is_empty() => {
-                if it.error_code == ErrorCode::UnknownMemberId.code() {
+                let is_unknown = it.error_code == ErrorCode::UnknownMemberId.code();
+                if is_unknown {
                     *self = Member::new(self.classic);
                 }
             }
