@@ -64,6 +64,22 @@ pub enum SeededBug {
     ResignsWithoutSuccessor,
     /// An unwritten page above the recovery point counts as damage.
     TornTailIsDamage,
+    /// A clean shutdown marker without a checksum vouches for a directory without logs.
+    EmptiedBrokerStaysEligible,
+    /// The clean shutdown marker is not tied to the recovery points.
+    MarkerWithoutChecksum,
+    /// A stale shutdown marker does not last until the next start.
+    StaleMarkerForgotten,
+    /// A stale shutdown marker is removed before the followers among the logs are in sync.
+    StaleMarkerRemovedBeforeCatchUp,
+    /// An older copy of the last leader is not compared with its followers.
+    OlderCopyLeadsUnchecked,
+    /// An older copy that ends below its high watermark is compared as after a crash.
+    OlderCopyCountsAsShortened,
+    /// The last leader starts with an empty log where its older copy has none.
+    OlderCopyLeadsWithNewLog,
+    /// The history that a broker registers with is saved only for a new leader epoch.
+    HistoryOmitsSettings,
 }
 
 impl SeededBug {
@@ -78,6 +94,14 @@ impl SeededBug {
         SeededBug::SetAsideLogForgotten,
         SeededBug::ResignsWithoutSuccessor,
         SeededBug::TornTailIsDamage,
+        SeededBug::EmptiedBrokerStaysEligible,
+        SeededBug::MarkerWithoutChecksum,
+        SeededBug::StaleMarkerForgotten,
+        SeededBug::StaleMarkerRemovedBeforeCatchUp,
+        SeededBug::OlderCopyLeadsUnchecked,
+        SeededBug::OlderCopyCountsAsShortened,
+        SeededBug::OlderCopyLeadsWithNewLog,
+        SeededBug::HistoryOmitsSettings,
     ];
 }
 

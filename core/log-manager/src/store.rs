@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, DirectoryId, Offset, PartitionIndex, TopicId, TopicPartition, WallMs,
+    BrokerEpoch, ClusterId, DirectoryId, Offset, PartitionIndex, TopicId, TopicPartition, WallMs, seeded_bug,
 };
 use minikafka_replication::Severity;
 use minikafka_storage::{
@@ -14,6 +14,7 @@ use minikafka_storage::{
     RECOVERY_POINT_CHECKPOINT, Reach,
 };
 
+use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::LogEvent;
 
 /// An operator creates this file in a partition's directory to have the log truncated at its first damage.
@@ -89,12 +90,12 @@ impl Store {
         disk: Arc<dyn Disk>,
         path: &Path,
         cluster: Option<&ClusterId>,
-        broker: BrokerId,
+        config: &LogManagerConfig,
     ) -> Result<(Store, Inventory), DirectoryError> {
         let mut events = Vec::new();
         let mut trusted = true;
         let (directory, contents) = loop {
-            match LogDirectory::open(&disk, path, cluster, broker.0) {
+            match LogDirectory::open(&disk, path, cluster, config.broker.0) {
                 Err(DirectoryError::Log(error)) => {
                     let Some(file) = dispensable_file(&error) else { return Err(error.into()) };
                     let renamed = disk.rename(file, &file.with_added_extension(MALFORMED));
@@ -113,11 +114,13 @@ impl Store {
                 marker.display()
             );
             events.push(LogEvent::FileSetAside { reason });
+            seeded_bug!(config, StaleMarkerForgotten => directory.remove_stale_marker()?);
         }
         let clean = contents.clean.filter(|_| trusted);
         // The previous epoch keeps this broker eligible to lead. The marker of an older release has no checksum
         // and survives `rm -r DIR/*`, after which the other replicas would truncate to this broker's empty logs.
         let can_detect_loss = directory.has_entries(Checkpoint::RecoveryPoint);
+        seeded_bug!(config, EmptiedBrokerStaysEligible => let can_detect_loss = true);
         let identity = DirectoryIdentity {
             cluster: directory.meta().cluster.clone(),
             directory: directory.meta().directory,

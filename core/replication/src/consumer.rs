@@ -58,12 +58,15 @@ impl Replica {
             Ok(replica) if !self.is_leader() && replica.would_mislead(fetch.position) => {
                 return ConsumerFetchResult::Refused(NotServed::NotLeader);
             }
-            Ok(replica) if replica.awaits_followers() => {
-                return ConsumerFetchResult::Refused(NotServed::Offline);
-            }
             Ok(replica) => replica,
             Err(error) => return ConsumerFetchResult::Refused(error),
         };
+        let may_be_replaced = replica.awaits_followers();
+        seeded_bug!(replica.config, ReadWhileAwaitingFollowers => let may_be_replaced = false);
+        if may_be_replaced {
+            return ConsumerFetchResult::Refused(NotServed::Offline);
+        }
+
         let bounds = replica.bounds();
         match replica.validate_fetch_position(fetch.position, fetch.last_epoch) {
             FetchPosition::Valid => {}
@@ -113,7 +116,10 @@ impl ReplicaState {
     /// Whether a follower must send the consumer to the leader. One that sends no leader epoch keeps fetching
     /// from a former leader. If that has lost records, OFFSET_OUT_OF_RANGE would reset a valid position.
     fn would_mislead(&self, position: Offset) -> bool {
-        self.is_older_copy || (!self.in_isr && position > self.log.end_offset())
+        let may_lack_position = !self.in_isr && position > self.log.end_offset();
+        seeded_bug!(self.config, LaggingFollowerResetsConsumer => let may_lack_position = false);
+        seeded_bug!(self.config, OlderCopyServesAsFollower => return may_lack_position);
+        self.is_older_copy || may_lack_position
     }
 
     /// Consumers stop at the high watermark. An election can remove a record above it and give its offset to

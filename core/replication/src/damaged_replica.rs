@@ -2,6 +2,7 @@
 //!
 //! A damaged replica keeps serving what is intact, because it may be the last eligible one.
 
+use minikafka_model::seeded_bug;
 use minikafka_storage::{Log, Reach};
 
 use crate::damage::{ReplicaDamage, Severity};
@@ -9,6 +10,7 @@ use crate::effect::Effect;
 use crate::leader::Leader;
 use crate::outcome::ProduceDone;
 use crate::replica::Replica;
+use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 impl Replica {
@@ -40,7 +42,9 @@ impl Replica {
 
     /// Whether this replica leads, and either may write or will within seconds, unless it hands over.
     pub fn expects_writes(&self) -> bool {
-        self.as_leader().is_some_and(|(_, replica)| !replica.is_read_only() || replica.awaits_followers())
+        let Some((_, replica)) = self.as_leader() else { return false };
+        seeded_bug!(replica.config, NotCoordinatorWhileAwaitingFollowers => return !replica.is_read_only());
+        !replica.is_read_only() || replica.awaits_followers()
     }
 
     /// Forgets damage that retention or DeleteRecords has removed from the log. Returns whether it did.
@@ -85,7 +89,9 @@ impl Replica {
 impl ReplicaState {
     /// A read-only replica is in the ISR only until it has a successor, which proves nothing about its log.
     pub(crate) fn maybe_trust_older_copy(&mut self) {
-        if self.in_isr && !self.is_read_only() {
+        let is_in_sync = self.in_isr && !self.is_read_only();
+        seeded_bug!(self.config, OlderCopyTrustedInIsr => let is_in_sync = self.in_isr);
+        if is_in_sync {
             self.is_older_copy = false;
         }
     }

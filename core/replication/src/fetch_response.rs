@@ -67,6 +67,7 @@ impl Follower {
                 let is_complete = invalid.is_none();
                 out.extend(invalid.map(Effect::Emit));
                 let is_old = replica.predates_assignment || replica.is_older_copy;
+                seeded_bug!(replica.config, OlderCopyContinuedOverGap => let is_old = replica.predates_assignment);
                 if is_old && skips_records(replica.log.end_offset(), &batches) {
                     replica.discard_old_log(log_start, now.wall, out)?;
                     return Ok(self.fetch_again(replica));

@@ -9,6 +9,7 @@ use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, PartitionEpoch};
 use crate::batch_cache::BatchCache;
 use crate::effect::{Effect, StreamId};
 use crate::isr::Isr;
+use crate::log_end::LogEnd;
 use crate::metadata::PartitionMetadata;
 use crate::outcome::{ProduceDone, Written};
 use crate::progress::{CaughtUpSamples, Progress};
@@ -18,9 +19,6 @@ use crate::verification::RecentMarkers;
 
 /// The maximum number of parked streams per follower.
 const MAX_PARKED_STREAMS: usize = 8;
-
-/// The epoch of a log's last record and its end offset. The greater of two is the more complete log.
-pub(crate) type LogEnd = (Option<LeaderEpoch>, Offset);
 
 #[derive(Debug)]
 pub(crate) struct Leader {

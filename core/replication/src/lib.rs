@@ -49,6 +49,7 @@ mod leader;
 mod leader_session;
 mod lifecycle;
 mod list_offsets;
+mod log_end;
 mod metadata;
 mod outcome;
 mod produce;

@@ -1,11 +1,12 @@
 //! ListOffsets and OffsetForLeaderEpoch.
 
-use minikafka_model::{LeaderEpoch, Offset, WallMs};
+use minikafka_model::{LeaderEpoch, Offset, WallMs, seeded_bug};
 use minikafka_storage::{LogError, LogReader, TimeHit};
 
 use crate::outcome::{Divergence, NotServed};
 use crate::read::Isolation;
 use crate::replica::Replica;
+use crate::seeded::SeededBug;
 
 /// The offset that a ListOffsets request looks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,10 +75,15 @@ impl Replica {
         isolation: Isolation,
     ) -> ListOffsetsResult {
         let replica = match self.readable_state(leader_epoch, any_role) {
-            Ok(replica) if replica.awaits_followers() => return ListOffsetsResult::NotAvailable,
             Ok(replica) => replica,
             Err(error) => return ListOffsetsResult::Refused(error),
         };
+        let may_be_replaced = replica.awaits_followers();
+        seeded_bug!(replica.config, OffsetsWhileAwaitingFollowers => let may_be_replaced = false);
+        if may_be_replaced {
+            return ListOffsetsResult::NotAvailable;
+        }
+
         let behind_epoch_start =
             self.as_leader().is_some_and(|(leader, _)| replica.high_watermark < leader.leadership_start);
         let upto = replica.readable_end(isolation);

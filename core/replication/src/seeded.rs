@@ -50,6 +50,28 @@ pub enum SeededBug {
     SuccessorIgnored,
     /// With several fetches in flight, the leader counts the records that it has sent as acknowledged.
     SentCountsAsAcknowledged,
+    /// A leader with an older copy yields only to a longer log.
+    OlderCopyComparedByLength,
+    /// A log that a repair has set aside counts only if it is longer than the leader's.
+    SetAsideLogComparedByLength,
+    /// A follower whose records were all deleted never counts as more complete than its leader.
+    EmptiedFollowerIgnored,
+    /// A leader whose records were all deleted yields to any follower.
+    EmptiedLeaderYields,
+    /// A leader serves consumers while it waits for a more complete follower.
+    ReadWhileAwaitingFollowers,
+    /// A leader responds to ListOffsets while it waits for a more complete follower.
+    OffsetsWhileAwaitingFollowers,
+    /// A coordinator denies its role while it waits for a more complete follower.
+    NotCoordinatorWhileAwaitingFollowers,
+    /// An older copy serves consumers as a follower.
+    OlderCopyServesAsFollower,
+    /// An older copy is trusted because it is the last member of the ISR.
+    OlderCopyTrustedInIsr,
+    /// An older copy is continued with compacted records.
+    OlderCopyContinuedOverGap,
+    /// A follower outside the ISR tells a consumer that a position beyond its log is out of range.
+    LaggingFollowerResetsConsumer,
 }
 
 impl SeededBug {

@@ -1,18 +1,27 @@
 //! Finds a successor for a leader that is alone in the ISR and cannot be trusted with writes.
 //!
 //! No other replica is eligible, as after a crash of all brokers. Once every follower has reported its log
-//! end, the most complete one holds all surviving records (the rule of KIP-966's unclean recovery). The leader
-//! adds it to the ISR, and can then resign.
+//! end, the newest log holds all surviving records (the rule of KIP-966's unclean recovery). The leader adds
+//! that follower to the ISR, and can then resign. `log_end.rs` has the comparisons.
+//!
+//! | The leader's log | The successor's log must |
+//! |---|---|
+//! | Was shortened by a crash | Be ahead of it |
+//! | May be an older copy | Be newer |
+//! | Is read-only, or was put back by a repair | Reach its end |
+//! | Has lost its tail | Also reach the offset at which it once ended |
 
 use std::time::Duration;
 
-use minikafka_model::{Mono, Offset};
+use minikafka_model::{Mono, seeded_bug};
 
 use crate::damage::Severity;
 use crate::effect::Effect;
 use crate::follower_fetch::FollowerFetch;
-use crate::leader::{Leader, LogEnd};
+use crate::leader::Leader;
+use crate::log_end::LogEnd;
 use crate::replica::Replica;
+use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 /// How long a leader with a shortened log waits for followers that do not fetch. Kafka would not wait at all,
@@ -23,35 +32,61 @@ impl Replica {
     /// Whether this leader has waited long enough for a follower with more records than its shortened log.
     pub fn has_most_complete_log(&self, now: Mono) -> bool {
         let Some((leader, replica)) = self.as_leader() else { return false };
-        let waited = now.since(leader.seeking_successor_since);
-        let all_reported = leader.followers.keys().all(|id| leader.reported_ends.contains_key(id));
-        let limit = if leader.reported_ends.values().any(|end| is_more_complete(*end, replica)) {
+        let follower_has_more = leader.reported_ends.values().any(|end| replica.is_less_complete_than(*end));
+        let all_have_reported = leader.followers.keys().all(|id| leader.reported_ends.contains_key(id));
+
+        let wait = if follower_has_more {
             // That follower is chosen with its next fetch, unless it has failed.
             FOLLOWER_WAIT * 2
-        } else if all_reported {
+        } else if all_have_reported {
             Duration::ZERO
         } else {
             FOLLOWER_WAIT
         };
-        leader.isr.is_alone() && waited >= limit
+        leader.isr.is_alone() && now.since(leader.seeking_successor_since) >= wait
     }
 }
 
-fn is_more_complete(end: LogEnd, than: &ReplicaState) -> bool {
-    let own = log_end(than);
-    let is_outdated = than.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
-    // A log that retention has emptied has no last epoch to compare.
-    let has_later_epoch = own.0.is_some() && end.0 > own.0;
-    is_ahead(end, own) || (is_outdated && has_later_epoch)
+impl ReplicaState {
+    /// Whether a follower's log has records that this one has lost.
+    ///
+    /// A crash only removes records. An older copy may also bring back a tail that was truncated since, so its
+    /// length proves nothing against a later epoch.
+    fn is_less_complete_than(&self, follower: LogEnd) -> bool {
+        let own = LogEnd::of(&self.log);
+        let may_be_older_copy = self.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
+        seeded_bug!(self.config, OlderCopyComparedByLength => let may_be_older_copy = false);
+        seeded_bug!(self.config, EmptiedFollowerIgnored => if follower.last_epoch.is_none() { return false });
+        seeded_bug!(self.config, EmptiedLeaderYields => if own.last_epoch.is_none() { return true });
+
+        if may_be_older_copy { follower.is_newer_than(own) } else { follower.is_ahead_of(own) }
+    }
+
+    /// Whether a follower with this log may take over.
+    fn can_be_replaced_by(&self, follower: LogEnd, severity: Severity) -> bool {
+        let own = LogEnd::of(&self.log);
+        match severity {
+            Severity::Unreadable(_) => false,
+            Severity::Shortened | Severity::Outdated => self.is_less_complete_than(follower),
+            Severity::Restored | Severity::ReadOnly => follower.reaches(own),
+            Severity::TailLost(former_end) => follower.reaches(own) && follower.offset >= former_end,
+        }
+    }
+
+    /// The end of the log with which a follower would lead. During a repair, that may be the one it has set aside.
+    fn reported_end(&self, fetch: &FollowerFetch) -> LogEnd {
+        let current = LogEnd { last_epoch: fetch.last_epoch, offset: fetch.position };
+        let Some(set_aside) = set_aside_end(fetch) else { return current };
+        seeded_bug!(self.config, SetAsideLogComparedByLength => if set_aside.offset <= self.log.end_offset() { return current });
+
+        // A leader that still serves its log lets the follower copy the batch that it lacks instead.
+        let is_needed = self.has_lost_tail() && self.is_less_complete_than(set_aside);
+        if is_needed && set_aside.is_newer_than(current) { set_aside } else { current }
+    }
 }
 
-fn is_ahead(end: LogEnd, of: LogEnd) -> bool {
-    end > of && end.1 > of.1
-}
-
-fn log_end(replica: &ReplicaState) -> LogEnd {
-    let end = replica.log.end_offset();
-    (replica.log.epochs().epoch_at(Offset(end.0 - 1)), end)
+fn set_aside_end(fetch: &FollowerFetch) -> Option<LogEnd> {
+    fetch.set_aside.map(|(epoch, offset)| LogEnd { last_epoch: Some(epoch), offset })
 }
 
 impl Leader {
@@ -63,35 +98,38 @@ impl Leader {
         fetch: &FollowerFetch,
         out: &mut Vec<Effect>,
     ) {
-        if fetch.acknowledged != Some(fetch.position) {
+        let fetches_from_log_end = fetch.acknowledged == Some(fetch.position);
+        if !fetches_from_log_end {
             return;
         }
         self.check_set_aside_records(replica, now, fetch, out);
-        let Some(severity) = replica.damage.as_ref().map(|damage| damage.severity) else { return };
-        let own = log_end(replica);
-        // A leader that still serves its log lets a follower under repair copy the batch that it lacks.
-        let set_aside = fetch.set_aside.map(|(epoch, end)| (Some(epoch), end));
-        let set_aside = set_aside.filter(|end| replica.has_lost_tail() && is_more_complete(*end, replica));
-        let reported = (fetch.last_epoch, fetch.position).max(set_aside.unwrap_or((None, Offset::ZERO)));
-        let complete = match severity {
-            Severity::Unreadable(_) => return,
-            Severity::Shortened | Severity::Outdated => is_more_complete(reported, replica),
-            Severity::Restored | Severity::ReadOnly => reported >= own && reported.1 >= own.1,
-            Severity::TailLost(reached) => reported >= own && reported.1 >= own.1.max(reached),
+        let severity = match replica.damage.as_ref().map(|damage| damage.severity) {
+            // This leader still takes writes, so followers join the ISR by catching up.
+            None | Some(Severity::Unreadable(_)) => return,
+            Some(severity) => severity,
         };
+
+        let reported = replica.reported_end(fetch);
         self.reported_ends.insert(fetch.broker, reported);
-        let ignore_silent =
-            severity.awaits_followers() && now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
-        let best = self
-            .followers
-            .keys()
-            .all(|id| self.reported_ends.get(id).map_or(ignore_silent, |other| *other <= reported));
-        if self.isr.is_alone() && best && complete {
+
+        let is_successor = self.isr.is_alone()
+            && self.has_waited_for_reports(now, severity)
+            && !self.reported_ends.values().any(|other| other.is_newer_than(reported))
+            && replica.can_be_replaced_by(reported, severity);
+        if is_successor {
             let progress = self.followers.entry(fetch.broker).or_default();
             progress.broker_epoch = Some(fetch.broker_epoch);
             progress.caught_up = Some(now);
             self.propose_expansion(replica, now, fetch.broker, fetch.position, out);
         }
+    }
+
+    /// A follower that has not reported may have the newest log. Only a leader that would otherwise go on with
+    /// its own log gives up on it.
+    fn has_waited_for_reports(&self, now: Mono, severity: Severity) -> bool {
+        let all_have_reported = self.followers.keys().all(|id| self.reported_ends.contains_key(id));
+        let wait_is_over = now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;
+        all_have_reported || (severity.awaits_followers() && wait_is_over)
     }
 
     /// A follower under repair has set aside committed records that this log lacks. Without the repair it
@@ -103,17 +141,16 @@ impl Leader {
         fetch: &FollowerFetch,
         out: &mut Vec<Effect>,
     ) {
-        let Some((epoch, end)) = fetch.set_aside else { return };
-        let own = log_end(replica);
-        if is_ahead((Some(epoch), end), own)
-            && own.1 == self.epoch_start
-            && self.isr.is_alone()
-            && !self.reported_ends.contains_key(&fetch.broker)
-        {
+        let Some(set_aside) = set_aside_end(fetch) else { return };
+        let own = LogEnd::of(&replica.log);
+        let has_appended = own.offset != self.epoch_start;
+        let is_first_report = !self.reported_ends.contains_key(&fetch.broker);
+
+        if set_aside.is_ahead_of(own) && !has_appended && self.isr.is_alone() && is_first_report {
             self.seeking_successor_since = now;
             let reason = format!(
-                "the log ends at offset {}, but broker {} has committed records up to {end}",
-                own.1, fetch.broker
+                "the log ends at offset {}, but broker {} has committed records up to {}",
+                own.offset, fetch.broker, set_aside.offset
             );
             replica.mark_damaged(Some(self), reason, Severity::Shortened, out);
         }

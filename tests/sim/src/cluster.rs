@@ -23,8 +23,9 @@ use crate::client::{
     Client, CommittedConsumer, Consumer, GroupClient, Producer, ShareClient, TransactionalProducer,
 };
 use crate::context::{Checked, ClientEvent, Context, Input, Observation, Output, Timer};
-use crate::controller::Controller;
+use crate::controller::{Controller, NO_SNAPSHOTS};
 use crate::coverage::Event;
+use crate::lost_metadata::LostMetadata;
 use crate::message::{Message, Node, WriteResult};
 use crate::net::{Delivery, Network};
 use crate::replaced::ReplacedBroker;
@@ -84,6 +85,8 @@ pub(crate) struct Cluster {
     founders: Vec<ControllerId>,
     pub(crate) machines: BTreeMap<Node, Machine>,
     pub(crate) replaced: Option<ReplacedBroker>,
+    /// Set from a restore of the controllers until the cluster has recovered.
+    pub(crate) lost_metadata: Option<LostMetadata>,
     pub(crate) clients: Vec<(TopicPartition, Client)>,
     /// The responses that [`PROBER`] has received.
     pub(crate) probe_results: Vec<(RecordId, WriteResult)>,
@@ -118,6 +121,7 @@ impl Cluster {
             controller_ids,
             founders: first(controllers),
             replaced: None,
+            lost_metadata: None,
             clients: Vec::new(),
             probe_results: Vec::new(),
             network,
@@ -244,6 +248,7 @@ impl Cluster {
     fn start_role(&mut self, node: Node) -> Checked<bool> {
         let (cx, controllers) = (Rc::clone(&self.cx), self.controller_ids.clone());
         let voters = self.configured_voters(node);
+        let has_lost_metadata = self.lost_metadata.is_some();
         let machine = self.machine(node);
         cx.log(format_args!("--- {node:?} starts"));
         machine.process = Some(match node {
@@ -253,7 +258,11 @@ impl Cluster {
                 Err(error) => return Err(format!("broker {id} cannot start: {error}")),
             },
             Node::Controller(id) => {
-                match Controller::start(&cx, id, voters.into_iter().collect(), &controllers, &machine.disk) {
+                // A snapshot can hide the loss from a broker. Real ones are too rare to fall within a recovery.
+                let snapshot_bytes =
+                    if has_lost_metadata { NO_SNAPSHOTS } else { cx.pick(&[500, 2000, NO_SNAPSHOTS]) };
+                let voters = voters.into_iter().collect();
+                match Controller::start(&cx, id, voters, &controllers, &machine.disk, snapshot_bytes) {
                     Ok(controller) => {
                         if controller.engine.log().snapshot().is_some() {
                             cx.count(Event::ControllerOpenedSnapshot);
@@ -448,7 +457,7 @@ impl Cluster {
             Some((at, Client::Share(client))) => client.step(&self.cx, *at, image, input),
             Some((_, Client::Transactional(producer))) => producer.step(&self.cx, image, &input),
             Some((at, Client::Committed(consumer))) => consumer.step(&self.cx, *at, &self.broker_ids, input),
-            None => {}
+            Some((_, Client::Stopped)) | None => {}
         }
     }
 
@@ -491,6 +500,7 @@ impl Cluster {
         match observation {
             Observation::Exit(error) => Err(format!("the process exits: {error}")),
             Observation::Replaced => Err("the process exits, although nothing has replaced it".to_owned()),
+            Observation::MetadataWentBack(error) => self.loss_found(node, &error),
             Observation::Committed(entry) => {
                 self.checker.committed(entry)?.into_iter().for_each(|at| self.add_clients(at));
                 Ok(())
@@ -512,14 +522,18 @@ impl Cluster {
                 let Node::Client(id) = node else { unreachable!("{seen:?} from {node:?}") };
                 self.checker.group_event(id, at, group, epoch, seen)
             }
-            Observation::Log(at, _) | Observation::Replica(at, _) | Observation::Follower(at, _) => {
+            Observation::Log(at, _)
+            | Observation::Replica(at, _)
+            | Observation::Follower(at, _)
+            | Observation::BeyondLogEnd(at, _)
+            | Observation::NotCoordinator(at) => {
                 let Some(Process::Broker(broker)) = &self.machines[&node].process else { return Ok(()) };
                 self.checker.broker_event(broker, at, &observation)
             }
         }
     }
 
-    fn add_clients(&mut self, at: TopicPartition) {
+    pub(crate) fn add_clients(&mut self, at: TopicPartition) {
         let age_ms = if self.image().topic_id(ARCHIVE) == Some(at.topic) { ARCHIVE_AGE_MS } else { 0 };
         let first = self.clients.len() as u16;
         let mut clients = if self.image().topic_id(OFFSETS_TOPIC) == Some(at.topic) {

@@ -53,7 +53,13 @@ pub(crate) enum Observation {
     Exit(String),
     /// The broker exits because it has seen its successor.
     Replaced,
+    /// The broker exits because the controllers lack metadata that it has applied.
+    MetadataWentBack(String),
     Committed(minikafka_raft::Entry),
+    /// A consumer at this position got OFFSET_OUT_OF_RANGE, because the log ends before it.
+    BeyondLogEnd(TopicPartition, Offset),
+    /// A request for the group coordinator of this partition got NOT_COORDINATOR.
+    NotCoordinator(TopicPartition),
     Log(TopicPartition, LogEvent),
     Replica(TopicPartition, ReplicaEvent),
     Follower(TopicPartition, FollowerEvent),

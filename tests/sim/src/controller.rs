@@ -18,6 +18,9 @@ use crate::setup::{DATA_DIR, NODE_CONFIG, SESSION, cluster_id, ms};
 
 const COMMAND_TIMEOUT: Duration = ms(500);
 
+/// More metadata than a run writes.
+pub(crate) const NO_SNAPSHOTS: u64 = 1 << 20;
+
 /// The caller and its call id.
 type ReplyTo = (Node, u64);
 
@@ -60,6 +63,7 @@ impl Controller {
         voters: BTreeSet<ControllerId>,
         controllers: &[ControllerId],
         disk: &SimDisk,
+        snapshot_bytes: u64,
     ) -> Result<Controller, QuorumError> {
         let config = EngineConfig {
             id,
@@ -69,7 +73,7 @@ impl Controller {
             shared_with_broker: false,
             timers: minikafka_raft::Timers::default(),
             limits: Limits { snapshot_chunk_bytes: 400, ..Limits::default() },
-            snapshot_bytes: cx.pick(&[500, 2000, 1 << 20]),
+            snapshot_bytes,
             snapshot_interval: Duration::ZERO,
             reserve_bytes: 32 << 10,
             control: ControlConfig {

@@ -58,6 +58,11 @@ kinds! {
         BrokersCutFromActiveController,
         VoterChange,
         VoterChangeDuringElection,
+        BrokerRestored,
+        BrokerEmptied,
+        LastLeaderRestored,
+        LastLeaderEmptied,
+        ControllersRestored,
     }
 }
 
@@ -126,6 +131,11 @@ kinds! {
         FailurePredicted,
         ReplacedBrokerExited,
         StandbyFedBroker,
+        HiddenFilesSpared,
+        HiddenFilesReplaced,
+        FollowersAwaited,
+        MetadataLossFound,
+        MetadataLossAccepted,
     }
 }
 

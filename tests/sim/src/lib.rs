@@ -29,6 +29,7 @@ mod coverage;
 mod faults;
 mod feed;
 mod liveness;
+mod lost_metadata;
 mod message;
 mod net;
 mod parallel;

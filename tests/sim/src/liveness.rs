@@ -115,7 +115,7 @@ impl Cluster {
                     let start = self.broker_ids.iter().find_map(|id| self.broker(*id)?.share_start_offset());
                     ensure!(start == end, "the share group is stuck at {start:?} of {name}");
                 }
-                Client::Committed(_) => {}
+                Client::Committed(_) | Client::Stopped => {}
                 Client::Consumer(it) => {
                     ensure!(Some(it.position) == end, "the consumer of {name} is stuck at {}", it.position);
                 }

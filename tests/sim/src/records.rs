@@ -17,16 +17,27 @@ pub(crate) struct Record {
     pub(crate) id: RecordId,
 }
 
+/// The producer of tombstones. Having no value, they keep their sequence in the key.
+pub(crate) const DELETER: u16 = 1001;
+
+pub(crate) fn is_tombstone(id: RecordId) -> bool {
+    id.producer == DELETER
+}
+
 /// Most records share a few keys. Every seventh has one that seldom recurs.
 pub(crate) fn key(id: RecordId) -> u8 {
-    if id.sequence.is_multiple_of(7) { id.sequence as u8 } else { (id.sequence % 5) as u8 }
+    if id.sequence.is_multiple_of(7) || is_tombstone(id) {
+        id.sequence as u8
+    } else {
+        (id.sequence % 5) as u8
+    }
 }
 
 pub(crate) fn encode(id: RecordId, timestamp: WallMs, stamp: Option<ProducerStamp>, padding: usize) -> Bytes {
     let mut value = (u64::from(id.producer) << 32 | u64::from(id.sequence)).to_be_bytes().to_vec();
     value.resize(value.len() + padding, 0);
     let mut builder = BatchBuilder::new();
-    builder.push(timestamp.0, Some(&[key(id)]), Some(&value), &[]);
+    builder.push(timestamp.0, Some(&[key(id)]), (!is_tombstone(id)).then_some(&value[..]), &[]);
     builder.finish(CompressionType::None, stamp).expect("nothing is compressed")
 }
 
@@ -54,8 +65,13 @@ pub(crate) fn salvage(file: &Bytes) -> Vec<Record> {
 fn decode_batch(batch: &Bytes) -> Option<Record> {
     let header = BatchHeader::parse(batch).ok()?;
     let record = Records::of(batch).ok()?.next()?.ok()?;
-    let value = u64::from_be_bytes(*record.value?.first_chunk()?);
-    let id = RecordId { producer: (value >> 32) as u16, sequence: value as u32 };
+    let id = match record.value {
+        Some(value) => {
+            let value = u64::from_be_bytes(*value.first_chunk()?);
+            RecordId { producer: (value >> 32) as u16, sequence: value as u32 }
+        }
+        None => RecordId { producer: DELETER, sequence: (*record.key?.first()?).into() },
+    };
     Some(Record {
         offset: record.offset,
         epoch: header.leader_epoch,

@@ -79,11 +79,14 @@ impl Setup {
     /// The seeds from this one on add and remove voters instead.
     pub const FIRST_VOTER_SEED: u64 = 3_000_000;
 
+    /// The seeds from this one on restore nodes from older copies, and run any workload but that of voters.
+    pub const FIRST_RESTORE_SEED: u64 = 4_000_000;
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
             seed,
-            runs: if seed % 13 < 2 { Runs::Both } else { Runs::Faults },
+            runs: if seed % 13 < 2 && seed < Setup::FIRST_RESTORE_SEED { Runs::Both } else { Runs::Faults },
             stormy: Duration::from_secs(10),
             healing: Duration::from_secs(20),
             elr: seed % 2 == 1,
@@ -124,6 +127,8 @@ pub(crate) struct Workload {
     pub(crate) has_share_group: bool,
     /// Whether two more controllers run, and the voters change.
     pub(crate) changes_voters: bool,
+    /// Whether the operator empties directories and restores older copies.
+    pub(crate) restores: bool,
     /// Until then the feature level stays 0, at which a share group stores only snapshots.
     pub(crate) upgraded_at: minikafka_model::Mono,
     /// Whether the topics are compacted.
@@ -142,15 +147,20 @@ pub(crate) struct Workload {
 
 impl Workload {
     pub(crate) fn of_seed(seed: u64) -> Workload {
-        let has_share_group = (Setup::FIRST_SHARE_SEED..Setup::FIRST_VOTER_SEED).contains(&seed);
-        let has_operator = seed % 4 < 2;
+        let restores = seed >= Setup::FIRST_RESTORE_SEED;
+        let has_transactions = (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed)
+            || (restores && seed % 8 < 2);
+        let has_share_group = (Setup::FIRST_SHARE_SEED..Setup::FIRST_VOTER_SEED).contains(&seed)
+            || (restores && matches!(seed % 16, 2 | 3));
+        let has_operator = seed % 4 < 2 || restores;
         Workload {
             is_combined: seed % 17 < 4,
             has_events_topic: true,
             writes_continuously: true,
-            has_transactions: (Setup::FIRST_TRANSACTIONAL_SEED..Setup::FIRST_SHARE_SEED).contains(&seed),
+            has_transactions,
             has_share_group,
-            changes_voters: seed >= Setup::FIRST_VOTER_SEED,
+            changes_voters: (Setup::FIRST_VOTER_SEED..Setup::FIRST_RESTORE_SEED).contains(&seed),
+            restores,
             upgraded_at: minikafka_model::Mono(0).after(ms(if has_share_group && seed % 5 < 2 {
                 7000
             } else {

@@ -81,6 +81,8 @@ impl<H: Clone> LogManager<H> {
         events.into_iter().for_each(|event| rt.emit(event));
         self.reclaim_shared_directories(rt, &image, &mut partitions);
         let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
+        let may_lack_logs = wiped || is_outdated;
+        seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
         let mut sources = Vec::new();
         let mut wiped_leaders = Vec::new();
         let mut copying = BTreeMap::<_, Copying>::new();
@@ -99,7 +101,7 @@ impl<H: Clone> LogManager<H> {
                 }
                 None if self.store.had_log(&name) => Source::Missing,
                 Some(dir) if self.store.accepts_loss(&dir) => Source::New,
-                _ if misleads && (wiped || is_outdated) => {
+                _ if misleads && may_lack_logs => {
                     wiped_leaders.push((name, Some(Offset::ZERO)));
                     Source::Missing
                 }
@@ -178,10 +180,14 @@ impl<H: Clone> LogManager<H> {
         let changed: BTreeSet<TopicPartition> = plan.lead.keys().chain(plan.follow.keys()).copied().collect();
         let new = changed.iter().filter(|at| !logs.hosted.contains_key(at));
         let new: Vec<_> = new.map(|at| (*at, Source::New)).collect();
-        if !new.is_empty() || !plan.delete.is_empty() || !delta.configs.is_empty() {
+        let changes_what_is_kept = !new.is_empty() || !plan.delete.is_empty() || !delta.configs.is_empty();
+        if changes_what_is_kept {
             self.checkpoint_metadata(rt, &logs.image);
         }
-        if plan.lead.values().chain(plan.follow.values()).any(|it| it.leader_epoch_rose) {
+        // That checkpoint alone shows no loss once restored controllers have passed its offset.
+        seeded_bug!(self.config, HistoryOmitsSettings => let changes_what_is_kept = false);
+        let has_new_epoch = plan.lead.values().chain(plan.follow.values()).any(|it| it.leader_epoch_rose);
+        if changes_what_is_kept || has_new_epoch {
             self.checkpoint_history(rt, logs);
         }
         self.delete(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());
@@ -408,6 +414,8 @@ impl<H: Clone> LogManager<H> {
                 let misleads = state.is_some_and(|state| self.leads_next(state) && state.replicas.len() > 1);
                 let severity = misleads.then_some(Severity::Shortened);
                 seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
+                seeded_bug!(self.config, OlderCopyLeadsUnchecked => let misleads = false);
+                seeded_bug!(self.config, OlderCopyCountsAsShortened => let misleads = misleads && end >= committed);
                 if is_outdated && misleads {
                     (log, Severity::Outdated, "the log may be an older copy".to_owned())
                 } else if let Some(severity) = severity.filter(|_| end < committed) {

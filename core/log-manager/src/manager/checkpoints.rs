@@ -7,10 +7,11 @@
 
 use std::sync::Mutex;
 
-use minikafka_model::BrokerEpoch;
-use minikafka_storage::{Checkpoint, LogError};
+use minikafka_model::{BrokerEpoch, seeded_bug};
+use minikafka_storage::{CLEAN_SHUTDOWN_FILE, Checkpoint, CleanShutdown, FileWrite, LogError};
 
 use super::{Hosted, LogManager, State, lock};
+use crate::config::SeededBug;
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::fingerprint;
 use crate::runtime::Runtime;
@@ -84,6 +85,10 @@ impl<H: Clone> LogManager<H> {
         };
         if clean {
             self.store.directory.mark_clean(epoch.or(self.store.identity.previous_epoch))?;
+            seeded_bug!(self.config, MarkerWithoutChecksum => FileWrite {
+                path: self.store.directory.path().join(CLEAN_SHUTDOWN_FILE),
+                bytes: CleanShutdown { broker_epoch: epoch }.to_text().into_bytes(),
+            }.run(&*self.store.disk)?);
         }
         Ok(clean)
     }

@@ -157,7 +157,7 @@ impl<H: Clone> LogManager<H> {
         now: Mono,
     ) -> Result<LogManager<H>, DirectoryError> {
         let reserve = Reserve::for_logs(disk, path, config.reserve_bytes);
-        let (store, inventory) = Store::open(reserve.disk(), path, cluster, config.broker)?;
+        let (store, inventory) = Store::open(reserve.disk(), path, cluster, &config)?;
         reserve.set_extra_bytes(space::checkpoint_bytes(&config, inventory.partitions.len()));
         // The sizes of the internal topics are not known yet.
         reserve.keep_held_bytes();

@@ -100,6 +100,7 @@ impl<H: Clone> LogManager<H> {
     pub(super) fn forget_compared_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
         let Some(outdated) = &mut logs.outdated else { return };
         let is_older_copy = |it: &Hosted<H>| {
+            seeded_bug!(self.config, StaleMarkerRemovedBeforeCatchUp => return false);
             rt.is_stalled(&it.handle) || rt.update(&it.handle, |replica, _| replica.is_older_copy())
         };
         outdated

@@ -7,7 +7,7 @@ use std::time::Duration;
 use minikafka_control::{
     AlterPartition, BrokerIdentity, Command, Heartbeat, IsrMember, NewIsr, RegisterBroker, Response,
 };
-use minikafka_log_manager::{RegisteredImage, Runtime};
+use minikafka_log_manager::{MetadataWentBack, RegisteredImage, Runtime};
 use minikafka_metadata::{Delta, Image, Listener, decode_records, decode_snapshot};
 use minikafka_model::{BrokerEpoch, ControllerId, ErrorCode, IncarnationId, Mono, TopicPartition, Uuid};
 use minikafka_replication::{
@@ -40,6 +40,8 @@ pub(super) struct Link {
     /// When to open a new feed, unless the current one delivers something first.
     feed_deadline: Mono,
     pub(super) last_metadata: Option<Mono>,
+    /// The CRC-32 of the last applied entry, unless it came in a snapshot.
+    checksum: Option<u32>,
     /// The last metadata that the replicas have seen, while newer changes are held back.
     held_at: Option<Image>,
     logs_open: bool,
@@ -56,6 +58,7 @@ impl Link {
             feed: None,
             feed_deadline: cx.now(),
             last_metadata: None,
+            checksum: None,
             held_at: None,
             logs_open: false,
             ready: false,
@@ -113,8 +116,10 @@ impl Broker {
         }
         match call {
             Call::Register { attempt } => {
-                if matches!(result, Err(Some(ErrorCode::OffsetOutOfRange))) {
-                    self.rt.logs.history_refused().unwrap_or_else(|error| self.cx.exit(error));
+                if matches!(result, Err(Some(ErrorCode::OffsetOutOfRange)))
+                    && let Err(error) = self.rt.logs.history_refused()
+                {
+                    return self.exit_for_lost_metadata(&error);
                 }
                 let result = result.map(|response| match response {
                     Response::Registered(epoch) => epoch,
@@ -251,10 +256,12 @@ impl Broker {
         match item {
             FeedItem::Entry(entry) => {
                 let delta = self.image.apply(entry.at, &decode_records(&entry.records)?)?;
+                self.link.checksum = Some(crc32fast::hash(&entry.records));
                 self.image_changed(&delta);
             }
             FeedItem::Snapshot(snapshot) => {
                 self.cx.count(Event::BrokerLoadedSnapshot);
+                self.link.checksum = None;
                 let old = std::mem::replace(&mut self.image, decode_snapshot(&snapshot.image)?);
                 self.image_changed(&Delta::between(&old, &self.image));
             }
@@ -305,10 +312,17 @@ impl Broker {
         self.update_lifecycle(|it, now, out| it.metadata(now, offset, own, out));
     }
 
-    fn apply_to_logs(&self, delta: &Delta) {
+    fn apply_to_logs(&mut self, delta: &Delta) {
         let image = self.link.epoch.and_then(|epoch| RegisteredImage::new(&self.image, epoch));
-        let image = image.expect("the broker has seen its registration");
-        self.rt.logs.apply(&self.rt, image, delta).unwrap_or_else(|error| self.cx.exit(error));
+        let image = image.expect("the broker has seen its registration").with_checksum(self.link.checksum);
+        if let Err(error) = self.rt.logs.apply(&self.rt, image, delta) {
+            self.exit_for_lost_metadata(&error);
+        }
+    }
+
+    fn exit_for_lost_metadata(&mut self, error: &MetadataWentBack) {
+        self.cx.observe(Observation::MetadataWentBack(error.to_string()));
+        self.close();
     }
 }
 

@@ -9,13 +9,14 @@ use minikafka_coordinator::{
 use minikafka_group::{GroupConfig, Groups, Request};
 use minikafka_log_manager::Runtime;
 use minikafka_model::group::OFFSETS_TOPIC;
-use minikafka_model::{BrokerId, Offset, PartitionIndex, TopicPartition};
+use minikafka_model::{BrokerId, ErrorCode, Offset};
 use minikafka_replication::StreamId;
 use minikafka_storage::Log;
 
 use super::Broker;
 use super::runtime::{Handle, SimRuntime};
-use crate::context::{Context, Timer};
+use crate::admin;
+use crate::context::{Context, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{Message, Node};
 use crate::setup::{Bug, NODE_CONFIG, ms};
@@ -63,18 +64,24 @@ impl PartitionLog for SimLog<'_> {
 
 impl Broker {
     pub(super) fn submit_to_coordinator(&mut self, client: Node, stream: StreamId, request: Request) {
-        if let Some(coordinator) = &mut self.coordinator {
-            coordinator.shard.submit(self.cx.clocks(), &self.image, (client, stream), request);
+        let Some(Coordinator { shard, .. }) = &mut self.coordinator else { return };
+        let hosted = admin::partition(&self.image, OFFSETS_TOPIC, 0).and_then(|at| self.rt.get(at));
+        if shard.is_inactive()
+            && let Some(hosted) = hosted
+        {
+            if hosted.replica.borrow().expects_writes() {
+                let result = Box::new(Err(ErrorCode::CoordinatorLoadInProgress));
+                return self.cx.send(client, Message::GroupResponse { stream, epoch: None, result });
+            }
+            self.cx.observe(Observation::NotCoordinator(hosted.at));
         }
+        shard.submit(self.cx.clocks(), &self.image, (client, stream), request);
     }
 
     /// Sends responses and schedules the next poll. Polls are late, as they are on a busy network thread.
     pub(super) fn drive_coordinator(&mut self, poll: bool) {
         let Some(Coordinator { shard, seen }) = &mut self.coordinator else { return };
-        let at = self
-            .image
-            .topic_id(OFFSETS_TOPIC)
-            .map(|topic| TopicPartition { topic, partition: PartitionIndex(0) });
+        let at = admin::partition(&self.image, OFFSETS_TOPIC, 0);
         let mut log = SimLog { rt: &self.rt, handle: at.and_then(|at| self.rt.get(at)) };
         if poll {
             shard.poll(self.cx.clocks(), &self.image, &mut log);

@@ -10,6 +10,7 @@ use minikafka_replication::{
 };
 
 use super::Broker;
+use crate::context::Observation;
 use crate::coverage::Event;
 use crate::message::{Message, Node, ReadResult, Write};
 use crate::records;
@@ -124,8 +125,16 @@ impl Broker {
                     self.parked.insert(ticket, Parked::Read { client, at, position });
                 }
             }
-            ConsumerFetchResult::OutOfRange(bounds) if handle.replica.borrow().leads() => {
-                respond(ReadResult::OutOfRange { log_start: bounds.log_start });
+            ConsumerFetchResult::OutOfRange(bounds) => {
+                if position > bounds.log_end {
+                    self.cx.observe(Observation::BeyondLogEnd(at, position));
+                }
+                let leads = handle.replica.borrow().leads();
+                respond(if leads {
+                    ReadResult::OutOfRange { log_start: bounds.log_start }
+                } else {
+                    ReadResult::Failed
+                });
             }
             _ => respond(ReadResult::Failed),
         }

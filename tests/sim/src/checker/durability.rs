@@ -54,8 +54,9 @@ impl Durability {
         Offset(self.committed.len() as i64)
     }
 
+    /// The committed records that DeleteRecords has left.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        self.committed.iter().filter_map(|it| it.record)
+        self.committed.iter().skip(self.deleted_below as usize).filter_map(|it| it.record)
     }
 
     /// The end of what was committed before a leader epoch began.
@@ -83,7 +84,11 @@ impl Durability {
     /// Checks what has changed in a replica since the last call.
     pub(super) fn inspect(&mut self, now: Mono, broker: BrokerId, hosted: &Hosted) -> Checked {
         let replica = hosted.replica.borrow();
-        let (Some(log), Some(bounds)) = (replica.log(), replica.bounds()) else { return Ok(()) };
+        let (Some(log), Some(mut bounds)) = (replica.log(), replica.bounds()) else { return Ok(()) };
+        if replica.is_older_copy() {
+            // It may cover records that were replaced since. The consumer shows whether any gets out.
+            bounds.high_watermark = Offset::ZERO;
+        }
         let before = self.views.get(&broker).filter(|it| it.instance == hosted.instance);
         let (shrunk, before) = (before.is_some_and(|it| log.size() < it.size), before.map(|it| it.bounds));
         if before == Some(bounds) && !shrunk {
@@ -137,7 +142,8 @@ impl Durability {
         self.fill_gaps(&records, from, to).map(drop)
     }
 
-    /// Adds what compaction removed from `from..to`. A committed record must supersede each missing one.
+    /// Adds what compaction removed from `from..to`. Each missing record must be superseded by a committed
+    /// one, or be a tombstone that has taken its key along.
     pub(super) fn fill_gaps(&self, records: &[Record], from: Offset, to: Offset) -> Checked<Vec<Record>> {
         let (mut present, mut all) = (records.iter().peekable(), Vec::new());
         for offset in from.0..to.0 {
@@ -147,7 +153,14 @@ impl Durability {
             }
             ensure!(self.compacted && offset < self.end().0, "the log has a gap at offset {offset}");
             let Some(missing) = self.committed[offset as usize].record else { continue };
-            ensure!(self.is_superseded(missing), "the latest value is gone: {missing:?}");
+            if records::is_tombstone(missing.id) {
+                let key = records::key(missing.id);
+                let revived =
+                    records.iter().find(|it| it.offset < missing.offset && records::key(it.id) == key);
+                ensure!(revived.is_none(), "a deleted key is back: {revived:?}");
+            } else {
+                ensure!(self.is_superseded(missing), "the latest value is gone: {missing:?}");
+            }
             all.push(missing);
         }
         ensure!(present.next().is_none(), "the records in {from}..{to} are out of order");

@@ -15,7 +15,7 @@ use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use minikafka_raft::Entry;
-use minikafka_replication::{Replica, ReplicaEvent};
+use minikafka_replication::{ListOffsetsResult, OffsetSpec, Replica, ReplicaEvent};
 use minikafka_storage::{PARTITION_METADATA, SimDisk};
 
 use crate::admin::{self, ARCHIVE, has_plain_records};
@@ -27,7 +27,7 @@ use crate::setup::SHARE_DELIVERY_LIMIT;
 use durability::Durability;
 use fencing::Fencing;
 use groups::GroupChecker;
-use quorum::QuorumChecker;
+pub(crate) use quorum::QuorumChecker;
 pub(crate) use retention::MAX_STALENESS;
 use survival::Survivors;
 
@@ -86,6 +86,21 @@ pub(crate) fn topic_number(image: &Image, topic: TopicId, key: &str) -> Option<i
     image.config(ConfigResource::Topic(topic), key)?.parse().ok()
 }
 
+fn awaits_followers(replica: &Replica) -> bool {
+    replica.damage().is_some_and(|damage| damage.severity.awaits_followers())
+}
+
+/// A new leader reports no lower end than its predecessors (KIP-207), unless it is known to be damaged.
+fn check_latest_offset(leader: &Replica, committed: Offset) -> Checked {
+    let is_damaged = leader.writable_log().is_none() && !awaits_followers(leader);
+    match leader.list_offsets(None, OffsetSpec::Latest, false) {
+        ListOffsetsResult::At { offset, .. } if offset < committed && !is_damaged => {
+            Err(format!("the latest offset went back from {committed} to {offset}"))
+        }
+        _ => Ok(()),
+    }
+}
+
 impl Checker {
     pub(crate) fn new(cx: &Rc<Context>) -> Checker {
         Checker {
@@ -137,6 +152,26 @@ impl Checker {
 
     pub(crate) fn is_budget_suspended(&self) -> bool {
         self.suspension.is_some()
+    }
+
+    /// Goes back to an earlier history. A partition keeps its records if a replica that has them all was
+    /// already assigned then.
+    pub(crate) fn restore_metadata(&mut self, restored: QuorumChecker) {
+        let lost = std::mem::replace(&mut self.quorum, restored).image;
+        self.suspend_budget(true);
+
+        let image = self.quorum.image.clone();
+        for (at, state) in image.partitions() {
+            let mut complete = lost.partition(at).into_iter().flat_map(|it| it.isr.iter().chain(&it.elr));
+            if !complete.any(|id| state.replicas.contains(id)) {
+                self.is_lossless = false;
+                self.accept_loss(at);
+            }
+            if let Some(retention_ms) = topic_number(&image, at.topic, "retention.ms") {
+                let now = self.cx.now();
+                self.partition(at).durability.retention.set(now, retention_ms);
+            }
+        }
     }
 
     pub(crate) fn accept_loss(&mut self, at: TopicPartition) {
@@ -318,6 +353,22 @@ impl Checker {
                 }
                 self.replica_event(broker, &replica, event)
             }
+            Observation::BeyondLogEnd(_, position) => {
+                // As in Kafka, a replica that has missed its removal from the ISR may be wrong.
+                if self.suspension.is_some() || broker.image.partition(at) != self.quorum.image.partition(at)
+                {
+                    return Ok(());
+                }
+                self.partition(at).check(|it| {
+                    ensure!(*position > it.end(), "a consumer was told to leave the valid offset {position}");
+                    Ok(())
+                })
+            }
+            Observation::NotCoordinator(_) => {
+                let is_loading = replica.is_leader() && awaits_followers(&replica);
+                ensure!(!is_loading, "FindCoordinator names this broker, but it responded NOT_COORDINATOR");
+                Ok(())
+            }
             Observation::Log(_, event @ LogEvent::ReplicaDamaged { reason, .. }) => {
                 self.cx.count(Event::DamageFound);
                 // A wiped broker reports the logs that it would have to lead as missing.
@@ -373,13 +424,16 @@ impl Checker {
         match event {
             ReplicaEvent::Election { leader_epoch, .. } => {
                 cx.count(Event::Election);
+                if awaits_followers(replica) {
+                    cx.count(Event::FollowersAwaited);
+                }
                 partition.fencing.elected(broker, *leader_epoch, replica)?;
                 partition.check(|it| {
                     // A leader that knows of its loss neither appends nor makes followers truncate.
                     let end = it.end_before(*leader_epoch);
                     let safe = it.holds(broker.id, end) || replica.writable_log().is_none();
                     ensure!(safe, "the leader of epoch {leader_epoch} lacks committed records below {end}");
-                    Ok(())
+                    check_latest_offset(replica, end)
                 })?;
             }
             ReplicaEvent::IsrExpand { from, to, .. } => {

@@ -20,6 +20,7 @@ struct Voter {
     applied: Option<MetadataOffset>,
 }
 
+#[derive(Clone)]
 pub(crate) struct QuorumChecker {
     /// The newest committed metadata.
     pub(crate) image: Image,

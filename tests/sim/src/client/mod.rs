@@ -22,4 +22,6 @@ pub(crate) enum Client {
     Share(ShareClient),
     Transactional(TransactionalProducer),
     Committed(CommittedConsumer),
+    /// Its partition was created or deleted in metadata that the controllers have lost.
+    Stopped,
 }

@@ -7,11 +7,14 @@
 //! - One controller at a time is damaged or wiped, starting from a healthy quorum that can spare it. The voters
 //!   then stay the same until it has recovered.
 //!
-//! The faults in `beyond_budget` ignore it, and have checks of their own.
+//! The faults in `beyond_budget` ignore it, and have checks of their own. Those in `older_copy` and
+//! `older_controllers` say what else may fail meanwhile.
 
 mod beyond_budget;
 mod damage;
 mod full_disk;
+mod older_controllers;
+mod older_copy;
 mod operator;
 mod scenarios;
 mod transactions;
@@ -33,6 +36,7 @@ use crate::context::{Checked, Context};
 use crate::coverage::Fault;
 use crate::message::Node;
 use crate::setup::{Power, ms};
+pub(crate) use older_copy::{Removed, Replacement};
 
 const POLL_INTERVAL: Duration = ms(200);
 
@@ -87,14 +91,7 @@ impl Injector {
         let mix = self.draw_mix();
         let (end, max_pause) = (cx.now().after(cx.setup.stormy), cx.pick(&[400, 800, 1500]));
         while cx.now() < end {
-            let fault = cx.pick(&mix);
-            cx.log(format_args!("--- trying {fault:?}"));
-            if self.inject(fault)? {
-                self.count(fault);
-                self.wait(cx.millis(0..max_pause))?;
-            }
-            self.wait(ms(30))?;
-            self.maintain()?;
+            self.try_fault(cx.pick(&mix), max_pause)?;
         }
         self.recover()?;
         self.finish()
@@ -110,7 +107,7 @@ impl Injector {
                 Client::Group(client) => client.finishing = true,
                 Client::Share(client) => client.finishing = true,
                 Client::Transactional(producer) => producer.finishing = true,
-                Client::Committed(_) => {}
+                Client::Committed(_) | Client::Stopped => {}
             }
         }
         self.eventually(|it| it.cluster.has_converged())?;
@@ -129,6 +126,20 @@ impl Injector {
                 }
                 Fault::LossyNetwork | Fault::FullDisk | Fault::NoDescriptors | Fault::ConfigChange => (35, 2),
                 Fault::ControllerDamage | Fault::ControllerPowerLoss | Fault::TopicDeletion => (30, 2),
+                Fault::BrokerRestored
+                | Fault::BrokerEmptied
+                | Fault::LastLeaderRestored
+                | Fault::LastLeaderEmptied
+                | Fault::ControllersRestored => match self.cx.workload.restores {
+                    true => (70, 12),
+                    false => continue,
+                },
+                // They would excuse the losses that a restore must not cause.
+                Fault::ClusterPowerLoss | Fault::FaultDuringRepair | Fault::OverlappingDamage
+                    if self.cx.workload.restores =>
+                {
+                    continue;
+                }
                 Fault::RecordDeletion
                 | Fault::PartitionAdded
                 | Fault::ExtremeConfig
@@ -154,6 +165,17 @@ impl Injector {
             }
         }
         mix
+    }
+
+    /// Injects a fault if it fits, and lets some time pass.
+    fn try_fault(&mut self, fault: Fault, max_pause_ms: u64) -> Checked {
+        self.cx.log(format_args!("--- trying {fault:?}"));
+        if self.inject(fault)? {
+            self.count(fault);
+            self.wait(self.cx.millis(0..max_pause_ms))?;
+        }
+        self.wait(ms(30))?;
+        self.maintain()
     }
 
     /// Returns `false` if the fault does not fit the state of the cluster or the budget.
@@ -183,6 +205,11 @@ impl Injector {
             Fault::BrokerPowerLoss | Fault::BrokerDamage | Fault::BrokerWipe | Fault::BrokerReplaced => {
                 self.impair_broker(fault)
             }
+            Fault::BrokerRestored | Fault::BrokerEmptied => self.replace_directory(fault),
+            Fault::LastLeaderRestored | Fault::LastLeaderEmptied => {
+                self.replace_last_leaders_directory(fault)
+            }
+            Fault::ControllersRestored => self.restore_older_controllers(),
             Fault::BrokersCutFromActiveController => Ok(self.cut_brokers_from_active_controller()),
             Fault::ControllerPowerLoss | Fault::ControllerDamage | Fault::ControllerWipe => {
                 self.impair_controller(fault)
@@ -247,6 +274,17 @@ impl Injector {
 
     fn after(&mut self, delay: Duration, action: Action) {
         self.pending.insert((self.cx.now().after(delay), self.cx.next_id()), action);
+    }
+
+    /// Sends SIGTERM, and waits for the process to exit.
+    fn stop(&mut self, node: Node) -> Checked {
+        self.cluster.terminate(node)?;
+        let deadline = self.cx.now().after(self.cx.setup.healing);
+        while self.cluster.is_running(node) {
+            ensure!(self.cx.now() < deadline, "{node:?} does not stop");
+            self.wait(ms(20))?;
+        }
+        Ok(())
     }
 
     /// Lets simulated time pass.
@@ -331,6 +369,7 @@ impl Injector {
             self.unreliable.clear();
             self.has_impaired_controller = false;
         }
+        self.accept_metadata_loss();
         self.accept_data_loss()
     }
 

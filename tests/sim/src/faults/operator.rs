@@ -9,12 +9,45 @@ use minikafka_replication::Deletion;
 use super::Injector;
 use crate::admin::{self, ARCHIVE, EVENTS, PAYMENTS};
 use crate::context::{Checked, Input, Timer};
+use crate::coverage::Fault;
 use crate::message::Node;
 use crate::setup::ms;
 
 const MAX_PARTITIONS: usize = 3;
 
 impl Injector {
+    /// Makes a few changes that a backup then lacks.
+    pub(super) fn work_after_backup(&mut self) -> Checked {
+        for _ in 0..self.cx.range(1..5) {
+            let change = self.cx.pick(&[
+                Fault::Reassignment,
+                Fault::Reassignment,
+                Fault::MoveAwayAndBack,
+                Fault::PartitionAdded,
+                Fault::RecordDeletion,
+                Fault::TopicDeletion,
+                Fault::ConfigChange,
+                Fault::ExtremeConfig,
+                Fault::FullDisk,
+                Fault::DisksFullUntilFreed,
+                Fault::Stop,
+            ]);
+            self.try_fault(change, 1500)?;
+        }
+        Ok(())
+    }
+
+    /// Makes a change while a broker lacks records. A cancelled reassignment could remove the replica that has them.
+    pub(super) fn work_during_restore(&mut self) -> Checked {
+        if self.cx.chance(25) {
+            let topic = self.cx.pick(&[ARCHIVE, EVENTS]);
+            self.cluster.submit(admin::reassign(topic, Some(self.pick_replicas())))?;
+        } else if self.cx.chance(40) {
+            self.inject(self.cx.pick(&[Fault::PartitionAdded, Fault::RecordDeletion, Fault::TopicDeletion]))?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn delete_records(&mut self) -> Checked<bool> {
         let Some((at, ..)) = self.roles(EVENTS) else { return Ok(false) };
         let cx = Rc::clone(&self.cx);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use minikafka_model::BrokerId;
 use minikafka_storage::SimFault;
 
 use super::{Action, Injector};
@@ -141,13 +142,18 @@ impl Injector {
         self.cluster.submit(admin::set_config(topic, key, self.cx.pick(&values)))
     }
 
+    pub(super) fn pick_replicas(&self) -> Vec<BrokerId> {
+        let mut replicas = self.cx.shuffled(self.cluster.broker_ids.clone());
+        replicas.truncate(self.cx.pick(&[2, REPLICATION_FACTOR, REPLICATION_FACTOR]));
+        replicas
+    }
+
     pub(super) fn reassign(&mut self) -> Checked<bool> {
         // It may remove the only other replica that has every committed record.
         if !self.all_may_become_unreliable() {
             return Ok(false);
         }
-        let mut replicas = self.cx.shuffled(self.cluster.broker_ids.clone());
-        replicas.truncate(self.cx.pick(&[2, REPLICATION_FACTOR, REPLICATION_FACTOR]));
+        let replicas = self.pick_replicas();
         let topic = self.cx.pick(&[ARCHIVE, EVENTS]);
         self.cluster.submit(admin::reassign(topic, self.cx.chance(90).then_some(replicas)))
     }

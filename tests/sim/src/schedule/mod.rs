@@ -19,6 +19,7 @@
 //! .check();
 //! ```
 
+mod backup;
 mod run;
 mod state;
 
@@ -29,8 +30,10 @@ use std::rc::Rc;
 
 use crate::cluster::{Cluster, FIRST_CONTROLLER};
 use crate::context::Context;
+pub use crate::lost_metadata::ControllerBackup;
 use crate::setup::{Bug, Setup, Workload};
 use crate::world::catch_panic;
+pub use backup::Backup;
 pub use run::{Field, Run, StepResult};
 pub use state::State;
 
@@ -73,6 +76,7 @@ impl fmt::Display for Failure {
 pub struct Schedule {
     shape: Shape,
     is_combined: bool,
+    has_groups: bool,
     topic_config: BTreeMap<&'static str, &'static str>,
     bug: Option<Bug>,
     steps: Box<dyn Fn(&mut Run) -> StepResult>,
@@ -89,6 +93,7 @@ impl Schedule {
         Schedule {
             shape,
             is_combined: false,
+            has_groups: false,
             topic_config: topic_config.into(),
             bug: None,
             steps: Box::new(steps),
@@ -104,6 +109,11 @@ impl Schedule {
     /// Runs the first controller in the process of broker 1, and so on.
     pub fn combined(self) -> Schedule {
         Schedule { is_combined: true, ..self }
+    }
+
+    /// Adds consumer groups. Their partition has the same replicas as the topic's.
+    pub fn with_groups(self) -> Schedule {
+        Schedule { has_groups: true, ..self }
     }
 
     /// Plants a bug in the production code.
@@ -127,7 +137,12 @@ impl Schedule {
     /// A step fails, an invariant is violated, or the cluster does not recover.
     pub fn run(&self, seed: u64) -> Result<(), Failure> {
         let setup = Setup { elr: true, trace: true, ..Setup::of_seed(seed) };
-        let workload = Workload { is_combined: self.is_combined, ..Workload::default() };
+        let workload = Workload {
+            is_combined: self.is_combined,
+            has_groups: self.has_groups,
+            compacts: self.topic_config.get("cleanup.policy").is_some_and(|it| it.contains("compact")),
+            ..Workload::default()
+        };
         let cx = Rc::new(Context::new(&setup, workload, self.bug));
         let mut run = Run::new(&cx, Cluster::new(&cx, self.shape.brokers, self.shape.controllers));
         let result = catch_panic(|| {

@@ -7,8 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use minikafka_control::Command;
+use minikafka_history::RecordId;
 use minikafka_model::batch::HEADER_BYTES;
+use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ControllerId, Offset};
+use minikafka_replication::{Acks, StreamId};
 use minikafka_storage::Unsynced;
 
 use super::state::State;
@@ -16,15 +19,18 @@ use crate::admin::{self, ARCHIVE};
 use crate::broker::Broker;
 use crate::checker::topic_number;
 use crate::client::Client;
-use crate::cluster::{Cluster, FIRST_CONTROLLER, Process};
-use crate::context::{Checked, Context, Input, Timer};
+use crate::cluster::{Cluster, FIRST_CONTROLLER, PROBER, Process};
+use crate::context::{Checked, ClientEvent, Context, Input, Timer};
+use crate::coverage::Event;
 use crate::faults::{Action, Injector};
-use crate::message::Node;
+use crate::message::{Message, Node, Write};
+use crate::records::DELETER;
 
 /// Simulated time after which a step stops waiting.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The client id of the idempotent producer.
 const PRODUCER: u16 = 0;
+const CONSUMER: u16 = 2;
 
 /// The error says which condition or invariant failed.
 pub type StepResult = Result<(), String>;
@@ -56,7 +62,9 @@ fn node(id: i32) -> Node {
 /// A running schedule. Simulated time passes only in the steps that wait.
 pub struct Run {
     cx: Rc<Context>,
-    injector: Injector,
+    pub(super) injector: Injector,
+    /// The records that [`Run::append`] has sent.
+    appended: u32,
     /// The name and the source line of the current step.
     pub(super) step: String,
 }
@@ -104,6 +112,39 @@ impl Run {
             let (_, client) = &it.cluster.clients[usize::from(PRODUCER)];
             matches!(client, Client::Producer(producer) if producer.is_finished())
         })
+    }
+
+    /// Writes records to a broker with `acks=1`. Nobody retries them.
+    #[track_caller]
+    pub fn append(&mut self, broker: i32, records: u32) -> StepResult {
+        self.begin(format_args!("append {records} records on {broker}"));
+        for _ in 0..records {
+            self.write_once(broker, RecordId { producer: PROBER, sequence: self.appended })?;
+            self.appended += 1;
+        }
+        Ok(())
+    }
+
+    /// Writes a tombstone in the same way. The producer's eighth record has the key 7, and no other does.
+    #[track_caller]
+    pub fn delete_key(&mut self, broker: i32, key: u8) -> StepResult {
+        self.begin(format_args!("delete the key {key} on {broker}"));
+        self.write_once(broker, RecordId { producer: DELETER, sequence: key.into() })
+    }
+
+    /// Has the consumer fetch from this broker and offset, and gives the response time to arrive.
+    #[track_caller]
+    pub fn consume(&mut self, broker: i32, offset: i64) -> StepResult {
+        self.begin(format_args!("consume from offset {offset} on {broker}"));
+        let (at, position) = (self.state().partition(), Offset(offset));
+        let cluster = &mut self.injector.cluster;
+        if let (_, Client::Consumer(consumer)) = &mut cluster.clients[usize::from(CONSUMER)] {
+            consumer.position = position;
+        }
+        cluster.checker.client_event(CONSUMER, at, ClientEvent::Seek)?;
+        cluster
+            .step(node(broker), Input::Message(Node::Client(CONSUMER), Message::Consume { at, position }))?;
+        self.injector.wait(Duration::from_millis(10))
     }
 
     /// Sends SIGKILL. What the process has written stays in the page cache.
@@ -265,7 +306,7 @@ impl Run {
     }
 
     pub(super) fn new(cx: &Rc<Context>, cluster: Cluster) -> Run {
-        Run { cx: Rc::clone(cx), injector: Injector::new(cx, cluster), step: String::new() }
+        Run { cx: Rc::clone(cx), injector: Injector::new(cx, cluster), appended: 0, step: String::new() }
     }
 
     pub(super) fn state(&self) -> State<'_> {
@@ -278,7 +319,18 @@ impl Run {
         self.wait_for(|it| it.cluster.is_healthy().is_ok())?;
         self.begin("create the topic");
         self.submit(admin::create_assigned_topic(ARCHIVE, [1, 2, 3].map(BrokerId).into(), topic_config))?;
-        self.wait_for(|it| it.cluster.has_converged().is_ok())
+        self.wait_for(|it| it.cluster.has_converged().is_ok())?;
+        if self.cx.workload.has_groups {
+            let mut config = topic_config.clone();
+            config.insert("internal.segment.bytes", "4096");
+            self.submit(admin::create_assigned_topic(
+                OFFSETS_TOPIC,
+                [1, 2, 3].map(BrokerId).into(),
+                &config,
+            ))?;
+            self.wait_for(|it| State(it).has_seen(Event::OffsetCommitted))?;
+        }
+        Ok(())
     }
 
     pub(super) fn finish(&mut self) -> Checked {
@@ -294,7 +346,7 @@ impl Run {
     }
 
     #[track_caller]
-    fn begin(&mut self, name: impl Display) {
+    pub(super) fn begin(&mut self, name: impl Display) {
         self.step = format!("\"{name}\" ({})", Location::caller());
         self.cx.log(format_args!("=== {}", self.step));
     }
@@ -307,6 +359,20 @@ impl Run {
             cluster.step(Node::Client(client), Input::Timer(Timer::Tick))?;
         }
         Ok(())
+    }
+
+    fn write_once(&mut self, broker: i32, id: RecordId) -> Checked {
+        let at = self.state().partition();
+        let timestamp = self.cx.clocks().wall;
+        let write =
+            Write { at, id, timestamp, stamp: None, acks: Acks::Leader, padding: 0, timeout: STEP_TIMEOUT };
+        let request = Message::Produce { stream: StreamId(self.cx.next_id()), writes: vec![write] };
+
+        let cluster = &mut self.injector.cluster;
+        cluster.checker.client_event(id.producer, at, ClientEvent::Sent { id, idempotent: false })?;
+        cluster.probe_results.clear();
+        cluster.step(node(broker), Input::Message(Node::Client(PROBER), request))?;
+        self.wait_for(|it| matches!(it.cluster.probe_results[..], [(_, Ok(_))]))
     }
 
     fn broker(&mut self, id: i32) -> Checked<&mut Broker> {

@@ -11,6 +11,7 @@ use crate::admin::{self, ARCHIVE};
 use crate::coverage::Event;
 use crate::faults::Injector;
 use crate::message::Node;
+use crate::records;
 
 /// The committed metadata of the partition, and its replicas. A broker that is down reports `None`.
 pub struct State<'a>(pub(super) &'a Injector);
@@ -66,6 +67,13 @@ impl State<'_> {
     /// A replica's log end offset.
     pub fn log_end(&self, broker: i32) -> Option<i64> {
         self.replica(broker, Replica::bounds).map(|it| it.log_end.0)
+    }
+
+    /// Whether a replica's log has a record at this offset.
+    pub fn has_record(&self, broker: i32, offset: i64) -> bool {
+        let found =
+            self.replica(broker, |it| records::read(it.log()?, Offset(offset), Offset(offset + 1)).ok());
+        found.is_some_and(|records| records.iter().any(|it| it.offset.0 == offset))
     }
 
     /// A replica's own high watermark.

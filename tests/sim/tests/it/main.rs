@@ -1,5 +1,6 @@
 //! Tests of the simulator, in one binary.
 
+mod restores;
 mod schedule_failures;
 mod schedules;
 #[cfg(feature = "seeded-bugs")]

@@ -9,7 +9,7 @@ use minikafka_sim::schedule::{CONTROLLER, Field, Schedule, Shape};
 
 pub(crate) const THREE_BROKERS: Shape = Shape { brokers: 3, controllers: 1 };
 /// Longer than a broker's session, its metadata lease and the removal of a lagging follower.
-const ALL_TIMEOUTS: Duration = Duration::from_secs(3);
+pub(crate) const ALL_TIMEOUTS: Duration = Duration::from_secs(3);
 
 /// A leader that took the damage for a lost tail would refuse the followers that can replace it.
 #[test]

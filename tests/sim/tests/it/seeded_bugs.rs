@@ -3,7 +3,7 @@
 use minikafka_sim::schedule::Schedule;
 use minikafka_sim::{Bug, Runs, Setup, World};
 
-use crate::schedules;
+use crate::{restores, schedules};
 
 const MAX_SEEDS: u64 = 1000;
 
@@ -54,21 +54,80 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     ]
 }
 
+/// The rules for emptied directories, older copies and restored controllers, in the same form.
+fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
+    use minikafka_log_manager::SeededBug as LogManager;
+    use minikafka_replication::SeededBug as Replication;
+    use restores::{
+        consumer_ahead_of_a_follower, copy_after_a_power_loss, copy_after_deleting_all_records,
+        copy_without_the_partition, emptied_eligible_replica, last_leader_restored_twice, lost_setting,
+        restore_after_a_tombstone_expired, restore_after_deleting_all_records, restore_during_a_repair,
+        restored_coordinator, restored_eligible_replica, restored_tail,
+    };
+
+    const LOSS: &str = "lacks committed records";
+    const STALE_READ: &str = "is visible where";
+    const REVIVAL: &str = "a deleted key is back";
+
+    let log_manager = [
+        (LogManager::EmptiedBrokerStaysEligible, emptied_eligible_replica(), LOSS),
+        (LogManager::MarkerWithoutChecksum, restored_eligible_replica(), LOSS),
+        (LogManager::OlderCopyLeadsUnchecked, last_leader_restored_twice(), LOSS),
+        (LogManager::StaleMarkerForgotten, last_leader_restored_twice(), LOSS),
+        (LogManager::OlderCopyLeadsWithNewLog, copy_without_the_partition(), LOSS),
+        (LogManager::OlderCopyCountsAsShortened, copy_after_a_power_loss(), "the later log has won"),
+        (LogManager::StaleMarkerRemovedBeforeCatchUp, restore_after_a_tombstone_expired(), REVIVAL),
+        (LogManager::HistoryOmitsSettings, lost_setting(), "until a broker exits"),
+    ];
+    let replication = [
+        (Replication::OlderCopyComparedByLength, restored_tail(), STALE_READ),
+        (Replication::ReadWhileAwaitingFollowers, restored_tail(), STALE_READ),
+        (Replication::OlderCopyServesAsFollower, restored_tail(), STALE_READ),
+        (Replication::OlderCopyTrustedInIsr, restored_tail(), STALE_READ),
+        (Replication::OffsetsWhileAwaitingFollowers, last_leader_restored_twice(), "latest offset went back"),
+        (Replication::SetAsideLogComparedByLength, restore_during_a_repair(), "until broker 2 takes over"),
+        (Replication::EmptiedFollowerIgnored, restore_after_deleting_all_records(), LOSS),
+        (Replication::EmptiedLeaderYields, copy_after_deleting_all_records(), "the copy's end has won"),
+        (Replication::OlderCopyContinuedOverGap, restore_after_a_tombstone_expired(), REVIVAL),
+        (
+            Replication::LaggingFollowerResetsConsumer,
+            consumer_ahead_of_a_follower(),
+            "leave the valid offset",
+        ),
+        (Replication::NotCoordinatorWhileAwaitingFollowers, restored_coordinator(), "NOT_COORDINATOR"),
+    ];
+    let log_manager = log_manager.map(|(bug, schedule, failure)| (Bug::LogManager(bug), schedule, failure));
+    let replication = replication.map(|(bug, schedule, failure)| (Bug::Replication(bug), schedule, failure));
+    log_manager.into_iter().chain(replication).collect()
+}
+
+fn assert_schedules_fail(bugs: Vec<(Bug, Schedule, &str)>) {
+    let mut missed = Vec::new();
+    for (bug, schedule, expected) in bugs {
+        let schedule = schedule.with_bug(bug);
+        missed.extend(Schedule::SEEDS.into_iter().find_map(|seed| match schedule.run(seed) {
+            Ok(()) => Some(format!("{bug:?} was not caught with seed {seed}")),
+            Err(failure) if failure.summary.contains(expected) => None,
+            Err(failure) => Some(format!("{bug:?} should cause {expected:?}, not:\n{failure}")),
+        }));
+    }
+    assert!(missed.is_empty(), "{}", missed.join("\n"));
+}
+
 #[test]
 fn each_rare_bug_fails_its_schedule() {
-    for (bug, schedule, expected) in rare_bugs() {
-        let schedule = schedule.with_bug(bug);
-        for seed in Schedule::SEEDS {
-            let Err(failure) = schedule.run(seed) else { panic!("{bug:?} was not caught with seed {seed}") };
-            assert!(failure.summary.contains(expected), "{bug:?} should cause {expected:?}, not:\n{failure}");
-        }
-    }
+    assert_schedules_fail(rare_bugs());
+}
+
+#[test]
+fn each_restore_bug_fails_its_schedule() {
+    assert_schedules_fail(restore_bugs());
 }
 
 /// Searches the standard seeds for each bug that has no schedule.
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
     let mut missed = Vec::new();
-    let rare: Vec<Bug> = rare_bugs().into_iter().map(|(bug, ..)| bug).collect();
+    let rare: Vec<Bug> = rare_bugs().into_iter().chain(restore_bugs()).map(|(bug, ..)| bug).collect();
     for bug in bugs.into_iter().filter(|bug| !rare.contains(bug)) {
         let run = |seed| World::new(&Setup::of_seed(seed)).with_bug(bug).simulate().0;
         // Only every fifth seed runs groups.

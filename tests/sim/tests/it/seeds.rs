@@ -6,6 +6,7 @@ const SEEDS: u64 = 200;
 const TRANSACTIONAL_SEEDS: u64 = 30;
 const SHARE_SEEDS: u64 = 20;
 const VOTER_SEEDS: u64 = 40;
+const RESTORE_SEEDS: u64 = 20;
 
 fn assert_passed(outcome: &Outcome) {
     assert_eq!(outcome.broken, None, "seed {0}: cargo run -p minikafka-sim -- --seed {0}", outcome.seed);
@@ -31,6 +32,7 @@ fn the_standard_seeds_pass_and_reach_every_fault_and_event() {
         (Setup::FIRST_TRANSACTIONAL_SEED, TRANSACTIONAL_SEEDS),
         (Setup::FIRST_SHARE_SEED, SHARE_SEEDS),
         (Setup::FIRST_VOTER_SEED, VOTER_SEEDS),
+        (Setup::FIRST_RESTORE_SEED, RESTORE_SEEDS),
     ] {
         let setup = |index| Setup::of_seed(first + index);
         simulate_all(count, setup, |outcome, coverage| {
@@ -54,9 +56,12 @@ fn a_run_depends_only_on_its_seed() {
         let (outcome, coverage) = run(&Setup { trace, ..Setup::of_seed(seed) });
         (outcome.hash, outcome.steps, coverage)
     };
-    for seed in
-        (1..=6).chain([Setup::FIRST_TRANSACTIONAL_SEED, Setup::FIRST_SHARE_SEED, Setup::FIRST_VOTER_SEED])
-    {
+    for seed in (1..=6).chain([
+        Setup::FIRST_TRANSACTIONAL_SEED,
+        Setup::FIRST_SHARE_SEED,
+        Setup::FIRST_VOTER_SEED,
+        Setup::FIRST_RESTORE_SEED,
+    ]) {
         assert_eq!(summary(seed, false), summary(seed, true), "seed {seed}");
     }
     assert_ne!(summary(1, false).0, summary(3, false).0);

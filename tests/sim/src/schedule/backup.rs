@@ -1,0 +1,71 @@
+//! The steps that copy, empty and restore directories.
+
+use std::path::Path;
+
+use minikafka_model::BrokerId;
+use minikafka_storage::{CLEAN_SHUTDOWN_FILE, CleanShutdown, SimDisk};
+
+use super::{ControllerBackup, Run, StepResult};
+use crate::faults::{Removed, Replacement};
+use crate::message::Node;
+use crate::setup::DATA_DIR;
+
+/// A broker's directory at one moment.
+pub struct Backup(SimDisk);
+
+impl Run {
+    /// Copies the directory of a running or stopped broker.
+    #[track_caller]
+    pub fn back_up(&mut self, broker: i32) -> Backup {
+        self.begin(format_args!("back up {broker}"));
+        Backup(self.disk(broker).copy())
+    }
+
+    /// Runs `rm -r DIR/*; cp -a BACKUP/* DIR` on a stopped broker, which leaves its hidden files as they are.
+    #[track_caller]
+    pub fn restore(&mut self, broker: i32, backup: &Backup) -> StepResult {
+        self.begin(format_args!("restore {broker}"));
+        let replacement = Replacement { removed: Removed::VisibleFiles, copy: Some(backup.0.clone()) };
+        self.injector.replace_files(BrokerId(broker), &replacement)
+    }
+
+    /// Runs `rm -r DIR/*` on a stopped broker.
+    #[track_caller]
+    pub fn empty(&mut self, broker: i32) -> StepResult {
+        self.begin(format_args!("empty {broker}"));
+        self.injector
+            .replace_files(BrokerId(broker), &Replacement { removed: Removed::VisibleFiles, copy: None })
+    }
+
+    /// Rewrites the clean shutdown marker of a stopped broker as Kafka and release 0.2.0 write it.
+    #[track_caller]
+    pub fn remove_marker_checksum(&mut self, broker: i32) -> StepResult {
+        self.begin(format_args!("remove the checksum from the marker of {broker}"));
+        let path = Path::new(DATA_DIR).join(CLEAN_SHUTDOWN_FILE);
+        let bytes =
+            self.disk(broker).content(&path).map_err(|error| format!("there is no marker: {error}"))?;
+        let marker =
+            CleanShutdown::from_text(&path, &String::from_utf8_lossy(&bytes)).map_err(|it| it.to_string())?;
+        self.disk(broker).put(&path, marker.to_text().as_bytes());
+        Ok(())
+    }
+
+    /// Copies the directories of all controllers, which must have committed everything.
+    #[track_caller]
+    pub fn back_up_controllers(&mut self) -> Result<ControllerBackup, String> {
+        self.begin("back up the controllers");
+        self.injector.cluster.copy_controllers()
+    }
+
+    /// Puts them back while all nodes are down. After the last step, the operator accepts the loss on each broker
+    /// that exits because of it.
+    #[track_caller]
+    pub fn restore_controllers(&mut self, backup: ControllerBackup) -> StepResult {
+        self.begin("restore the controllers");
+        self.injector.cluster.restore_controllers(backup)
+    }
+
+    fn disk(&mut self, broker: i32) -> &SimDisk {
+        &self.injector.cluster.machine(Node::Broker(BrokerId(broker))).disk
+    }
+}
