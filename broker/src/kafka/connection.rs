@@ -1,5 +1,5 @@
 //! Serves one client connection. Requests start in arrival order, and each finishes its synchronous part
-//! before the next starts. Only waits overlap, as far as `pipeline.rs` allows. Responses are sent in request
+//! before the next starts. Only waits overlap, as far as `WriteWindow` allows. Responses are sent in request
 //! order.
 //!
 //! Produce requests that have arrived together start as one unit, so that their batches for a partition share

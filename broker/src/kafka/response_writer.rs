@@ -9,11 +9,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use futures::future::BoxFuture;
+use minikafka_model::Mono;
+use minikafka_replication::WriteWindow;
 use minikafka_wire::Frame;
 use tokio::io::AsyncWrite;
 use tokio_util::io::poll_write_buf;
 
-use super::pipeline::{Turn, WriteWindow};
+use super::pipeline::Turn;
 use super::reply::CloseReason;
 use crate::diagnostics::Activity;
 use crate::metrics::Stopwatch;
@@ -62,6 +64,8 @@ pub(super) struct ResponseWriter<'a, W> {
     activity: Activity,
     /// Either all unfinished requests are writes, and are counted here, or none is.
     writes: WriteWindow,
+    /// The origin of the window's times.
+    opened: Instant,
     turn: Turn,
 }
 
@@ -84,7 +88,8 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             buffered: 0,
             unsent,
             activity,
-            writes: WriteWindow::new(Instant::now()),
+            writes: WriteWindow::new(Mono::default()),
+            opened: Instant::now(),
             turn,
         }
     }
@@ -113,7 +118,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             return self.writes.is_empty();
         }
         let follows_other_request = self.writes.is_empty() && !self.turn.has_come();
-        !follows_other_request && self.writes.try_start(now)
+        !follows_other_request && self.writes.try_start(self.window_time(now))
     }
 
     /// Writes responses until [`ResponseWriter::try_admit`] admits the request.
@@ -159,6 +164,10 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         poll_fn(|context| self.poll_write(context)).await
     }
 
+    fn window_time(&self, at: Instant) -> Mono {
+        Mono::default().after(at.saturating_duration_since(self.opened))
+    }
+
     fn count(&mut self, bytes: usize) {
         self.buffered += bytes;
         self.unsent.fetch_add(bytes, Ordering::Relaxed);
@@ -180,12 +189,13 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
                 return Poll::Ready(WriteEnd::Io(error));
             }
             let now = Instant::now();
+            let window_time = self.window_time(now);
             for Writing { size, succeeded, watch } in self.writing.drain(..) {
                 self.buffered -= size;
                 self.unsent.fetch_sub(size, Ordering::Relaxed);
                 watch.sent(now);
                 if !self.writes.is_empty() {
-                    self.writes.finish(now, succeeded);
+                    self.writes.finish(window_time, succeeded);
                 }
             }
             if self.queue.is_empty() {

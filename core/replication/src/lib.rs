@@ -8,6 +8,7 @@
 //! - [`LeaderSession`]: the leader side of a fetch session.
 //! - [`FollowerSession`]: the follower side of a fetch session.
 //! - [`BrokerLifecycle`]: registration, heartbeats and controlled shutdown.
+//! - [`WriteWindow`]: how many writes of a connection overlap.
 //!
 //! To follow one write, read these files in order. `docs/guide` explains the same rules with experiments.
 //!
@@ -74,6 +75,7 @@ mod transaction;
 mod transaction_tests;
 mod truncation;
 mod verification;
+mod write_window;
 
 pub use available::AvailableBytes;
 pub use batch_cache::BatchCacheBudget;
@@ -109,3 +111,4 @@ pub use status::{ReplicaStatus, RoleName};
 pub use throttle::{ThrottledReplicas, TokenBucket};
 pub use transaction::{TransactionRefusal, WriteMarker};
 pub use verification::VerificationGuard;
+pub use write_window::WriteWindow;

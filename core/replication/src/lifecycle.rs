@@ -200,6 +200,7 @@ impl BrokerLifecycle {
     ///
     /// The wait ends with the next heartbeat, also if that fails: a leader serves without controllers.
     pub fn responds_until(&self) -> Mono {
+        seeded_bug!(self.bug, RespondsAfterFreeze => return Mono(u64::MAX));
         self.responds_until
     }
 

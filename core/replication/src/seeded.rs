@@ -72,6 +72,8 @@ pub enum SeededBug {
     OlderCopyContinuedOverGap,
     /// A follower outside the ISR tells a consumer that a position beyond its log is out of range.
     LaggingFollowerResetsConsumer,
+    /// A broker that was frozen for a whole session responds to clients before its next heartbeat.
+    RespondsAfterFreeze,
 }
 
 impl SeededBug {

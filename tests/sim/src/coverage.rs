@@ -136,6 +136,8 @@ kinds! {
         FollowersAwaited,
         MetadataLossFound,
         MetadataLossAccepted,
+        WriteAppendedEarly,
+        ResponseHeld,
     }
 }
 

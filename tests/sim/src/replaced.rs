@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use minikafka_model::BrokerId;
+use minikafka_model::{BrokerId, Mono};
 use minikafka_storage::SimDisk;
 
 use crate::broker::Broker;
@@ -11,12 +11,16 @@ use crate::cluster::{Cluster, Process};
 use crate::context::{Checked, Input, Observation, Output};
 use crate::coverage::Event;
 use crate::message::{Message, Node};
+use crate::setup::SESSION;
 
 pub(crate) struct ReplacedBroker {
     broker: Box<Broker>,
     incarnation: u64,
     /// Inputs that arrived while it was frozen; `None` once it is awake.
     frozen: Option<Vec<Input>>,
+    frozen_at: Mono,
+    /// Until this has passed, no heartbeat can have told it whether it was replaced.
+    silent_until: Option<Mono>,
     /// Streams and calls with lower ids began before the replacement.
     replaced_at: u64,
     /// The streams and calls that it has used since.
@@ -48,6 +52,7 @@ impl Cluster {
     pub(crate) fn replace(&mut self, id: BrokerId) -> Checked {
         ensure!(self.replaced.is_none(), "a replaced broker is still running");
         let replaced_at = self.cx.next_id();
+        let frozen_at = self.cx.now();
         let machine = self.machine(Node::Broker(id));
         let Some(Process::Broker(broker)) = machine.process.take() else {
             return Err(format!("broker {id} is not running"));
@@ -57,6 +62,8 @@ impl Cluster {
             broker,
             incarnation: machine.incarnation,
             frozen: Some(machine.paused.take().unwrap_or_default()),
+            frozen_at,
+            silent_until: None,
             replaced_at,
             connections: BTreeSet::new(),
         });
@@ -73,7 +80,12 @@ impl Cluster {
 
     /// Its threads resume in any order, so the metadata may come last.
     pub(crate) fn wake_replaced(&mut self) -> Checked {
-        let mut held = self.replaced.as_mut().and_then(|it| it.frozen.take()).unwrap_or_default();
+        let Some(old) = &mut self.replaced else { return Ok(()) };
+        let Some(mut held) = old.frozen.take() else { return Ok(()) };
+        let now = self.cx.now();
+        if now.since(old.frozen_at) > SESSION {
+            old.silent_until = Some(now);
+        }
         if self.cx.chance(50) {
             held.sort_by_key(|input| matches!(input, Input::Message(Node::Controller(_), _)));
         }
@@ -106,6 +118,9 @@ impl Cluster {
         }
         for output in outputs {
             match output {
+                Output::Send(Node::Client(_), message) if Some(self.cx.now()) <= old.silent_until => {
+                    return Err(format!("the replaced {node:?} responded before any heartbeat: {message:?}"));
+                }
                 Output::Send(to, message) => {
                     old.connections.extend(connection(&message));
                     self.send(node, to, message);

@@ -3,6 +3,8 @@
 mod controller_link;
 mod coordinator;
 mod diagnostics;
+mod gate;
+mod produce;
 mod replication;
 mod requests;
 mod runtime;
@@ -15,7 +17,7 @@ use std::rc::Rc;
 use minikafka_log_manager::{LogEvent, Runtime};
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
-use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig};
+use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig, StreamId};
 use minikafka_storage::{DirectoryError, SimDisk};
 
 use crate::context::{Context, Input, Observation, Timer};
@@ -45,6 +47,8 @@ pub(crate) struct Broker {
     coordinator: Option<coordinator::Coordinator>,
     pub(crate) transactions: transactions::TransactionService,
     shares: share::Shares,
+    connections: BTreeMap<StreamId, produce::Connection>,
+    gate: gate::Gate,
     parked: BTreeMap<Ticket, requests::Parked>,
     /// It is never cleared, so that an entry which outlives its records is found.
     tail_cache: minikafka_storage::TailCache,
@@ -89,6 +93,8 @@ impl Broker {
             coordinator: cx.workload.has_groups.then(|| coordinator::Coordinator::new(cx, id)),
             transactions: transactions::TransactionService::new(cx),
             shares: share::Shares::new(cx),
+            connections: BTreeMap::new(),
+            gate: gate::Gate::default(),
             parked: BTreeMap::new(),
             tail_cache: minikafka_storage::TailCache::default(),
         })
@@ -121,6 +127,7 @@ impl Broker {
             Input::Timer(timer) => self.timer(timer),
             Input::Terminate => self.update_lifecycle(BrokerLifecycle::shut_down),
         }
+        self.release_responses();
         while let Some(deferred) = self.rt.next_deferred() {
             match deferred {
                 Deferred::Effect(handle, effect) => self.perform(handle.at, effect),
@@ -131,6 +138,7 @@ impl Broker {
         self.drive_coordinator(false);
         self.drive_transactions(false);
         self.drive_shares();
+        self.hold_responses();
     }
 
     fn timer(&mut self, timer: Timer) {

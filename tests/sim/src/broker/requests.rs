@@ -1,23 +1,19 @@
-//! Handles the requests of producers and consumers.
+//! Dispatches the requests of clients, and serves consumers.
 
 use minikafka_history::RecordId;
-use minikafka_log_manager::Runtime;
-use minikafka_model::batch::Batch;
 use minikafka_model::{ErrorCode, Offset, Ticket, TopicPartition};
 use minikafka_replication::{
-    ConsumerFetch, ConsumerFetchResult, Isolation, Produce, ProduceDone, ProduceRefusal, Produced, ReadLimit,
-    StreamId,
+    ConsumerFetch, ConsumerFetchResult, Isolation, ProduceDone, ProduceRefusal, ReadLimit, StreamId,
 };
 
 use super::Broker;
 use crate::context::Observation;
-use crate::coverage::Event;
-use crate::message::{Message, Node, ReadResult, Write};
+use crate::message::{Message, Node, ReadResult};
 use crate::records;
 
 /// A request that waits for the high watermark.
 pub(super) enum Parked {
-    Write { client: Node, stream: StreamId, id: RecordId },
+    Write { stream: StreamId, id: RecordId },
     Transactional { caller: Node, call: StreamId },
     Read { client: Node, at: TopicPartition, position: Offset },
 }
@@ -40,7 +36,7 @@ impl Broker {
                     self.cx.send(client, Message::Leader(leader));
                 }
             }
-            Message::Produce { stream, ref writes } => self.produce(client, stream, writes),
+            Message::Produce { stream, ref writes } => self.receive_writes(client, stream, writes),
             Message::ConsumeCommitted { at, position } => self.consume_committed(client, at, position),
             Message::Consume { at, position } => self.consume(client, at, position),
             Message::ShareRequest { stream, ref request } => self.serve_share(client, stream, request),
@@ -52,48 +48,11 @@ impl Broker {
         }
     }
 
-    fn produce(&mut self, client: Node, stream: StreamId, writes: &[Write]) {
-        let now = self.cx.clocks();
-        let respond = |id, result| self.cx.send(client, Message::Produced { stream, id, result });
-        let Some(handle) = self.rt.get(writes[0].at) else {
-            return writes.iter().for_each(|it| respond(it.id, Err((ErrorCode::NotLeaderOrFollower, None))));
-        };
-        let produce = |write: &Write| {
-            let batch =
-                Batch::from_client(records::encode(write.id, write.timestamp, write.stamp, write.padding))
-                    .and_then(|batch| batch.check(&handle.settings.borrow().rules, now.wall));
-            let ticket = Ticket(self.cx.next_id());
-            (ticket, Produce { batch, acks: write.acks, ticket, deadline: now.mono.after(write.timeout) })
-        };
-        let (tickets, produces): (Vec<_>, _) = writes.iter().map(produce).unzip();
-        let results = self.rt.update(&handle, |it, out| it.produce_all(now, produces, out));
-        for ((&Write { id, .. }, ticket), produced) in writes.iter().zip(tickets).zip(results) {
-            let produced = produced.expect("these producers use no transactions");
-            if let Produced::Done(written) | Produced::Waiting(written) = &produced
-                && written.duplicate
-            {
-                self.cx.count(Event::RetryDeduplicated);
-            }
-            match produced {
-                Produced::Done(written) => respond(id, Ok(written.base_offset)),
-                Produced::Waiting(_) => {
-                    self.parked.insert(ticket, Parked::Write { client, stream, id });
-                }
-                Produced::Refused(refusal) => {
-                    let epoch = handle.replica.borrow().leader().map(|(_, epoch)| epoch);
-                    respond(id, Err((refusal_code(refusal), epoch)));
-                }
-            }
-        }
-    }
-
     pub(super) fn complete_write(&mut self, ticket: Ticket, done: &ProduceDone) {
         let code = done.code();
         let result = if code == ErrorCode::None { Ok(done.written().base_offset) } else { Err((code, None)) };
         match self.parked.remove(&ticket) {
-            Some(Parked::Write { client, stream, id }) => {
-                self.cx.send(client, Message::Produced { stream, id, result });
-            }
+            Some(Parked::Write { stream, id }) => self.complete_started_write(stream, id, result),
             Some(Parked::Transactional { caller, call }) => self.respond((caller, call), code),
             _ => {}
         }

@@ -25,6 +25,11 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             "an unclean election replaced the live leader",
         ),
         (Bug::Replication(Replication::SuccessorIgnored), schedules::replaced_leader(), "two processes lead"),
+        (
+            Bug::Replication(Replication::RespondsAfterFreeze),
+            schedules::replaced_leader(),
+            "before any heartbeat",
+        ),
         (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
         (
             Bug::Replication(Replication::FailedAppendIgnoresOffsets),

@@ -1,0 +1,204 @@
+//! Decides how far a connection works ahead of its responses.
+//!
+//! Kafka starts a request in its *turn*, when it has responded to all earlier ones. Appending earlier is faster,
+//! but cannot be undone: if the writes then stall and the client gives up, its retries are stored again. So a
+//! connection overlaps only as many writes as it has just needed, and only while they succeed. Writes whose retries
+//! would be duplicates overlap only if one at a time cannot keep up.
+
+use std::time::Duration;
+
+use minikafka_model::Mono;
+
+/// The part of the window that was not used for this long is given up.
+const PERIOD: Duration = Duration::from_millis(100);
+/// A response that takes this long ends a stall. The client may have abandoned the requests behind it.
+const STALL: Duration = Duration::from_secs(1);
+/// A backlog is more than a burst once it has lasted for a period and for this many requests.
+const LASTING_BACKLOG: usize = 8;
+
+/// The number of Produce requests that may be unfinished at once. It grows like TCP's in slow start.
+#[derive(Debug)]
+pub struct WriteWindow {
+    size: usize,
+    unfinished: usize,
+    /// Those of them that started before an error or a stall. Their success does not open the window.
+    draining: usize,
+    /// Whether a request waits for the window.
+    is_limiting: bool,
+    period_start: Mono,
+    /// The most unfinished requests in this period.
+    peak: usize,
+    /// How long there was none in this period.
+    idle: Duration,
+    last_activity: Mono,
+    /// When a request last started without waiting, and how many have started since.
+    backlog_since: Mono,
+    backlog_len: usize,
+    /// Whether the client writes with `acks=all` and without idempotence.
+    pub risks_duplicates: bool,
+}
+
+impl WriteWindow {
+    /// The window of a new connection, which allows one request.
+    pub fn new(now: Mono) -> WriteWindow {
+        WriteWindow {
+            size: 1,
+            unfinished: 0,
+            draining: 0,
+            is_limiting: false,
+            period_start: now,
+            peak: 0,
+            idle: Duration::ZERO,
+            last_activity: now,
+            backlog_since: now,
+            backlog_len: 0,
+            risks_duplicates: false,
+        }
+    }
+
+    /// Whether no request is unfinished.
+    pub fn is_empty(&self) -> bool {
+        self.unfinished == 0
+    }
+
+    /// Counts a request if it may start.
+    pub fn try_start(&mut self, now: Mono) -> bool {
+        if self.is_empty() {
+            self.idle += now.since(self.last_activity);
+        }
+        self.shrink_to_use(now);
+        let has_waited = std::mem::replace(&mut self.is_limiting, self.unfinished >= self.size);
+        if self.is_limiting {
+            return false;
+        }
+        if has_waited {
+            self.backlog_len += 1;
+        } else {
+            self.restart_backlog(now);
+        }
+        self.unfinished += 1;
+        self.peak = self.peak.max(self.unfinished);
+        self.last_activity = self.last_activity.max(now);
+        true
+    }
+
+    /// Records that the response to a request was sent.
+    pub fn finish(&mut self, now: Mono, succeeded: bool) {
+        self.shrink_to_use(now);
+        self.unfinished -= 1;
+        if !succeeded || now >= self.last_activity.after(STALL) {
+            self.size = 1;
+            self.draining = self.unfinished;
+            self.restart_backlog(now);
+        } else if self.draining > 0 {
+            self.draining -= 1;
+        } else if self.is_limiting && self.may_grow(now) {
+            self.size += 1;
+        }
+        self.last_activity = now;
+    }
+
+    /// Forgets a request that gets no response.
+    pub fn cancel(&mut self) {
+        self.unfinished -= 1;
+    }
+
+    fn restart_backlog(&mut self, now: Mono) {
+        self.backlog_since = now;
+        self.backlog_len = 0;
+    }
+
+    /// librdkafka sends a request for each partition, so even a slow producer causes short backlogs.
+    fn may_grow(&self, now: Mono) -> bool {
+        let is_lasting = self.backlog_len >= LASTING_BACKLOG && now >= self.backlog_since.after(PERIOD);
+        self.size > 1 || !self.risks_duplicates || is_lasting
+    }
+
+    fn shrink_to_use(&mut self, now: Mono) {
+        if now >= self.period_start.after(PERIOD) {
+            let used = if now >= self.last_activity.after(PERIOD) { self.unfinished } else { self.peak };
+            let was_mostly_idle = self.idle * 2 > now.since(self.period_start);
+            self.size = if self.risks_duplicates && was_mostly_idle { 1 } else { self.size.min(used).max(1) };
+            self.idle = Duration::ZERO;
+            self.period_start = now;
+            self.peak = self.unfinished;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts requests until the window is full, and returns their number.
+    fn fill(window: &mut WriteWindow, now: Mono) -> usize {
+        (0..1000).take_while(|_| window.try_start(now)).count()
+    }
+
+    fn window_of_eight(now: Mono) -> WriteWindow {
+        let mut window = WriteWindow::new(now);
+        for expected in [1, 2, 4] {
+            assert_eq!(fill(&mut window, now), expected);
+            (0..expected).for_each(|_| window.finish(now, true));
+        }
+        window
+    }
+
+    #[test]
+    fn it_doubles_with_each_round_trip_of_a_backlog_however_distant_the_followers() {
+        let mut now = Mono::default();
+        let mut window = window_of_eight(now);
+        for expected in [8, 16, 32] {
+            assert_eq!(fill(&mut window, now), expected);
+            now = now.after(3 * PERIOD);
+            (0..expected).for_each(|_| window.finish(now, true));
+        }
+    }
+
+    #[test]
+    fn writes_that_risk_duplicates_overlap_only_during_a_lasting_backlog() {
+        let mut now = Mono::default();
+        let mut window = WriteWindow { risks_duplicates: true, ..WriteWindow::new(now) };
+        // Each round trip takes a millisecond. Returns the most writes that overlapped.
+        let mut burst = |mut left: usize| {
+            let mut most = 0;
+            while left > 0 {
+                let started = (0..left).take_while(|_| window.try_start(now)).count();
+                now = now.after(Duration::from_millis(1));
+                (0..started).for_each(|_| window.finish(now, true));
+                most = most.max(started);
+                left -= started;
+            }
+            now = now.after(PERIOD * 7 / 10);
+            most
+        };
+        assert_eq!([50; 3].map(&mut burst), [1; 3]);
+        assert!(burst(1000) > 100);
+        assert_eq!([50; 4].map(&mut burst)[3], 1);
+    }
+
+    #[test]
+    fn an_error_or_a_stall_closes_it() {
+        for (took, succeeded) in [(Duration::ZERO, false), (STALL, true)] {
+            let now = Mono::default();
+            let mut window = window_of_eight(now);
+            fill(&mut window, now);
+            window.finish(now.after(took), succeeded);
+            assert_eq!(fill(&mut window, now.after(took)), 0);
+            (0..7).for_each(|_| window.finish(now.after(took), true));
+            assert_eq!(fill(&mut window, now.after(took)), 1);
+        }
+    }
+
+    #[test]
+    fn an_idle_or_slow_producer_has_one_write_at_a_time() {
+        let start = Mono::default();
+        assert_eq!(fill(&mut window_of_eight(start), start.after(PERIOD)), 1);
+        let mut window = window_of_eight(start);
+        for now in (0..=20).map(|step| start.after(PERIOD * step / 10)) {
+            assert!(window.try_start(now));
+            window.finish(now, true);
+        }
+        assert_eq!(fill(&mut window, start.after(2 * PERIOD)), 1);
+    }
+}
