@@ -80,6 +80,10 @@ pub enum SeededBug {
     OlderCopyLeadsWithNewLog,
     /// The history that a broker registers with is saved only for a new leader epoch.
     HistoryOmitsSettings,
+    /// Under restored controllers, a leader yields only to a longer log.
+    UnverifiedLogComparedByLength,
+    /// Under restored controllers, a follower takes records from the log that it has set aside.
+    UnverifiedLogSalvaged,
 }
 
 impl SeededBug {
@@ -102,6 +106,8 @@ impl SeededBug {
         SeededBug::OlderCopyCountsAsShortened,
         SeededBug::OlderCopyLeadsWithNewLog,
         SeededBug::HistoryOmitsSettings,
+        SeededBug::UnverifiedLogComparedByLength,
+        SeededBug::UnverifiedLogSalvaged,
     ];
 }
 

@@ -7,7 +7,7 @@
 //! | The leader's log | The successor's log must |
 //! |---|---|
 //! | Was shortened by a crash | Be ahead of it |
-//! | May be an older copy | Be newer |
+//! | May be an older copy, or leads by older metadata | Be newer |
 //! | Is read-only, or was put back by a repair | Reach its end |
 //! | Has lost its tail | Also reach the offset at which it once ended |
 
@@ -50,16 +50,16 @@ impl Replica {
 impl ReplicaState {
     /// Whether a follower's log has records that this one has lost.
     ///
-    /// A crash only removes records. An older copy may also bring back a tail that was truncated since, so its
+    /// A crash only removes records. An outdated log may also have a tail that a later leader has replaced, so its
     /// length proves nothing against a later epoch.
     fn is_less_complete_than(&self, follower: LogEnd) -> bool {
         let own = LogEnd::of(&self.log);
-        let may_be_older_copy = self.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
-        seeded_bug!(self.config, OlderCopyComparedByLength => let may_be_older_copy = false);
+        let is_outdated = self.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
+        seeded_bug!(self.config, OlderCopyComparedByLength => let is_outdated = false);
         seeded_bug!(self.config, EmptiedFollowerIgnored => if follower.last_epoch.is_none() { return false });
         seeded_bug!(self.config, EmptiedLeaderYields => if own.last_epoch.is_none() { return true });
 
-        if may_be_older_copy { follower.is_newer_than(own) } else { follower.is_ahead_of(own) }
+        if is_outdated { follower.is_newer_than(own) } else { follower.is_ahead_of(own) }
     }
 
     /// Whether a follower with this log may take over.

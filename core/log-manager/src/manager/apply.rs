@@ -418,10 +418,12 @@ impl<H: Clone> LogManager<H> {
                 seeded_bug!(self.config, OlderCopyCountsAsShortened => let misleads = misleads && end >= committed);
                 if is_outdated && misleads {
                     (log, Severity::Outdated, "the log may be an older copy".to_owned())
+                } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
+                    let severity = Severity::Outdated;
+                    seeded_bug!(self.config, UnverifiedLogComparedByLength => let severity = Severity::Shortened);
+                    (log, severity, UNVERIFIED.to_owned())
                 } else if let Some(severity) = severity.filter(|_| end < committed) {
                     (log, severity, reason)
-                } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
-                    (log, Severity::Shortened, UNVERIFIED.to_owned())
                 } else {
                     logs.unhealthy.remove(&it.at);
                     return online(log);

@@ -1,8 +1,8 @@
 //! Starts a broker under controllers that have lost metadata.
 //!
 //! Their ISRs no longer say who has every committed record. So each replicated log is *unverified*: it leads
-//! only if no follower reports more. As a follower it is repaired instead of truncated, which keeps the records
-//! that the leader lacks. Truncation could also go wrong:
+//! only if no follower reports a newer one, as an older copy does. As a follower it is repaired instead of
+//! truncated, which keeps the records that the leader lacks. Truncation could also go wrong:
 //!
 //! 1. Broker 1 dies, and the controllers are copied. Broker 2 writes `x` in epoch 1.
 //! 2. The copy is restored. Broker 1 returns first, cannot know of the loss, and writes `y` in epoch 1.

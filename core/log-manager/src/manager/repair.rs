@@ -13,7 +13,7 @@ use super::{Condition, Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
 use crate::metadata::Unelectable;
-use crate::repair::{CleanUntil, Context, Copying, Ending, Progress, State, Step, decide};
+use crate::repair::{CleanUntil, Context, Copying, Ending, Origin, Progress, State, Step, decide};
 use crate::runtime::Runtime;
 use crate::set_aside::{Lineage, RepairCheckpoint, SetAside};
 use crate::store::Source;
@@ -81,12 +81,14 @@ impl<H: Clone> LogManager<H> {
             if rt.is_stalled(&hosted.handle) {
                 continue;
             }
+            let origin = logs.origin(at);
+            seeded_bug!(self.config, UnverifiedLogSalvaged => let origin = Origin::KnownMetadata);
             let context = Context {
                 in_isr: state.isr.contains(&self.config.broker),
                 needed_to_commit: hosted.is_needed_to_commit(&state),
                 unclean_elections: hosted.settings.unclean_elections,
                 compacted: hosted.settings.compaction.is_some(),
-                origin: logs.origin(at),
+                origin,
             };
             let Some(observed) = self.observe(rt, logs, &hosted, &state) else { continue };
             let step = decide(observed, context);

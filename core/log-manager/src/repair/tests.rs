@@ -112,6 +112,7 @@ fn a_follower_salvages_only_what_its_leader_cannot_read() {
         ("uncommitted", behind(), prefix(90), usual, Some(Amount::OneBatch)),
         ("compacted", behind(), prefix(50), Context { compacted: true, ..usual }, Some(Amount::OneBatch)),
         ("in the ISR", behind(), prefix(50), Context { in_isr: true, ..usual }, None),
+        ("lost metadata", behind(), prefix(50), Context { origin: Origin::LostMetadata, ..usual }, None),
         ("nothing left", behind(), prefix(100), usual, None),
         ("diverged", behind(), lineage(0, 50, &[(1, 0), (3, 45)]), usual, None),
         ("of an unknown topic", without_checkpoint(behind()), prefix(50), usual, None),

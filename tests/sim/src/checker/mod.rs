@@ -167,6 +167,12 @@ impl Checker {
                 self.is_lossless = false;
                 self.accept_loss(at);
             }
+            for id in &state.replicas {
+                let was_removed = lost.partition(at).is_none_or(|it| !it.replicas.contains(id));
+                if was_removed {
+                    self.expect_damage(*id, at);
+                }
+            }
             if let Some(retention_ms) = topic_number(&image, at.topic, "retention.ms") {
                 let now = self.cx.now();
                 self.partition(at).durability.retention.set(now, retention_ms);

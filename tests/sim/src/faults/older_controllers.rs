@@ -52,7 +52,7 @@ impl Injector {
     }
 
     /// Deletes the checkpoint of each broker that has exited, and starts it.
-    pub(super) fn accept_metadata_loss(&mut self) {
+    pub(crate) fn accept_metadata_loss(&mut self) {
         let Some(lost) = &mut self.cluster.lost_metadata else { return };
         for node in std::mem::take(&mut lost.exited) {
             self.cx.count(Event::MetadataLossAccepted);

@@ -65,6 +65,17 @@ impl Run {
         self.injector.cluster.restore_controllers(backup)
     }
 
+    /// Starts a broker under restored controllers, waits for it to exit, and accepts the loss.
+    #[track_caller]
+    pub fn start_and_accept_loss(&mut self, broker: i32) -> StepResult {
+        self.start(broker)?;
+        self.begin(format_args!("accept the loss on {broker}"));
+        let node = Node::Broker(BrokerId(broker));
+        self.wait_for(|it| !it.cluster.is_running(node))?;
+        self.injector.accept_metadata_loss();
+        self.wait_for(|it| it.cluster.is_running(node))
+    }
+
     fn disk(&mut self, broker: i32) -> &SimDisk {
         &self.injector.cluster.machine(Node::Broker(BrokerId(broker))).disk
     }

@@ -224,6 +224,13 @@ impl Run {
         self.injector.cluster.network.cut.insert((node(from), node(to)));
     }
 
+    /// Restores all links.
+    #[track_caller]
+    pub fn reconnect(&mut self) {
+        self.begin("restore all links");
+        self.injector.cluster.network.cut.clear();
+    }
+
     /// Leaves no free space on a node's disk.
     #[track_caller]
     pub fn fill_disk(&mut self, id: i32) {
@@ -387,7 +394,7 @@ impl Run {
         Ok(())
     }
 
-    fn wait_for(&mut self, condition: impl Fn(&Injector) -> bool) -> Checked {
+    pub(super) fn wait_for(&mut self, condition: impl Fn(&Injector) -> bool) -> Checked {
         ensure!(self.reaches(STEP_TIMEOUT, condition)?, "not reached within {STEP_TIMEOUT:?}");
         Ok(())
     }

@@ -158,7 +158,7 @@ pub(crate) fn restored_tail() -> Schedule {
         run.cut(1, 2);
         run.cut(1, 3);
         run.until("broker 1 follows with the tail", |it| it.damage(1).is_none() && it.log_end(1) == Some(8))?;
-        run.consume(1, 5)
+        run.consume(1, 6)
     })
     .with_config("min.insync.replicas", "1")
 }
@@ -321,18 +321,53 @@ pub(crate) fn restored_coordinator() -> Schedule {
     .with_groups()
 }
 
-/// The restored controllers take broker 1 for the leader, and the epoch of the last five records for unused.
+/// Restores the controller to a time when only `last` was running. Since then, broker 1 has gathered a tail of
+/// three records, and the others have committed one in its place.
+fn restore_controller_after_a_divergence(run: &mut Run, last: i32) -> StepResult {
+    run.write(5)?;
+    (1..=3).filter(|broker| *broker != last).try_for_each(|broker| run.stop(broker))?;
+    let backup = run.back_up_controllers()?;
+    run.heal()?;
+    run.until("broker 1 leads them all", |it| it.leader() == Some(1) && it.isr() == [1, 2, 3])?;
+    run.expect_for(MOMENT, "it has learned that", |it| it.leader() == Some(1))?;
+
+    run.cut(1, 2);
+    run.cut(1, 3);
+    run.append(1, 3)?;
+    run.stop(1)?;
+    run.write(1)?;
+    [2, 3, CONTROLLER].into_iter().try_for_each(|node| run.stop(node))?;
+    run.restore_controllers(backup)
+}
+
 #[test]
-fn restored_controllers_keep_the_records_of_a_lost_leader_epoch() {
+fn under_restored_controllers_a_stale_tail_yields_to_a_later_epoch() {
+    lost_election().check();
+}
+
+pub(crate) fn lost_election() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| restore_controller_after_a_divergence(run, 1))
+}
+
+/// A leader that waits for its followers fails their fetches, as one does that cannot read a batch.
+#[test]
+fn under_restored_controllers_a_follower_does_not_serve_its_stale_tail() {
+    lost_election_with_a_late_follower().check();
+}
+
+pub(crate) fn lost_election_with_a_late_follower() -> Schedule {
     Schedule::new(THREE_BROKERS, |run| {
-        run.write(5)?;
-        let backup = run.back_up_controllers()?;
-        run.stop(1)?;
-        run.write(5)?;
-        [2, 3, CONTROLLER].into_iter().try_for_each(|node| run.stop(node))?;
-        run.restore_controllers(backup)
+        restore_controller_after_a_divergence(run, 2)?;
+        run.reconnect();
+        run.start(CONTROLLER)?;
+        run.start_and_accept_loss(2)?;
+        run.start_and_accept_loss(1)?;
+        run.until("broker 1 sets its log aside", |it| it.repair(1) == Some(RepairStage::Copying))?;
+        run.expect_for(Duration::from_secs(2), "broker 2 waits", |it| {
+            it.damage(2) == Some(Severity::Outdated)
+        })
     })
-    .check();
+    .with_config("min.insync.replicas", "1")
 }
 
 /// The restored controller's log passes the lost entry before any broker registers.

@@ -261,6 +261,22 @@ pub(crate) fn replaced_leader() -> Schedule {
 }
 
 #[test]
+fn a_broker_that_was_frozen_responds_to_nothing_before_a_heartbeat() {
+    frozen_leader_with_a_request().check();
+}
+
+pub(crate) fn frozen_leader_with_a_request() -> Schedule {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.pause(1);
+        run.send(1)?;
+        run.until("broker 2 leads", |it| it.leader() == Some(2))?;
+        run.replace(1)?;
+        run.expect_for(ALL_TIMEOUTS, "the old process sleeps", |it| !it.has_seen(Event::ReplacedBrokerExited))
+    })
+}
+
+#[test]
 fn a_combined_node_takes_its_controller_with_it() {
     Schedule::new(Shape { brokers: 3, controllers: 3 }, |run| {
         let active = run.active_controller()?;

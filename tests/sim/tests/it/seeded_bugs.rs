@@ -27,7 +27,7 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (Bug::Replication(Replication::SuccessorIgnored), schedules::replaced_leader(), "two processes lead"),
         (
             Bug::Replication(Replication::RespondsAfterFreeze),
-            schedules::replaced_leader(),
+            schedules::frozen_leader_with_a_request(),
             "before any heartbeat",
         ),
         (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
@@ -63,43 +63,63 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
 fn restore_bugs() -> Vec<(Bug, Schedule, &'static str)> {
     use minikafka_log_manager::SeededBug as LogManager;
     use minikafka_replication::SeededBug as Replication;
-    use restores::{
-        consumer_ahead_of_a_follower, copy_after_a_power_loss, copy_after_deleting_all_records,
-        copy_without_the_partition, emptied_eligible_replica, last_leader_restored_twice, lost_setting,
-        restore_after_a_tombstone_expired, restore_after_deleting_all_records, restore_during_a_repair,
-        restored_coordinator, restored_eligible_replica, restored_tail,
-    };
 
     const LOSS: &str = "lacks committed records";
     const STALE_READ: &str = "is visible where";
     const REVIVAL: &str = "a deleted key is back";
 
     let log_manager = [
-        (LogManager::EmptiedBrokerStaysEligible, emptied_eligible_replica(), LOSS),
-        (LogManager::MarkerWithoutChecksum, restored_eligible_replica(), LOSS),
-        (LogManager::OlderCopyLeadsUnchecked, last_leader_restored_twice(), LOSS),
-        (LogManager::StaleMarkerForgotten, last_leader_restored_twice(), LOSS),
-        (LogManager::OlderCopyLeadsWithNewLog, copy_without_the_partition(), LOSS),
-        (LogManager::OlderCopyCountsAsShortened, copy_after_a_power_loss(), "the later log has won"),
-        (LogManager::StaleMarkerRemovedBeforeCatchUp, restore_after_a_tombstone_expired(), REVIVAL),
-        (LogManager::HistoryOmitsSettings, lost_setting(), "until a broker exits"),
+        (LogManager::EmptiedBrokerStaysEligible, restores::emptied_eligible_replica(), LOSS),
+        (LogManager::MarkerWithoutChecksum, restores::restored_eligible_replica(), LOSS),
+        (LogManager::OlderCopyLeadsUnchecked, restores::last_leader_restored_twice(), LOSS),
+        (LogManager::StaleMarkerForgotten, restores::last_leader_restored_twice(), LOSS),
+        (LogManager::OlderCopyLeadsWithNewLog, restores::copy_without_the_partition(), LOSS),
+        (
+            LogManager::OlderCopyCountsAsShortened,
+            restores::copy_after_a_power_loss(),
+            "the later log has won",
+        ),
+        (LogManager::StaleMarkerRemovedBeforeCatchUp, restores::restore_after_a_tombstone_expired(), REVIVAL),
+        (LogManager::HistoryOmitsSettings, restores::lost_setting(), "until a broker exits"),
+        (LogManager::UnverifiedLogComparedByLength, restores::lost_election(), STALE_READ),
+        (LogManager::UnverifiedLogSalvaged, restores::lost_election_with_a_late_follower(), STALE_READ),
     ];
     let replication = [
-        (Replication::OlderCopyComparedByLength, restored_tail(), STALE_READ),
-        (Replication::ReadWhileAwaitingFollowers, restored_tail(), STALE_READ),
-        (Replication::OlderCopyServesAsFollower, restored_tail(), STALE_READ),
-        (Replication::OlderCopyTrustedInIsr, restored_tail(), STALE_READ),
-        (Replication::OffsetsWhileAwaitingFollowers, last_leader_restored_twice(), "latest offset went back"),
-        (Replication::SetAsideLogComparedByLength, restore_during_a_repair(), "until broker 2 takes over"),
-        (Replication::EmptiedFollowerIgnored, restore_after_deleting_all_records(), LOSS),
-        (Replication::EmptiedLeaderYields, copy_after_deleting_all_records(), "the copy's end has won"),
-        (Replication::OlderCopyContinuedOverGap, restore_after_a_tombstone_expired(), REVIVAL),
+        (Replication::OlderCopyComparedByLength, restores::restored_tail(), STALE_READ),
+        (Replication::ReadWhileAwaitingFollowers, restores::restored_tail(), STALE_READ),
+        (Replication::OlderCopyServesAsFollower, restores::restored_tail(), STALE_READ),
+        (Replication::OlderCopyTrustedInIsr, restores::restored_tail(), STALE_READ),
+        (
+            Replication::OffsetsWhileAwaitingFollowers,
+            restores::last_leader_restored_twice(),
+            "latest offset went back",
+        ),
+        (
+            Replication::SetAsideLogComparedByLength,
+            restores::restore_during_a_repair(),
+            "until broker 2 takes over",
+        ),
+        (
+            Replication::EmptiedFollowerIgnored,
+            restores::restore_after_deleting_all_records(),
+            "went back from 10 to 5",
+        ),
+        (
+            Replication::EmptiedLeaderYields,
+            restores::copy_after_deleting_all_records(),
+            "the copy's end has won",
+        ),
+        (Replication::OlderCopyContinuedOverGap, restores::restore_after_a_tombstone_expired(), REVIVAL),
         (
             Replication::LaggingFollowerResetsConsumer,
-            consumer_ahead_of_a_follower(),
+            restores::consumer_ahead_of_a_follower(),
             "leave the valid offset",
         ),
-        (Replication::NotCoordinatorWhileAwaitingFollowers, restored_coordinator(), "NOT_COORDINATOR"),
+        (
+            Replication::NotCoordinatorWhileAwaitingFollowers,
+            restores::restored_coordinator(),
+            "NOT_COORDINATOR",
+        ),
     ];
     let log_manager = log_manager.map(|(bug, schedule, failure)| (Bug::LogManager(bug), schedule, failure));
     let replication = replication.map(|(bug, schedule, failure)| (Bug::Replication(bug), schedule, failure));
