@@ -10,8 +10,9 @@ pub enum Severity {
     /// The files are intact, but a crash has cut off committed records. The replica leads with them only if
     /// no follower has more.
     Shortened,
-    /// The files may be an older copy, or the controllers may be. As with a shortened log, but a follower with a
-    /// later leader epoch has more whatever its length: that epoch's leader has replaced the end of this log.
+    /// The files may be an older copy, or the controllers may be. As with a shortened log, but a follower
+    /// with a later leader epoch has more whatever its length: that epoch's leader has replaced the end of
+    /// this log.
     Outdated,
     /// The files were restored after the source of a repair was lost, and that source may have committed more.
     /// The replica leads with them only if the operator accepts that.

@@ -8,8 +8,8 @@
 //! B           a/1    d/2
 //! ```
 //!
-//! Epochs alone are not enough either. A log that retention or DeleteRecords has emptied has none, and its end
-//! still shows which offsets were used.
+//! Epochs alone are not enough either. A log that retention or DeleteRecords has emptied has none, and its
+//! end still shows which offsets were used.
 
 use minikafka_model::{LeaderEpoch, Offset};
 use minikafka_storage::Log;
@@ -33,7 +33,8 @@ impl LogEnd {
         self.offset >= other.offset && !other.has_later_epoch_than(self)
     }
 
-    /// Whether this log is longer, and does not end in an earlier epoch. Above, neither is ahead of the other.
+    /// Whether this log is longer, and does not end in an earlier epoch. Above, neither is ahead of the
+    /// other.
     pub(crate) fn is_ahead_of(self, other: LogEnd) -> bool {
         self.reaches(other) && self.offset > other.offset
     }

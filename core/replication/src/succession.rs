@@ -50,8 +50,8 @@ impl Replica {
 impl ReplicaState {
     /// Whether a follower's log has records that this one has lost.
     ///
-    /// A crash only removes records. An outdated log may also have a tail that a later leader has replaced, so its
-    /// length proves nothing against a later epoch.
+    /// A crash only removes records. An outdated log may also have a tail that a later leader has replaced,
+    /// so its length proves nothing against a later epoch.
     fn is_less_complete_than(&self, follower: LogEnd) -> bool {
         let own = LogEnd::of(&self.log);
         let is_outdated = self.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
@@ -73,7 +73,8 @@ impl ReplicaState {
         }
     }
 
-    /// The end of the log with which a follower would lead. During a repair, that may be the one it has set aside.
+    /// The end of the log with which a follower would lead. During a repair, that may be the one it has set
+    /// aside.
     fn reported_end(&self, fetch: &FollowerFetch) -> LogEnd {
         let current = LogEnd { last_epoch: fetch.last_epoch, offset: fetch.position };
         let Some(set_aside) = set_aside_end(fetch) else { return current };
@@ -124,8 +125,8 @@ impl Leader {
         }
     }
 
-    /// A follower that has not reported may have the newest log. Only a leader that would otherwise go on with
-    /// its own log gives up on it.
+    /// A follower that has not reported may have the newest log. Only a leader that would otherwise go on
+    /// with its own log gives up on it.
     fn has_waited_for_reports(&self, now: Mono, severity: Severity) -> bool {
         let all_have_reported = self.followers.keys().all(|id| self.reported_ends.contains_key(id));
         let wait_is_over = now.since(self.seeking_successor_since) >= FOLLOWER_WAIT;

@@ -1,9 +1,9 @@
 //! Decides how far a connection works ahead of its responses.
 //!
-//! Kafka starts a request in its *turn*, when it has responded to all earlier ones. Appending earlier is faster,
-//! but cannot be undone: if the writes then stall and the client gives up, its retries are stored again. So a
-//! connection overlaps only as many writes as it has just needed, and only while they succeed. Writes whose retries
-//! would be duplicates overlap only if one at a time cannot keep up.
+//! Kafka starts a request in its *turn*, when it has responded to all earlier ones. Appending earlier is
+//! faster, but cannot be undone: if the writes then stall and the client gives up, its retries are stored
+//! again. So a connection overlaps only as many writes as it has just needed, and only while they succeed.
+//! Writes whose retries would be duplicates overlap only if one at a time cannot keep up.
 
 use std::time::Duration;
 

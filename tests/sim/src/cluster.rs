@@ -258,7 +258,8 @@ impl Cluster {
                 Err(error) => return Err(format!("broker {id} cannot start: {error}")),
             },
             Node::Controller(id) => {
-                // A snapshot can hide the loss from a broker. Real ones are too rare to fall within a recovery.
+                // A snapshot can hide the loss from a broker. Real ones are too rare to fall within a
+                // recovery.
                 let snapshot_bytes =
                     if has_lost_metadata { NO_SNAPSHOTS } else { cx.pick(&[500, 2000, NO_SNAPSHOTS]) };
                 let voters = voters.into_iter().collect();

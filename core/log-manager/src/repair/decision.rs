@@ -199,8 +199,8 @@ pub(crate) fn decide(state: State<'_>, context: Context) -> Step {
 /// Where the leader cannot read a batch, the follower takes it from an old log. Two replicas that are damaged
 /// in different places could otherwise never repair each other.
 ///
-/// A log from lost metadata gives nothing. It was set aside because it may differ from the leader's, and all its
-/// records count as committed only so that they are kept.
+/// A log from lost metadata gives nothing. It was set aside because it may differ from the leader's, and all
+/// its records count as committed only so that they are kept.
 fn salvage(copying: &Copying, copy: &Lineage, context: Context) -> Option<Salvage> {
     if context.origin == Origin::LostMetadata {
         return None;

@@ -1,5 +1,5 @@
-//! A producer's connection, by the rules of `broker/src/kafka/connection.rs`: writes overlap as far as the window
-//! allows, one is refused only in its turn, and responses leave in order.
+//! A producer's connection, by the rules of `broker/src/kafka/connection.rs`: writes overlap as far as the
+//! window allows, one is refused only in its turn, and responses leave in order.
 
 use std::collections::VecDeque;
 

@@ -25,8 +25,8 @@ impl Injector {
         self.work_after_backup()?;
         self.recover()?;
 
-        // Brokers that stop one by one leave logs of different lengths. One that crashed before the others could
-        // not know of the loss, and would have to start last.
+        // Brokers that stop one by one leave logs of different lengths. One that crashed before the others
+        // could not know of the loss, and would have to start last.
         let crashes = self.cx.chance(40);
         for node in self.processes() {
             if crashes {

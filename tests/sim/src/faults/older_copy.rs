@@ -1,8 +1,8 @@
 //! Empties the directory of a stopped broker, or replaces it by an older copy.
 //!
 //! `rm -r DIR/*` spares the hidden files, among them the clean shutdown marker. Only that marker can reveal a
-//! copy. Without it the records are safe only while another replica is eligible, and a missed transaction marker
-//! goes unnoticed, as in Kafka.
+//! copy. Without it the records are safe only while another replica is eligible, and a missed transaction
+//! marker goes unnoticed, as in Kafka.
 
 use std::path::{Path, PathBuf};
 
@@ -97,7 +97,8 @@ impl Injector {
         if replacement.copy.is_some() && !must_be_noticed && self.cx.chance(50) {
             replacement.removed = Removed::Everything;
         }
-        // Not for a last leader: its checkpoints would show a tail that no follower has, which needs the operator.
+        // Not for a last leader: its checkpoints would show a tail that no follower has, which needs the
+        // operator.
         if replacement.copy.is_none() && self.cx.chance(30) {
             replacement.removed = Removed::Logs;
         }
@@ -175,7 +176,8 @@ impl Injector {
         Ok(Replacement { removed: Removed::VisibleFiles, copy: Some(copy) })
     }
 
-    /// While the broker starts, the operator works. It may also run out of space, or crash and be restored again.
+    /// While the broker starts, the operator works. It may also run out of space, or crash and be restored
+    /// again.
     fn disturb_restored_broker(&mut self, id: BrokerId, replacement: &Replacement) -> Checked {
         let node = Node::Broker(id);
         let is_combined = self.cluster.network.other_role(node).is_some();

@@ -37,7 +37,8 @@ impl Injector {
         Ok(())
     }
 
-    /// Makes a change while a broker lacks records. A cancelled reassignment could remove the replica that has them.
+    /// Makes a change while a broker lacks records. A cancelled reassignment could remove the replica that
+    /// has them.
     pub(super) fn work_during_restore(&mut self) -> Checked {
         if self.cx.chance(25) {
             let topic = self.cx.pick(&[ARCHIVE, EVENTS]);

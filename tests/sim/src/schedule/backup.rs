@@ -57,8 +57,8 @@ impl Run {
         self.injector.cluster.copy_controllers()
     }
 
-    /// Puts them back while all nodes are down. After the last step, the operator accepts the loss on each broker
-    /// that exits because of it.
+    /// Puts them back while all nodes are down. After the last step, the operator accepts the loss on each
+    /// broker that exits because of it.
     #[track_caller]
     pub fn restore_controllers(&mut self, backup: ControllerBackup) -> StepResult {
         self.begin("restore the controllers");

@@ -321,8 +321,8 @@ pub(crate) fn restored_coordinator() -> Schedule {
     .with_groups()
 }
 
-/// Restores the controller to a time when only `last` was running. Since then, broker 1 has gathered a tail of
-/// three records, and the others have committed one in its place.
+/// Restores the controller to a time when only `last` was running. Since then, broker 1 has gathered a tail
+/// of three records, and the others have committed one in its place.
 fn restore_controller_after_a_divergence(run: &mut Run, last: i32) -> StepResult {
     run.write(5)?;
     (1..=3).filter(|broker| *broker != last).try_for_each(|broker| run.stop(broker))?;
