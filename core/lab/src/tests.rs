@@ -87,6 +87,7 @@ pub(crate) fn broker_condition(id: i32, change: impl Fn(&mut BrokerDiagnostics))
         below_min_isr: Vec::new(),
         hung_disk: None,
         refused_topics: Default::default(),
+        offline_leaders: Default::default(),
         service: ServiceDiagnostics::default(),
     };
     change(&mut broker);
