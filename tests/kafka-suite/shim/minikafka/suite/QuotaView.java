@@ -16,6 +16,7 @@ import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.metrics.Quota;
 import org.apache.kafka.common.security.auth.KafkaPrincipal;
 import org.apache.kafka.common.utils.Time;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.server.quota.ClientQuotaManager;
 import org.apache.kafka.server.quota.ClientRequestQuotaManager;
 import org.apache.kafka.server.quota.ControllerMutationQuotaManager;
@@ -77,6 +78,8 @@ public record QuotaView(BrokerNode broker, String key) {
 
         @Override
         public double measure(MetricConfig config, long now) {
+            // The loop would otherwise starve the producer, which must write 60 records a second to be throttled.
+            Utils.sleep(1);
             if (now - readAt > 200) {
                 milliseconds = quota.throttleMs();
                 readAt = System.currentTimeMillis();
