@@ -72,11 +72,15 @@ def finish(log):
     return any(it["kind"] == "started_anew" for it in c.kinds(c.brokers[2]))
 
 
-@pytest.mark.parametrize("event", ["stop", "kill", "leader restarts too"])
+@pytest.mark.parametrize("event", ["stop", "early stop", "kill", "leader restarts too"])
 def test_a_restart_during_a_move_keeps_the_copy(moving, event):
     node = moving.cluster.brokers[2]
-    if event == "kill":
+    if event in ("early stop", "kill"):
         wait("the assignment is stored", checkpoint(moving).exists)
+    if event == "early stop":
+        # As if the stop came before the first periodic write.
+        checkpoint(moving).unlink()
+    if event == "kill":
         node.kill()
     else:
         node.stop()

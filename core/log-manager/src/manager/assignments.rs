@@ -79,16 +79,29 @@ impl<H: Clone> LogManager<H> {
 
     /// A failure is retried, and at worst costs the copy after a restart.
     pub(super) fn checkpoint_assignment(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) {
-        if self.shortage().is_some() {
-            return;
+        if let Some(epoch) = self.write_assignment(rt, hosted) {
+            self.with_logs(|logs| logs.being_added.get_mut(&hosted.at).map(|stored| *stored = Some(epoch)));
         }
-        let Some(epoch) = rt.update(&hosted.handle, |replica, _| replica.assigned_in()) else { return };
+    }
+
+    /// A clean stop may come before the queued write, and must not cost the copy.
+    pub(super) fn checkpoint_assignments_at_close(&self, rt: &impl Runtime<Handle = H>, logs: &Logs<H>) {
+        for hosted in logs.being_added.keys().filter_map(|at| logs.hosted.get(at)) {
+            self.write_assignment(rt, hosted);
+        }
+    }
+
+    /// Returns the leader epoch that was stored.
+    fn write_assignment(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Option<LeaderEpoch> {
+        if self.shortage().is_some() {
+            return None;
+        }
+        let epoch = rt.update(&hosted.handle, |replica, _| replica.assigned_in())?;
 
         let path = self.store.path_of(&hosted.topic, hosted.at.partition).join(ASSIGNMENT_CHECKPOINT);
         let bytes = checked_line::encode(&format!("{} {epoch}", hosted.at.topic));
-        if (FileWrite { path, bytes }).run(&*self.store.disk).is_ok() {
-            self.with_logs(|logs| logs.being_added.get_mut(&hosted.at).map(|stored| *stored = Some(epoch)));
-        }
+        FileWrite { path, bytes }.run(&*self.store.disk).ok()?;
+        Some(epoch)
     }
 }
 

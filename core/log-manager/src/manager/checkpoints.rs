@@ -75,6 +75,7 @@ impl<H: Clone> LogManager<H> {
             State::Running(logs) if !self.has_failed() => {
                 self.checkpoint_metadata(rt, &logs.image);
                 self.checkpoint_history(rt, &logs);
+                self.checkpoint_assignments_at_close(rt, &logs);
                 let has_directory = |hosted: &Hosted<H>| !logs.name_conflicts.contains_key(&hosted.at);
                 self.close_logs(
                     rt,
