@@ -3,6 +3,7 @@
 import ctypes
 import mmap
 import os
+import shlex
 import subprocess
 from pathlib import Path
 
@@ -19,6 +20,13 @@ class State(ctypes.Structure):
     )
 
 
+def refuse_static_binary() -> None:
+    """A static binary ignores the library, so a test would see neither a jump nor a stall."""
+    binary = os.environ.get("MINIKAFKA_BIN")
+    if binary and "libc.so" not in subprocess.getoutput(shlex.join(["ldd", binary])):
+        raise RuntimeError(f"{binary} is linked statically; `tests/run build` links it again")
+
+
 class SharedMachine:
     """Acts at once on all processes that were started with `environment`, and on their children.
 
@@ -27,6 +35,7 @@ class SharedMachine:
 
     def __init__(self, directory: Path) -> None:
         """Builds the library in `directory`, which must outlive the processes."""
+        refuse_static_binary()
         state_file, library = directory / "machine.state", directory / "machine.so"
         state_file.write_bytes(bytes(State()))
         flags = ["-shared", "-fPIC", f'-DSTATE_FILE="{state_file}"']
