@@ -206,7 +206,9 @@ impl Partition {
     }
 
     fn stand_in(&self) -> Option<ReplicaGuard<'_>> {
-        Some(self.stand_in.lock()).filter(|_| self.is_suspended())
+        // Under the lock, so that `try_resume` cannot end the suspension in between.
+        let stand_in = self.stand_in.lock();
+        self.is_suspended().then_some(stand_in)
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -247,8 +249,10 @@ impl Partition {
     /// Sends requests to the replica again, unless it is busy or has yet to learn that another broker leads.
     pub(crate) fn try_resume(&self) -> bool {
         let _no_more_refusals = self.stand_in.lock();
-        let is_ready = !self.is_stalled() && self.updates.is_idle();
-        let Some(mut core) = self.core.try_lock().filter(|_| is_ready) else { return false };
+        if self.is_stalled() || !self.updates.is_idle() {
+            return false;
+        }
+        let Some(mut core) = self.core.try_lock() else { return false };
         for stamp in std::mem::take(&mut *self.refused.lock()) {
             core.replica.batch_refused(stamp);
         }

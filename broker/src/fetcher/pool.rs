@@ -236,7 +236,9 @@ impl ReplicaFetcherManager {
         let threads = &mut self.threads.lock().1;
         let is_suspended = at.and_then(|at| self.context.replicas.get(at)).is_none_or(|it| it.is_suspended());
         let mut fetcher = None;
-        if let Some(at) = at.filter(|_| !is_suspended) {
+        if let Some(at) = at
+            && !is_suspended
+        {
             let own = threads.isolated.get(&at).map(|(index, _)| *index);
             let mut indexes = (spread::MAX_THREADS..).take(MAX_ISOLATED);
             let free = indexes.find(|index| threads.isolated.values().all(|(used, _)| used != index));

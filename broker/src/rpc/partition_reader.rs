@@ -75,7 +75,9 @@ impl PartitionReader {
         let Some(hosted) = self.context.replicas.get(turn.at) else {
             return Some(turn.refused(NotServed::NotLeader));
         };
-        if let Some((earlier, mut result)) = postponed.filter(|_| !hosted.is_suspended()) {
+        if let Some((earlier, mut result)) = postponed
+            && !hosted.is_suspended()
+        {
             match result.try_recv() {
                 Err(TryRecvError::Empty) => {
                     self.postponed.insert(turn.at, (earlier, result));

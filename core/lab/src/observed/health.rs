@@ -8,7 +8,7 @@ use super::node::node_reports;
 use crate::view::{Health, Severity, State, View};
 
 pub(super) fn of(observed: &Observed, view: &View, now: u64) -> Health {
-    let problem = facts(observed, view, now).check().err().map(|it| it.to_string());
+    let problem = cluster_health(observed, view, now).check().err().map(|it| it.to_string());
     let nodes = Vec::from_iter(view.nodes.values().filter(|it| it.state != State::Running).map(|it| it.id));
     let status = if problem.is_none() { Severity::Healthy } else { worst_symptom(view, &nodes) };
 
@@ -20,7 +20,7 @@ pub(super) fn of(observed: &Observed, view: &View, now: u64) -> Health {
     Health { status, problem, count, partitions: view.partitions.len(), nodes, failed_writes }
 }
 
-fn facts<'a>(observed: &Observed, view: &'a View, now: u64) -> ClusterHealth<'a> {
+fn cluster_health<'a>(observed: &Observed, view: &'a View, now: u64) -> ClusterHealth<'a> {
     let partitions = view.partitions.values().map(|row| PartitionHealth {
         topic: &row.state.topic,
         index: row.state.partition,
