@@ -53,7 +53,7 @@ impl Draft<'_> {
             ErrorCode::InvalidTopicException,
             format!(
                 "Topic '{name}' collides with existing topic: {first}. The disk of broker {broker} ignores letter \
-                 case, so both would have the same directories. Choose another name."
+                 case, so both would have the same directories. Choose another name, or delete that topic."
             ),
         ))
     }
