@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use minikafka_control::{Command, Response as ControlResponse};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Term, WallMs,
+    BrokerEpoch, BrokerId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, NOT_EXECUTED, Term,
+    WallMs,
 };
 use minikafka_node::{Direction, FaultKind, Shutdown};
 use minikafka_proto::cluster as wire;
@@ -30,6 +31,8 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(5);
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
 /// How long an admin response waits for brokers to apply the change: about 100 times the usual delay.
 const KNOWN_WITHIN: Duration = Duration::from_millis(500);
+/// How often a waiting command checks that the Raft thread still runs.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Pieces of the feed that wait to be sent to one broker.
 const FEED_QUEUE: usize = 16;
 
@@ -113,13 +116,23 @@ impl ClusterService {
         wait: Duration,
         work: impl FnOnce(Mono, Reply) -> Work,
     ) -> Result<ControlResponse, Refused> {
+        if self.shared.may_be_left_behind() {
+            return Err(self.stalled(NOT_EXECUTED));
+        }
+
         let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
         let (reply, responded) = oneshot::channel();
         if !self.queue.put(work(deadline, reply)) {
             let text = "the controller is overloaded or shutting down; nothing was done";
             return Err(self.status(ErrorCode::RequestTimedOut, text));
         }
-        match responded.await {
+
+        let outcome = tokio::select! {
+            biased;
+            outcome = responded => outcome,
+            () = self.left_behind() => return Err(self.stalled("the outcome is unknown")),
+        };
+        match outcome {
             Ok(Ok(ControlResponse::Refused(refusal))) => {
                 Err(self.status(refusal.code, refusal.message.unwrap_or_default()))
             }
@@ -128,6 +141,17 @@ impl ClusterService {
             Err(_) => Err(self
                 .status(ErrorCode::NotController, "the controller is shutting down; the outcome is unknown")),
         }
+    }
+
+    async fn left_behind(&self) {
+        while !self.shared.may_be_left_behind() {
+            tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Sends a broker on to the next controller.
+    fn stalled(&self, outcome: &str) -> Refused {
+        self.status(ErrorCode::NotController, format!("controller {} is stalled; {outcome}", self.shared.id))
     }
 
     /// The faults of the lab, on the way in.
@@ -262,6 +286,9 @@ impl ClusterService {
     fn quorum(&self) -> Result<wire::QuorumState, Refused> {
         let (picture, now) = (self.shared.picture.load(), self.shared.clock.now());
         let quorum = &picture.quorum;
+        if self.shared.may_be_left_behind() {
+            return Err(self.stalled(NOT_EXECUTED));
+        }
         if quorum.role != RoleName::Leader {
             return Err(self.status(ErrorCode::NotController, "this controller does not lead the quorum"));
         }
@@ -399,6 +426,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::ConfirmMetadataResponse>, Status> {
         let it = request.into_inner();
         let status = match self.welcome(it.caller.as_ref()) {
+            Ok(_) if self.shared.may_be_left_behind() => self.stalled(NOT_EXECUTED),
             Ok(caller) if self.shared.picture.load().quorum.role != RoleName::Leader => {
                 if let Some(active) = it.unreachable_controller.map(ControllerId) {
                     self.queue.put(Work::Unreachable { broker: caller.broker, active });

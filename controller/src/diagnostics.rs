@@ -147,7 +147,7 @@ impl DiagnosticsService {
         let is_recent = |time: Option<Mono>| time.is_some_and(|at| now.since(at) <= self.voter_timeout);
         let keeps_up = |voter: &VoterStatus| {
             if voter.id == quorum.id {
-                return picture.caught_up && picture.blocked.is_none();
+                return picture.caught_up && picture.blocked.is_none() && self.shared.stalled_for().is_none();
             }
             is_recent(voter.last_contact)
                 && (voter.match_end >= Some(quorum.committed) || is_recent(voter.last_caught_up))

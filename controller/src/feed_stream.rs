@@ -126,7 +126,8 @@ impl Stream {
     /// metadata is current.
     async fn progress(&mut self, committed: MetadataOffset) -> Option<()> {
         let picture = self.shared.picture.load_full();
-        let current = picture.caught_up && committed >= picture.quorum.committed;
+        let current =
+            picture.caught_up && committed >= picture.quorum.committed && !self.shared.may_be_left_behind();
         let Some(leader) = picture.quorum.leader.filter(|_| current) else { return Some(()) };
         let voters = self.shared.addresses.stored_voters();
         if voters != self.sent_voters {
@@ -144,7 +145,7 @@ impl Stream {
 
     async fn look_for_a_leader(&mut self) -> Option<()> {
         let picture = self.shared.picture.load_full();
-        if picture.quorum.leader.is_some() && picture.caught_up {
+        if picture.quorum.leader.is_some() && picture.caught_up && !self.shared.may_be_left_behind() {
             self.led = Instant::now();
             return Some(());
         }

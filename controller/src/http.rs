@@ -41,6 +41,10 @@ impl HttpHandler for ControllerHttpHandler {
         if self.shared.is_stopping() {
             return vec![format!("controller {id} is stopping")];
         }
+        if let Some(stall) = self.shared.stalled_for() {
+            let seconds = stall.as_secs();
+            return vec![format!("controller {id} has been stalled for {seconds} s; its disk may hang")];
+        }
         let picture = self.shared.picture.load();
         if let Some(waiting) = waiting_for(&picture) {
             return vec![format!("controller {id}: {waiting}")];

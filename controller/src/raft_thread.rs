@@ -106,7 +106,7 @@ impl RaftThread {
         }
 
         tracing::warn!(
-            "controller {} did not run for {} ms, so the sessions of all brokers start again",
+            "controller {} was paused or waited for its disk for {} ms, so the sessions of all brokers start again",
             self.shared.id,
             late.as_millis()
         );

@@ -23,6 +23,9 @@ use crate::counters::ControllerMetrics;
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const QUEUE: usize = 8192;
 
+/// The Raft thread publishes a picture twice a second. After this long without one it is stalled, usually by its disk.
+pub(crate) const STALL_TIME: Duration = Duration::from_secs(3);
+
 /// The channel for the outcome of one command.
 pub(crate) type Reply = oneshot::Sender<Outcome>;
 
@@ -81,6 +84,7 @@ pub(crate) struct Contact {
 /// The state of the engine at one moment.
 #[derive(Debug)]
 pub(crate) struct Picture {
+    pub(crate) taken_at: Mono,
     pub(crate) quorum: Status,
     /// It leads and decides.
     pub(crate) active: bool,
@@ -101,6 +105,7 @@ impl Picture {
     pub(crate) fn of(engine: &Engine<Reply>, now: Mono) -> Picture {
         let brokers = engine.image().brokers().keys().filter(|_| engine.is_active());
         Picture {
+            taken_at: now,
             quorum: engine.status(),
             active: engine.is_active(),
             caught_up: engine.raft().is_caught_up(),
@@ -146,6 +151,19 @@ impl Shared {
     /// Keeps an event and writes it to the log.
     pub(crate) fn emit(&self, event: ControllerEvent) {
         self.events.emit(self.clock.wall(), event);
+    }
+
+    /// How long the Raft thread has been stalled, if it is.
+    pub(crate) fn stalled_for(&self) -> Option<Duration> {
+        let taken_at = self.picture.load().taken_at;
+        let age = self.clock.mono().since(taken_at);
+        (age >= STALL_TIME).then_some(age)
+    }
+
+    /// Whether other voters may have gone on without this stalled controller. Its picture then still says that it
+    /// leads or is caught up, and brokers that believed it would wait here until its disk returns.
+    pub(crate) fn may_be_left_behind(&self) -> bool {
+        self.stalled_for().is_some() && self.addresses.voters().keys().any(|voter| *voter != self.id)
     }
 
     /// Waits until every live broker has applied the metadata committed so far. `within` bounds the delay

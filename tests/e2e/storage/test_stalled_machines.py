@@ -1,12 +1,14 @@
 """A node's own stall or pause counts against nobody else, and its log file holds up no response."""
 
 import contextlib
+import shlex
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from clients import Raw
-from cluster import Cluster, eventually
+from cluster import BINARY, Cluster, eventually
 from config_support import Log, create_topic
 from shared_machine import SharedMachine
 
@@ -21,10 +23,11 @@ def machine(tmp_path):
 
 
 @contextlib.contextmanager
-def cluster_on(machine, timers):
+def cluster_on(machine, timers, controllers=1):
     with pytest.MonkeyPatch.context() as patched, contextlib.ExitStack() as stack:
         patched.setenv("LD_PRELOAD", machine.library)
-        c = stack.enter_context(Cluster("--brokers=2", "--controllers=1", timers=HEARTBEATS | timers))
+        shape = ("--brokers=2", f"--controllers={controllers}")
+        c = stack.enter_context(Cluster(*shape, timers=HEARTBEATS | timers))
         patched.undo()
         stack.callback(machine.resume_disk)
         yield c
@@ -62,6 +65,37 @@ def test_a_controller_that_is_paused_in_a_write_fences_nobody(machine):
         assert created.result()["ErrorCode"] == 0
         c.create("later", [[1, 2]])
         assert "Fencing" not in controller.log()
+
+
+def assert_the_cluster_goes_on_without(controller, machine):
+    c, topic = controller.cluster, f"without-{controller.id}"
+    machine.stall_disk(controller.data)
+
+    assert create_topic(c.brokers[1], topic, {})["ErrorCode"] == 0
+    eventually(
+        "all brokers know the topic",
+        lambda: all(c.metadata(topic, at)["Topics"][0]["Partitions"] for at in c.brokers),
+        30,
+    )
+    health = [BINARY, "health", "-b", c.brokers[1].kafka]
+    problem = f"Controller {controller.id} has not caught up"
+    eventually("health names it", lambda: problem in subprocess.getoutput(shlex.join(map(str, health))), 30)
+
+    machine.resume_disk()
+    controller.ready()
+
+
+def test_brokers_leave_an_active_controller_whose_disk_hangs(machine):
+    with cluster_on(machine, {"broker.session.timeout.ms": 60_000}, controllers=3) as c:
+        active = next(it for it in c.controllers.values() if it.get("/v1/state")["raft"]["role"] == "leader")
+        assert_the_cluster_goes_on_without(active, machine)
+
+
+@pytest.mark.slow
+def test_brokers_leave_whichever_controller_feeds_them_when_its_disk_hangs(machine):
+    with cluster_on(machine, {"broker.session.timeout.ms": 60_000}, controllers=3) as c:
+        for controller in c.controllers.values():
+            assert_the_cluster_goes_on_without(controller, machine)
 
 
 def test_a_broker_whose_log_takes_no_writes_sends_its_clients_on(machine):
