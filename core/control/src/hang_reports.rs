@@ -52,3 +52,23 @@ impl HungReplicas {
         self.by_broker.remove(&broker);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    #[test]
+    fn a_probe_that_began_before_the_report_proves_nothing() {
+        let at = TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex::ZERO };
+        let mut hung = HungReplicas::default();
+        hung.report(BrokerId(1), &BTreeSet::from([at]), Mono(10));
+
+        hung.probe_completed(BrokerId(2), Mono(9), Mono(20));
+        hung.probe_completed(BrokerId(3), Mono(10), Mono(20));
+
+        let hang = hung.get(BrokerId(1), at).expect("it was reported");
+        assert_eq!(hang.probes, BTreeMap::from([(BrokerId(3), Mono(20))]));
+    }
+}
