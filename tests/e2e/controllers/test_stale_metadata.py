@@ -6,6 +6,7 @@ import time
 import cluster as lab
 import confluent_kafka
 from clients import TOPIC, configure, produce_all, read_all
+from config_support import Log
 from metrics import Metrics
 
 SMALL = ("--brokers", "1", "--controllers", "1")
@@ -86,3 +87,18 @@ def test_a_restarted_broker_refuses_a_controller_that_lost_its_data(tmp_path):
         broker.start()
         broker.ready()
         assert len(read_all(c.bootstrap, "kept", count=100)) == 100
+
+
+def test_a_retention_check_that_waited_for_metadata_leaves_out_newer_logs():
+    with lab.Cluster(*SMALL, config={"log.initial.task.delay.ms": 0}) as c:
+        broker = c.brokers[1]
+        write_old(c, "found")
+        broker.stop()
+        broker.start()
+        broker.ready()
+        created = Log(c)
+        created.append(age=8 * 86_400_000)
+
+        lab.eventually("the first check has run", lambda: log_start(c, "found") == 100, 30)
+        broker.stop()
+        assert f"{created.name}-0] Deleting segment" not in broker.log()

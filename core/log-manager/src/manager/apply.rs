@@ -378,8 +378,10 @@ impl<H: Clone> LogManager<H> {
             logs.being_added.remove(&it.at);
         }
         logs.follow_assignments(to_open.iter().map(|it| it.at));
-        for (ToOpen { at, topic, settings, .. }, handle) in to_open.into_iter().zip(rt.add(replicas)) {
-            logs.hosted.insert(at, Hosted { at, topic, handle, settings, last_flush: now.mono });
+        for (ToOpen { at, topic, settings, source, .. }, handle) in to_open.into_iter().zip(rt.add(replicas))
+        {
+            let created_at = matches!(source, Source::New).then_some(now.mono);
+            logs.hosted.insert(at, Hosted { at, topic, handle, settings, last_flush: now.mono, created_at });
         }
         scanned
     }

@@ -38,6 +38,8 @@ pub(super) struct Timers {
     running: BTreeSet<Job>,
     /// See [`Timers::checkpoint_recovery_points_next`].
     wants_recovery_points: bool,
+    /// When the retention check became due that has yet to complete.
+    retention_due: Option<Mono>,
 }
 
 impl Timers {
@@ -54,7 +56,7 @@ impl Timers {
         let enabled =
             first.into_iter().filter(|(job, _)| *job != Job::Scrub || config.scrub_bytes_per_second > 0);
         let next = enabled.map(|(job, delay)| (job, now.after(delay))).collect();
-        Timers { next, running: BTreeSet::new(), wants_recovery_points: false }
+        Timers { next, running: BTreeSet::new(), wants_recovery_points: false, retention_due: None }
     }
 
     /// Has the recovery points checkpointed in the next tick, after its queued syncs.
@@ -160,12 +162,15 @@ impl<H: Clone> LogManager<H> {
                 self.flush_old(rt);
                 config.flush_interval
             }
-            Job::Retention if self.apply_retention(rt) => {
-                self.until_next_expiry(rt, config.retention_check_interval)
-            }
             Job::Retention => {
-                self.delete_below_log_starts(rt);
-                RETRY_INTERVAL
+                let due = *lock(&self.timers).retention_due.get_or_insert(rt.now().mono);
+                if self.apply_retention(rt, due) {
+                    lock(&self.timers).retention_due = None;
+                    self.until_next_expiry(rt, config.retention_check_interval)
+                } else {
+                    self.delete_below_log_starts(rt);
+                    RETRY_INTERVAL
+                }
             }
             Job::HighWatermarks => {
                 if let Some(image) = self.with_logs(|logs| logs.image.clone()) {

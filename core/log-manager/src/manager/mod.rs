@@ -115,6 +115,8 @@ struct Hosted<H> {
     handle: H,
     settings: Arc<TopicSettings>,
     last_flush: Mono,
+    /// When this process created the log, unless it found it.
+    created_at: Option<Mono>,
 }
 
 impl<H> Hosted<H> {

@@ -4,7 +4,7 @@
 //! would spread to the other replicas as the log start offset once it leads. Segments below the log start are the
 //! exception: their records are deleted already, whatever the settings are.
 
-use minikafka_model::{Offset, seeded_bug};
+use minikafka_model::{Mono, Offset, seeded_bug};
 use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Retained};
 
 use super::{Hosted, LogManager, State, lock};
@@ -15,11 +15,18 @@ use crate::runtime::Runtime;
 use crate::tasks::{Garbage, Task};
 
 impl<H: Clone> LogManager<H> {
-    /// Returns whether every log was visited.
-    pub(super) fn apply_retention(&self, rt: &impl Runtime<Handle = H>) -> bool {
+    /// Runs the check that was due at `due`, and returns whether every log was visited.
+    ///
+    /// A check that had to wait for current metadata leaves out the logs that were created meanwhile. Kafka's would
+    /// not have seen them, and a test that writes old timestamps right after a start relies on that.
+    pub(super) fn apply_retention(&self, rt: &impl Runtime<Handle = H>, due: Mono) -> bool {
         seeded_bug!(self.config, RetentionBeforeMetadata => self.retain_with_defaults(rt));
         seeded_bug!(self.config, RetentionOnStaleMetadata => self.metadata_is_current(rt.now().mono));
-        self.while_current(rt, |hosted, current| self.retain(rt, hosted, current))
+        self.while_current(rt, |hosted, current| {
+            if hosted.created_at.is_none_or(|created| created <= due) {
+                self.retain(rt, hosted, current);
+            }
+        })
     }
 
     pub(super) fn delete_below_log_starts(&self, rt: &impl Runtime<Handle = H>) {

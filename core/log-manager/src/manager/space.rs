@@ -86,7 +86,7 @@ impl<H: Clone> LogManager<H> {
                     space.released |= hosted.with_log(rt, Log::release_preallocation).is_some();
                 }
             }
-            self.apply_retention(rt);
+            self.apply_retention(rt, rt.now().mono);
         } else if !self.has_deleted_data(rt)
             || self.reserve.is_free(self.config.reserve_bytes * LOW_SPACE_RESERVES)
         {
