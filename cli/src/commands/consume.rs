@@ -1,20 +1,15 @@
 //! `minikafka consume`: prints the records of a topic, alone or as a member of a group.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::time::Duration;
 
-use futures::StreamExt;
-use minikafka_client::{
-    Admin, Client, ConsumerRecord, Error, Group, GroupConsumer, OffsetSpec, Positions, Start,
-};
+use minikafka_client::{Admin, Client, Error, Group, OffsetSpec, Positions, Start};
+use minikafka_command::records::{Printer, ReadError, Reading};
 use minikafka_command::{
-    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, Written, connect_as, errln, run, run_member,
-    written,
+    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, connect_as, run, run_member,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
 
-use super::record_printer::Printer;
 use crate::args::{Consume, Position};
 
 /// The default of `--timeout` for a read to the end. It outlasts a failover.
@@ -24,7 +19,15 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Consumes until a limit from the flags is reached or the user interrupts.
 pub(crate) fn consume(args: &Consume) -> Outcome {
-    let printer = Printer::new(args)?;
+    let formats = &args.formats;
+    formats.warn_of_unused_files(true);
+    let printer = Printer::new(
+        args.connection.output,
+        &args.format,
+        formats.schemas.codec()?,
+        formats.key_format.as_ref(),
+        formats.value_format.as_ref(),
+    )?;
     if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_) | Position::Time(_))) {
         return Err(Failure::usage("--to takes end or an offset"));
     }
@@ -65,49 +68,26 @@ async fn read(args: &Consume, client: &Client, printer: &Printer) -> Outcome {
     let mut consumer = builder.start();
     let positions = consumer.positions();
     if args.partition.is_empty() && args.to.is_none() && !args.exit_eof {
-        tokio::spawn(assign_added(client.admin(), args.topic.name().clone(), positions.clone()));
+        tokio::spawn(assign_added(client.admin(), args.topic.name().clone(), positions));
     }
-    let mut out = io::BufWriter::new(io::stdout());
-    let mut left = args.max.unwrap_or(u64::MAX);
-    while left > 0 {
-        let next = tokio::select! {
-            biased;
-            next = consumer.next() => next,
-            () = positions.reached(args.topic.name(), &ends), if !ends.is_empty() => break,
-            () = positions.caught_up(), if args.exit_eof => break,
-            // No record is ready, so flush the output before waiting.
-            () = std::future::ready(()), if !out.buffer().is_empty() => {
-                if written(out.flush())? == Written::Closed {
-                    return Ok(());
-                }
-                continue;
-            }
-            failure = stalled(args, client) => return Err(failure),
-        };
-        let record = match next {
-            Some(Ok(record)) => record,
-            Some(Err(error)) if is_skipped(&error) => {
-                errln!("note: {error}; continuing from there");
-                continue;
-            }
-            Some(Err(error)) => {
-                // Print the records that were read before the error.
-                let _ = out.flush();
-                return Err(explained(args, client, error).await);
-            }
-            None => break,
-        };
-        if ends.get(&record.partition.0).is_some_and(|end| record.offset >= *end) {
-            // Its later records would hide that another partition has stalled.
-            positions.pause(&record.topic, record.partition.0);
-            continue;
-        }
-        if written(out.write_all(&printer.line(&record).await))? == Written::Closed {
-            return Ok(());
-        }
-        left -= 1;
+
+    match reading(args, client, printer).print_assigned(&mut consumer, &ends).await {
+        Ok(()) => Ok(()),
+        Err(ReadError::Consumer(error)) => Err(explained(args, client, error).await),
+        Err(ReadError::Other(failure)) => Err(failure),
     }
-    written(out.flush()).map(|_| ())
+}
+
+fn reading<'a>(args: &'a Consume, client: &'a Client, printer: &'a Printer) -> Reading<'a> {
+    let reads_to_end = args.exit_eof || args.to == Some(Position::End);
+    Reading {
+        client,
+        printer,
+        topic: args.topic.name(),
+        max_records: args.max.unwrap_or(u64::MAX),
+        exits_at_end: args.exit_eof,
+        stall_timeout: reads_to_end.then(|| args.connection.timeout.unwrap_or(STALL_TIMEOUT)),
+    }
 }
 
 /// Reads the partitions that are added to the topic from their beginning.
@@ -143,10 +123,11 @@ async fn join(args: &Consume, group: &str, printer: &Printer, mut interrupts: In
     };
     let mut consumer = client.group_consumer().subscribe([args.topic.name()])?;
     let member = consumer.group();
+    let reading = reading(args, &client, printer);
     let outcome = tokio::select! {
         biased;
         _ = interrupts.recv() => interrupted(),
-        outcome = read_as_member(args, &client, &mut consumer, printer) => outcome,
+        outcome = reading.print_as_member(&mut consumer) => outcome,
         () = owned_by_others(&client, &member, args.topic.name(), count), if args.exit_eof => Ok(()),
     };
     let closed = consumer.close().await.map_err(Failure::from);
@@ -173,98 +154,6 @@ async fn owned_by_others(client: &Client, member: &Group, topic: &str, count: us
             return;
         }
     }
-}
-
-async fn read_as_member(
-    args: &Consume,
-    client: &Client,
-    consumer: &mut GroupConsumer,
-    printer: &Printer,
-) -> Outcome {
-    let (group, mut out) = (consumer.group(), io::stdout());
-    let mut left = args.max.unwrap_or(u64::MAX);
-    while left > 0 {
-        let next = tokio::select! {
-            biased;
-            next = consumer.next() => next,
-            () = group.caught_up(), if args.exit_eof => None,
-            failure = member_stalled(args, client, &group), if args.exit_eof => return Err(failure),
-        };
-        let record = match next {
-            Some(Ok(record)) => record,
-            Some(Err(error)) if is_skipped(&error) || (error.is_retriable() && !args.exit_eof) => {
-                errln!("note: {error}; continuing");
-                continue;
-            }
-            Some(Err(error)) => return Err(error.into()),
-            None => break,
-        };
-        let mut unprinted = Unprinted { group: &group, record: Some(&record) };
-        let printed = out.write_all(&printer.line(&record).await).and_then(|()| out.flush());
-        if printed.is_err() {
-            return written(printed).map(drop);
-        }
-        unprinted.release();
-        left -= 1;
-    }
-    Ok(())
-}
-
-/// Keeps a record from being committed if printing fails, or if an interrupt ends the wait for its schema.
-struct Unprinted<'a> {
-    group: &'a Group,
-    record: Option<&'a ConsumerRecord>,
-}
-
-impl Unprinted<'_> {
-    fn release(&mut self) {
-        self.record = None;
-    }
-}
-
-impl Drop for Unprinted<'_> {
-    fn drop(&mut self) {
-        if let Some(record) = self.record {
-            self.group.positions().seek(&record.topic, record.partition.0, Start::At(record.offset));
-        }
-    }
-}
-
-/// Fails a read that should reach the end of the log when nothing has arrived for `--timeout`.
-async fn stalled(args: &Consume, client: &Client) -> Failure {
-    if !args.exit_eof && args.to != Some(Position::End) {
-        return std::future::pending().await;
-    }
-    let limit = args.connection.timeout.unwrap_or(STALL_TIMEOUT);
-    // An empty partition may wait for the fetch in flight and then for its own.
-    tokio::time::sleep(limit + 2 * client.config().fetch_max_wait).await;
-    Failure::of(
-        Kind::TimedOut,
-        format!(
-            "topic {} was not read to its end: no record arrived for {} ms",
-            args.topic.name(),
-            limit.as_millis()
-        ),
-    )
-}
-
-/// Like [`stalled`], but a rebalance does not count, because it waits for other members.
-async fn member_stalled(args: &Consume, client: &Client, group: &Group) -> Failure {
-    loop {
-        tokio::time::sleep(client.config().retry_backoff).await;
-        let assigned = group.positions().assigned();
-        if !assigned.is_empty() {
-            let failure = stalled(args, client).await;
-            if group.positions().assigned() == assigned {
-                return failure;
-            }
-        }
-    }
-}
-
-/// Whether the consumer has moved past the problem.
-fn is_skipped(error: &Error) -> bool {
-    matches!(error, Error::LogTruncation { end_offset: 0.., .. } | Error::UnsupportedFormat { .. })
 }
 
 /// Converts an error, adding the valid range if an offset was out of range.

@@ -1,4 +1,4 @@
-//! Code that all commands share: failures and exit codes, connection flags, input and output.
+//! Code that all commands share: failures and exit codes, connection flags, input and output, and the loops over records.
 
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
@@ -16,6 +16,7 @@ mod member;
 mod output;
 mod permission;
 pub mod reassignment;
+pub mod records;
 
 pub use bulk::call_each;
 pub use cause::explained;

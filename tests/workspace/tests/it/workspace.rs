@@ -81,8 +81,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "codec",
         ],
     ),
-    ("command", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster"]),
-    ("bench", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "command"]),
+    ("command", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "codec"]),
+    (
+        "bench",
+        &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "command", "codec"],
+    ),
     (
         "kafka-tools",
         &[

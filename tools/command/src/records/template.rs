@@ -4,7 +4,7 @@ use minikafka_client::ConsumerRecord;
 
 /// A parsed template.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Template(Vec<Piece>);
+pub(super) struct Template(Vec<Piece>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
@@ -23,7 +23,7 @@ enum Piece {
 
 impl Template {
     /// Parses a template. Unknown placeholders and escapes are errors.
-    pub(crate) fn parse(text: &str) -> Result<Template, String> {
+    pub(super) fn parse(text: &str) -> Result<Template, String> {
         let mut pieces = Vec::new();
         let mut plain: Vec<u8> = Vec::new();
         let mut chars = text.chars();
@@ -73,17 +73,17 @@ impl Template {
         Ok(Template(pieces))
     }
 
-    pub(crate) fn has_key(&self) -> bool {
+    pub(super) fn has_key(&self) -> bool {
         self.0.contains(&Piece::Key)
     }
 
-    pub(crate) fn has_value(&self) -> bool {
+    pub(super) fn has_value(&self) -> bool {
         self.0.contains(&Piece::Value)
     }
 
     /// Formats one record, with decoded text in place of its bytes. Lengths are those of the bytes.
     /// A null key or value prints as empty, with length -1.
-    pub(crate) fn fill(
+    pub(super) fn fill(
         &self,
         record: &ConsumerRecord,
         key_text: Option<&str>,

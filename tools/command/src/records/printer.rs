@@ -5,15 +5,17 @@ use std::cell::Cell;
 use bytes::Bytes;
 use minikafka_client::ConsumerRecord;
 use minikafka_codec::{Codec, Format};
-use minikafka_command::{Failure, Outcome, Output, errln};
 
-use super::record_json::{self, Decoding};
+use super::json::{self, Decoding};
 use super::template::Template;
-use crate::args::Consume;
+use crate::errln;
+use crate::failure::{Failure, Outcome};
+use crate::flags::Output;
 
 const MAX_WARNINGS: u32 = 10;
 
-pub(super) struct Printer {
+/// Turns records into lines of output.
+pub struct Printer {
     output: Output,
     template: Template,
     codec: Codec,
@@ -23,15 +25,20 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    pub(super) fn new(args: &Consume) -> Outcome<Self> {
-        args.formats.warn_of_unused_files(true);
-        let codec = args.formats.schemas.codec()?;
-        let format = |given: &Option<Format>| codec.reading_format(given.as_ref()).map_err(Failure::usage);
+    /// A format of `None` is the codec's default. JSON output ignores the template.
+    pub fn new(
+        output: Output,
+        template: &str,
+        codec: Codec,
+        key_format: Option<&Format>,
+        value_format: Option<&Format>,
+    ) -> Outcome<Self> {
+        let format = |given| codec.reading_format(given).map_err(Failure::usage);
         Ok(Self {
-            output: args.connection.output,
-            template: Template::parse(&args.format).map_err(Failure::usage)?,
-            key_format: format(&args.formats.key_format)?,
-            value_format: format(&args.formats.value_format)?,
+            output,
+            template: Template::parse(template).map_err(Failure::usage)?,
+            key_format: format(key_format)?,
+            value_format: format(value_format)?,
             codec,
             warnings: Cell::new(0),
         })
@@ -44,7 +51,7 @@ impl Printer {
         let key = self.decode(&self.key_format, key).await;
         let value = self.decode(&self.value_format, value).await;
         if is_json {
-            return record_json::print(record, &key, &value);
+            return json::print(record, &key, &value);
         }
         self.template.fill(record, self.text(record, "key", &key), self.text(record, "value", &value))
     }

@@ -1,0 +1,186 @@
+//! Prints the records of a consumer.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::LocalBoxFuture;
+use minikafka_client::{Client, Consumer, ConsumerRecord, Error, Group, GroupConsumer, Start};
+use minikafka_model::Offset;
+
+use super::printer::Printer;
+use crate::errln;
+use crate::failure::{Failure, Kind, Outcome};
+use crate::output::{Written, written};
+
+/// What to print, and when to stop.
+pub struct Reading<'a> {
+    pub client: &'a Client,
+    pub printer: &'a Printer,
+    pub topic: &'a str,
+    pub max_records: u64,
+    /// Whether to stop at the end of all partitions.
+    pub exits_at_end: bool,
+    /// For a read that should reach the end of the log: how long it may go without a record.
+    pub stall_timeout: Option<Duration>,
+}
+
+/// Why a read of assigned partitions failed.
+#[derive(Debug)]
+pub enum ReadError {
+    /// The caller may know more about it, such as the valid offsets.
+    Consumer(Error),
+    Other(Failure),
+}
+
+impl From<Failure> for ReadError {
+    fn from(failure: Failure) -> Self {
+        ReadError::Other(failure)
+    }
+}
+
+impl Reading<'_> {
+    /// Prints each partition up to its offset in `ends`, if it has one.
+    pub fn print_assigned<'a>(
+        &'a self,
+        consumer: &'a mut Consumer,
+        ends: &'a BTreeMap<i32, Offset>,
+    ) -> LocalBoxFuture<'a, Result<(), ReadError>> {
+        Box::pin(self.assigned(consumer, ends))
+    }
+
+    /// Flushes each record, because the next poll allows it to be committed.
+    pub fn print_as_member<'a>(&'a self, consumer: &'a mut GroupConsumer) -> LocalBoxFuture<'a, Outcome> {
+        Box::pin(self.as_member(consumer))
+    }
+
+    async fn assigned(&self, consumer: &mut Consumer, ends: &BTreeMap<i32, Offset>) -> Result<(), ReadError> {
+        let positions = consumer.positions();
+        let mut out = io::BufWriter::new(io::stdout());
+        let mut left = self.max_records;
+        while left > 0 {
+            let next = tokio::select! {
+                biased;
+                next = consumer.next() => next,
+                () = positions.reached(self.topic, ends), if !ends.is_empty() => break,
+                () = positions.caught_up(), if self.exits_at_end => break,
+                // No record is ready, so flush the output before waiting.
+                () = std::future::ready(()), if !out.buffer().is_empty() => {
+                    if written(out.flush())? == Written::Closed {
+                        return Ok(());
+                    }
+                    continue;
+                }
+                failure = self.stalled() => return Err(failure.into()),
+            };
+            let record = match next {
+                Some(Ok(record)) => record,
+                Some(Err(error)) if is_skipped(&error) => {
+                    errln!("note: {error}; continuing from there");
+                    continue;
+                }
+                Some(Err(error)) => {
+                    // Print the records that were read before the error.
+                    let _ = out.flush();
+                    return Err(ReadError::Consumer(error));
+                }
+                None => break,
+            };
+            if ends.get(&record.partition.0).is_some_and(|end| record.offset >= *end) {
+                // Its later records would hide that another partition has stalled.
+                positions.pause(&record.topic, record.partition.0);
+                continue;
+            }
+            if written(out.write_all(&self.printer.line(&record).await))? == Written::Closed {
+                return Ok(());
+            }
+            left -= 1;
+        }
+        written(out.flush())?;
+        Ok(())
+    }
+
+    async fn as_member(&self, consumer: &mut GroupConsumer) -> Outcome {
+        let group = consumer.group();
+        let mut out = io::stdout();
+        let mut left = self.max_records;
+        while left > 0 {
+            let next = tokio::select! {
+                biased;
+                next = consumer.next() => next,
+                () = group.caught_up(), if self.exits_at_end => None,
+                failure = self.member_stalled(&group), if self.exits_at_end => return Err(failure),
+            };
+            let record = match next {
+                Some(Ok(record)) => record,
+                Some(Err(error)) if is_skipped(&error) || (error.is_retriable() && !self.exits_at_end) => {
+                    errln!("note: {error}; continuing");
+                    continue;
+                }
+                Some(Err(error)) => return Err(error.into()),
+                None => break,
+            };
+            let mut unprinted = Unprinted { group: &group, record: Some(&record) };
+            let printed = out.write_all(&self.printer.line(&record).await).and_then(|()| out.flush());
+            if printed.is_err() {
+                return written(printed).map(drop);
+            }
+            unprinted.release();
+            left -= 1;
+        }
+        Ok(())
+    }
+
+    /// Fails a read that should reach the end of the log when nothing has arrived for too long.
+    async fn stalled(&self) -> Failure {
+        let Some(limit) = self.stall_timeout else { return std::future::pending().await };
+        // An empty partition may wait for the fetch in flight and then for its own.
+        tokio::time::sleep(limit + 2 * self.client.config().fetch_max_wait).await;
+        let message = format!(
+            "topic {} was not read to its end: no record arrived for {} ms",
+            self.topic,
+            limit.as_millis()
+        );
+        Failure::of(Kind::TimedOut, message)
+    }
+
+    /// Like [`Self::stalled`], but a rebalance does not count, because it waits for other members.
+    async fn member_stalled(&self, group: &Group) -> Failure {
+        loop {
+            tokio::time::sleep(self.client.config().retry_backoff).await;
+            let assigned = group.positions().assigned();
+            if !assigned.is_empty() {
+                let failure = self.stalled().await;
+                if group.positions().assigned() == assigned {
+                    return failure;
+                }
+            }
+        }
+    }
+}
+
+/// Keeps a record from being committed if printing fails, or if an interrupt ends the wait for its schema.
+struct Unprinted<'a> {
+    group: &'a Group,
+    record: Option<&'a ConsumerRecord>,
+}
+
+impl Unprinted<'_> {
+    fn release(&mut self) {
+        self.record = None;
+    }
+}
+
+impl Drop for Unprinted<'_> {
+    fn drop(&mut self) {
+        if let Some(record) = self.record {
+            self.group.positions().seek(&record.topic, record.partition.0, Start::At(record.offset));
+        }
+    }
+}
+
+/// Whether the consumer has moved past the problem.
+fn is_skipped(error: &Error) -> bool {
+    matches!(error, Error::LogTruncation { end_offset: 0.., .. } | Error::UnsupportedFormat { .. })
+}

@@ -1,0 +1,249 @@
+//! Writes each line of standard input as a record.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use minikafka_client::{Client, Delivery, EnqueueError, GaveUp, ProduceError, Producer, Record, Stored};
+use minikafka_codec::Encoder;
+use minikafka_model::TraceId;
+use serde_json::json;
+use tokio::sync::{Notify, mpsc};
+
+use super::json::{InvalidRecord, encode, parse};
+use crate::errln;
+use crate::failure::{Failure, Outcome};
+use crate::flags::Output;
+use crate::input::{LineError, Lines};
+use crate::output::{Written, written};
+
+/// Reading pauses while this many deliveries are pending.
+const MAX_PENDING: usize = 4096;
+/// The number of failures that are printed individually.
+const MAX_PRINTED_FAILURES: u64 = 10;
+/// The most that JSON needs for one byte, as in `\u0000`.
+const JSON_EXPANSION: usize = 6;
+
+/// What a line holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LineFormat<'a> {
+    /// A value, after a key if the line has the separator.
+    Text { key_separator: Option<&'a str> },
+    /// An object as `consume -o json` prints it.
+    Json,
+}
+
+/// How lines become records.
+pub struct Writing<'a> {
+    pub topic: &'a str,
+    pub format: LineFormat<'a>,
+    /// For the key and for the value.
+    pub encoders: (Encoder, Encoder),
+    /// Overrides the key, and a line's own partition.
+    pub partition: Option<i32>,
+    pub headers: &'a [(String, String)],
+    pub trace_id: Option<TraceId>,
+    /// How to print the offset of each stored record, if at all.
+    pub offset_output: Option<Output>,
+}
+
+/// Counts and the first failure.
+#[derive(Default)]
+struct Tally {
+    delivered: u64,
+    failed: u64,
+    first: Option<Failure>,
+}
+
+impl Writing<'_> {
+    /// Writes every line and returns the first failure, if any.
+    pub fn write_lines<'a>(&'a self, client: &'a Client) -> LocalBoxFuture<'a, Outcome> {
+        Box::pin(self.write(client))
+    }
+
+    async fn write(&self, client: &Client) -> Outcome {
+        let producer = client.producer();
+        let limit = client.config().max_request_size;
+        let expansion = if self.format == LineFormat::Json { JSON_EXPANSION } else { 1 };
+        let mut lines = Lines::spawn(io::stdin(), limit.saturating_mul(expansion));
+        let mut number = 0_u64;
+        let (deliveries, to_watch) = mpsc::channel::<Delivery>(MAX_PENDING);
+        let expired = Arc::new(Notify::new());
+        let watching = tokio::spawn(watch(to_watch, self.offset_output, Arc::clone(&expired)));
+        let mut failure = None;
+        while let Some(line) = lines.next_line().await {
+            number += 1;
+            // Created first, so that it reports a timeout during any wait below.
+            let timeout = expired.notified();
+            let sent = match line {
+                Ok(line) if self.format == LineFormat::Json && line.trim_ascii().is_empty() => continue,
+                Ok(line) => self.send(&producer, line, number).await,
+                Err(LineError::TooLong { number, .. }) => Err(Failure::error(LineError::TooLong {
+                    number,
+                    limit,
+                })
+                .hint(
+                    "each line is one record; split it, or raise the limit with -X max.request.size=BYTES",
+                )),
+                Err(error) => Err(Failure::error(error)),
+            };
+            match sent {
+                Ok(delivery) => {
+                    if deliveries.send(delivery).await.is_err() {
+                        break;
+                    }
+                }
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
+            // Each further buffer of input would wait for a timeout of its own.
+            if timeout.now_or_never().is_some() {
+                errln!("note: records time out while more are waiting, so the rest of the input is not read");
+                producer.clone().close(Duration::ZERO).await;
+                break;
+            }
+        }
+        drop(deliveries);
+        producer.flush().await;
+        let tally = watching.await.map_err(Failure::error)??;
+        let Tally { delivered, failed, first } = tally;
+        if failed > 0 || delivered > 0 {
+            let lost = if failed > 0 { format!(", {failed} not") } else { String::new() };
+            errln!("{delivered} record{} delivered{lost}", if delivered == 1 { "" } else { "s" });
+        }
+        failure.or(first).map_or(Ok(()), Err)
+    }
+
+    async fn send(&self, producer: &Producer, line: Vec<u8>, number: u64) -> Outcome<Delivery> {
+        let record = self
+            .record(line)
+            .map_err(|error| Failure::error(format!("line {number} of standard input: {error}")))?;
+        producer.send(record).await.map_err(|error| match error {
+            EnqueueError::NoSuchPartition { .. } if self.partition.is_none() => {
+                let hint = format!(
+                    "line {number} names that partition; add partitions to the topic, or choose one with -p"
+                );
+                Failure::from(error).hint(hint)
+            }
+            _ => error.into(),
+        })
+    }
+
+    fn record(&self, line: Vec<u8>) -> Result<Record, InvalidRecord> {
+        let mut record = match self.format {
+            LineFormat::Text { key_separator } => self.text_record(line.into(), key_separator)?,
+            LineFormat::Json => parse(self.topic, &line, &self.encoders)?,
+        };
+        if let Some(partition) = self.partition {
+            record = record.partition(partition);
+        }
+        for (key, value) in self.headers {
+            record = record.header(key.clone(), value.clone());
+        }
+        if let Some(id) = self.trace_id {
+            record = record.header(TraceId::HEADER, id.parent(rand::random()));
+        }
+        Ok(record)
+    }
+
+    fn text_record(&self, mut line: Bytes, separator: Option<&str>) -> Result<Record, InvalidRecord> {
+        let (key_encoder, value_encoder) = &self.encoders;
+        let mut record = Record::to(self.topic);
+        if let Some(separator) = separator.filter(|text| !text.is_empty())
+            && let Some(at) = memchr::memmem::find(&line, separator.as_bytes())
+        {
+            record = record.key(encode(key_encoder, "key", line.slice(..at))?);
+            line = line.slice(at + separator.len()..);
+        }
+        Ok(record.value(encode(value_encoder, "value", line)?))
+    }
+}
+
+/// Awaits the deliveries in input order, and signals those that time out.
+async fn watch(
+    mut deliveries: mpsc::Receiver<Delivery>,
+    show: Option<Output>,
+    expired: Arc<Notify>,
+) -> Outcome<Tally> {
+    let mut tally = Tally::default();
+    while let Some(delivery) = deliveries.recv().await {
+        match delivery.await {
+            Ok(stored) => {
+                tally.delivered += 1;
+                if let Some(output) = show
+                    && print_stored(&stored, output)? == Written::Closed
+                {
+                    return Ok(tally);
+                }
+            }
+            Err(error) => {
+                if matches!(error.gave_up(), GaveUp::Deadline { .. }) {
+                    expired.notify_waiters();
+                }
+                tally.failed += 1;
+                print_failure(&error, tally.failed);
+                tally.first.get_or_insert_with(|| error.into());
+            }
+        }
+    }
+    Ok(tally)
+}
+
+fn print_failure(error: &ProduceError, failed: u64) {
+    // The first failure is printed last, as the command's error.
+    if failed > 1 && failed <= MAX_PRINTED_FAILURES {
+        errln!("{error}");
+    } else if failed == MAX_PRINTED_FAILURES + 1 {
+        errln!("further failures are only counted");
+    }
+}
+
+fn print_stored(stored: &Stored, output: Output) -> Outcome<Written> {
+    let offset = stored.offset.map(|offset| offset.0);
+    let line = match output {
+        Output::Table => {
+            let offset = offset.map_or_else(|| "unknown".to_owned(), |offset| offset.to_string());
+            format!("partition {} offset {offset}", stored.partition)
+        }
+        Output::Json => json!({
+            "topic": &*stored.topic,
+            "partition": stored.partition.0,
+            "offset": offset,
+            "timestamp": stored.timestamp.0
+        })
+        .to_string(),
+    };
+    let mut out = io::stdout().lock();
+    written(writeln!(out, "{line}").and_then(|()| out.flush()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_cut_at_the_first_separator() {
+        let writing = Writing {
+            topic: "orders",
+            format: LineFormat::Text { key_separator: Some("::") },
+            encoders: Default::default(),
+            partition: Some(2),
+            headers: &[("a".to_owned(), "b".to_owned())],
+            trace_id: Some(TraceId(1)),
+            offset_output: None,
+        };
+
+        let record = writing.record(b"k::v::w".to_vec()).expect("raw");
+        assert_eq!((record.key.as_deref(), record.value.as_deref()), (Some(&b"k"[..]), Some(&b"v::w"[..])));
+        assert_eq!(record.headers.len(), 2, "the trace is one more");
+        assert_eq!(record.partition.map(|p| p.0), Some(2));
+
+        let record = writing.record(b"no key".to_vec()).expect("raw");
+        assert_eq!((record.key, record.value.as_deref()), (None, Some(&b"no key"[..])));
+    }
+}
