@@ -1,10 +1,13 @@
 //! Collects state and trace steps from all nodes, and provides helpers for serving those requests.
+//!
+//! The queries return boxed futures, which are compiled once. Each `async fn` would be compiled again in the broker and
+//! in the controller, together with a gRPC client and the parsers of all reports.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use futures::future::{join, join_all, select_ok};
+use futures::future::{BoxFuture, join, join_all, select_ok};
 use minikafka_explain::{
     AddressFault, AddressFaultKind, BrokerClients, CoordinatorDiagnostics, Node, NodeDiagnostics, NodeReport,
     PartitionDiagnostics, PartitionHealth, PartitionQuery, Problem, Query, Stability, Step, Trace, diagnose,
@@ -83,27 +86,34 @@ struct Versioned<T> {
 }
 
 /// Queries all nodes and returns the body of `/v1/explain`.
-pub async fn explain(peers: Vec<Peer>, security: &NodeSecurity, image: &Image, query: &Query) -> Value {
-    let nodes = Nodes { peers, security, image };
-    let (diagnosis, state) = match query {
-        Query::Write(query) => return explain_write(nodes.state(query.clone()).await),
-        Query::Topic(query) => return explain_write(nodes.worst_partition(query).await),
-        Query::Cluster => {
-            let state = nodes.state(PartitionQuery::health()).await;
-            (diagnose_health(&state.reports, partition_health(image)), state)
-        }
-        Query::Group(group) => {
-            let request = diagnostics_request(image.cluster(), &GroupQuery { group: group.clone() });
-            let coordinators: Vec<CoordinatorDiagnostics> =
-                query_brokers(&nodes.peers, security, request).await;
-            let state = nodes.state(offsets_query(&coordinators)).await;
-            (diagnose_group(group, &coordinators, &state.reports), state)
-        }
-    };
-    let problems = problems(&state.query, &state.reports);
-    let read_committed = state.stability.filter(|it| it.transaction.is_some());
-    serde_json::to_value(ExplainResponse { diagnosis, partition: None, problems, read_committed })
-        .unwrap_or_default()
+pub fn explain<'a>(
+    peers: Vec<Peer>,
+    security: &'a NodeSecurity,
+    image: &'a Image,
+    query: &'a Query,
+) -> BoxFuture<'a, Value> {
+    Box::pin(async move {
+        let nodes = Nodes { peers, security, image };
+        let (diagnosis, state) = match query {
+            Query::Write(query) => return explain_write(nodes.state(query.clone()).await),
+            Query::Topic(query) => return explain_write(nodes.worst_partition(query).await),
+            Query::Cluster => {
+                let state = nodes.state(PartitionQuery::health()).await;
+                (diagnose_health(&state.reports, partition_health(image)), state)
+            }
+            Query::Group(group) => {
+                let request = diagnostics_request(image.cluster(), &GroupQuery { group: group.clone() });
+                let coordinators: Vec<CoordinatorDiagnostics> =
+                    query_brokers(&nodes.peers, security, request).await;
+                let state = nodes.state(offsets_query(&coordinators)).await;
+                (diagnose_group(group, &coordinators, &state.reports), state)
+            }
+        };
+        let problems = problems(&state.query, &state.reports);
+        let read_committed = state.stability.filter(|it| it.transaction.is_some());
+        serde_json::to_value(ExplainResponse { diagnosis, partition: None, problems, read_committed })
+            .unwrap_or_default()
+    })
 }
 
 fn explain_write(PartitionState { query, reports, stability }: PartitionState) -> Value {
@@ -162,47 +172,60 @@ impl Nodes<'_> {
 }
 
 /// Queries all brokers and returns the body of `/v1/clients`.
-pub async fn collect_clients(peers: &[Peer], security: &NodeSecurity, cluster: &ClusterId) -> Value {
-    let request = diagnostics_request(cluster, &ClientsQuery { clients: true });
-    let reports: Vec<BrokerClients> = query_brokers(peers, security, request).await;
-    let brokers = peers.iter().filter_map(|peer| match peer.node {
-        Node::Broker(id) => Some(id),
-        Node::Controller(_) => None,
-    });
-    let mut list = merge_clients(brokers, reports);
-    // A paused broker would cost a second timeout.
-    let is_silent = |peer: &Peer| matches!(peer.node, Node::Broker(id) if list.silent_brokers.contains(&id));
-    let (silent, responding): &(Vec<_>, Vec<_>) = &peers.iter().cloned().partition(is_silent);
-    let diagnoses = list.stall_queries().into_iter().map(|query| async move {
-        let mut reports = collect_reports(responding.clone(), security, cluster, &query).await;
-        reports.extend(silent.iter().map(|peer| NodeReport {
-            node: peer.node.clone(),
-            age_ms: 0,
-            said: Err("no response".to_owned()),
-            address_faults: Vec::from_iter(fault_of(peer, security)),
-        }));
-        let diagnosis = diagnose(&query, &reports);
-        (query, diagnosis)
-    });
-    let diagnoses = join_all(diagnoses).await;
-    list.explain_stalls(&diagnoses);
-    serde_json::to_value(list).unwrap_or_default()
+pub fn collect_clients<'a>(
+    peers: &'a [Peer],
+    security: &'a NodeSecurity,
+    cluster: &'a ClusterId,
+) -> BoxFuture<'a, Value> {
+    Box::pin(async move {
+        let request = diagnostics_request(cluster, &ClientsQuery { clients: true });
+        let reports: Vec<BrokerClients> = query_brokers(peers, security, request).await;
+        let brokers = peers.iter().filter_map(|peer| match peer.node {
+            Node::Broker(id) => Some(id),
+            Node::Controller(_) => None,
+        });
+        let mut list = merge_clients(brokers, reports);
+        // A paused broker would cost a second timeout.
+        let is_silent =
+            |peer: &Peer| matches!(peer.node, Node::Broker(id) if list.silent_brokers.contains(&id));
+        let (silent, responding): &(Vec<_>, Vec<_>) = &peers.iter().cloned().partition(is_silent);
+        let diagnoses = list.stall_queries().into_iter().map(|query| async move {
+            let mut reports = collect_reports(responding.clone(), security, cluster, &query).await;
+            reports.extend(silent.iter().map(|peer| NodeReport {
+                node: peer.node.clone(),
+                age_ms: 0,
+                said: Err("no response".to_owned()),
+                address_faults: Vec::from_iter(fault_of(peer, security)),
+            }));
+            let diagnosis = diagnose(&query, &reports);
+            (query, diagnosis)
+        });
+        let diagnoses = join_all(diagnoses).await;
+        list.explain_stalls(&diagnoses);
+        serde_json::to_value(list).unwrap_or_default()
+    })
 }
 
 /// Asks every node for its version. This needs no active controller.
-pub async fn collect_versions(peers: &[Peer], security: &NodeSecurity, image: &Image) -> ClusterVersions {
-    let request = diagnostics_request(image.cluster(), &PartitionQuery::without_partition());
-    let responses =
-        join_all(peers.iter().map(|peer| request_diagnostics(peer, security, request.clone()))).await;
-    let version = |(peer, response): (&Peer, Result<Versioned<Value>, String>)| NodeVersion {
-        node: peer.node.to_string(),
-        max_level: response.as_ref().ok().map(|it| it.max_level),
-        release: response.ok().and_then(|it| it.release),
-    };
-    ClusterVersions {
-        finalized_level: image.level(),
-        nodes: peers.iter().zip(responses).map(version).collect(),
-    }
+pub fn collect_versions<'a>(
+    peers: &'a [Peer],
+    security: &'a NodeSecurity,
+    image: &'a Image,
+) -> BoxFuture<'a, ClusterVersions> {
+    Box::pin(async move {
+        let request = diagnostics_request(image.cluster(), &PartitionQuery::without_partition());
+        let responses =
+            join_all(peers.iter().map(|peer| request_diagnostics(peer, security, request.clone()))).await;
+        let version = |(peer, response): (&Peer, Result<Versioned<Value>, String>)| NodeVersion {
+            node: peer.node.to_string(),
+            max_level: response.as_ref().ok().map(|it| it.max_level),
+            release: response.ok().and_then(|it| it.release),
+        };
+        ClusterVersions {
+            finalized_level: image.level(),
+            nodes: peers.iter().zip(responses).map(version).collect(),
+        }
+    })
 }
 
 fn partition_health(image: &Image) -> Vec<PartitionHealth<'_>> {
@@ -231,14 +254,16 @@ async fn query_brokers<T: DeserializeOwned>(
 }
 
 /// Queries all nodes concurrently. A node that is silent for [`DIAGNOSTICS_TIMEOUT`] is reported as failed.
-pub async fn collect_reports(
+pub fn collect_reports<'a>(
     peers: Vec<Peer>,
-    security: &NodeSecurity,
-    cluster: &ClusterId,
-    query: &PartitionQuery,
-) -> Vec<NodeReport> {
-    let request = diagnostics_request(cluster, query);
-    join_all(peers.into_iter().map(|peer| collect_report(peer, security, request.clone()))).await
+    security: &'a NodeSecurity,
+    cluster: &'a ClusterId,
+    query: &'a PartitionQuery,
+) -> BoxFuture<'a, Vec<NodeReport>> {
+    Box::pin(async move {
+        let request = diagnostics_request(cluster, query);
+        join_all(peers.into_iter().map(|peer| collect_report(peer, security, request.clone()))).await
+    })
 }
 
 async fn collect_report(peer: Peer, security: &NodeSecurity, request: FactsRequest) -> NodeReport {
@@ -296,26 +321,28 @@ async fn request_diagnostics<T: DeserializeOwned>(
 }
 
 /// Collects a trace: first the brokers' steps, then the controllers' changes to the partitions involved.
-pub async fn collect_trace(
+pub fn collect_trace<'a>(
     peers: Vec<Peer>,
-    security: &NodeSecurity,
-    cluster: &ClusterId,
+    security: &'a NodeSecurity,
+    cluster: &'a ClusterId,
     trace: TraceId,
-) -> Trace {
-    let (brokers, controllers): (Vec<Peer>, Vec<Peer>) =
-        peers.into_iter().partition(|peer| matches!(peer.node, Node::Broker(_)));
-    let request = StepsRequest {
-        cluster_id: cluster.0.clone(),
-        protocol_level: PROTOCOL_LEVEL,
-        trace_id: trace.0.to_be_bytes().to_vec().into(),
-        partitions: Vec::new(),
-    };
-    let mut steps = steps_of(brokers, security, &request).await;
-    let partitions = partitions_of(&steps);
-    if !partitions.is_empty() {
-        steps.extend(steps_of(controllers, security, &StepsRequest { partitions, ..request }).await);
-    }
-    minikafka_explain::merge_trace(steps)
+) -> BoxFuture<'a, Trace> {
+    Box::pin(async move {
+        let (brokers, controllers): (Vec<Peer>, Vec<Peer>) =
+            peers.into_iter().partition(|peer| matches!(peer.node, Node::Broker(_)));
+        let request = StepsRequest {
+            cluster_id: cluster.0.clone(),
+            protocol_level: PROTOCOL_LEVEL,
+            trace_id: trace.0.to_be_bytes().to_vec().into(),
+            partitions: Vec::new(),
+        };
+        let mut steps = steps_of(brokers, security, &request).await;
+        let partitions = partitions_of(&steps);
+        if !partitions.is_empty() {
+            steps.extend(steps_of(controllers, security, &StepsRequest { partitions, ..request }).await);
+        }
+        minikafka_explain::merge_trace(steps)
+    })
 }
 
 async fn steps_of(peers: Vec<Peer>, security: &NodeSecurity, request: &StepsRequest) -> Vec<Step> {
