@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::time::Elapsed;
+
 /// How one quota throttles a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Throttling {
@@ -33,7 +35,11 @@ pub struct ThrottledClient {
 impl fmt::Display for Throttling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Throttling { quota, limit, entity, throttle_time_ms, .. } = self;
-        write!(f, "exceeds {quota}={limit} of {entity}, and was last throttled for {throttle_time_ms} ms")
+        write!(
+            f,
+            "exceeds {quota}={limit} of {entity}, and was last throttled for {}",
+            Elapsed(*throttle_time_ms)
+        )
     }
 }
 

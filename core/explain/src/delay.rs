@@ -72,8 +72,9 @@ impl ClusterView<'_> {
             "The write succeeds once the leader stops waiting".to_owned()
         };
         let text = format!(
-            "{text} {how}, in about {waits} ms. A producer with earlier requests to this broker waits for each of \
-             them first, and may time out."
+            "{text} {how}, in about {}. A producer with earlier requests to this broker waits for each of \
+             them first, and may time out.",
+            Elapsed(waits)
         );
         Some(Verdict::accepted(cause, Some(waits), text))
     }
@@ -105,9 +106,9 @@ impl ClusterView<'_> {
         if let Some((cause, because)) = self.isr_frozen(&members) {
             let text = format!(
                 "{} cannot be removed from the ISR because {because}. The write fails with \
-                 REQUEST_TIMED_OUT after {} ms.",
+                 REQUEST_TIMED_OUT after {}.",
                 if members.len() == 1 { "It" } else { "They" },
-                self.query.timeout_ms
+                Elapsed(self.query.timeout_ms)
             );
             return Some((cause, text));
         }
@@ -129,7 +130,8 @@ impl ClusterView<'_> {
         let leader = self.partition?.leader?;
         if self.missed_heartbeats(leader).and_then(|it| it.session_left_ms).is_some_and(|left| left < waits) {
             let text = format!(
-                "The write needs about {waits} ms, and fails because the leader changes first. {}",
+                "The write needs about {}, and fails because the leader changes first. {}",
+                Elapsed(waits),
                 self.heartbeat_problem(leader)?.text
             );
             return Some((Cause::HeartbeatsLost, text));
@@ -146,17 +148,21 @@ impl ClusterView<'_> {
         let append_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
         if append_ms > 0 && waits.saturating_sub(append_ms) <= timeout {
             let text = format!(
-                "The write needs about {waits} ms, but its timeout is {timeout} ms. The broker does not count \
+                "The write needs about {}, but its timeout is {}. The broker does not count \
                  the append. A client that limits the complete request, as Java's does, may still time out, \
-                 although the record is committed later."
+                 although the record is committed later.",
+                Elapsed(waits),
+                Elapsed(timeout)
             );
             return Some((cause, text));
         }
         // A slow follower may be removed earlier, depending on when its backlog was written.
         let is_certain = waits > timeout && leaving.iter().all(|it| it.acknowledges_ms.is_none());
         let text = format!(
-            "The write needs about {waits} ms, but its timeout is {timeout} ms. It {} with \
+            "The write needs about {}, but its timeout is {}. It {} with \
              REQUEST_TIMED_OUT, although the record is committed later.",
+            Elapsed(waits),
+            Elapsed(timeout),
             if is_certain { "fails" } else { "may fail" }
         );
         Some((cause, text))
@@ -176,11 +182,12 @@ impl ClusterView<'_> {
         let leader = partition.leader?;
         let needs_metadata = members.iter().any(|it| is_silent(it) || !partition.isr.contains(&it.id));
         if let Some(ms) = self.stale_metadata_ms(leader).filter(|_| needs_metadata) {
-            let text = format!("the leader, broker {leader}, has received no metadata for {ms} ms");
+            let text = format!("the leader, broker {leader}, has received no metadata for {}", Elapsed(ms));
             return Some((Cause::MetadataStale, text));
         }
         let waits = self.stuck_isr_change().filter(|_| members.iter().any(|it| !is_silent(it)))?.waits_ms;
-        let text = format!("the leader's ISR change has had no response from the controller for {waits} ms");
+        let text =
+            format!("the leader's ISR change has had no response from the controller for {}", Elapsed(waits));
         Some((Cause::IsrChangeStuck, text))
     }
 }

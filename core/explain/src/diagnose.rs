@@ -6,6 +6,7 @@ use crate::clients;
 use crate::explanation::{Cause, Explanation, Outcome, Source, Verdict};
 use crate::query::{Acks, PartitionQuery};
 use crate::report::{BrokerDiagnostics, Limits, NodeReport, PartitionDiagnostics, ReplicaDiagnostics, Role};
+use crate::time::Elapsed;
 use crate::view::{ClusterView, names};
 
 /// Topics that only Kafka itself writes to.
@@ -172,9 +173,9 @@ impl ClusterView<'_> {
         });
         if let Some(old) = old {
             let epoch = old.replica.as_ref().and_then(|it| it.leader_epoch).map_or(-1, |it| it.0);
-            let silence = old
-                .controller_silence_ms
-                .map_or_else(String::new, |ms| format!(" and has had no controller contact for {ms} ms"));
+            let silence = old.controller_silence_ms.map_or_else(String::new, |ms| {
+                format!(" and has had no controller contact for {}", Elapsed(ms))
+            });
             return Some(Verdict::times_out(
                 Cause::LeaderDeposed,
                 format!(
@@ -222,7 +223,7 @@ impl ClusterView<'_> {
                 self.liveness(leader).and_then(|liveness| liveness.session_left_ms),
             ) {
                 (true, Some(left)) => {
-                    format!("Its session expires in {left} ms. It will then be fenced, and {next}.")
+                    format!("Its session expires in {}. It will then be fenced, and {next}.", Elapsed(left))
                 }
                 (true, None) => format!("It is about to be fenced, and {next}."),
                 (false, _) if self.has_quorum() => {
@@ -419,9 +420,9 @@ impl ClusterView<'_> {
             ));
             if let Some(change) = &leader.isr_change {
                 details.push(format!(
-                    "The leader has proposed the ISR {} and has waited {} ms for the controller.",
+                    "The leader has proposed the ISR {} and has waited {} for the controller.",
                     names(&change.wanted),
-                    change.waits_ms
+                    Elapsed(change.waits_ms)
                 ));
             }
         }

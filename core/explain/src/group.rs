@@ -177,7 +177,7 @@ fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
         let members: Vec<String> = waits().filter_map(|wait| wait.member_id.as_ref()).map(describe).collect();
         let who = if members.is_empty() { String::new() } else { some_names(&members) + " " };
         let rebalancing = if group.state == GroupState::Stable { "" } else { "is rebalancing and " };
-        Some((*cause, format!("{rebalancing}is waiting for {who}{what}. At most {limit} ms remain.")))
+        Some((*cause, format!("{rebalancing}is waiting for {who}{what}. At most {} remain.", Elapsed(limit))))
     })
 }
 
@@ -209,8 +209,11 @@ fn member(member: &MemberStatus) -> String {
         text += &format!(", instance {}", instance.escape_debug());
     }
     if is_silent(member) {
-        text +=
-            &format!(", silent for {} ms of a {} ms session", member.silent_ms, member.session_timeout_ms);
+        text += &format!(
+            ", silent for {} of a {} session",
+            Elapsed(member.silent_ms),
+            Elapsed(member.session_timeout_ms)
+        );
     }
     format!("{} ({text})", member.member_id.escape_debug())
 }
@@ -246,8 +249,10 @@ fn details(diagnostics: &CoordinatorDiagnostics) -> Vec<String> {
     if let CoordinatorState::Active { uncommitted_records: records @ 1.., stalled_ms, .. } =
         diagnostics.status.state
     {
-        details
-            .push(format!("{records} records of the coordinator have been uncommitted for {stalled_ms} ms."));
+        details.push(format!(
+            "{records} records of the coordinator have been uncommitted for {}.",
+            Elapsed(stalled_ms)
+        ));
     }
     details.extend(group.members.iter().take(MAX_MEMBERS).map(|it| format!("Member {}.", member(it))));
     if group.members.len() > MAX_MEMBERS {

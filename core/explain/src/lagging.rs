@@ -134,7 +134,7 @@ impl ClusterView<'_> {
         (replica.and_then(|it| it.leader_epoch) < Some(self.partition?.leader_epoch)).then(|| {
             (
                 Cause::MetadataStale,
-                format!("does not know the leader: it has received no metadata for {ms} ms"),
+                format!("does not know the leader: it has received no metadata for {}", Elapsed(ms)),
             )
         })
     }
@@ -270,7 +270,7 @@ fn why(
         return (Cause::LinkCut, format!("cannot fetch: {way}{trouble}, {behind}"));
     }
     if fetching.append_ms >= SLOW_APPEND_MS {
-        let text = format!("appends slowly, {} ms for the last fetch, {behind}", fetching.append_ms);
+        let text = format!("appends slowly, {} for the last fetch, {behind}", Elapsed(fetching.append_ms));
         let queue = match member.pace.max_in_flight {
             0 | 1 => String::new(),
             count => format!(
@@ -285,9 +285,9 @@ fn why(
         }
         ..SLOW_MS => "is catching up".to_owned(),
         turn if fetching.unheard_ms.is_some() => {
-            format!("has a slow link to the leader, {turn} ms from one fetch to the next")
+            format!("has a slow link to the leader, {} from one fetch to the next", Elapsed(turn))
         }
-        turn => format!("takes {turn} ms from one fetch to the next"),
+        turn => format!("takes {} from one fetch to the next", Elapsed(turn)),
     };
     (Cause::FollowerSlow, format!("{text}, {behind}"))
 }

@@ -58,6 +58,7 @@ pub use stability::{
 };
 pub use stalled_writes::{Stall, StalledWrites};
 pub use stream_times::StreamTimes;
+pub use time::Elapsed;
 pub use trace::{Step, StepKind, Trace, TraceEntry, merge_trace};
 pub use view::{SLOW_APPEND_MS, some_names};
 pub use worst_partition::{representative_partitions, severity, troubled_partitions};

@@ -5,6 +5,7 @@ use minikafka_model::BrokerId;
 use crate::explanation::{Cause, Diagnosis, Problem, Source};
 use crate::query::PartitionQuery;
 use crate::report::{Node, NodeReport};
+use crate::time::Elapsed;
 use crate::view::{ClusterView, names, some_names};
 
 /// Lists the problems of addresses, the quorum, the partition's replicas and the other nodes, in that order.
@@ -166,7 +167,11 @@ impl ClusterView<'_> {
 
     pub(crate) fn leader_disk_problem(&self) -> Option<Problem> {
         let (id, ms) = self.slow_leader_disk()?;
-        let text = format!("Broker {id} leads {}, but its disk is slow: an append takes {ms} ms.", self.at());
+        let text = format!(
+            "Broker {id} leads {}, but its disk is slow: an append takes {}.",
+            self.at(),
+            Elapsed(ms)
+        );
         Some(on_broker(id, Cause::LeaderDiskSlow, text))
     }
 
@@ -174,9 +179,9 @@ impl ClusterView<'_> {
         let id = self.partition?.leader?;
         let change = self.stuck_isr_change()?;
         let text = format!(
-            "Broker {id} proposed the ISR {} and has had no response from the controller for {} ms.",
+            "Broker {id} proposed the ISR {} and has had no response from the controller for {}.",
             names(&change.wanted),
-            change.waits_ms
+            Elapsed(change.waits_ms)
         );
         Some(on_broker(id, Cause::IsrChangeStuck, text))
     }
@@ -192,7 +197,7 @@ impl ClusterView<'_> {
     pub(crate) fn heartbeat_problem(&self, id: BrokerId) -> Option<Problem> {
         let session = self.missed_heartbeats(id).filter(|_| self.brokers.contains_key(&id))?;
         let result = match session.session_left_ms {
-            Some(left) if !session.fenced => format!("will be fenced in {left} ms"),
+            Some(left) if !session.fenced => format!("will be fenced in {}", Elapsed(left)),
             _ => "is fenced".to_owned(),
         };
         let text = format!(
@@ -203,7 +208,7 @@ impl ClusterView<'_> {
 
     pub(crate) fn metadata_problem(&self, id: BrokerId) -> Option<Problem> {
         let ms = self.stale_metadata_ms(id)?;
-        let text = format!("Broker {id} has received no metadata from the controller for {ms} ms.");
+        let text = format!("Broker {id} has received no metadata from the controller for {}.", Elapsed(ms));
         Some(on_broker(id, Cause::MetadataStale, text))
     }
 }

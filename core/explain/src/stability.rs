@@ -6,6 +6,8 @@
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use serde::{Deserialize, Serialize};
 
+use crate::time::Elapsed;
+
 /// The brokers report at different moments, so a transaction that wrote this recently may just have ended.
 const MIN_HANGING_MS: i64 = 5000;
 
@@ -159,8 +161,9 @@ fn describe(it: &BlockingTransaction, topic: &str, partition: i32) -> String {
     };
     let outlook = match it.status {
         TransactionStatus::Open => format!(
-            "It is open, last wrote here {idle_ms} ms ago, and times out in {} ms.",
-            it.times_out_in_ms.unwrap_or(0)
+            "It is open, last wrote here {} ago, and times out in {}.",
+            Elapsed(idle_ms.try_into().unwrap_or(0)),
+            Elapsed(it.times_out_in_ms.unwrap_or(0))
         ),
         TransactionStatus::Ending => "It has ended, and its marker has not arrived yet.".to_owned(),
         TransactionStatus::Replicating => "It has ended, and its marker is not replicated yet.".to_owned(),

@@ -2,14 +2,30 @@
 
 use std::fmt;
 
-/// A time in milliseconds, which is shown in seconds from one second on.
-pub(crate) struct Elapsed(pub(crate) u64);
+/// A time in milliseconds, which is shown in the unit that a person would choose.
+#[derive(Debug, Clone, Copy)]
+pub struct Elapsed(pub u64);
 
 impl fmt::Display for Elapsed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            ms @ ..1000 => write!(f, "{ms} ms"),
-            ms => write!(f, "{:.1} s", ms as f64 / 1000.0),
+        let seconds = self.0 / 1000;
+        let minutes = seconds / 60;
+        match seconds {
+            0 => write!(f, "{} ms", self.0),
+            1..120 => write!(f, "{:.1} s", self.0 as f64 / 1000.0),
+            120..7200 => write!(f, "{minutes} min {} s", seconds % 60),
+            _ => write!(f, "{} h {} min", minutes / 60, minutes % 60),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_unit_grows_with_the_time() {
+        let shown = [999, 21_189, 277_275, 9_000_000].map(|ms| Elapsed(ms).to_string());
+        assert_eq!(shown, ["999 ms", "21.2 s", "4 min 37 s", "2 h 30 min"]);
     }
 }

@@ -92,7 +92,7 @@ fn a_rebalance_names_its_reason_and_whom_it_waits_for() {
         (&[(WaitKind::Join, b)], Cause::WaitingForJoin, "is waiting for b-1 (client b at 10.0.0.7) to join"),
         (&[(WaitKind::Join, Some("pending"))], Cause::WaitingForJoin, "for pending to join"),
         (&[(WaitKind::InitialDelay, None)], Cause::WaitingForJoin, "for new members"),
-        (&[(WaitKind::StaticReturn, a)], Cause::WaitingForJoin, "static member. At most 9000 ms remain"),
+        (&[(WaitKind::StaticReturn, a)], Cause::WaitingForJoin, "static member. At most 9.0 s remain"),
         (&[(WaitKind::Sync, a)], Cause::WaitingForSync, "for a-1"),
         (&[(WaitKind::Heartbeat, a), (WaitKind::Revocation, b)], Cause::WaitingForRevocation, "for b-1"),
         (&[(WaitKind::Heartbeat, a)], Cause::WaitingForSync, "with a heartbeat"),
@@ -113,7 +113,7 @@ fn silent_empty_missing_and_loading_groups() {
         ACTIVE,
         Some(group.clone()),
         Cause::MemberSilent,
-        &["from b-1 (client b\\n", "silent for 40000 ms"],
+        &["from b-1 (client b\\n", "silent for 40.0 s"],
     );
     group.members.clear();
     check(&cluster, ACTIVE, Some(group), Cause::GroupEmpty, &["no members"]);

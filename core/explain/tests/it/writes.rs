@@ -100,7 +100,7 @@ fn both_ends_of_a_stream_identify_the_fault() {
     has(&text, &["has stopped fetching", "10 records behind"]);
     let (cause, text) = result(&|it| it.fetching().append_ms = 1500);
     assert_eq!(cause, Cause::FollowerDiskSlow);
-    has(&text, &["appends slowly, 1500 ms"]);
+    has(&text, &["appends slowly, 1.5 s"]);
     // The leader has the request, the follower waits for the response.
     let (cause, text) = result(&|it| {
         it.fetching().asked_ms_ago = Some(1500);
@@ -131,7 +131,7 @@ fn both_ends_of_a_stream_identify_the_fault() {
         it.fetching().unheard_ms = None;
     });
     assert_eq!(cause, Cause::FollowerSlow);
-    has(&text, &["1500 ms from one fetch to the next"]);
+    has(&text, &["1.5 s from one fetch to the next"]);
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn a_leader_that_is_not_one_any_more() {
     silent.brokers.remove(0);
     let result = silent.diagnose();
     assert_eq!((result.cause, result.outcome), (Cause::LeaderSilent, Outcome::Unsent));
-    has(&result.text, &["session expires in 1300 ms"]);
+    has(&result.text, &["session expires in 1.3 s"]);
     let mut offline = Cluster::healthy();
     *offline.leader() =
         ReplicaDiagnostics { offline_because: Some("bad disk".to_owned()), ..replica(Role::Offline) };
