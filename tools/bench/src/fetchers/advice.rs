@@ -1,6 +1,7 @@
 //! Recommends a thread count and a window for each curve, and summarizes the curves in a table.
 
 use super::cell::{IN_FLIGHT_KEY, PARTITION_BYTES};
+use super::limit::is_disturbed;
 use super::results::{Advice, CellResult};
 use crate::args::System;
 use crate::metrics::LatencyMs;
@@ -102,11 +103,29 @@ fn next_step(cell: &CellResult, curve: &[&CellResult], system: System) -> Option
     }
 }
 
+/// The highest load of other programs that has slowed a cell of the curve.
+fn disturbing_load(curve: &[&CellResult]) -> Option<f64> {
+    curve.iter().filter(|cell| is_disturbed(cell)).map(|cell| cell.other_load_percent).reduce(f64::max)
+}
+
 /// Advises on each curve that was measured for the system. Only minikafka's bottleneck is known.
 pub(super) fn advise(cells: &[CellResult], system: System) -> Vec<Advice> {
     let advice = |curve: &Vec<&CellResult>| {
         let cell = recommended(curve, system);
         let (conditions, count) = (cell.conditions(), cell.threads);
+        if let Some(load) = disturbing_load(curve) {
+            let sentence = format!(
+                "{conditions}: no advice, because other programs used {load:.0} % of the CPU; close them and measure again"
+            );
+            return Advice {
+                conditions,
+                threads: count,
+                in_flight: cell.in_flight,
+                disturbed: true,
+                sentence,
+            };
+        }
+
         let mut sentence =
             format!("{conditions}: use {} ({:.0} MB/s", settings(cell, system), median(cell, system));
         let is_default = |cell: &CellResult| (cell.threads, cell.in_flight) == (1, 1);
@@ -124,7 +143,7 @@ pub(super) fn advise(cells: &[CellResult], system: System) -> Vec<Advice> {
         if curve.iter().any(|cell| is_noisy(cell, system)) {
             sentence.push_str("; uncertain, because some repeats differ by more than 15 %");
         }
-        Advice { conditions, threads: count, in_flight: cell.in_flight, sentence }
+        Advice { conditions, threads: count, in_flight: cell.in_flight, disturbed: false, sentence }
     };
     curves(cells).iter().filter(|curve| curve[0].rate(system).is_some()).map(advice).collect()
 }
@@ -140,6 +159,9 @@ pub(super) fn overview(cells: &[CellResult]) -> Table {
     let row = |curve: &Vec<&CellResult>| {
         let needed = |system| {
             let cell = recommended(curve, system);
+            if cell.rate(system).is_some() && disturbing_load(curve).is_some() {
+                return Entry::Text("unknown".to_owned());
+            }
             let about = if curve.iter().any(|cell| is_noisy(cell, system)) { "about " } else { "" };
             Entry::Text(cell.rate(system).map(|_| format!("{about}{}", cell.threads)).unwrap_or_default())
         };
@@ -198,6 +220,18 @@ mod tests {
                 panic!("one curve")
             };
             assert!(*threads == 1 && sentence.contains(expected), "{sentence}");
+        }
+    }
+
+    #[test]
+    fn other_programs_prevent_advice_only_where_the_cores_ran_out() {
+        for (other_load, cpu, is_advised) in [(50.0, 100.0, false), (50.0, 70.0, true), (3.0, 100.0, true)] {
+            let mut cells = [1, 8].map(|threads| CellResult::example(threads, 20, 17.0));
+            cells[1].other_load_percent = other_load;
+            cells[1].figures.cpu_percent.median = cpu;
+
+            let Advice { disturbed, sentence, .. } = &advise(&cells, System::Minikafka)[0];
+            assert_eq!((!disturbed, sentence.contains("use num.replica.fetchers")), (is_advised, is_advised));
         }
     }
 

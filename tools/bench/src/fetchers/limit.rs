@@ -11,6 +11,14 @@ const FULL_PERCENT: f64 = 88.0;
 /// The round trip is the bottleneck once the rate reaches this fraction of its ceiling.
 const NEAR: f64 = 0.55;
 
+/// Other programs that use less of the machine change a rate by less than the advice tolerates.
+const OTHER_LOAD_PERCENT: f64 = 15.0;
+
+/// Whether other programs took CPU time that the catch-up would have used.
+pub(super) fn is_disturbed(cell: &CellResult) -> bool {
+    cell.other_load_percent >= OTHER_LOAD_PERCENT && cell.figures.cpu_percent.median >= FULL_PERCENT
+}
+
 /// The measurements of one combination.
 #[derive(Debug, Clone, Copy)]
 struct Measured {
@@ -79,7 +87,12 @@ impl Measured {
 
 pub(super) fn explain(cell: &CellResult) -> Limit {
     let measured = Measured::of(cell);
-    let (short, mut sentence) = measured.limit();
+    let (short, mut sentence) = match measured.limit() {
+        ("CPU", _) if is_disturbed(cell) => {
+            ("other programs", format!("other programs use {:.0} % of the machine", cell.other_load_percent))
+        }
+        limit => limit,
+    };
     if measured.idle_threads() > 0.0 {
         sentence.push_str(&format!(
             "; {} of {} threads hold no partition",

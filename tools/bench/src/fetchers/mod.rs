@@ -138,6 +138,7 @@ async fn measure_cell(
         let run = async |it: &Subject| it.explained(it.catch_up([cell.rtt_ms; 2], window).await).await;
         alternate(subjects, args.repeat.into(), run).await
     };
+    let load_before = threads::other_load().await;
     let started = Instant::now();
     let mut runs = pairs(args.volume.is_none().then_some(FIRST_WINDOW)).await?;
     // The threads hardly change the latency, so only a comparison of windows needs its spread.
@@ -151,6 +152,9 @@ async fn measure_cell(
             runs = pairs(Some(FIRST_WINDOW * factor)).await?;
         }
     }
+    // A single high sample may be the cluster's own clean-up.
+    let other_load_percent = load_before.min(threads::other_load().await);
+
     // minikafka is the first subject.
     let result = CellResult {
         threads: cell.threads.into(),
@@ -167,6 +171,7 @@ async fn measure_cell(
             kafka: runs.get(1).map(|runs| rates(runs)).unwrap_or_default(),
         },
         limit: Limit::default(),
+        other_load_percent,
     };
     Ok(CellResult { limit: limit::explain(&result), ..result })
 }

@@ -44,6 +44,9 @@ pub(super) struct CellResult {
     #[serde(default)]
     pub(super) runs: Rates,
     pub(super) limit: Limit,
+    /// How busy other programs kept the machine, both before and after the runs.
+    #[serde(default)]
+    pub(super) other_load_percent: f64,
 }
 
 fn one_in_flight() -> u64 {
@@ -155,5 +158,7 @@ pub(super) struct Advice {
     pub(super) threads: u64,
     /// The fewest fetches in flight with which any thread count gets there.
     pub(super) in_flight: u64,
+    /// Other programs competed for the cores, so the two numbers describe this run and are no advice.
+    pub(super) disturbed: bool,
     pub(super) sentence: String,
 }
