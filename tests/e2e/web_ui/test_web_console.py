@@ -509,3 +509,29 @@ def test_the_actions_work_without_a_browser(c, lab):
     lab.call("DELETE", "/v1/topic?name=orders")
     await_replicas(c)
     assert "orders" not in [it["Name"] for it in c.metadata()["Topics"]]
+
+
+@pytest.mark.slow
+def test_a_warning_badge_covers_no_figure_on_a_phone(c, page):
+    c.create("orders", [[1, 2, 3]] * 3, min_insync_replicas=3)
+    c.brokers[3].stop()
+    page.set_viewport_size({"width": 390, "height": 800})
+    go(page, "topics/orders")
+    badge = page.locator(".figures .badge").first
+    expect(badge).to_contain_text("Below min ISR")
+
+    shown = badge.bounding_box()
+    for figure in page.locator(".figures div:not(:has(.badge))").all():
+        box = figure.bounding_box()
+        overlaps = [
+            box[at] < shown[at] + shown[size] and shown[at] < box[at] + box[size]
+            for at, size in [("x", "width"), ("y", "height")]
+        ]
+        assert not all(overlaps), figure.inner_text()
+
+
+@pytest.mark.slow
+def test_the_theme_follows_a_change_of_the_browser(page):
+    for scheme in ("dark", "light"):
+        page.emulate_media(color_scheme=scheme)
+        expect(page.locator("html")).to_have_attribute("data-theme", scheme)

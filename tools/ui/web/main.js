@@ -7,7 +7,7 @@ import { language } from "./i18n.js";
 import { onKey } from "./keyboard.js";
 import { openFile, openReplay } from "./playback.js";
 import { releaseUnusedScan } from "./scan.js";
-import { settings, takeKey } from "./settings.js";
+import { currentTheme, darkScheme, settings, takeKey } from "./settings.js";
 import { changes, shownState, ui, update } from "./store.js";
 import { connect } from "./stream.js";
 import { dialogView } from "./views/dialogs.js";
@@ -53,6 +53,10 @@ document.addEventListener("drop", (event) => {
 });
 document.addEventListener("keydown", onKey);
 document.addEventListener("visibilitychange", connect);
+darkScheme.addEventListener("change", () => {
+  settings.theme = currentTheme();
+  update();
+});
 window.addEventListener("resize", () => update());
 window.addEventListener("hashchange", () => {
   update({ key: takeKey(), error: null, dialog: null });

@@ -10,11 +10,14 @@ function stored(area, name, value) {
   }
 }
 
+export const darkScheme = matchMedia("(prefers-color-scheme: dark)");
+
+/** The theme that the user has chosen, or else the browser's. */
+export const currentTheme = () => stored("localStorage", "theme") ?? (darkScheme.matches ? "dark" : "light");
+
 export const settings = {
   language: stored("localStorage", "language") ?? navigator.language.slice(0, 2),
-  theme:
-    stored("localStorage", "theme") ??
-    (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light"),
+  theme: currentTheme(),
   display: stored("localStorage", "display") ?? "normal",
   shortcuts: stored("localStorage", "shortcuts") ?? "on",
 };
