@@ -63,7 +63,23 @@ fn bind_first(candidates: impl IntoIterator<Item = SocketAddr>) -> io::Result<Bo
     Err(last)
 }
 
+/// Fails if a bind would succeed although another process serves the address. On macOS it would silently take over
+/// the new connections of a Kafka that listens on all interfaces.
+///
+/// # Errors
+/// The address is in use.
+pub fn check_not_served(address: SocketAddr) -> io::Result<()> {
+    const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
+    let may_take_over = crate::platform::BINDS_BESIDE_WILDCARD && address.port() != 0;
+    if may_take_over && std::net::TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok() {
+        return Err(io::ErrorKind::AddrInUse.into());
+    }
+    Ok(())
+}
+
 fn bind_one(address: SocketAddr) -> io::Result<BoundSocket> {
+    check_not_served(address)?;
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if address.ip() == Ipv6Addr::UNSPECIFIED {
         SockRef::from(&socket).set_only_v6(false)?;

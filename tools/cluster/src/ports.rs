@@ -1,8 +1,9 @@
 //! Finds and checks the ports of a cluster.
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 
+use minikafka_node::net::check_not_served;
 use rand::seq::SliceRandom;
 
 use crate::error::Error;
@@ -48,12 +49,9 @@ pub(crate) fn check_free(nodes: &[Node]) -> Result<(), Error> {
     for node in nodes {
         for (port, listener) in node.ports() {
             // The standard library sets SO_REUSEADDR, as the nodes do, so only a live listener conflicts.
-            TcpListener::bind((HOST, port)).map_err(|source| Error::Port {
-                port,
-                listener,
-                node: node.to_string(),
-                source,
-            })?;
+            let address = (Ipv4Addr::LOCALHOST, port).into();
+            let bound = check_not_served(address).and_then(|()| TcpListener::bind(address));
+            bound.map_err(|source| Error::Port { port, listener, node: node.to_string(), source })?;
         }
     }
     Ok(())

@@ -29,5 +29,8 @@ pub use posix::{
 };
 pub use stats::{CpuTicks, Machine, ProcessUsage};
 
+/// Whether `SO_REUSEADDR` lets a socket bind one address of a port on which another process listens for all.
+pub(crate) const BINDS_BESIDE_WILDCARD: bool = !cfg!(target_os = "linux");
+
 /// Whether `SO_REUSEADDR` lets two sockets bind the same address while at most one of them listens.
 pub(crate) const SHARES_BOUND_PORTS: bool = cfg!(target_os = "linux");

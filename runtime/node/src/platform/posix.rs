@@ -6,16 +6,23 @@ use std::{io, ptr};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit, test_kill_process};
 
+/// macOS accepts a limit above `kern.maxfilesperproc`, but does not honour it. Every Mac allows `OPEN_MAX`.
+fn honoured(limit: u64) -> u64 {
+    const OPEN_MAX: u64 = 10_240;
+    if cfg!(target_os = "macos") { limit.min(OPEN_MAX) } else { limit }
+}
+
 /// The soft limit on open files.
 pub fn open_file_limit() -> usize {
-    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+    let limit = honoured(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));
+    limit.try_into().unwrap_or(usize::MAX)
 }
 
 /// Raises the soft limit on open files to the hard limit, as the JVM does for Kafka.
 pub fn raise_open_file_limit() {
     let Rlimit { current: Some(soft), maximum } = getrlimit(Resource::Nofile) else { return };
-    // macOS reports no hard limit but rejects values above a kernel setting, so halve until one is accepted.
-    let mut wanted = maximum.unwrap_or(1 << 20);
+    // A system without a hard limit may reject values above a kernel setting, so halve until one is accepted.
+    let mut wanted = honoured(maximum.unwrap_or(1 << 20));
     while wanted > soft {
         if setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }).is_ok() {
             return tracing::info!("raised the limit on open files from {soft} to {wanted}");
