@@ -171,6 +171,39 @@ error_codes! {
     ControllerIdNotRegistered = 136 "CONTROLLER_ID_NOT_REGISTERED",
 }
 
+/// Exception classes whose names cannot be derived from their error codes.
+const CLASSES: &[(ErrorCode, &str)] = &[
+    (ErrorCode::UnknownServerError, "UnknownServerException"),
+    (ErrorCode::CorruptMessage, "CorruptRecordException"),
+    (ErrorCode::RequestTimedOut, "TimeoutException"),
+    (ErrorCode::MessageTooLarge, "RecordTooLargeException"),
+    (ErrorCode::RecordListTooLarge, "RecordBatchTooLargeException"),
+    (ErrorCode::TopicAlreadyExists, "TopicExistsException"),
+    (ErrorCode::InvalidConfig, "InvalidConfigurationException"),
+    (ErrorCode::OutOfOrderSequenceNumber, "OutOfOrderSequenceException"),
+    (ErrorCode::DuplicateSequenceNumber, "DuplicateSequenceException"),
+    (ErrorCode::InvalidProducerIdMapping, "InvalidPidMappingException"),
+    (ErrorCode::NonEmptyGroup, "GroupNotEmptyException"),
+    (ErrorCode::KafkaStorageError, "KafkaStorageException"),
+    (ErrorCode::TopicAuthorizationFailed, "TopicAuthorizationException"),
+    (ErrorCode::GroupAuthorizationFailed, "GroupAuthorizationException"),
+    (ErrorCode::TransactionalIdAuthorizationFailed, "TransactionalIdAuthorizationException"),
+    (ErrorCode::ClusterAuthorizationFailed, "ClusterAuthorizationException"),
+];
+
+impl ErrorCode {
+    /// The class that the Java client throws, without its package: `NotEnoughReplicasException`.
+    pub fn exception_class(self) -> String {
+        if let Some((_, class)) = CLASSES.iter().find(|(code, _)| *code == self) {
+            return (*class).to_owned();
+        }
+
+        let capitalized = |word: &str| word[..1].to_owned() + &word[1..].to_ascii_lowercase();
+        let class: String = self.name().split('_').map(capitalized).collect();
+        if class.ends_with("Exception") { class } else { class + "Exception" }
+    }
+}
+
 impl std::fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} ({})", self.name(), self.code())

@@ -1,4 +1,4 @@
-//! Escapes text from users, so that it stays text in a log or on a terminal.
+//! Escapes text from users, so that it stays text in a log or on a terminal, and finds the name that they meant.
 //!
 //! The escapes are JSON's, so escaping a JSON document does not change its values.
 
@@ -12,6 +12,18 @@ pub fn printable(text: &str) -> String {
 /// Like [`printable`], but keeps line feeds and tabs.
 pub fn printable_lines(text: &str) -> String {
     escape(text, &['\n', '\t'])
+}
+
+/// Returns the known name that `name` most likely misspells. Letter case and separators do not count.
+pub fn nearest_name<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let letters = |name: &str| name.to_lowercase().replace(['-', '_', '.'], "");
+    let name = letters(name);
+    let candidates = known.into_iter().filter_map(|candidate| {
+        let allowed_edits = candidate.len().min(12) / 4;
+        let edits = strsim::osa_distance(&name, &letters(candidate));
+        (edits <= allowed_edits).then_some((edits, candidate))
+    });
+    candidates.min().map(|(_, candidate)| candidate)
 }
 
 fn escape(text: &str, kept: &[char]) -> String {

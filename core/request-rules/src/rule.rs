@@ -136,10 +136,11 @@ impl Rule {
 
     pub fn error_code(&self) -> Option<ErrorCode> {
         let name = self.error.as_deref()?;
-        ErrorCode::ALL
-            .iter()
-            .copied()
+        let class = name.strip_prefix("org.apache.kafka.common.errors.").unwrap_or(name);
+        let codes = || ErrorCode::ALL.iter().copied();
+        codes()
             .find(|it| name.parse() == Ok(it.code()) || is_same_name(it.name(), name))
+            .or_else(|| codes().find(|it| it.exception_class() == class))
     }
 
     pub fn duration_ms(&self) -> u64 {

@@ -20,26 +20,6 @@ pub(crate) struct Exception {
     message: Option<String>,
 }
 
-/// Exception classes whose names cannot be derived from their error codes.
-const CLASSES: &[(ErrorCode, &str)] = &[
-    (ErrorCode::UnknownServerError, "UnknownServerException"),
-    (ErrorCode::CorruptMessage, "CorruptRecordException"),
-    (ErrorCode::RequestTimedOut, "TimeoutException"),
-    (ErrorCode::MessageTooLarge, "RecordTooLargeException"),
-    (ErrorCode::RecordListTooLarge, "RecordBatchTooLargeException"),
-    (ErrorCode::TopicAlreadyExists, "TopicExistsException"),
-    (ErrorCode::InvalidConfig, "InvalidConfigurationException"),
-    (ErrorCode::OutOfOrderSequenceNumber, "OutOfOrderSequenceException"),
-    (ErrorCode::DuplicateSequenceNumber, "DuplicateSequenceException"),
-    (ErrorCode::InvalidProducerIdMapping, "InvalidPidMappingException"),
-    (ErrorCode::NonEmptyGroup, "GroupNotEmptyException"),
-    (ErrorCode::KafkaStorageError, "KafkaStorageException"),
-    (ErrorCode::TopicAuthorizationFailed, "TopicAuthorizationException"),
-    (ErrorCode::GroupAuthorizationFailed, "GroupAuthorizationException"),
-    (ErrorCode::TransactionalIdAuthorizationFailed, "TransactionalIdAuthorizationException"),
-    (ErrorCode::ClusterAuthorizationFailed, "ClusterAuthorizationException"),
-];
-
 /// The Java client's default messages, used when a response contains none.
 const DEFAULT_MESSAGES: &[(ErrorCode, &str)] = &[
     (
@@ -108,16 +88,9 @@ impl Exception {
 
     /// Converts an error response from a broker.
     pub(crate) fn of_broker(error: &BrokerError) -> Exception {
-        let find = |table: &[(ErrorCode, &'static str)]| {
-            table.iter().find(|(code, _)| *code == error.code).map(|(_, text)| (*text).to_owned())
-        };
-        let class = find(CLASSES).unwrap_or_else(|| class_of(error.code.name()));
-        let message = error
-            .message
-            .clone()
-            .or_else(|| find(DEFAULT_MESSAGES))
-            .unwrap_or_else(|| error.code.name().to_owned());
-        Exception::kafka(&class, message)
+        let default = DEFAULT_MESSAGES.iter().find(|(code, _)| *code == error.code).map(|(_, text)| *text);
+        let message = error.message.as_deref().or(default).unwrap_or(error.code.name());
+        Exception::kafka(&error.code.exception_class(), message)
     }
 
     /// Converts the failure of the named admin call.
@@ -189,16 +162,6 @@ fn is_unreachable(error: &Error) -> bool {
         Error::TimedOut { last: Some(last), .. } => is_unreachable(last),
         _ => false,
     }
-}
-
-/// `NOT_ENOUGH_REPLICAS` is thrown as `NotEnoughReplicasException`.
-fn class_of(code: &str) -> String {
-    let words = code.split('_').map(|word| {
-        let (first, rest) = word.split_at(1);
-        format!("{first}{}", rest.to_ascii_lowercase())
-    });
-    let class: String = words.collect();
-    if class.ends_with("Exception") { class } else { class + "Exception" }
 }
 
 /// The exception of `Integer.parseInt` and `Long.parseLong`.
@@ -285,8 +248,8 @@ mod tests {
 
     #[test]
     fn classes_are_called_as_in_kafka() {
-        assert_eq!(class_of("NOT_ENOUGH_REPLICAS"), "NotEnoughReplicasException");
-        assert_eq!(class_of("INVALID_TOPIC_EXCEPTION"), "InvalidTopicException");
+        assert_eq!(ErrorCode::NotEnoughReplicas.exception_class(), "NotEnoughReplicasException");
+        assert_eq!(ErrorCode::InvalidTopicException.exception_class(), "InvalidTopicException");
         let error = BrokerError { code: ErrorCode::RequestTimedOut, number: 7, message: None };
         let text = Exception::of_broker(&error).in_a_future().to_string();
         assert_eq!(
