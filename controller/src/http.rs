@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use minikafka_explain::{NodeDiagnostics, PartitionQuery, Query};
 use minikafka_model::TraceId;
+use minikafka_node::net::split_host_port;
 use minikafka_node::{DiagnosticFuture, DiagnosticQuery, HttpHandler, Scrape};
 use minikafka_proto::address_faults;
 use minikafka_raft::VoterStatus;
@@ -166,6 +167,22 @@ impl ControllerHttpHandler {
         })
     }
 
+    /// The host at which this controller reaches each broker and voter.
+    fn node_hosts(&self, picture: &Picture) -> BTreeMap<i32, String> {
+        let mut hosts = BTreeMap::new();
+        for broker in picture.image.brokers().values() {
+            // A separate controller need not know the listener's name. Those for the host's clients say localhost.
+            let remote =
+                || broker.listeners.iter().find(|it| !["localhost", "127.0.0.1"].contains(&it.host.as_str()));
+            let listener = broker.listener(&self.diagnostics.broker_listener).or_else(remote);
+            hosts.extend(listener.map(|it| (broker.id.0, it.host.clone())));
+        }
+        for (id, address) in self.shared.addresses.voters() {
+            hosts.extend(split_host_port(&address).map(|(host, _)| (id.0, host.to_owned())));
+        }
+        hosts
+    }
+
     fn controller(&self, picture: &Picture) -> Value {
         let (image, now) = (&picture.image, self.shared.clock.mono());
         let contacts = self.shared.contacts.lock();
@@ -189,6 +206,7 @@ impl ControllerHttpHandler {
             "metadata_offset": image.offset().map(|at| at.0),
             "brokers": image.brokers().values().map(|it| broker(it)).collect::<Vec<_>>(),
             "broker_addresses": listeners.map(|it| (&it.host, it.port)).collect::<Vec<_>>(),
+            "node_hosts": self.node_hosts(picture),
             "topics": image.topics().len(),
             "partitions": image.partitions().count(),
             "waiting_commands": picture.stats.waiting_commands,

@@ -4,13 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use minikafka_model::config::keys;
 use minikafka_node::{Clock, block_on_thread};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{LocalSet, spawn_local};
 
 use super::alter_partition;
 use super::controllers::Controllers;
-use super::forwarder::{ForwardQueue, forward_all};
+use super::forwarder::{ForwardQueue, Forwarder, forward_all};
+use super::initial_topics::create_initial_topics;
 use super::lifecycle::{LifecycleEnd, LifecycleManager, LifecycleOutputs, Registration};
 use super::metadata_loader::{LoadError, MetadataLoader};
 use super::producer_ids::{ProducerIds, fetch_blocks};
@@ -35,6 +37,7 @@ pub(crate) struct LinkParts {
     pub(crate) epoch: Arc<BrokerEpochCell>,
     pub(crate) gate: Arc<ResponseGate>,
     pub(crate) producer_ids: Arc<ProducerIds>,
+    pub(crate) forwarder: Forwarder,
     pub(crate) forwards: ForwardQueue,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     /// Set once the metadata has caught up, so that the listeners may open.
@@ -112,11 +115,15 @@ async fn run(
         epoch,
         gate,
         producer_ids,
+        forwarder,
         forwards,
         fetchers,
         caught_up,
         mut listener_state,
     } = parts;
+    if let Some(list) = settings.config.get(keys::MINIKAFKA_CREATE_TOPICS) {
+        spawn_local(create_initial_topics(list.to_owned(), forwarder, unfenced.subscribe()));
+    }
     let controllers = Arc::new(controllers);
     let lifecycle = LifecycleManager::new(
         registration,

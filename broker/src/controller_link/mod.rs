@@ -4,6 +4,7 @@
 mod alter_partition;
 mod controllers;
 mod forwarder;
+mod initial_topics;
 mod lifecycle;
 mod link;
 mod metadata_loader;

@@ -1,10 +1,12 @@
 //! Builds the response of `/v1/state`. The field names are a public interface.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_log_manager::RepairStatus;
 use minikafka_model::{BrokerEpoch, BrokerId, TopicPartition};
 use minikafka_node::Clock;
+use minikafka_node::net::split_host_port;
 use minikafka_replication::{Replica, ReplicaStatus, RoleName};
 use serde::Serialize;
 
@@ -12,6 +14,7 @@ use crate::fetcher::ReplicaFetcherManager;
 use crate::metadata_cache::MetadataCache;
 use crate::partition::{Logs, Partitions};
 use crate::replica_manager::Purgatory;
+use crate::settings::BrokerSettings;
 
 #[derive(Serialize)]
 pub(super) struct StateResponse {
@@ -27,6 +30,8 @@ struct BrokerState {
     cluster_id: String,
     /// The advertised hosts and ports of all registered brokers.
     broker_addresses: Vec<(String, u16)>,
+    /// The host at which this broker reaches each broker and controller.
+    node_hosts: BTreeMap<i32, String>,
     broker_epoch: Option<i64>,
     fenced: bool,
     metadata_offset: Option<i64>,
@@ -74,6 +79,7 @@ struct FetcherState {
 /// Reads the state of the replicas and the fetchers.
 #[derive(Debug)]
 pub(crate) struct StateReader {
+    pub(crate) settings: Arc<BrokerSettings>,
     pub(crate) id: BrokerId,
     pub(crate) clock: Clock,
     pub(crate) metadata: Arc<MetadataCache>,
@@ -114,6 +120,7 @@ impl StateReader {
             id: self.id.0,
             cluster_id: image.cluster().0.clone(),
             broker_addresses: listeners.map(|it| (it.host.clone(), it.port)).collect(),
+            node_hosts: self.node_hosts(),
             broker_epoch: epoch.map(|epoch| epoch.0),
             fenced,
             metadata_offset: image.offset().map(|offset| offset.0),
@@ -125,6 +132,23 @@ impl StateReader {
             replicas,
             fetchers: fetchers.collect(),
         }
+    }
+
+    fn node_hosts(&self) -> BTreeMap<i32, String> {
+        let mut hosts = BTreeMap::new();
+        for broker in self.metadata.load().brokers().values() {
+            let listener = broker.listener(&self.settings.inter_broker_listener);
+            hosts.extend(listener.map(|it| (broker.id.0, it.host.clone())));
+        }
+
+        let voters = self.metadata.dynamic_voters();
+        let configured = self.settings.controllers.iter().filter_map(|it| Some((it.id?, &it.address)));
+        for (id, address) in voters.iter().map(|(id, address)| (*id, address)).chain(configured) {
+            if let Some((host, _)) = split_host_port(address) {
+                hosts.entry(id.0).or_insert_with(|| host.to_owned());
+            }
+        }
+        hosts
     }
 
     fn replica(&self, topic: &str, at: TopicPartition, status: ReplicaStatus) -> ReplicaState {

@@ -115,7 +115,7 @@ impl Broker {
         let producer_ids = Arc::clone(&components.producer_ids);
         let (stop_network, stop_background) = (Shutdown::new(), Shutdown::new());
         let stopping = components.stopping.clone();
-        let dispatch = Arc::new(components.kafka_apis(forwarder, Arc::clone(&producer_ids)));
+        let dispatch = Arc::new(components.kafka_apis(forwarder.clone(), Arc::clone(&producer_ids)));
         let (caught_up, metadata_ready) = watch::channel(false);
         let NetworkThread { thread: network, listeners, listener_state } =
             start_network(&components, secured, dispatch, metadata_ready, &stop_network)?;
@@ -131,6 +131,7 @@ impl Broker {
             fetchers: Arc::clone(&components.fetchers),
             clock,
             producer_ids,
+            forwarder,
             forwards,
             caught_up,
             listener_state: listener_state.clone(),

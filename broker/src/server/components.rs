@@ -261,6 +261,7 @@ impl Components {
             purgatory: Arc::clone(&self.replicas.purgatory),
         };
         let state = StateReader {
+            settings: Arc::clone(&self.settings),
             id: self.id,
             clock: self.clock,
             metadata: Arc::clone(&self.metadata),

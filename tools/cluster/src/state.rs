@@ -1,5 +1,7 @@
 //! A node's `/v1/state`, as far as the commands read it.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 
 /// The state of the roles that a node runs.
@@ -24,6 +26,8 @@ pub struct Broker {
     pub fenced: bool,
     #[serde(default)]
     broker_addresses: Vec<(String, u16)>,
+    #[serde(default)]
+    node_hosts: BTreeMap<i32, String>,
     pub metadata_offset: Option<i64>,
 }
 
@@ -34,6 +38,8 @@ pub struct Controller {
     pub brokers: Vec<Broker>,
     #[serde(default)]
     broker_addresses: Vec<(String, u16)>,
+    #[serde(default)]
+    node_hosts: BTreeMap<i32, String>,
     pub directory: Option<String>,
     pub metadata_offset: Option<i64>,
     pub partitions: u64,
@@ -92,6 +98,12 @@ impl NodeState {
     pub fn broker_addresses(&self) -> impl Iterator<Item = &(String, u16)> {
         let of_broker = self.broker.iter().flat_map(|it| &it.broker_addresses);
         of_broker.chain(self.controller.iter().flat_map(|it| &it.broker_addresses))
+    }
+
+    /// The host at which this node reaches each node of its cluster. Empty on an older node.
+    pub fn node_hosts(&self) -> BTreeMap<i32, String> {
+        let of_broker = self.broker.as_ref().map(|it| it.node_hosts.clone());
+        of_broker.or_else(|| self.controller.as_ref().map(|it| it.node_hosts.clone())).unwrap_or_default()
     }
 
     pub fn replica(&self, topic: &str, partition: i32) -> Option<&Replica> {

@@ -412,6 +412,7 @@ pub(super) const BROKER_KEYS: &[KeyDef] = &[
 pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.auto.finalize.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.cluster.id", String, None, NonEmpty, ReadOnly),
+    key("minikafka.create.topics", String, None, Any, ReadOnly),
     key("minikafka.fast.failover.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.front.threads", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.http.listen", String, None, NonEmpty, ReadOnly),

@@ -235,6 +235,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.cluster.id",
      "The cluster id (also CLUSTER_ID in the environment). Required for a new data directory, and \
       must match an existing one."),
+    ("minikafka.create.topics",
+     "Topics that a broker creates at each start unless they exist, as in `orders:3:1,users:1:1:compact`: name, \
+      partitions, replicas and cleanup policy. A container takes them from KAFKA_CREATE_TOPICS."),
     ("minikafka.fast.failover.enable",
      "Whether a controller fences a broker whose connection closed and whose port refuses a new one, \
       without waiting for its session to expire."),

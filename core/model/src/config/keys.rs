@@ -70,6 +70,7 @@ keys! {
     METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS: Duration = "metadata.log.max.snapshot.interval.ms";
     MINIKAFKA_AUTO_FINALIZE_ENABLE: bool = "minikafka.auto.finalize.enable";
     MINIKAFKA_CLUSTER_ID: Text = "minikafka.cluster.id";
+    MINIKAFKA_CREATE_TOPICS: Text = "minikafka.create.topics";
     MINIKAFKA_FRONT_THREADS: usize = "minikafka.front.threads";
     MINIKAFKA_HTTP_LISTEN: Text = "minikafka.http.listen";
     MINIKAFKA_HTTP_SSL_ENABLE: bool = "minikafka.http.ssl.enable";

@@ -1,0 +1,140 @@
+//! Creates the topics of `minikafka.create.topics` at a start. One that cannot be created costs only a warning.
+
+use std::time::Duration;
+
+use minikafka_model::ErrorCode;
+use minikafka_proto::cluster::{CreateTopic, CreateTopics, TopicConfig};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::forwarder::Forwarder;
+
+/// How long a topic waits for enough brokers. Those of a new cluster start at about the same time.
+const BROKERS_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+/// Leaves the number of partitions or replicas to the controller.
+const DEFAULT: i32 = -1;
+
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[error(
+    "Cannot create topic {0:?}: expected NAME:PARTITIONS:REPLICAS, such as orders:3:1 or users:1:1:compact"
+)]
+struct Malformed(String);
+
+pub(super) async fn create_initial_topics(
+    list: String,
+    forwarder: Forwarder,
+    mut unfenced: watch::Receiver<bool>,
+) {
+    let mut pending = Vec::new();
+    for entry in entries(&list) {
+        match parse(&entry) {
+            Ok(topic) => pending.push(topic),
+            Err(error) => tracing::warn!("{error}"),
+        }
+    }
+    if unfenced.wait_for(|unfenced| *unfenced).await.is_err() {
+        return;
+    }
+
+    let deadline = Instant::now() + BROKERS_TIMEOUT;
+    let mut is_first_round = true;
+    while !pending.is_empty() {
+        let mut waiting = Vec::new();
+        for topic in pending {
+            let name = &topic.name;
+            match create(&forwarder, &topic).await {
+                Ok(()) => tracing::info!("Created topic {name:?}"),
+                Err((ErrorCode::TopicAlreadyExists, _)) => {}
+                Err((ErrorCode::InvalidReplicationFactor, reason)) if Instant::now() < deadline => {
+                    if is_first_round {
+                        tracing::info!(
+                            "Waiting up to {BROKERS_TIMEOUT:?} to create topic {name:?}: {reason}"
+                        );
+                    }
+                    waiting.push(topic);
+                }
+                Err((_, reason)) => tracing::warn!("Cannot create topic {name:?}: {reason}"),
+            }
+        }
+        pending = waiting;
+        is_first_round = false;
+        sleep(RETRY_BACKOFF).await;
+    }
+}
+
+async fn create(forwarder: &Forwarder, topic: &CreateTopic) -> Result<(), (ErrorCode, String)> {
+    let request = CreateTopics { topics: vec![topic.clone()], validate_only: false };
+    let response = forwarder.forward_with_max_timeout(request).await;
+    let response = response.map_err(|error| (ErrorCode::UnknownServerError, error.to_string()))?;
+
+    let Some(refused) = response.topics.into_iter().find(|it| it.error_code != 0) else { return Ok(()) };
+    let code = i16::try_from(refused.error_code).ok().and_then(ErrorCode::from_code);
+    let code = code.unwrap_or(ErrorCode::UnknownServerError);
+    Err((code, refused.message.unwrap_or_else(|| code.to_string())))
+}
+
+/// Splits the list at commas and line breaks, except for the comma of `users:1:1:compact,delete`.
+fn entries(list: &str) -> Vec<String> {
+    let mut entries: Vec<String> = Vec::new();
+    for part in list.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty()) {
+        let is_policy = matches!(part.split_whitespace().next(), Some("compact" | "delete"));
+        match entries.last_mut() {
+            Some(last) if is_policy && (last.ends_with(":compact") || last.ends_with(":delete")) => {
+                *last += &format!(",{part}");
+            }
+            _ => entries.push(part.to_owned()),
+        }
+    }
+    entries
+}
+
+/// As in wurstmeister's image, the policy may be followed by further arguments such as `--config retention.ms=1000`.
+fn parse(entry: &str) -> Result<CreateTopic, Malformed> {
+    let malformed = || Malformed(entry.to_owned());
+    let number =
+        |field: Option<&str>| field.map_or(Ok(DEFAULT), |text| text.parse().map_err(|_| malformed()));
+
+    let mut fields = entry.splitn(4, ':').map(str::trim);
+    let name = fields.next().unwrap_or_default().to_owned();
+    let partitions = number(fields.next())?;
+    let replication_factor = number(fields.next())?;
+
+    let mut words = fields.next().unwrap_or_default().split_whitespace();
+    let config = |key: &str, value: &str| TopicConfig { name: key.to_owned(), value: Some(value.to_owned()) };
+    let mut configs = Vec::from_iter(words.next().map(|policy| config("cleanup.policy", policy)));
+    for word in words.filter(|word| *word != "--config") {
+        let (key, value) = word.trim_start_matches("--config=").split_once('=').ok_or_else(malformed)?;
+        configs.push(config(key, value));
+    }
+    Ok(CreateTopic { name, partitions, replication_factor, configs, ..CreateTopic::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(list: &str) -> Vec<String> {
+        let describe = |entry: &String| match parse(entry) {
+            Ok(CreateTopic { name, partitions, replication_factor, configs, .. }) => {
+                let configs = configs.iter().map(|it| format!(" {}={}", it.name, it.value()));
+                format!("{name} {partitions} {replication_factor}{}", configs.collect::<String>())
+            }
+            Err(_) => "malformed".to_owned(),
+        };
+        entries(list).iter().map(describe).collect()
+    }
+
+    #[test]
+    fn lists_are_read_as_people_write_them() {
+        assert_eq!(parsed(" a:3:1,\n b , c:2,"), ["a 3 1", "b -1 -1", "c 2 -1"]);
+        assert_eq!(
+            parsed("a:1:1:compact,delete,b:x:1"),
+            ["a 1 1 cleanup.policy=compact,delete", "malformed"]
+        );
+        assert_eq!(
+            parsed("a:1:1:delete --config retention.ms=5 --config=segment.ms=6,b:1:1:delete --other"),
+            ["a 1 1 cleanup.policy=delete retention.ms=5 segment.ms=6", "malformed"]
+        );
+    }
+}
