@@ -1,11 +1,13 @@
 //! `minikafka ui`: serves the web UI for containers, or for nodes under another supervisor.
 
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_client::Client;
 use minikafka_cluster::{Http, StopSignals};
@@ -18,13 +20,22 @@ use minikafka_security::config_provider::ConfigProviders;
 use minikafka_security::tls::TlsSettings;
 use minikafka_ui::{Options, Server};
 
-use crate::args::{DEFAULT_LISTEN, Ui};
+use crate::args::{DEFAULT_LISTEN, LabAddress, Ui};
+use crate::lab::LabServer;
 
 /// The most that the page opens.
 const MAX_RECORDING_BYTES: u64 = 64 << 20;
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: &Ui) -> Outcome {
+    if args.node.is_empty() && args.agents.is_none() && args.replay.is_none() {
+        return print_running_ui(args);
+    }
+    if let Some(parent) = args.container {
+        minikafka_node::end_with_parent(parent).map_err(Failure::error)?;
+    }
+
     let mut signals = StopSignals::install()?;
     let launcher = if args.agents.is_some() { Launcher::Compose } else { Launcher::External };
     let token = http_token();
@@ -82,9 +93,59 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     recording.into_iter().for_each(|it| server.replay(it));
     let (base, key) = url.split_at(url.find('#').unwrap_or(url.len()));
     print_line(&format!("web UI: {base}{page}{key}"))?;
-    signals.recv().await;
+    tokio::select! {
+        () = signals.recv() => {}
+        Err(failure) = discover(&server, args, &settings), if args.container.is_some() => return Err(failure),
+    }
     server.stop().await;
     Ok(())
+}
+
+/// Prints the address of the web UI of this directory's cluster, or of `minikafka run`.
+fn print_running_ui(args: &Ui) -> Outcome {
+    let has_server_flags = args.lab || args.listen != DEFAULT_LISTEN || !args.allow_host.is_empty();
+    let address = LabAddress {
+        data_dir: "minikafka-data".into(),
+        ui: std::env::var("MINIKAFKA_UI").ok().filter(|url| !url.is_empty()),
+        address_file: args.address_file.clone(),
+    };
+    let hint =
+        "name each node with --node ID@HOST:PORT, or start a cluster with `minikafka up`, which has a web UI";
+    match LabServer::find(&address) {
+        _ if has_server_flags => Err(Failure::usage("there are no nodes to serve a web UI for").hint(hint)),
+        Ok(server) => print_line(&format!("web UI: {}", server.url)),
+        Err(failure) => Err(Failure::usage(failure.message()).hint(hint)),
+    }
+}
+
+/// Keeps adding the nodes that a container's own node knows. Their HTTP servers have the same port.
+async fn discover(server: &Server, args: &Ui, settings: &[(String, String)]) -> Outcome {
+    let (own_id, own_url) = &args.node[0];
+    let own = node_client(own_url, settings)?.with_token(http_token().as_deref());
+    let scheme = if own_url.starts_with("https://") { "https://" } else { "" };
+    let port = resolve(bare_address(own_url))?.port();
+
+    let mut known = BTreeSet::from([*own_id]);
+    loop {
+        let hosts = own.state().await.map(|state| state.node_hosts()).unwrap_or_default();
+        for (id, host) in hosts {
+            if known.contains(&id) {
+                continue;
+            }
+            // The name of a container resolves only while it runs, and a look-up may block.
+            let url = format!("{scheme}{}", net::host_port(&host, port));
+            let settings = settings.to_vec();
+            if let Ok(Ok(http)) = tokio::task::spawn_blocking(move || node_client(&url, &settings)).await {
+                server.add_node(
+                    id,
+                    Role::default(),
+                    Agent::new(http.with_token(http_token().as_deref()), None),
+                );
+                known.insert(id);
+            }
+        }
+        tokio::time::sleep(DISCOVERY_INTERVAL).await;
+    }
 }
 
 fn read_recording(path: &Path) -> Outcome<String> {

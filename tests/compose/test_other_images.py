@@ -94,4 +94,4 @@ def test_the_second_zookeeper_broker_shows_the_kraft_settings():
     output = docker(
         "run", "--rm", *variables("BROKER_ID=2 ZOOKEEPER_CONNECT=zookeeper:2181"), FULL, check=False
     )
-    assert "separate cluster" in output and "KAFKA_CONTROLLER_QUORUM_VOTERS=" in output
+    assert "separate cluster" in output and "KAFKA_CONTROLLER_QUORUM_VOTERS=9001@zookeeper:2181" in output

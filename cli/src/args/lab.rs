@@ -280,15 +280,16 @@ pub(crate) struct Temporary {
     pub(crate) duration: Option<Duration>,
 }
 
-/// Serve the web UI for nodes that `up` did not start
+/// Print the address of the web UI, or serve one for nodes that `up` did not start
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
+  minikafka ui
   minikafka ui --node 1@127.0.0.1:9292 --node 101@127.0.0.1:9392
   minikafka ui --replay minikafka-check/write-rejected.jsonl
   MINIKAFKA_HTTP_TOKEN=... minikafka ui --node 1@https://kafka1:9292 --command-config admin.properties")]
 pub(crate) struct Ui {
     /// Id and HTTP address (minikafka.http.listen) of a node; repeat for all nodes
-    #[arg(long, value_name = "ID@HOST:PORT", value_parser = node, required_unless_present_any = ["agents", "replay", "supervisor"])]
+    #[arg(long, value_name = "ID@HOST:PORT", value_parser = node)]
     pub(crate) node: Vec<(i32, String)>,
     /// Address on which to accept containers that set MINIKAFKA_LAB
     #[arg(long, value_name = "HOST:PORT")]
@@ -308,6 +309,9 @@ pub(crate) struct Ui {
     /// Run as the child of the `up` with this process id
     #[arg(long, value_name = "PID", hide = true)]
     pub(crate) supervisor: Option<u32>,
+    /// Run as the child of the container's entry point with this process id, and find the other nodes
+    #[arg(long, value_name = "PID", hide = true, requires = "node", conflicts_with = "lab")]
+    pub(crate) container: Option<u32>,
     /// Allow actions that break the cluster
     #[arg(long)]
     pub(crate) lab: bool,

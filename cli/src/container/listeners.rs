@@ -11,7 +11,7 @@ const KAFKA_PORT: &str = "9092";
 const CONTROLLER_PORT: u16 = 9093;
 /// Matches a listener without a host, such as `PLAINTEXT://:9092`.
 const NO_HOST: &str = "://:";
-/// The listener that a single node with ACLs gets for its gRPC.
+/// The listener that a single node gets for its own connections, where the others do not serve for that.
 const PRIVATE_LISTENER: &str = "MINIKAFKA";
 
 /// Whether this is a combined node whose configuration mentions no other node.
@@ -20,13 +20,65 @@ fn is_alone(sources: &Sources, role: Role) -> bool {
     role == Role::Node && !controllers.is_some_and(|controllers| controllers.contains(','))
 }
 
+fn is_loopback(host: &str) -> bool {
+    ["localhost", "127.0.0.1", "[::1]"].contains(&host)
+}
+
+/// Whether this combined node is the only voter, and knows itself by a loopback address.
+pub(super) fn is_only_local_voter(sources: &Sources, role: Role) -> bool {
+    let voters = sources.key(VOTERS).unwrap_or_default();
+    let host = voters.split_once('@').and_then(|(_, address)| address.rsplit_once(':'));
+    is_alone(sources, role) && host.is_some_and(|(host, _)| is_loopback(host))
+}
+
+/// Whether no other broker can join: the user has named no quorum, and either the controller or the broker is out of
+/// another container's reach. Nodes that share a host's loopback are told apart by their configured voters.
+pub(super) fn is_closed(sources: &Sources, role: Role) -> bool {
+    let names_no_quorum = sources.is_derived(VOTERS) && sources.key(SERVERS).is_none();
+    let has_private_controller = controller_listener(sources).is_some_and(|(_, host, _)| is_loopback(&host));
+    let advertised = sources.key(ADVERTISED);
+    let has_private_broker = advertised.is_some_and(|all| split(&all).all(|(_, host, _)| is_loopback(host)));
+    role == Role::Node && names_no_quorum && (has_private_controller || has_private_broker)
+}
+
+/// Gives a single node an inter-broker listener that a client in its own container can reach. The advertised address
+/// may be that of a published port, such as `localhost:29092` for 9092.
+pub(super) fn make_reachable_from_inside(sources: &mut Sources, role: Role) {
+    let Some(name) = sources.key(INTER_BROKER) else { return };
+    let address_in = |key: &str| {
+        let listeners = sources.key(key)?;
+        let (_, host, port) = split(&listeners).find(|(it, ..)| it.eq_ignore_ascii_case(&name))?;
+        Some((host.to_owned(), port.to_owned()))
+    };
+    let Some(((host, port), (_, bound_port))) = address_in(ADVERTISED).zip(address_in(LISTENERS)) else {
+        return;
+    };
+
+    let needs_listener = if is_loopback(&host) {
+        port != bound_port && is_alone(sources, role)
+    } else {
+        is_closed(sources, role)
+    };
+    if needs_listener {
+        use_private_listener(sources);
+    }
+}
+
+fn use_private_listener(sources: &mut Sources) {
+    let private = add_listener(sources, PRIVATE_LISTENER, "localhost", None);
+    if let Some(advertised) = sources.key(ADVERTISED) {
+        sources.set(ADVERTISED, format!("{advertised},{private}"));
+    }
+    sources.set(INTER_BROKER, PRIVATE_LISTENER);
+}
+
 /// Derives the listeners, advertised listeners, protocol map and inter-broker listener.
 pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) {
     let (advertised, given) = (sources.key(ADVERTISED), sources.key(LISTENERS));
     let from_advertised =
         advertised.iter().flat_map(|it| split(it)).map(|(name, _, port)| format!("{name}://:{port}"));
     // `port`, `advertised.port` and `advertised.host.name` are from before Kafka 3.
-    let port = sources.key("port").unwrap_or_else(|| KAFKA_PORT.to_string());
+    let port = sources.take_key("port").unwrap_or_else(|| KAFKA_PORT.to_string());
     let default = (advertised.is_none() && role.is_broker()).then(|| format!("PLAINTEXT://:{port}"));
     let listeners = sources.or(LISTENERS, &from_advertised.chain(default).collect::<Vec<_>>().join(","));
     let controllers = sources.or("controller.listener.names", "CONTROLLER");
@@ -41,6 +93,9 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
             && (given.is_some() || sources.key("zookeeper.connect").is_some());
         add_listener(sources, controller, if is_private { "localhost" } else { "" }, port);
     }
+    if sources.is_derived("controller.listener.names") {
+        map_to_plaintext(sources, controller);
+    }
     let listeners = sources.key(LISTENERS).unwrap_or_default();
     let of_broker: Vec<(&str, &str, &str)> =
         split(&listeners).filter(|(name, ..)| !sources.is_controller(name)).collect();
@@ -49,10 +104,12 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
         // advertises localhost instead, because its clients connect through a published port.
         let is_on_network = bitnami::is_used(sources) && sources.key("zookeeper.connect").is_some();
         let is_unconfigured = advertised.is_none() && given.is_none() && !is_on_network;
-        let advertised_port = sources.key("advertised.port").filter(|_| given.is_none());
+        let advertised_port = sources.take_key("advertised.port").filter(|_| given.is_none());
         let host = if is_unconfigured && is_alone(sources, role) { "localhost" } else { host };
-        let host =
-            sources.key("advertised.host.name").filter(|_| advertised.is_none()).unwrap_or(host.to_owned());
+        let host = sources
+            .take_key("advertised.host.name")
+            .filter(|_| advertised.is_none())
+            .unwrap_or(host.to_owned());
         let addresses = advertised.unwrap_or_else(|| {
             let all = of_broker.iter().map(|(name, host, port)| {
                 format!("{name}://{host}:{}", advertised_port.as_deref().unwrap_or(port))
@@ -88,14 +145,17 @@ fn add_listener(sources: &mut Sources, name: &str, host: &str, port: Option<u16>
     let port = port.or_else(|| (CONTROLLER_PORT..).find(is_free)).unwrap_or_default();
     let listener = format!("{name}://{host}:{port}");
     sources.set(LISTENERS, format!("{listeners},{listener}").trim_start_matches(','));
-    if let Some(map) = sources.key(PROTOCOL_MAP)
-        && !map
-            .split(',')
-            .any(|entry| entry.split(':').next().is_some_and(|it| it.trim().eq_ignore_ascii_case(name)))
-    {
+    map_to_plaintext(sources, name);
+    listener
+}
+
+/// Adds a listener to the user's protocol map, unless it is there.
+fn map_to_plaintext(sources: &mut Sources, name: &str) {
+    let Some(map) = sources.key(PROTOCOL_MAP) else { return };
+    let mut names = map.split(',').filter_map(|entry| entry.split(':').next());
+    if !names.any(|it| it.trim().eq_ignore_ascii_case(name)) {
         sources.set(PROTOCOL_MAP, format!("{map},{name}:PLAINTEXT"));
     }
-    listener
 }
 
 /// This node's controller listener as (name, host, port).
@@ -120,16 +180,15 @@ pub(super) fn isolate_single_node(sources: &mut Sources, role: Role, id: &str) {
     let needs_protection = sources.key("authorizer.class.name").is_some()
         && !sources.key("super.users").is_some_and(|users| users.contains("User:ANONYMOUS"))
         && !sources.listeners_with(|it| it != SecurityProtocol::Plaintext).is_empty();
-    let is_exposed = |host: &str| !["localhost", "127.0.0.1", "[::1]"].contains(&host);
     let listeners = sources.key(LISTENERS).unwrap_or_default();
     let inter_broker = sources
         .key(INTER_BROKER)
         .or_else(|| sources.key("security.inter.broker.protocol"))
         .unwrap_or_default();
-    let moves_controller = protocol == SecurityProtocol::Plaintext && is_exposed(&host);
+    let moves_controller = protocol == SecurityProtocol::Plaintext && !is_loopback(&host);
     let moves_broker = sources.protocol(&inter_broker) == SecurityProtocol::Plaintext
         && split(&listeners)
-            .any(|(name, host, _)| name.eq_ignore_ascii_case(&inter_broker) && is_exposed(host));
+            .any(|(name, host, _)| name.eq_ignore_ascii_case(&inter_broker) && !is_loopback(host));
     if !needs_protection || !(moves_controller || moves_broker) {
         return;
     }
@@ -140,11 +199,7 @@ pub(super) fn isolate_single_node(sources: &mut Sources, role: Role, id: &str) {
         sources.set(VOTERS, format!("{id}@localhost:{port}"));
     }
     if moves_broker {
-        let private = add_listener(sources, PRIVATE_LISTENER, "localhost", None);
-        if let Some(advertised) = sources.key(ADVERTISED) {
-            sources.set(ADVERTISED, format!("{advertised},{private}"));
-        }
-        sources.set(INTER_BROKER, PRIVATE_LISTENER);
+        use_private_listener(sources);
     }
     sources.warnings.push(
         "no other node can join: connections between nodes stay on loopback, because on a PLAINTEXT listener they \

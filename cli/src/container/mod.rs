@@ -2,7 +2,7 @@
 //!
 //! It derives the configuration from the environment, starts the node as a child, forwards signals, reaps
 //! orphaned processes, and exits with the node's exit code. With `MINIKAFKA_LAB` it also lets a UI server
-//! watch, stop and start the node.
+//! watch, stop and start the node, and with `MINIKAFKA_UI_PORT` it starts a UI server of its own.
 
 mod bitnami;
 mod listeners;
@@ -11,6 +11,7 @@ mod role;
 mod secret_files;
 mod settings;
 mod sources;
+mod web_ui;
 mod zookeeper;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ use crate::args::Container;
 use process::NodeProcess;
 use role::Role;
 use settings::Settings;
+use web_ui::WebUi;
 
 /// Where Apache's image looks for a mounted configuration.
 const MOUNTED: &str = "/mnt/shared/config";
@@ -140,6 +142,9 @@ async fn supervise(settings: Settings, lab: Option<LabLink>) -> io::Result<u8> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hang_up = signal(SignalKind::hangup())?;
     let mut quit = signal(SignalKind::quit())?;
+    if let Some(Err(error)) = settings.web_ui.as_ref().map(WebUi::start) {
+        errln!("WARN cannot start the web UI: {error}");
+    }
     let node = Arc::new(NodeProcess::new(settings));
     node.start()?;
     let agent = lab.map(|LabLink { server, id, role, http }| {

@@ -14,7 +14,8 @@ use minikafka_node::{key_of_variable, may_be_empty};
 use minikafka_security::sasl::JaasFile;
 
 use super::role::Role;
-use super::sources::{DATA, SERVERS, Sources, VOTERS};
+use super::sources::{DATA, HTTP_LISTEN, SERVERS, Sources, VOTERS};
+use super::web_ui::{self, WebUi};
 use super::{bitnami, listeners, secret_files, zookeeper};
 use crate::args::CONTAINER_HTTP;
 
@@ -59,6 +60,7 @@ pub(crate) struct Settings {
     pub(crate) client_properties: String,
     /// Variables that were handled here and must be removed from the node's environment.
     pub(crate) consumed_variables: Vec<String>,
+    pub(crate) web_ui: Option<WebUi>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -73,6 +75,7 @@ pub(crate) fn complete(
     let mut sources = Sources::new(env, file.unwrap_or_default(), root);
     bitnami::read_indirect_variables(&mut sources)?;
     let role = Role::parse(&sources.or("process.roles", "broker,controller"))?;
+    let has_id = sources.key("node.id").or(sources.key("broker.id")).is_some_and(|id| id != "-1");
     // ZooKeeper would have generated this id for the first broker.
     if sources.key("broker.id").as_deref() == Some("-1") {
         sources.set("broker.id", sources.key("node.id").unwrap_or_else(|| "1001".to_owned()));
@@ -93,25 +96,35 @@ pub(crate) fn complete(
         let mounted = bitnami::mounted_data_directory(&sources).filter(|_| !sources.has_default_data());
         sources.or("log.dirs", mounted.as_deref().unwrap_or(DATA));
     }
-    sources.or("minikafka.http.listen", CONTAINER_HTTP);
+    sources.or(HTTP_LISTEN, CONTAINER_HTTP);
     if let Some(connect) = sources.key("zookeeper.connect")
         && role == Role::Node
         && sources.key(VOTERS).or_else(|| sources.key(SERVERS)).is_none()
     {
-        zookeeper::require_single_broker(&mut sources, &connect, &id)?;
+        zookeeper::require_single_broker(&mut sources, &connect, &id, has_id)?;
     }
     listeners::complete(&mut sources, role, &id, host);
     add_only_controller(&mut sources, role, &id, host);
     secret_files::apply(&mut sources)?;
     let client_properties = bitnami::secure(&mut sources)?;
     listeners::isolate_single_node(&mut sources, role, &id);
+    size_internal_topics(&mut sources, role);
+    let web_ui = web_ui::configure(&mut sources, role, &id);
+    pass_on_topics(&mut sources);
     drop_unused_variables(&mut sources);
     // The mounted file comes first, so that errors cite its line numbers and derived values override it.
     let file = file.map_or_else(String::new, |file| format!("{file}\n"));
     let properties =
         format!("{file}# The image's defaults, completed from the environment.\n{}", sources.derived_text());
     let consumed_variables = sources.consumed.into_iter().collect();
-    Ok(Settings { role, properties, client_properties, consumed_variables, warnings: sources.warnings })
+    Ok(Settings {
+        role,
+        properties,
+        client_properties,
+        consumed_variables,
+        web_ui,
+        warnings: sources.warnings,
+    })
 }
 
 /// Makes this node the only voter if none is configured. Since Kafka 4, a configuration may name only a
@@ -132,6 +145,26 @@ fn add_only_controller(sources: &mut Sources, role: Role, id: &str, host: &str) 
         ));
     }
     sources.set(VOTERS, format!("{id}@{address}"));
+}
+
+/// Spares the first group and transaction the broker's wait for more brokers, where none can come.
+fn size_internal_topics(sources: &mut Sources, role: Role) {
+    let expects_others = sources.key("default.replication.factor").is_some_and(|factor| factor != "1");
+    if listeners::is_closed(sources, role) && !expects_others {
+        sources.or("offsets.topic.replication.factor", "1");
+        sources.or("transaction.state.log.replication.factor", "1");
+    }
+}
+
+/// Translates the variables of wurstmeister's image.
+fn pass_on_topics(sources: &mut Sources) {
+    let separator = sources.take("KAFKA_CREATE_TOPICS_SEPARATOR").unwrap_or_default();
+    if let Some(list) = sources.take("KAFKA_CREATE_TOPICS") {
+        // That image takes a shell's notation, and a line break separates topics here anyway.
+        let list =
+            if separator.starts_with('$') { list } else { list.replace(|c| separator.contains(c), ",") };
+        sources.or("minikafka.create.topics", &list);
+    }
 }
 
 fn drop_unused_variables(sources: &mut Sources) {

@@ -14,6 +14,7 @@ pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const SERVERS: &str = "controller.quorum.bootstrap.servers";
 pub(super) const INTER_BROKER: &str = "inter.broker.listener.name";
+pub(super) const HTTP_LISTEN: &str = "minikafka.http.listen";
 /// The data volume, writable by any user.
 pub(super) const DATA: &str = "/var/lib/kafka/data";
 
@@ -86,6 +87,12 @@ impl Sources {
         derived
             .or_else(|| self.variables(key).iter().find_map(|name| self.variable(name)))
             .or_else(|| self.file.get(key).cloned())
+    }
+
+    /// Like [`Sources::key`], for one that only this entry point knows.
+    pub(super) fn take_key(&mut self, key: &str) -> Option<String> {
+        self.consumed.extend(self.variables(key));
+        self.key(key)
     }
 
     /// The values of all keys with this ending, with or without a listener's prefix.

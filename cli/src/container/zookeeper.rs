@@ -4,34 +4,97 @@
 use std::net::ToSocketAddrs;
 use std::path::Path;
 
+use minikafka_model::config::split_address;
+use minikafka_node::net::host_port;
+
 use super::sources::{ADVERTISED, Sources, split};
+use super::web_ui::PORT_VARIABLE;
 
 const REPLICATION_FACTORS: [&str; 3] = [
     "default.replication.factor",
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
 ];
-const KRAFT_SETTINGS: &str = "To form one cluster, give each broker KAFKA_PROCESS_ROLES=broker,controller, its own \
-    KAFKA_NODE_ID, and the same KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka1:9093,2@kafka2:9093,3@kafka3:9093 with their \
-    ids and host names";
+/// The keys that the controller applies, and which a broker for ZooKeeper therefore has to hand over.
+const CONTROLLER_KEYS: [&str; 6] = [
+    "num.partitions",
+    "default.replication.factor",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+    "auto.leader.rebalance.enable",
+    "delete.topic.enable",
+];
+/// Above the ids that people give brokers, and those that ZooKeeper generates from 1001.
+const FIRST_CONTROLLER_ID: u32 = 9001;
+const ZOOKEEPER_PORT: u16 = 2181;
 
 /// Fails if this seems to be one of several brokers, unless it has run before. Otherwise warns.
-pub(super) fn require_single_broker(sources: &mut Sources, connect: &str, id: &str) -> Result<(), String> {
+pub(super) fn require_single_broker(
+    sources: &mut Sources,
+    connect: &str,
+    id: &str,
+    has_id: bool,
+) -> Result<(), String> {
     let directory = sources.key("log.dirs").or_else(|| sources.key("log.dir")).unwrap_or_default();
-    match sign_of_others(sources, connect, id) {
-        Some(sign) if !Path::new(&directory).join("meta.properties").exists() => Err(format!(
-            "this seems to be one of several brokers for ZooKeeper ({sign}). minikafka does not use ZooKeeper, \
-             so each would become a separate cluster. {KRAFT_SETTINGS}. If it is the only broker, remove its \
-             ZOOKEEPER_CONNECT variable"
-        )),
-        _ => {
-            sources.warnings.push(format!(
-                "ZooKeeper is not used: this broker is a cluster of its own, separate from any other broker that \
-                 names {connect}. {KRAFT_SETTINGS}"
-            ));
-            Ok(())
-        }
+    let has_run = Path::new(&directory).join("meta.properties").exists();
+    if !has_run && let Some(sign) = sign_of_others(sources, connect, id) {
+        return Err(format!(
+            "this seems to be one of several brokers for ZooKeeper ({sign}). minikafka does not use ZooKeeper, so each \
+             would become a separate cluster.\n\n{}\nIf it is the only broker, remove its ZOOKEEPER_CONNECT variable \
+             instead, and set no replication factor above 1.",
+            conversion(sources, connect, has_id)
+        ));
     }
+
+    sources.warnings.push(format!(
+        "ZooKeeper is not used: this broker is a cluster of its own, separate from any other broker that names \
+         {connect}. To join several, see \"From ZooKeeper\" in docs/using/containers.md"
+    ));
+    Ok(())
+}
+
+/// The lines that put a controller in the place of each ZooKeeper server. They need no knowledge of the other brokers,
+/// and whatever reached ZooKeeper reaches its successor.
+fn conversion(sources: &Sources, connect: &str, has_id: bool) -> String {
+    let servers = connect.split('/').next().unwrap_or_default().split(',').map(str::trim);
+    let servers = servers.map(|server| split_address(server).unwrap_or((server, ZOOKEEPER_PORT)));
+    let controllers: Vec<_> = (FIRST_CONTROLLER_ID..).zip(servers).collect();
+    let voters: Vec<_> =
+        controllers.iter().map(|(id, (host, port))| format!("{id}@{}", host_port(host, *port))).collect();
+    let voters = voters.join(",");
+
+    let mut text = format!(
+        "To form one cluster, paste this into the environment of every broker:\n\n      \
+         KAFKA_PROCESS_ROLES: broker\n      \
+         KAFKA_CONTROLLER_QUORUM_VOTERS: {voters}\n\n\
+         or, if that is a list:\n\n      \
+         - KAFKA_PROCESS_ROLES=broker\n      \
+         - KAFKA_CONTROLLER_QUORUM_VOTERS={voters}\n\n"
+    );
+    if !has_id {
+        text += "Also give each broker its own KAFKA_BROKER_ID, such as 1, 2 and 3.\n\n";
+    }
+
+    let variable = |key: &str| format!("KAFKA_{}", key.to_uppercase().replace('.', "_"));
+    let keys = CONTROLLER_KEYS.iter().filter_map(|key| Some((variable(key), sources.key(key)?)));
+    let others = [PORT_VARIABLE, "CLUSTER_ID"]
+        .into_iter()
+        .filter_map(|name| Some((name.to_owned(), sources.variable(name)?)));
+    let shared: String =
+        keys.chain(others).map(|(name, value)| format!("      {name}: {value:?}\n")).collect();
+    for (id, (host, _)) in &controllers {
+        text += &format!(
+            "In the ZooKeeper service that brokers reach as {host}, replace the image and the environment with this, and \
+             remove any command, health check and volumes:\n\n    \
+             image: minikafka\n    \
+             environment:\n      \
+             KAFKA_PROCESS_ROLES: controller\n      \
+             KAFKA_NODE_ID: {id}\n      \
+             KAFKA_CONTROLLER_QUORUM_VOTERS: {voters}\n\
+             {shared}\n"
+        );
+    }
+    text + "Then run `docker compose down`, and start again. A broker that has started meanwhile needs a new volume.\n"
 }
 
 fn sign_of_others(sources: &Sources, connect: &str, id: &str) -> Option<String> {

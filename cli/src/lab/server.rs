@@ -17,7 +17,7 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(3600);
 const START_HINT: &str = "start one with `minikafka up --lab --detach`, or pass its --data-dir or --ui";
 
 pub(crate) struct LabServer {
-    pub(super) url: String,
+    pub(crate) url: String,
     key: String,
     http: Http,
 }

@@ -202,7 +202,7 @@ fn one_of_several_zookeeper_brokers_is_refused() {
         "BROKER_ID=1 DEFAULT_REPLICATION_FACTOR=2",
         "ADVERTISED_LISTENERS=PLAINTEXT://kafka-2:9092",
     ] {
-        assert!(start(env).unwrap_err().contains("KAFKA_CONTROLLER_QUORUM_VOTERS=1@"), "{env}");
+        assert!(start(env).unwrap_err().contains("KAFKA_CONTROLLER_QUORUM_VOTERS=9001@zoo1:2181\n"), "{env}");
     }
     for env in [
         "",
@@ -214,6 +214,48 @@ fn one_of_several_zookeeper_brokers_is_refused() {
     ] {
         assert!(start(env).unwrap().warnings[0].contains("a cluster of its own"), "{env}");
     }
+}
+
+#[test]
+fn each_zookeeper_server_gets_a_controller_with_the_brokers_topic_defaults() {
+    let text = container("ZOOKEEPER_CONNECT=a:2181,b/kafka DEFAULT_REPLICATION_FACTOR=3", &[]).unwrap_err();
+    assert!(
+        text.contains("VOTERS: 9001@a:2181,9002@b:2181\n      KAFKA_DEFAULT_REPLICATION_FACTOR: \"3\"\n"),
+        "{text}"
+    );
+    assert!(text.contains("KAFKA_NODE_ID: 9002\n") && text.contains("its own KAFKA_BROKER_ID"), "{text}");
+}
+
+#[test]
+fn internal_topics_have_one_replica_only_if_no_broker_can_join() {
+    for (env, is_closed) in [
+        ("", true),
+        ("ZOOKEEPER_CONNECT=z:2181 ADVERTISED_LISTENERS=A://kafka:9092", true),
+        ("ADVERTISED_LISTENERS=A://kafka:9092", false),
+        ("CONTROLLER_QUORUM_VOTERS=1@localhost:9093", false),
+        ("CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093", false),
+        ("DEFAULT_REPLICATION_FACTOR=3", false),
+    ] {
+        let settings = container(env, &[]).unwrap();
+        assert_eq!(line(&settings, "offsets.topic.replication.factor"), is_closed.then_some("1"), "{env}");
+    }
+}
+
+#[test]
+fn the_web_ui_opens_no_fault_route_and_no_secured_node() {
+    let with_ui = |env: &[(&str, &str)]| completed(&[&[("MINIKAFKA_UI_PORT", "9442")], env].concat(), None);
+    let voters = ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093");
+    assert_eq!(line(&with_ui(&[]), HTTP_LISTEN), Some(CONTAINER_HTTP));
+    assert_eq!(line(&with_ui(&[voters]), HTTP_LISTEN), Some(":9644"));
+
+    assert_eq!(with_ui(&[("MINIKAFKA_UI_PORT", "tcp://10.0.0.7:9442")]), completed(&[], None));
+
+    let with_faults = with_ui(&[voters, ("KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE", "True")]);
+    assert_eq!(line(&with_faults, HTTP_LISTEN), Some(CONTAINER_HTTP));
+
+    let secured = with_ui(&[voters, ("KAFKA_ADVERTISED_LISTENERS", "SSL://a:9092")]);
+    assert_eq!((&secured.web_ui, line(&secured, HTTP_LISTEN)), (&None, Some(CONTAINER_HTTP)));
+    assert!(secured.warnings[0].contains("KAFKA_MINIKAFKA_HTTP_TOKEN"));
 }
 
 #[test]

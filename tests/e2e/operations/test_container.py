@@ -1,0 +1,143 @@
+"""The entry point of the images, as a plain process: its web UI, its topics and its advice for ZooKeeper."""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import urllib.error
+import urllib.request
+
+import pytest
+from cluster import BINARY, eventually
+from namespaces import in_namespaces
+
+UI = "http://127.0.0.1:9442"
+
+
+class Containers(contextlib.ExitStack):
+    def __init__(self, directory):
+        super().__init__()
+        self.directory = directory
+
+    def start(self, name, **variables):
+        """Names without MINIKAFKA get the prefix KAFKA_."""
+        variables = {"LOG_DIRS": self.directory / name, **variables}
+        named = {k if "KAFKA_" in k else f"KAFKA_{k}": str(v) for k, v in variables.items()}
+        with (self.directory / f"{name}.log").open("w") as log:
+            process = subprocess.Popen([BINARY, "container"], env=os.environ | named, stdout=log, stderr=log)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
+
+    def log(self, name):
+        return (self.directory / f"{name}.log").read_text()
+
+    def wait_for(self, name, text):
+        eventually(f"{name} logs {text}", lambda: text in self.log(name), 60)
+
+
+@pytest.fixture
+def containers(tmp_path):
+    with Containers(tmp_path) as running:
+        yield running
+
+
+def minikafka(words):
+    return subprocess.run([BINARY, *words.split()], capture_output=True, text=True, check=False).stdout
+
+
+def call(path, body=None, **headers):
+    data = None if body is None else json.dumps(body).encode()
+    try:
+        sent = urllib.request.Request(UI + path, data, {"Content-Type": "application/json", **headers})
+        with urllib.request.urlopen(sent, timeout=20) as response:
+            return response.status, response.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+@in_namespaces()
+def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, containers):
+    # The entry point passes these on as minikafka.create.topics.
+    topics = "orders:3:1,bad name:1:1,users:1:1:compact,wide:1:2,typo:x"
+    node = containers.start(
+        "a", MINIKAFKA_UI_PORT=9442, CREATE_TOPICS=topics, ADVERTISED_HOST_NAME="localhost"
+    )
+    containers.wait_for("a", 'to create topic "wide"')
+
+    assert minikafka("topic list") == "orders\nusers\n"
+    assert "cleanup.policy=compact" in minikafka("topic describe users")
+    log = containers.log("a")
+    assert re.findall(r'Cannot create topic "(.*?)"', log) == ["typo:x", "bad name"]
+    assert "unknown key" not in log
+    minikafka("consume orders --group g --exit-eof")
+    assert "Creating __consumer_offsets" in containers.log("a")
+    assert "for more brokers" not in containers.log("a")
+
+    assert_the_ui_shows_and_guards(containers, "a", nodes=1)
+    node.terminate()
+    assert node.wait(60) == 0
+    eventually("the web UI has ended", lambda: not is_served(), 20)
+
+
+def is_served():
+    with contextlib.suppress(OSError):
+        return bool(call("/"))
+    return False
+
+
+def assert_the_ui_shows_and_guards(containers, name, nodes):
+    containers.wait_for(name, "web UI: ")
+    key = {"Authorization": "Bearer " + re.search(r"#key=(\w+)", containers.log(name))[1]}
+
+    def shows_all():
+        tables = json.loads(call("/v1/snapshot")[1])["tables"]
+        return [it["state"] for it in tables["nodes"].values()] == ["running"] * nodes and tables[
+            "partitions"
+        ]
+
+    eventually("it shows every node", shows_all, 60)
+    search = {"topic": "orders"}
+    status, lines = call("/v1/records", search, **key)
+    assert (status, json.loads(lines.splitlines()[-1])["unavailable"]) == (200, 0), lines
+    assert call("/v1/records", search)[0] == 403
+    assert call("/v1/lab/actions", {"action": "kill", "node": 1}, **key)[0] == 403
+    assert call("/v1/snapshot", Host="example.org")[0] == 403
+
+
+@in_namespaces()
+def test_the_web_ui_reads_records_behind_a_published_port(request, containers):
+    listeners = {"LISTENERS": "PLAINTEXT://:9092", "ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092"}
+    containers.start("a", MINIKAFKA_UI_PORT=9442, CREATE_TOPICS="orders:1:1", **listeners)
+    assert_the_ui_shows_and_guards(containers, "a", nodes=1)
+
+
+@in_namespaces()
+def test_the_printed_lines_turn_zookeeper_brokers_into_one_cluster(request, containers):
+    def own(number):
+        """Each node has an address of its own, as in a container."""
+        return {"MINIKAFKA_UI_PORT": 9441 + number, "KAFKA_MINIKAFKA_HTTP_LISTEN": f"127.0.0.{number}:9644"}
+
+    def broker(number):
+        return own(number) | {
+            "BROKER_ID": number,
+            "ZOOKEEPER_CONNECT": "127.0.0.9:2181",
+            "LISTENERS": f"INSIDE://127.0.0.{number}:9092",
+            "ADVERTISED_LISTENERS": f"INSIDE://127.0.0.{number}:9092",
+            "LISTENER_SECURITY_PROTOCOL_MAP": "INSIDE:PLAINTEXT",
+            "DEFAULT_REPLICATION_FACTOR": 2,
+            "CREATE_TOPICS": "orders:1:2",
+        }
+
+    assert containers.start("refused", **broker(2)).wait(60) == 2
+    blocks = [
+        dict(re.findall(r'(?m)^ {6}(\w+): "?(.*?)"?$', it)) for it in containers.log("refused").split("\n\n")
+    ]
+    for_brokers, for_zookeeper = filter(None, blocks)
+
+    containers.start("zookeeper", **for_zookeeper | own(9))
+    for number in (1, 2):
+        containers.start(f"kafka{number}", **broker(number) | for_brokers)
+    assert_the_ui_shows_and_guards(containers, "kafka1", nodes=3)
+    assert "1 partition with 2 replicas" in minikafka("topic create other")
