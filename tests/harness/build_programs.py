@@ -27,6 +27,8 @@ def main():
         check_apps.build("java")
         check_frameworks.build_spring()
         run_examples.junit()
+        run_examples.junit_extension()
+        run_examples.spring()
     if has("go"):
         programs.go("kafka-go", "read")
         programs.go("franz-go", "share")

@@ -10,8 +10,9 @@ use super::values::topic_and_partitions;
 
 /// Run a command, such as a test suite, with a new cluster that is deleted afterwards
 ///
-/// The cluster has free ports, short timers and a lab. The command gets its addresses as KAFKA_BOOTSTRAP_SERVERS
-/// and in place of {bootstrap}. Each `minikafka` command that it runs, such as `lab kill`, uses this cluster.
+/// The cluster has free ports, short timers and a lab. The command gets its addresses as KAFKA_BOOTSTRAP_SERVERS,
+/// in Spring Boot's variable and in place of {bootstrap}. Each `minikafka` command that it runs, such as `lab kill`,
+/// uses this cluster. If no other client connects, there is a warning.
 ///
 /// The exit code is the command's, or 125 if the cluster does not start. Processes that the command leaves
 /// running are killed.
@@ -30,6 +31,9 @@ pub(crate) struct Run {
     /// Number of controllers, with ids from 101
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=50))]
     pub(crate) controllers: u16,
+    /// Port of the first broker, for a command with a fixed address [default: any free port]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65186))]
+    pub(crate) port: Option<u16>,
     /// Set a config on all nodes, or with ID:KEY=VALUE on one
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,

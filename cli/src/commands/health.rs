@@ -56,10 +56,13 @@ pub(crate) fn health(args: &Health) -> Outcome {
     }
 }
 
-/// The variable counts only under `minikafka run`. In a container it is set too, and the node is meant.
+/// The variable counts only under `minikafka run` or a test fixture, which also name a web UI. In a container it is set too, and the node is meant.
 fn bootstrap(args: &Health) -> Option<String> {
-    let is_for_run = args.at.is_none() && crate::run::is_inside();
-    args.bootstrap.clone().or_else(|| std::env::var("MINIKAFKA_BOOTSTRAP").ok().filter(|_| is_for_run))
+    let is_under_test = crate::run::is_inside() || std::env::var_os("MINIKAFKA_UI").is_some();
+    if args.bootstrap.is_none() && args.at.is_none() && is_under_test {
+        return std::env::var("MINIKAFKA_BOOTSTRAP").ok();
+    }
+    args.bootstrap.clone()
 }
 
 /// The cluster that `-b` names, or that of this directory unless the user has named a node or a cluster.

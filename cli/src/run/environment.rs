@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use minikafka_cluster::framework_variables;
+use minikafka_command::{Connection, Output};
 use minikafka_node::platform::processes_with_variable;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -63,8 +65,19 @@ impl Environment {
                 None => command.env_remove(name),
             };
         }
+        command.envs(framework_variables().map(|name| (name, bootstrap)));
         self.marker.mark(&mut command);
         command
+    }
+
+    pub(super) fn connection(&self) -> Connection {
+        Connection {
+            bootstrap: self.cluster.bootstrap.clone(),
+            timeout: None,
+            set: Vec::new(),
+            command_config: self.cluster.security.as_ref().map(|it| it.join("client.properties")),
+            output: Output::Json,
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! The command stays in this process group and keeps the terminal. The cluster belongs to a [`watchdog`] in
 //! another group, which cleans up however this process ends.
 
+mod clients;
 mod environment;
 mod watchdog;
 
@@ -17,6 +18,7 @@ use rustix::process::{Pid, kill_process};
 use tokio::process::Child;
 
 use crate::args::Run;
+use clients::ClientWatch;
 use watchdog::Watchdog;
 
 /// The exit codes that `env` and `timeout` use for failures other than the command's.
@@ -57,6 +59,7 @@ async fn run_command(args: &Run, watchdog: &mut Watchdog, signals: &mut StopSign
         signal = signals.next_signal() => return Ok(code_of_signal(signal.as_raw())),
     };
     let Some(environment) = environment else { return Ok(OWN_FAILURE) };
+    let mut clients = ClientWatch::new(&environment.connection());
     let mut child = match environment.command(&args.command).kill_on_drop(true).spawn() {
         Ok(child) => child,
         Err(error) => {
@@ -65,11 +68,20 @@ async fn run_command(args: &Run, watchdog: &mut Watchdog, signals: &mut StopSign
         }
     };
     watchdog.watch(child.id()).await;
-    let status = tokio::select! {
-        status = child.wait() => status?,
-        signal = signals.next_signal() => stop(&mut child, signal).await?,
+    let watching = async {
+        clients.watch().await;
+        std::future::pending().await
+    };
+    let (status, was_interrupted) = tokio::select! {
+        status = child.wait() => (status?, false),
+        signal = signals.next_signal() => (stop(&mut child, signal).await?, true),
+        never = watching => never,
     };
     watchdog.watch(None).await;
+
+    if !was_interrupted {
+        clients.warn_if_unused().await;
+    }
     Ok(status.signal().map(code_of_signal).or(status.code().map(|code| code as u8)).unwrap_or(OWN_FAILURE))
 }
 

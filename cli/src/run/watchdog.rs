@@ -118,8 +118,9 @@ fn spawn_up(args: &Run, directory: &Path, marker: &Marker) -> io::Result<Child> 
     std::os::unix::fs::symlink(&program, directory.join("minikafka"))?;
     let mut command = Command::new(program);
     command
-        .args(["up", "--lab", "--fast", "--json", "--until-eof", "--base-port=0", "--data-dir"])
+        .args(["up", "--lab", "--fast", "--json", "--until-eof", "--data-dir"])
         .arg(directory.join(DATA_DIR))
+        .arg(format!("--base-port={}", args.port.unwrap_or(0)))
         .args([format!("--brokers={}", args.brokers), format!("--controllers={}", args.controllers)])
         // A topic that is created automatically should survive its leader too.
         .arg(format!("-Xdefault.replication.factor={}", args.brokers.min(3)))

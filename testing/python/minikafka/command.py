@@ -9,6 +9,13 @@ import subprocess
 import sysconfig
 from collections.abc import Mapping, Sequence
 
+# Quarkus and Micronaut read KAFKA_BOOTSTRAP_SERVERS. `minikafka run` has the same list.
+FRAMEWORK_VARIABLES = (
+    "SPRING_KAFKA_BOOTSTRAP_SERVERS",
+    "SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS",
+    "QUARKUS_KAFKA_STREAMS_BOOTSTRAP_SERVERS",
+)
+
 
 class CommandError(Exception):
     """A `minikafka` command failed. `code` is its exit code, which is 5 after a timeout."""
@@ -47,6 +54,12 @@ def environment() -> dict[str, str]:
         for name, value in os.environ.items()
         if name not in names and not name.startswith("KAFKA_")
     }
+
+
+def framework_variables() -> list[str]:
+    """The variables of JVM frameworks that the user has not set. An enclosing `minikafka run` does not count."""
+    of_enclosing_run = os.environ.get("MINIKAFKA_BOOTSTRAP") if "MINIKAFKA_UI" in os.environ else None
+    return [name for name in FRAMEWORK_VARIABLES if os.environ.get(name) in (None, "", of_enclosing_run)]
 
 
 def flags(options: Mapping[str, object]) -> list[str]:

@@ -41,6 +41,13 @@ def test_a_settings_file_with_a_variable_a_config_template_and_uuids(tmp_path):
 
 
 @pytest.mark.slow
+def test_the_variable_of_spring_boot(tmp_path):
+    app = variant(tmp_path, SERVERS, 'os.environ["SPRING_KAFKA_BOOTSTRAP_SERVERS"]')
+    code, report = check(tmp_path, *TOPICS, *SHORT, "--", *app)
+    assert code == 0, report
+
+
+@pytest.mark.slow
 def test_a_fixed_address(tmp_path):
     port = free_base()
     app = variant(tmp_path, SERVERS, f'"127.0.0.1:{port}"')

@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import sys
 
@@ -11,6 +12,9 @@ import pytest
 import run_examples
 from cluster import BINARY, ROOT, eventually
 from isolation import require
+from namespaces import in_namespaces
+
+UNUSED = "no client but minikafka's own connected"
 
 
 def processes(directory):
@@ -70,10 +74,12 @@ def test_commands_use_the_new_cluster_and_its_lab(start, tmp_path, flags):
 @pytest.mark.parametrize(
     ("words", "code", "text"),
     [
-        (["true"], 0, ""),
+        (["true"], 0, UNUSED),
+        (["minikafka", "topic", "list"], 0, UNUSED),
+        (["minikafka", "topic", "list", "-Xclient.id=app"], 0, ""),
         (["absent-program"], 127, "absent-program"),
         (["/etc/passwd"], 126, "/etc/passwd"),
-        (["sh", "-c", "kill -9 $$"], 137, ""),
+        (["sh", "-c", "kill -9 $$"], 137, UNUSED),
         (["-Xnum.partitions=many", "echo", "ran"], 125, "num.partitions"),
         (["--topic=a b", "echo", "ran"], 125, "a b"),
     ],
@@ -82,6 +88,30 @@ def test_exit_codes(start, words, code, text):
     actual, stdout, stderr = finish(start("--brokers=1", *words))
     assert (actual, stdout) == (code, "")
     assert text in stderr if text else not stderr
+
+
+def test_a_client_counts_although_its_broker_is_killed(start):
+    script = "minikafka topic list -Xclient.id=app; sleep 3; minikafka lab kill 1"
+    code, _, stderr = finish(start("--brokers=1", "sh", "-ec", script))
+    assert (code, stderr) == (0, "")
+
+
+def test_frameworks_get_the_brokers_unless_the_user_has_set_them(start):
+    script = "echo $KAFKA_BOOTSTRAP_SERVERS $SPRING_KAFKA_BOOTSTRAP_SERVERS $SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS"
+    # The inner run must not keep the value of the outer one.
+    nested = ["--brokers=1", "minikafka", "run", "--brokers=1", "sh", "-c", script]
+    _, stdout, stderr = finish(start(*nested, SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS="own:1"))
+    bootstrap, spring, stream = stdout.split()
+    assert (spring, stream) == (bootstrap, "own:1")
+    assert "SPRING_CLOUD_STREAM_KAFKA_BINDER_BROKERS was set already" in stderr
+
+
+@in_namespaces()
+def test_a_fixed_port_is_used_or_named_as_taken(request, start):
+    assert finish(start("--brokers=1", "--port=9092", "echo", "{bootstrap}"))[:2] == (0, "127.0.0.1:9092\n")
+    with socket.create_server(("127.0.0.1", 9092)):
+        code, _, stderr = finish(start("--brokers=1", "--port=9092", "true"))
+    assert code == 125 and "9092" in stderr
 
 
 @pytest.mark.parametrize("kill", [os.kill, os.killpg])
@@ -129,6 +159,31 @@ def test_the_example_survives_its_leader_kill(start, name, tool):
     assert code == 0 and "exited" in stdout and stdout.endswith("before\nafter\n"), stdout + stderr
 
 
+@pytest.mark.slow
+def test_the_junit_extension():
+    require("mvn")
+    done = subprocess.run(run_examples.junit_extension(), capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and "Tests run: 4, Failures: 0, Errors: 0" in done.stdout, done.stdout
+
+
+@pytest.mark.slow
+@in_namespaces()
+def test_the_spring_example_fails_if_it_loses_the_order_and_leaves_9092_alone(request):
+    require("mvn")
+    with socket.create_server(("127.0.0.1", 9092)) as decoy:
+        # One after another, because they share Maven's directory.
+        for prefix, is_careless in [([], False), ([], True), ([BINARY, "run"], False)]:
+            command = [*prefix, *run_examples.spring(), f"-Dshop.careless={is_careless}"]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+            is_lost = "expected: <first" in done.stdout
+            assert (done.returncode, is_lost) == (int(is_careless), is_careless), done.stdout
+            assert UNUSED not in done.stderr
+
+        decoy.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            decoy.accept()
+
+
 def test_the_manual_shows_the_tested_example():
-    source = (run_examples.EXAMPLES / "junit/src/test/java/FailoverTest.java").read_text()
-    assert source in (ROOT / "docs/using/tests.md").read_text()
+    source = (run_examples.EXAMPLES / "spring/src/test/java/shop/ShopTest.java").read_text()
+    assert source[source.index("@SpringBootTest") :] in (ROOT / "docs/using/tests.md").read_text()

@@ -14,6 +14,7 @@ mod data_dir;
 mod environment;
 mod error;
 mod external;
+mod frameworks;
 mod http;
 mod launch;
 mod layout;
@@ -32,6 +33,7 @@ pub use data_dir::{
 pub use environment::Environment;
 pub use error::Error;
 pub use external::{ExternalHost, InvalidHost};
+pub use frameworks::{framework_variables, kept_framework_variables};
 pub use http::{Health, Http, HttpError, LAB_KEY_HEADER};
 pub use launch::{Launch, LaunchedCluster, Ports, Security};
 pub use layout::{HOST, Node, Role, Shape};

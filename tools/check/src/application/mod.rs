@@ -97,6 +97,7 @@ impl Launcher<'_> {
             (PORT_VARIABLE, self.free_port()),
             ("PYTHONUNBUFFERED", "1".to_owned()),
         ];
+        variables.extend(minikafka_cluster::framework_variables().map(|name| (name, self.bootstrap.clone())));
         variables.extend(self.config_file().map(|path| ("MINIKAFKA_CHECK_CONFIG", path)));
         if let Some(OAuth { token_url, client_secret, directory }) = &self.oauth {
             let [java, librdkafka] = OAUTH_CLIENT_FILES.map(|name| text_of(&directory.join(name)));
