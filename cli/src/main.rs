@@ -12,7 +12,9 @@ mod check;
 mod combined;
 mod commands;
 mod container;
+mod help;
 mod lab;
+mod near_names;
 mod permissions;
 mod rebalance;
 mod role;
@@ -47,9 +49,10 @@ fn main() -> ExitCode {
         Ok(words) => words,
         Err(failure) => return failure.report(Output::Table),
     };
-    let matches = Arguments::command().try_get_matches_from(with_settings).unwrap_or_else(|error| {
-        suggestions::improve(hide_setting(error), words.get(1..).unwrap_or_default()).exit()
-    });
+    let matches =
+        help::grouped(Arguments::command()).try_get_matches_from(with_settings).unwrap_or_else(|error| {
+            suggestions::improve(hide_setting(error), words.get(1..).unwrap_or_default()).exit()
+        });
     if !has_bootstrap(&matches) {
         minikafka_command::allow_local_cluster();
     }
@@ -84,7 +87,7 @@ fn main() -> ExitCode {
     match run(&arguments.command).map_err(|failure| failure.needing(&needed())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => match arguments.command.connection() {
-            Some(connection) => connection.explain(failure).report(output),
+            Some(connection) => connection.explain(near_names::add_hint(failure, connection)).report(output),
             None => failure.report(output),
         },
     }

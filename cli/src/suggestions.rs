@@ -7,6 +7,7 @@ pub(crate) fn improve(mut error: clap::Error, words: &[String]) -> clap::Error {
     let unknown = match error.kind() {
         ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        ErrorKind::InvalidValue => error.get(ContextKind::InvalidArg),
         _ => None,
     };
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -19,6 +20,14 @@ pub(crate) fn improve(mut error: clap::Error, words: &[String]) -> clap::Error {
 }
 
 fn suggestion(words: &[&str], unknown: &str) -> Option<String> {
+    if let Some(tip) = rpk_suggestion(words, unknown) {
+        return Some(tip.to_owned());
+    }
+    // Only rpk's `-o` is a known guess with a wrong value.
+    if unknown.contains('<') {
+        return None;
+    }
+
     let is_node = |word: &str| word.ends_with(|c: char| c.is_ascii_digit()) && !word.starts_with('-');
     let tip = match words {
         ["status" | "state" | "ps" | "nodes", ..] => {
@@ -53,13 +62,38 @@ fn suggestion(words: &[&str], unknown: &str) -> Option<String> {
         ["produce", ..] if !unknown.starts_with('-') || ["-m", "--message", "--value"].contains(&unknown) => {
             "records come from standard input: `echo VALUE | minikafka produce TOPIC`"
         }
-        ["topic", "create" | "alter", ..] if unknown == "-p" => "use `--partitions N`",
-        ["topic", "create", ..] if ["-r", "--rf", "--replicas"].contains(&unknown) => {
+        ["topic", "alter", ..] if unknown == "-p" => "use `--partitions N`",
+        ["topic", "create", ..] if ["--rf", "--replicas"].contains(&unknown) => {
             "use `--replication-factor R`"
         }
         _ => return None,
     };
     Some(tip.to_owned())
+}
+
+/// For the habits of Redpanda's command.
+fn rpk_suggestion(words: &[&str], unknown: &str) -> Option<&'static str> {
+    Some(match words {
+        _ if unknown == "--brokers" && !matches!(words, ["up" | "run" | "lab", ..]) => "use `-b HOST:PORT`",
+        ["topic", "consume", ..] => "use `minikafka consume TOPIC --from beginning`",
+        ["topic", "produce", ..] => "use `echo VALUE | minikafka produce TOPIC`",
+        ["topic", "add-partitions", ..] => "use `minikafka topic alter TOPIC --partitions TOTAL`",
+        ["topic", "alter-config", ..] | ["cluster", "config", ..] => "use `minikafka configs set`",
+        ["topic", "create", ..] if unknown == "--topic-config" => "use `--config KEY=VALUE`",
+        ["consume", ..] if unknown == "--offset" || unknown.starts_with("--output ") => {
+            "`--from` takes the position: beginning, end, an offset, -N or @MS"
+        }
+        ["consume", ..] if unknown == "-n" || unknown == "--num" => "use `--max N`",
+        ["group", "seek", ..] => "use `minikafka group reset`",
+        ["cluster", "health", ..] => "use `minikafka health`",
+        ["cluster", "metadata" | "status", ..] => "use `minikafka cluster info`",
+        ["container", "start", ..] => "`minikafka up --detach` starts a cluster",
+        ["container", "stop" | "purge", ..] => "`minikafka down` stops the cluster",
+        ["logs", ..] => {
+            "each node of `up` writes its log to a file such as minikafka-data/broker-1/server.log"
+        }
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
@@ -88,7 +122,14 @@ mod tests {
             ("create topic x", "minikafka topic create"),
             ("list groups", "minikafka group list"),
             ("produce orders hello", "standard input"),
-            ("topic create t -p 3", "--partitions N"),
+            ("topic alter t -p 3", "--partitions N"),
+            ("topic consume t", "minikafka consume"),
+            ("topic list --brokers a:1", "-b HOST:PORT"),
+            ("consume t --offset start", "--from"),
+            ("consume t -o start", "--from"),
+            ("cluster health", "minikafka health"),
+            ("container start -n 3", "minikafka up"),
+            ("logs", "server.log"),
             ("topic create t --replicas 3", "--replication-factor R"),
             ("consume t --from-beginning", "--from beginning"),
             ("topics list", "'topic'"),

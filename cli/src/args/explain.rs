@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use minikafka_command::{Output, duration, key_and_value};
+use minikafka_command::{BOOTSTRAP, Connection, Output, duration, key_and_value};
 
 /// Explain why a write fails or waits, or why a consumer group is rebalancing
 ///
@@ -12,6 +12,7 @@ use minikafka_command::{Output, duration, key_and_value};
 /// accepted, rejected or delayed, and for a delay, by which replicas and for how long.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
+  minikafka explain
   minikafka explain orders --partition 0
   minikafka explain orders --timeout 5s --size 2000000
   minikafka explain --group billing -b kafka2:9092
@@ -29,7 +30,7 @@ pub(crate) struct Explain {
 }
 
 #[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
+#[group(id = "subject", multiple = false)]
 pub(crate) struct Subject {
     /// Explain a write to this topic
     #[arg(value_name = "TOPIC")]
@@ -40,13 +41,19 @@ pub(crate) struct Subject {
     /// Explain the state of this consumer group
     #[arg(short, long, value_name = "GROUP", conflicts_with = "write")]
     pub(crate) group: Option<String>,
-    /// Explain the state of the nodes and the controller quorum
+    /// Explain the state of the nodes and the controller quorum, which is the default
     #[arg(long, conflicts_with = "write")]
     pub(crate) cluster: bool,
 }
 
+impl Subject {
+    pub(crate) fn topic(&self) -> Option<&String> {
+        self.positional.as_ref().or(self.topic.as_ref())
+    }
+}
+
 #[derive(Debug, Args)]
-#[group(id = "write", multiple = true)]
+#[group(id = "write", multiple = true, requires = "subject")]
 pub(crate) struct WriteParams {
     /// Partition number [default: the worst partition]
     #[arg(short, long, value_name = "P")]
@@ -108,4 +115,16 @@ pub(crate) struct QueryTarget {
     /// Set a client config
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,
+}
+
+impl QueryTarget {
+    pub(crate) fn connection(&self) -> Connection {
+        Connection {
+            bootstrap: self.bootstrap.as_deref().unwrap_or(BOOTSTRAP).to_owned(),
+            timeout: None,
+            set: self.set.clone(),
+            command_config: self.command_config.clone(),
+            output: Output::Json,
+        }
+    }
 }

@@ -253,7 +253,8 @@ pub(crate) struct Role {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka container --print
-  KAFKA_NUM_PARTITIONS=3 minikafka container")]
+  KAFKA_NUM_PARTITIONS=3 minikafka container
+  MINIKAFKA_UI_PORT=9442 KAFKA_CREATE_TOPICS=orders:3:1 minikafka container")]
 pub(crate) struct Container {
     /// Configuration file, overridden by the environment [default: /mnt/shared/config/server.properties]
     #[arg(short, long, value_name = "FILE")]
@@ -316,16 +317,16 @@ pub(crate) struct TopicCreate {
     #[command(flatten)]
     pub(crate) topic: TopicName,
     /// Number of partitions [default: the broker's num.partitions]
-    #[arg(long, value_name = "N", conflicts_with = "assignment", allow_negative_numbers = true)]
+    #[arg(short, long, value_name = "N", conflicts_with = "assignment", allow_negative_numbers = true)]
     pub(crate) partitions: Option<i32>,
     /// Replicas per partition [default: the broker's default.replication.factor]
-    #[arg(long, value_name = "R", conflicts_with = "assignment", allow_negative_numbers = true)]
+    #[arg(short, long, value_name = "R", conflicts_with = "assignment", allow_negative_numbers = true)]
     pub(crate) replication_factor: Option<i16>,
     /// Broker ids of each partition; colons separate replicas and commas separate partitions
     #[arg(long, value_name = "1:2:3,..", value_parser = assignment)]
     pub(crate) assignment: Option<Assignment>,
     /// Set a topic config
-    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) config: Vec<(String, String)>,
     /// Validate the request without creating the topic
     #[arg(long)]

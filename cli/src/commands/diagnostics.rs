@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Once;
 
 use minikafka_cluster::{Http, HttpError};
-use minikafka_command::{BOOTSTRAP, Connection, Failure, Kind, Outcome, Output, bare_address, errln, run};
+use minikafka_command::{BOOTSTRAP, Failure, Kind, Outcome, bare_address, errln, run};
 use serde_json::Value;
 
 use super::local_node;
@@ -19,13 +19,7 @@ pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]
     // A trace is polled, so the note would repeat.
     static NOTE: Once = Once::new();
     let own_node = std::env::var(HTTP_LISTEN).ok().filter(|at| !at.is_empty());
-    let connection = Connection {
-        bootstrap: target.bootstrap.as_deref().unwrap_or(BOOTSTRAP).to_owned(),
-        timeout: None,
-        set: target.set.clone(),
-        command_config: target.command_config.clone(),
-        output: Output::Json,
-    };
+    let connection = target.connection();
     let servers = connection.servers();
     let is_named = target.bootstrap.is_some() || target.command_config.is_some() || servers != BOOTSTRAP;
     let bootstrap = is_named.then_some(servers.as_str());

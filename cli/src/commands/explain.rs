@@ -1,25 +1,37 @@
 //! `minikafka explain`: asks the cluster about a write, a consumer group or its nodes, and prints the result.
 
-use minikafka_command::{Outcome, Output, print_line, printable};
+use minikafka_command::{Outcome, Output, errln, print_line, printable};
+use minikafka_explain::Elapsed;
 use serde_json::Value;
 
 use super::diagnostics;
 use crate::args::Explain;
+use crate::near_names::nearest_topic;
 
 pub(crate) fn explain(args: &Explain) -> Outcome {
     let response = diagnostics::query(&args.target, "explain", &params(args))?;
     print_line(&match args.output {
         Output::Json => response.to_string(),
         Output::Table => to_text(&response),
-    })
+    })?;
+
+    if let Some(topic) = args.subject.topic()
+        && args.target.at.is_none()
+        && response["text"].as_str().is_some_and(|text| text.contains("does not exist"))
+        && let Some(nearest) = nearest_topic(topic, &args.target.connection())
+    {
+        errln!("note: did you mean {nearest}?");
+    }
+    Ok(())
 }
 
 fn params(args: &Explain) -> Vec<(&'static str, String)> {
     let (subject, write) = (&args.subject, &args.write);
+    let is_about_cluster = subject.cluster || (subject.topic().is_none() && subject.group.is_none());
     let params = [
-        ("topic", subject.positional.clone().or_else(|| subject.topic.clone())),
+        ("topic", subject.topic().cloned()),
         ("group", subject.group.clone()),
-        ("cluster", subject.cluster.then(String::new)),
+        ("cluster", is_about_cluster.then(String::new)),
         ("partition", write.partition.map(|it| it.to_string())),
         ("acks", write.acks.clone()),
         ("timeout_ms", write.timeout.map(|it| it.as_millis().to_string())),
@@ -54,7 +66,7 @@ fn to_text(response: &Value) -> String {
     section("Details", list("details").iter().map(word).collect());
     section("Related commands", list("commands").iter().map(word).collect());
     let source = |it: &Value| match (it["age_ms"].as_u64(), it["silent_because"].as_str()) {
-        (Some(age), _) => format!("{}, {age} ms old", word(&it["node"])),
+        (Some(age), _) => format!("{}, {} old", word(&it["node"]), Elapsed(age)),
         (None, why) => format!("{} did not respond: {}", word(&it["node"]), why.unwrap_or("unknown reason")),
     };
     section("Sources", list("facts").iter().map(source).collect());

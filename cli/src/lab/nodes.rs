@@ -159,7 +159,16 @@ async fn tables(server: &LabServer) -> Outcome<Tables> {
 
 fn leader(tables: &Tables, partition: &str) -> Outcome<i32> {
     let failed = |kind, problem| Failure::of(kind, format!("partition {partition} {problem}"));
-    let row = tables.partitions.get(partition).ok_or_else(|| failed(Kind::NotFound, "does not exist"))?;
+    let Some(row) = tables.partitions.get(partition) else {
+        let failure = failed(Kind::NotFound, "does not exist");
+        return Err(
+            match minikafka_model::text::nearest_name(partition, tables.partitions.keys().map(String::as_str))
+            {
+                Some(nearest) => failure.hint(format!("did you mean {nearest}?")),
+                None => failure,
+            },
+        );
+    };
     i32::deserialize(&row["leader"]).map_err(|_| failed(Kind::Refused, "has no leader"))
 }
 

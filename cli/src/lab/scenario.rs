@@ -6,6 +6,7 @@ use minikafka_cluster::{StopSignals, supervisor_pid};
 use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
 use minikafka_lab::{StepResult, Text, scenarios};
 use minikafka_lab_engine::{Lab, Progress, Status};
+use minikafka_model::text::nearest_name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -41,9 +42,12 @@ struct Report<'a> {
 
 pub(super) async fn run(args: &LabScenario, address: &LabAddress, output: Output) -> Outcome {
     let Some(name) = &args.name else { return list(args.lang, output) };
-    if scenarios(&VOTERS).iter().all(|it| it.name != name) {
+    let known = scenarios(&VOTERS);
+    if known.iter().all(|it| it.name != name) {
+        let nearest = nearest_name(name, known.iter().map(|it| it.name));
+        let guess = nearest.map(|it| format!("did you mean {it}? ")).unwrap_or_default();
         return Err(Failure::of(Kind::NotFound, format!("there is no scenario {name:?}"))
-            .hint("`minikafka lab scenario` lists them"));
+            .hint(format!("{guess}`minikafka lab scenario` lists them")));
     }
     let mut signals = StopSignals::install()?;
     let running = if args.combined { None } else { running_lab(address).await? };

@@ -59,3 +59,25 @@ def test_the_lab_of_this_directory_kills_nodes_by_name_or_id(run, tmp_path):
     eventually("both exits are reported", lambda: log.read_text().count("\n") >= 2, 30)
     assert [line.split()[0] for line in log.read_text().splitlines()] == ["lab:", "lab:"]
     assert run("lab heal").returncode == 0
+
+
+def test_near_misses_get_the_right_name_and_bare_commands_work(run):
+    assert "3 partitions with 2 replicas" in run("topic create orders -p 3 -r 2 -c retention.ms=1").stdout
+    for words, name in [
+        ("topic create t --config min.insync.replica=2", "min.insync.replicas"),
+        ("configs set orders log.retention.ms=5", "retention.ms"),
+        ("topic describe order", "orders"),
+        ("topic delete Orders", "orders"),
+        ("consume odrers", "orders"),
+        ("offsets order", "orders"),
+        ("explain order", "orders"),
+        ("lab kill --leader-of order:0", "orders:0"),
+        ("lab scenario minisr", "min-isr"),
+    ]:
+        assert f"did you mean {name}?" in run(words).stderr, words
+    assert "did you mean" not in run("topic describe invoices").stderr
+
+    assert run("explain").stdout.splitlines()[0] == run("explain --cluster").stdout.splitlines()[0]
+    assert run("explain --acks 1").returncode == 2
+    assert run("ui").stdout.strip() in run.up.stdout.splitlines()
+    assert "NOT_ENOUGH_REPLICAS" in run("lab fail produce --error NotEnoughReplicasException").stdout

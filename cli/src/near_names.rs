@@ -1,0 +1,41 @@
+//! Adds "did you mean" to a failure about a topic or a config key. The broker's own messages are Kafka's.
+
+use minikafka_command::{Connection, Failure, Kind, connect, run};
+use minikafka_model::config::{misspelled_key, topic_keys};
+use minikafka_model::text::nearest_name;
+
+pub(crate) fn add_hint(failure: Failure, connection: &Connection) -> Failure {
+    let message = failure.message();
+    let nearest = if let Some(key) = name_after("Unknown topic config name: ", message) {
+        nearest_topic_key(key).map(str::to_owned)
+    } else if failure.kind() == Kind::NotFound {
+        name_after("topic ", message).and_then(|topic| nearest_topic(topic, connection))
+    } else {
+        None
+    };
+
+    match nearest {
+        Some(name) => failure.hint(format!("did you mean {name}?")),
+        None => failure,
+    }
+}
+
+fn name_after<'a>(prefix: &str, message: &'a str) -> Option<&'a str> {
+    let (_, rest) = message.split_once(prefix)?;
+    rest.split([' ', ':']).next()
+}
+
+/// A broker's `log.retention.ms` is a topic's `retention.ms`.
+fn nearest_topic_key(key: &str) -> Option<&'static str> {
+    let nearest = |key: &str| misspelled_key(key, topic_keys().map(|it| it.name));
+    nearest(key).or_else(|| nearest(key.strip_prefix("log.")?))
+}
+
+/// Returns `None` if the topic exists, and also if the topics cannot be listed.
+pub(crate) fn nearest_topic(topic: &str, connection: &Connection) -> Option<String> {
+    let topics = run(async { Ok(connect(connection, &[]).await?.admin().list_topics().await?) }).ok()?;
+    if topics.iter().any(|it| it == topic) {
+        return None;
+    }
+    nearest_name(topic, topics.iter().map(String::as_str)).map(str::to_owned)
+}
