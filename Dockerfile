@@ -5,22 +5,23 @@
 ARG RUST_IMAGE=rust:1.95-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
+# The scripts run through bash, because Podman's Windows client sends no execute bits.
 # This stage runs after every edit, but its output changes only when a manifest does.
 FROM ${RUST_IMAGE} AS manifests
 WORKDIR /src
 COPY . .
-RUN packaging/docker/skeleton /skeleton
+RUN bash packaging/docker/skeleton /skeleton
 
 FROM ${RUST_IMAGE} AS build
 WORKDIR /src
 # The dependency layer stays cached until a manifest or the lock file changes.
 COPY --from=manifests /skeleton .
-RUN packaging/docker/build-static --dependencies
+RUN bash packaging/docker/build-static --dependencies
 COPY . .
 # For `minikafka --version`; the build context has no repository.
 ARG MINIKAFKA_COMMIT
-RUN touch .touch-sources && packaging/docker/build-static /minikafka
-RUN packaging/docker/pack /minikafka /slim /full
+RUN touch .touch-sources && bash packaging/docker/build-static /minikafka
+RUN bash packaging/docker/pack /minikafka /slim /full
 
 FROM ${BASE_IMAGE} AS full
 COPY --from=build /full /

@@ -26,6 +26,8 @@
 
 x-node: &node
   image: ${MINIKAFKA_IMAGE:-minikafka:latest}
+  # One service builds or pulls the image for all.
+  pull_policy: never
   # A killed node stays down, so that the failure can be observed.
   restart: "no"
   # A controlled shutdown moves leadership first, which can take longer than the default 10 s.
@@ -77,7 +79,8 @@ services:
     <<: *node
     container_name: ${MINIKAFKA_PREFIX:-}kafka1
     hostname: kafka1
-    # Only this service builds the image; the others reuse it.
+    # Only this service builds the image, or without --build pulls MINIKAFKA_IMAGE.
+    pull_policy: if_not_present
     build:
       context: .
       dockerfile: ${MINIKAFKA_DOCKERFILE:-Dockerfile}

@@ -1,4 +1,5 @@
-# A tag vVERSION drafts a release with archives, wheels and images, each with a checksum.
+# A tag vVERSION drafts a release with archives, wheels and images, each with a checksum, and pushes the full
+# image to this repository's container registry.
 name: Release
 
 on:
@@ -67,6 +68,7 @@ jobs:
             image=minikafka:$version-$target
             file=minikafka-$version-image-$target-$(uname -m).tar.gz
             docker build --target "$target" --tag "$image" \
+              --label org.opencontainers.image.source="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
               --build-arg VERSION="$version" --build-arg MINIKAFKA_COMMIT="${GITHUB_SHA::7}" .
             docker run --rm --entrypoint /usr/bin/minikafka "$image" --version
             container=$(docker create "$image")
@@ -102,6 +104,32 @@ jobs:
         run: |
           awk -v title="## ${GITHUB_REF_NAME#v}" '/^## / { inside = $0 == title; next } inside' CHANGELOG.md >notes.md
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md assets/*
+
+  registry:
+    needs: draft
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: images-*
+          merge-multiple: true
+      - name: Push the tested images under one name
+        shell: bash
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:$version
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          for processor in x86_64 aarch64; do
+            docker load --input "minikafka-$version-image-full-$processor.tar.gz"
+            docker tag "minikafka:$version-full" "$image-$processor"
+            docker push "$image-$processor"
+          done
+          docker buildx imagetools create --tag "$image" "$image-x86_64" "$image-aarch64"
 
   # The macOS build is untried, so nothing waits for it. If it passes its checks, it joins the draft.
   macos:

@@ -23,9 +23,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.full && 180 || 60 }}
     # .ci/run installs Debian packages as root, and the tests create network namespaces and a Docker engine.
+    # Benchmarks keep three replicas in /dev/shm.
     container:
       image: rust:1.95.0-bookworm
-      options: --init --privileged
+      options: --init --privileged --shm-size 2g
     steps:
       - uses: actions/checkout@v7
         with:
@@ -41,7 +42,7 @@ jobs:
           go-version: stable
           cache: false
       - if: inputs.full
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: rustup component add clippy rustfmt
@@ -53,6 +54,43 @@ jobs:
         with:
           name: test-failures
           path: target/test-failures
+
+  platforms:
+    if: inputs.full
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: rust:1.95.0-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v7
+      - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
+      - run: .ci/run platforms
+
+  readme-on-macos:
+    if: inputs.full
+    runs-on: macos-15
+    timeout-minutes: 45
+    # Like the macOS archive, it holds up no release before it has passed once.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v7
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo build --release --locked
+      - run: python3 tests/platforms/first_failure.py target/release/minikafka
+
+  compose-on-arm64:
+    if: inputs.full
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+      - name: Run the README's Compose commands
+        shell: bash
+        run: |
+          grep '^docker compose ' README.md >"$RUNNER_TEMP/commands"
+          bash -ex "$RUNNER_TEMP/commands" </dev/null | tee "$RUNNER_TEMP/output"
+          grep -E 'Leader: 3\s+Replicas: 2,3,1' "$RUNNER_TEMP/output"
 
   packages:
     runs-on: ubuntu-24.04

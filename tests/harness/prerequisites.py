@@ -43,6 +43,9 @@ OPTIONAL = {
         "the tests of the Helm chart",
     ),
     "kafka-suite": dict.fromkeys(["java", "javac", "mvn"], "Apache Kafka's own tests"),
+    "platforms": dict.fromkeys(
+        ["rustup", "aarch64-linux-gnu-gcc", "qemu-aarch64-static", "binfmt_misc"], "ARM64 and Apple silicon"
+    ),
 }
 TOOLS = {tool for tools in OPTIONAL.values() for tool in tools}
 # Being on the path is not enough for these: rustup installs a stub, and a kernel or a container may refuse.
@@ -53,6 +56,7 @@ PROBES = {
     "iptables": "unshare -rn iptables -A INPUT -p tcp -j REJECT --reject-with tcp-reset",
     "strace": "sleep 1 & strace -o /dev/null -p $!",
     "exFAT": "which mkfs.exfat mount.exfat-fuse && test -w /dev/fuse && losetup --find",
+    "binfmt_misc": "unshare -rm mount -t binfmt_misc none /tmp",
     "root": "unshare -mnpf --mount-proc true",
     "Kubernetes": "which coredns etcd helm kubectl kubelet kube-apiserver kube-proxy",
     "CNI plugins": "test -x /usr/lib/cni/bridge",
