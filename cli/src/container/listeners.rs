@@ -11,8 +11,8 @@ const KAFKA_PORT: &str = "9092";
 const CONTROLLER_PORT: u16 = 9093;
 /// Matches a listener without a host, such as `PLAINTEXT://:9092`.
 const NO_HOST: &str = "://:";
-/// The listener that a single node gets for its own connections, where the others do not serve for that.
-const PRIVATE_LISTENER: &str = "MINIKAFKA";
+/// The listener that a node gets for the connections between nodes, where the user's do not serve for that.
+pub(super) const PRIVATE_LISTENER: &str = "MINIKAFKA";
 
 /// Whether this is a combined node whose configuration mentions no other node.
 fn is_alone(sources: &Sources, role: Role) -> bool {
@@ -20,7 +20,7 @@ fn is_alone(sources: &Sources, role: Role) -> bool {
     role == Role::Node && !controllers.is_some_and(|controllers| controllers.contains(','))
 }
 
-fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     ["localhost", "127.0.0.1", "[::1]"].contains(&host)
 }
 
@@ -62,6 +62,29 @@ pub(super) fn make_reachable_from_inside(sources: &mut Sources, role: Role) {
     if needs_listener {
         use_private_listener(sources);
     }
+}
+
+/// Whether other brokers would look for this one on their own loopback.
+pub(super) fn advertises_loopback_to_brokers(sources: &Sources) -> bool {
+    let Some(advertised) = sources.key(ADVERTISED) else {
+        return sources.key("advertised.host.name").is_some_and(|host| is_loopback(&host));
+    };
+    let inter_broker = sources.key(INTER_BROKER).unwrap_or_else(|| "PLAINTEXT".to_owned());
+    let named = split(&advertised).find(|(name, ..)| name.eq_ignore_ascii_case(&inter_broker));
+    named.or_else(|| split(&advertised).next()).is_some_and(|(_, host, _)| is_loopback(host))
+}
+
+/// Adds the inter-broker listener under the container's host name, if the user has chosen ours and not defined it.
+pub(super) fn add_requested_inter_broker_listener(sources: &mut Sources, host: &str) {
+    let listeners = sources.key(LISTENERS).unwrap_or_default();
+    let is_requested = sources.key(INTER_BROKER).is_some_and(|name| name == PRIVATE_LISTENER);
+    if !is_requested || split(&listeners).any(|(name, ..)| name == PRIVATE_LISTENER) {
+        return;
+    }
+
+    let advertised = sources.key(ADVERTISED).unwrap_or(listeners);
+    let added = add_listener(sources, PRIVATE_LISTENER, "", None).replace(NO_HOST, &format!("://{host}:"));
+    sources.set(ADVERTISED, format!("{advertised},{added}"));
 }
 
 fn use_private_listener(sources: &mut Sources) {

@@ -104,6 +104,7 @@ pub(crate) fn complete(
         zookeeper::require_single_broker(&mut sources, &connect, &id, has_id)?;
     }
     listeners::complete(&mut sources, role, &id, host);
+    listeners::add_requested_inter_broker_listener(&mut sources, host);
     add_only_controller(&mut sources, role, &id, host);
     secret_files::apply(&mut sources)?;
     let client_properties = bitnami::secure(&mut sources)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 use minikafka_model::config::split_address;
 use minikafka_node::net::host_port;
 
+use super::listeners::{PRIVATE_LISTENER, advertises_loopback_to_brokers, is_loopback};
 use super::sources::{ADVERTISED, Sources, split};
 use super::web_ui::PORT_VARIABLE;
 
@@ -63,13 +64,17 @@ fn conversion(sources: &Sources, connect: &str, has_id: bool) -> String {
         controllers.iter().map(|(id, (host, port))| format!("{id}@{}", host_port(host, *port))).collect();
     let voters = voters.join(",");
 
+    let mut variables = vec![("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters)];
+    let has_own_network = controllers.iter().all(|(_, (host, _))| !is_loopback(host));
+    if has_own_network && advertises_loopback_to_brokers(sources) {
+        variables.push(("KAFKA_INTER_BROKER_LISTENER_NAME", PRIVATE_LISTENER));
+    }
+    let as_map: String = variables.iter().map(|(name, value)| format!("      {name}: {value}\n")).collect();
+    let as_list: String = variables.iter().map(|(name, value)| format!("      - {name}={value}\n")).collect();
+
     let mut text = format!(
-        "To form one cluster, paste this into the environment of every broker:\n\n      \
-         KAFKA_PROCESS_ROLES: broker\n      \
-         KAFKA_CONTROLLER_QUORUM_VOTERS: {voters}\n\n\
-         or, if that is a list:\n\n      \
-         - KAFKA_PROCESS_ROLES=broker\n      \
-         - KAFKA_CONTROLLER_QUORUM_VOTERS={voters}\n\n"
+        "To form one cluster, paste this into the environment of every broker, in place of any variable of the same \
+         name:\n\n{as_map}\nor, if that is a list:\n\n{as_list}\n"
     );
     if !has_id {
         text += "Also give each broker its own KAFKA_BROKER_ID, such as 1, 2 and 3.\n\n";

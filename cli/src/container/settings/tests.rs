@@ -227,6 +227,23 @@ fn each_zookeeper_server_gets_a_controller_with_the_brokers_topic_defaults() {
 }
 
 #[test]
+fn brokers_that_advertise_only_localhost_get_a_listener_for_each_other() {
+    let own = "BROKER_ID=2 ADVERTISED_HOST_NAME=localhost ADVERTISED_PORT=9093";
+    let pasted = "INTER_BROKER_LISTENER_NAME=MINIKAFKA";
+    let refusal =
+        |zookeeper: &str| container(&format!("{own} ZOOKEEPER_CONNECT={zookeeper}"), &[]).unwrap_err();
+    assert!(refusal("zoo:2181").contains(pasted) && !refusal("localhost:2181").contains(pasted));
+
+    let converted = format!("{own} {pasted} PROCESS_ROLES=broker CONTROLLER_QUORUM_VOTERS=9001@zoo:2181");
+    let settings = container(&converted, &[]).unwrap();
+    assert_eq!(line(&settings, "listeners"), Some("PLAINTEXT://:9092,MINIKAFKA://:9094"));
+    assert_eq!(
+        line(&settings, "advertised.listeners"),
+        Some("PLAINTEXT://localhost:9093,MINIKAFKA://box:9094")
+    );
+}
+
+#[test]
 fn internal_topics_have_one_replica_only_if_no_broker_can_join() {
     for (env, is_closed) in [
         ("", true),
