@@ -107,7 +107,9 @@ class TestHealthyCluster:
             prints("explain --cluster", address, "All nodes respond", KAFKA_MINIKAFKA_HTTP_LISTEN=address)
             prints("produce t --trace", address, "appended by follower 2")
 
-    @pytest.mark.parametrize("arguments", ["-p 1", "t --group g", "--group g -p 1", "--cluster t", "t --acks 2"])
+    @pytest.mark.parametrize(
+        "arguments", ["-p 1", "t --group g", "--group g -p 1", "--cluster t", "t --acks 2"]
+    )
     def test_invalid_arguments(self, c, arguments):
         assert run(f"explain {arguments}", c.bootstrap).returncode == USAGE
 

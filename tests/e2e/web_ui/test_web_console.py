@@ -516,7 +516,7 @@ def test_a_warning_badge_covers_no_figure_on_a_phone(c, page):
     c.create("orders", [[1, 2, 3]] * 3, min_insync_replicas=3)
     c.brokers[3].stop()
     page.set_viewport_size({"width": 390, "height": 800})
-    go(page, "topics/orders")
+    go(page, "#/topics/orders")
     badge = page.locator(".figures .badge").first
     expect(badge).to_contain_text("Below min ISR")
 
