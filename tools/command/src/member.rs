@@ -1,6 +1,7 @@
 //! Runs a command that has work to finish after a signal, such as a member of a consumer group.
 
 use std::io;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -15,11 +16,15 @@ pub struct Interrupts([Signal; 2]);
 impl Interrupts {
     /// Waits for the next signal and returns its conventional exit code.
     pub async fn recv(&mut self) -> u8 {
+        std::future::poll_fn(|context| self.poll_recv(context)).await
+    }
+
+    fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<u8> {
         let [interrupt, terminate] = &mut self.0;
-        tokio::select! {
-            _ = interrupt.recv() => 130,
-            _ = terminate.recv() => 143,
+        if interrupt.poll_recv(context).is_ready() {
+            return Poll::Ready(130);
         }
+        terminate.poll_recv(context).map(|_| 143)
     }
 }
 

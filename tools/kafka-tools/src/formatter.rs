@@ -170,38 +170,54 @@ impl Line {
                 Unreadable::new(exception, record, &what)
             })
         };
-        let clock = match timestamp_type {
-            Some(TimestampType::LogAppendTime) => "LogAppendTime",
-            _ => "CreateTime",
+
+        let mut line = Vec::with_capacity(record.value.as_deref().unwrap_or_default().len() + self.end.len());
+        let mut separator = "";
+        let mut add_column = |text: &[u8]| {
+            line.extend_from_slice(separator.as_bytes());
+            line.extend_from_slice(text);
+            separator = &self.between;
         };
-        let deliveries = deliveries.map(|count| count.to_string());
-        let metadata = [
-            self.timestamp.then(|| format!("{clock}:{}", record.timestamp.0)),
-            self.partition.then(|| format!("Partition:{}", record.partition)),
-            self.offset.then(|| format!("Offset:{}", record.offset)),
-            self.delivery.then(|| format!("Delivery:{}", deliveries.as_deref().unwrap_or("NOT_PRESENT"))),
+
+        if self.timestamp {
+            let clock = match timestamp_type {
+                Some(TimestampType::LogAppendTime) => "LogAppendTime",
+                _ => "CreateTime",
+            };
+            add_column(format!("{clock}:{}", record.timestamp.0).as_bytes());
+        }
+        if self.partition {
+            add_column(format!("Partition:{}", record.partition).as_bytes());
+        }
+        if self.offset {
+            add_column(format!("Offset:{}", record.offset).as_bytes());
+        }
+        if self.delivery {
+            let count = deliveries.map_or_else(|| "NOT_PRESENT".to_owned(), |count| count.to_string());
+            add_column(format!("Delivery:{count}").as_bytes());
+        }
+        if self.epoch {
             // Kafka's tools do not pass the epoch on to their formatter.
-            self.epoch.then(|| "Epoch:NOT_PRESENT".to_owned()),
-        ];
-        let mut parts: Vec<Vec<u8>> = metadata.into_iter().flatten().map(String::into_bytes).collect();
+            add_column(b"Epoch:NOT_PRESENT");
+        }
         if let Some(deserializer) = &self.headers {
             let mut headers = Vec::new();
             for header in &record.headers {
                 let value = decode(deserializer, "header", header.value.as_deref())?;
                 headers.push([&header.key[..], b":", &value].concat());
             }
-            parts.push(match headers.is_empty() {
+            add_column(&match headers.is_empty() {
                 true => b"NO_HEADERS".to_vec(),
                 false => headers.join(self.between_headers.as_bytes()),
             });
         }
         if let Some(deserializer) = &self.key {
-            parts.push(decode(deserializer, "key", record.key.as_deref())?);
+            add_column(&decode(deserializer, "key", record.key.as_deref())?);
         }
         if let Some(deserializer) = &self.value {
-            parts.push(decode(deserializer, "value", record.value.as_deref())?);
+            add_column(&decode(deserializer, "value", record.value.as_deref())?);
         }
-        let mut line = parts.join(self.between.as_bytes());
+
         line.extend_from_slice(self.end.as_bytes());
         Ok(line)
     }

@@ -1,14 +1,16 @@
-//! The loops over records of `minikafka produce` and `minikafka consume`.
+//! The loops over records of `minikafka produce`, `minikafka consume` and the web UI's search.
 //!
-//! They are here because a release build optimises this crate and not `cli`. Each loop returns a boxed future: an
-//! `async fn` would be compiled in the crate that awaits it.
+//! They are here because a release build optimises this crate for speed, and not its callers. A loop that waits returns
+//! a boxed future: an `async fn` would be compiled in the crate that awaits it.
 
 mod json;
 mod printer;
 mod read;
+mod search;
 mod template;
 mod write;
 
 pub use printer::Printer;
 pub use read::{ReadError, Reading};
+pub use search::batch_may_match;
 pub use write::{LineFormat, Writing};

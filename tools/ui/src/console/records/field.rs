@@ -3,8 +3,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use memchr::memmem::{self, Finder};
+use memchr::memmem::Finder;
 use minikafka_codec::{Codec, Decoded, Error, Format, schema_id};
+use minikafka_command::records::batch_may_match;
+use minikafka_model::batch::{Record, Records};
 use serde::Serialize;
 
 /// The first bytes of something, and its full size.
@@ -58,15 +60,9 @@ pub(super) struct FieldReader {
 }
 
 impl FieldReader {
-    /// Whether no record of a batch can match, which is far cheaper to test than each record.
-    pub(super) fn rules_out(&self, batch: &[u8], mut fields: impl Iterator<Item = Bytes>) -> bool {
-        let is_binary = |it: Bytes| schema_id(&it).is_some() || Decoded::guess_integer(&it).is_some();
-        self.filter.as_ref().is_some_and(|filter| filter.find(batch).is_none())
-            && match self.format {
-                Format::Raw => true,
-                Format::Auto => memmem::find(batch, b"\\u").is_none() && !fields.any(is_binary),
-                _ => false,
-            }
+    /// Whether no record of a batch can match.
+    pub(super) fn rules_out(&self, records: &Records, field: fn(Record) -> Option<Bytes>) -> bool {
+        self.filter.as_ref().is_some_and(|filter| !batch_may_match(records, field, &self.format, filter))
     }
 
     pub(super) async fn test(&self, bytes: Option<&Bytes>, is_marker: bool) -> Verdict {

@@ -71,9 +71,7 @@ impl Selection {
     }
 
     fn rules_out(&self, records: &Records) -> bool {
-        let all = || records.clone().without_headers().flatten();
-        self.key.rules_out(records.plain(), all().filter_map(|it| it.key))
-            || self.value.rules_out(records.plain(), all().filter_map(|it| it.value))
+        self.key.rules_out(records, |it| it.key) || self.value.rules_out(records, |it| it.value)
     }
 
     /// It computes for long, and so belongs on a blocking thread. It waits only for schemas.
