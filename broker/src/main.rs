@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use minikafka_model::config::keys;
 use minikafka_node::{
-    LogFormat, environment, exit_on_panic, init_telemetry, load_config, print_version_or_help,
+    LogFormat, environment, exit_on_panic, flush_log, init_telemetry, load_config, print_version_or_help,
     raise_malloc_thresholds,
 };
 
@@ -59,10 +59,12 @@ fn main() -> ExitCode {
     init_telemetry("info", if json { LogFormat::Json } else { LogFormat::Text });
     loaded.notes.iter().for_each(|note| tracing::warn!("{note}"));
     loaded.resolved.lines().iter().for_each(|line| tracing::info!("{line}"));
-    match minikafka_broker::run(Arc::new(loaded.resolved)) {
+    let outcome =
+        minikafka_broker::run(Arc::new(loaded.resolved)).inspect_err(|error| tracing::error!("{error}"));
+    flush_log();
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!("{error}");
             eprintln!("{error}");
             ExitCode::FAILURE
         }

@@ -84,7 +84,9 @@ fn main() -> ExitCode {
         }
     }
     let needed = || permissions::needed_by(&arguments.command);
-    match run(&arguments.command).map_err(|failure| failure.needing(&needed())) {
+    let outcome = run(&arguments.command);
+    minikafka_node::flush_log();
+    match outcome.map_err(|failure| failure.needing(&needed())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => match arguments.command.connection() {
             Some(connection) => connection.explain(near_names::add_hint(failure, connection)).report(output),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use minikafka_model::config::keys;
 use minikafka_node::{
-    LogFormat, environment, exit_on_panic, init_telemetry, load_config, print_version_or_help,
+    LogFormat, environment, exit_on_panic, flush_log, init_telemetry, load_config, print_version_or_help,
     raise_malloc_thresholds,
 };
 
@@ -50,7 +50,9 @@ fn main() -> ExitCode {
     if print_version_or_help("minikafka-controller", option_env!("MINIKAFKA_COMMIT"), USAGE) {
         return ExitCode::SUCCESS;
     }
-    match run() {
+    let outcome = run();
+    flush_log();
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err((code, text)) => {
             eprintln!("error: {text}");

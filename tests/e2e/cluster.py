@@ -54,6 +54,7 @@ class Node:
         self.cluster.allow_fault()
         if not self.alive():
             raise ProcessLookupError(f"{self} has exited")
+        self.await_log()
         os.kill(self.pid, number)
 
     def kill(self):
@@ -150,7 +151,14 @@ class Node:
         host, port = self.kafka.rsplit(":", 1)
         return host, int(port)
 
+    def await_log(self):
+        """Waits until the thread that writes the log has no more to do."""
+        def is_idle():
+            return not self.alive() or not any("(log-output) R " in stat for stat in self.threads("stat").values())
+        eventually(f"{self} has written its log", is_idle, 30, every=0.005)
+
     def log(self):
+        self.await_log()
         texts = [p.read_text(errors="replace") for p in (self.data / "server.log", self.data / "restarts.log") if p.exists()]
         return "\n".join(texts)
 
@@ -297,6 +305,10 @@ class Cluster:
             self.supervisor.stdin.close()
 
     # What the wire says ------------------------------------------------------------------------------------------------
+
+    def addresses(self):
+        """The id and address of each broker, for a probe. Metadata would leave out one that is fenced at that moment."""
+        return sorted((node.id, node.address()) for node in self.brokers.values())
 
     def metadata(self, topic=None, at=None):
         node = self.brokers[at] if at else next(b for b in self.brokers.values() if b.is_running())

@@ -98,7 +98,7 @@ def await_compaction(c, topic, offsets):
 
 
 def write(c, logs=LOGS):
-    with contextlib.closing(probe.Ctx(probe.discover(c.bootstrap), "compacted")) as context:
+    with contextlib.closing(probe.Ctx(c.addresses(), "compacted")) as context:
         for topic, log in logs.items():
             run_script(context, topic, log)
     for topic, log in logs.items():

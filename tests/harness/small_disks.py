@@ -37,6 +37,7 @@ class SmallDiskNode(Node):
         self.pid = self.child.pid
 
     def log(self) -> str:
+        self.await_log()
         return str(self.config.with_suffix(".log").read_text(errors="replace"))
 
 

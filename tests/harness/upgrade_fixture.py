@@ -50,7 +50,7 @@ class StoredShareGroup(ShareGroup):
 
     def __init__(self, c, name="queue", topic="jobs"):
         self.cluster, self.topic_name = c, topic
-        self.x, self.id = lab.probe.Ctx(lab.probe.discover(c.bootstrap), "stored"), name
+        self.x, self.id = lab.probe.Ctx(c.addresses(), "stored"), name
         [found] = self.x.b().call("Metadata", 12, {"Topics": [{"Name": topic}]})["Topics"]
         self.topic = lab.probe.Topic(topic, uuid.UUID(found["TopicId"]), 1)
 

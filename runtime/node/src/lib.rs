@@ -60,6 +60,7 @@ pub use lazy_timer::LazyTimer;
 pub use load_config::{
     ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text, may_be_empty,
 };
+pub use log_output::flush_log;
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;

@@ -2,6 +2,9 @@
 //!
 //! No thread that serves a request or sends a heartbeat may wait for that disk, or the node could neither keep its
 //! session nor send its clients to a new leader. So all lines pass through a thread of their own.
+//!
+//! Nor does a thread wait for that one while it keeps up. On a busy machine each such wait lasts a time slice, and a
+//! controller that logs a hundred elections would miss its heartbeats.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,27 +14,30 @@ use std::time::Duration;
 
 use crate::threads::spawn_named;
 
-/// A thread waits this long for its line, which keeps a burst from filling the queue.
-const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
-/// A thread that may end the process next waits longer, also during a stall, so that its last line is not lost.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_QUEUED_LINES: usize = 1000;
+/// With more lines in the queue, a thread waits for its own, so that a burst loses none.
+const BACKPRESSURE_LINES: usize = MAX_QUEUED_LINES / 2;
+const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const RELAY_THREAD: &str = "log-output";
 
 static RELAY: LazyLock<io::Result<Relay>> = LazyLock::new(|| Relay::start(io::stdout()));
+
+/// Waits up to two seconds until all log lines are written. A node calls it before its process exits.
+pub fn flush_log() {
+    if let Some(Ok(relay)) = LazyLock::get(&RELAY) {
+        relay.flush();
+    }
+}
 
 /// Takes one complete line with each write.
 pub(crate) struct LogOutput;
 
 impl Write for LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let thread = std::thread::current();
-        let may_exit_next = thread.name() == Some("main") || std::thread::panicking();
         match &*RELAY {
-            Ok(_) if thread.name() == Some(RELAY_THREAD) => io::stdout().write_all(line)?,
-            Ok(relay) if may_exit_next => relay.send_before_exit(line),
-            Ok(relay) => relay.send(line),
-            Err(_) => io::stdout().write_all(line)?,
+            Ok(relay) if std::thread::current().name() != Some(RELAY_THREAD) => relay.send(line),
+            _ => io::stdout().write_all(line)?,
         }
         Ok(line.len())
     }
@@ -49,6 +55,8 @@ struct Relay {
 
 #[derive(Default)]
 struct Backlog {
+    /// The lines that are in the queue or being written.
+    unwritten: AtomicUsize,
     /// Whether a thread has waited in vain since the last line was written.
     is_stalled: AtomicBool,
     /// The lines that did not fit into the queue, and have not been reported.
@@ -65,6 +73,7 @@ impl Relay {
             for (line, _written) in queue {
                 // There is nowhere to report a failure.
                 let _ = output.write_all(&line);
+                backlog.unwritten.fetch_sub(1, Ordering::Relaxed);
                 backlog.is_stalled.store(false, Ordering::Relaxed);
 
                 let dropped = backlog.dropped.swap(0, Ordering::Relaxed);
@@ -78,6 +87,7 @@ impl Relay {
 
     fn send(&self, line: &[u8]) {
         if let Some(written) = self.enqueue(line)
+            && self.backlog.unwritten.load(Ordering::Relaxed) > BACKPRESSURE_LINES
             && !self.backlog.is_stalled.load(Ordering::Relaxed)
             && written.recv_timeout(WRITE_TIMEOUT) == Err(RecvTimeoutError::Timeout)
         {
@@ -85,16 +95,18 @@ impl Relay {
         }
     }
 
-    fn send_before_exit(&self, line: &[u8]) {
-        if let Some(written) = self.enqueue(line) {
-            let _written_or_stalled = written.recv_timeout(EXIT_TIMEOUT);
+    fn flush(&self) {
+        if let Some(written) = self.enqueue(b"") {
+            let _written_or_stalled = written.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 
     /// Returns a channel that closes once the line is written, unless the line was dropped.
     fn enqueue(&self, line: &[u8]) -> Option<Receiver<()>> {
         let (written, until_written) = sync_channel(0);
+        self.backlog.unwritten.fetch_add(1, Ordering::Relaxed);
         if self.lines.try_send((line.to_vec(), written)).is_err() {
+            self.backlog.unwritten.fetch_sub(1, Ordering::Relaxed);
             self.backlog.dropped.fetch_add(1, Ordering::Relaxed);
             return None;
         }
@@ -107,6 +119,21 @@ mod tests {
     use std::io::Read;
 
     use super::*;
+
+    #[test]
+    fn a_thread_waits_for_the_output_only_when_the_queue_is_half_full() {
+        let (_reader, writer) = io::pipe().unwrap();
+        let relay = Relay::start(writer).unwrap();
+        let has_waited = || relay.backlog.is_stalled.load(Ordering::Relaxed);
+        let more_than_a_pipe_holds = vec![b'x'; 4 << 20];
+
+        relay.send(&more_than_a_pipe_holds);
+        (1..BACKPRESSURE_LINES).for_each(|_| relay.send(b"line\n"));
+        assert!(!has_waited());
+
+        relay.send(b"line\n");
+        assert!(has_waited());
+    }
 
     #[test]
     fn a_blocked_output_holds_nobody_up_and_gets_the_oldest_lines_later() {

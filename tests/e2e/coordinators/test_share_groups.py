@@ -51,7 +51,7 @@ def c():
 
 @pytest.fixture
 def g(c):
-    context = probe.Ctx(probe.discover(c.bootstrap), "share")
+    context = probe.Ctx(c.addresses(), "share")
     yield share.Group(context)
     context.close()
 

@@ -72,7 +72,7 @@ def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, co
     assert re.findall(r'Cannot create topic "(.*?)"', log) == ["typo:x", "bad name"]
     assert "unknown key" not in log
     minikafka("consume orders --group g --exit-eof")
-    assert "Creating __consumer_offsets" in containers.log("a")
+    containers.wait_for("a", "Creating __consumer_offsets")
     assert "for more brokers" not in containers.log("a")
 
     assert_the_ui_shows_and_guards(containers, "a", nodes=1)

@@ -90,6 +90,7 @@ def check_acls_and_users(c):
 def test_stored_quotas_and_share_groups_are_loaded(tmp_path):
     subprocess.run(["tar", "xzf", FIXTURES / "format-5-killed.tar.gz", "-C", tmp_path], check=True)
     with lab.Cluster(data=tmp_path) as c:
+        lab.eventually("full ISRs", lambda: in_sync(c), 60)
         check_quotas_and_share_groups(c)
 
 

@@ -146,7 +146,7 @@ def test_list_offsets_finds_only_records(either):
 
 
 def test_read_committed_reaches_an_open_transaction_behind_empty_batches(c, topic):
-    with contextlib.closing(probe.Ctx(probe.discover(c.bootstrap), topic)) as context:
+    with contextlib.closing(probe.Ctx(c.addresses(), topic)) as context:
         compacted_logs.run_script(context, topic, CompactedLog("ak|K|[b", []))
     compacted_logs.await_compaction(c, topic, [0, 3])
     for node in replicas(c):
