@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::threads::spawn_named;
 
@@ -19,14 +19,24 @@ const MAX_QUEUED_LINES: usize = 1000;
 const BACKPRESSURE_LINES: usize = MAX_QUEUED_LINES / 2;
 const WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const RELAY_THREAD: &str = "log-output";
 
 static RELAY: LazyLock<io::Result<Relay>> = LazyLock::new(|| Relay::start(io::stdout()));
 
-/// Waits up to two seconds until all log lines are written. A node calls it before its process exits.
+/// Waits until all log lines are written, or none has been for two seconds. A node calls it before its process exits.
 pub fn flush_log() {
+    flush_log_within(Duration::MAX);
+}
+
+/// For an exit that may not wait for a slow output.
+pub(crate) fn flush_log_briefly() {
+    flush_log_within(WRITE_TIMEOUT);
+}
+
+fn flush_log_within(limit: Duration) {
     if let Some(Ok(relay)) = LazyLock::get(&RELAY) {
-        relay.flush();
+        relay.flush(limit);
     }
 }
 
@@ -95,9 +105,21 @@ impl Relay {
         }
     }
 
-    fn flush(&self) {
-        if let Some(written) = self.enqueue(b"") {
-            let _written_or_stalled = written.recv_timeout(FLUSH_TIMEOUT);
+    fn flush(&self, limit: Duration) {
+        let started_at = Instant::now();
+        // Other threads may log on, so only a new lowest count is progress.
+        let mut fewest = usize::MAX;
+        let mut progressed_at = started_at;
+        while progressed_at.elapsed() < FLUSH_TIMEOUT && started_at.elapsed() < limit {
+            let unwritten = self.backlog.unwritten.load(Ordering::Relaxed);
+            if unwritten == 0 {
+                return;
+            }
+            if unwritten < fewest {
+                fewest = unwritten;
+                progressed_at = Instant::now();
+            }
+            std::thread::sleep(FLUSH_POLL_INTERVAL);
         }
     }
 
@@ -133,6 +155,26 @@ mod tests {
 
         relay.send(b"line\n");
         assert!(has_waited());
+    }
+
+    #[test]
+    fn a_flush_waits_as_long_as_a_slow_output_takes_lines() {
+        struct Slow;
+        impl Write for Slow {
+            fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+                std::thread::sleep(FLUSH_TIMEOUT / 100);
+                Ok(line.len())
+            }
+
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+
+        let relay = Relay::start(Slow).unwrap();
+        (0..120).for_each(|_| relay.send(b"line\n"));
+        relay.flush(Duration::MAX);
+        assert_eq!(relay.backlog.unwritten.load(Ordering::Relaxed), 0);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::sync::{Arc, Once, OnceLock};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::log_output::flush_log;
+use crate::log_output::flush_log_briefly;
 
 /// The exit code after a panic, the same as Rust's for a panic in `main`.
 const EXIT_CODE: i32 = 101;
@@ -27,7 +27,7 @@ thread_local! {
 pub fn exit_on_panic() {
     let print_backtrace = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        flush_log();
+        flush_log_briefly();
         print_backtrace(info);
         // The logger is avoided because the panic may have come from inside it.
         let _ = writeln!(

@@ -43,7 +43,7 @@ impl Shutdown {
                 tokio::select! { _ = term.recv() => ("SIGTERM", 143), _ = int.recv() => ("SIGINT", 130) };
             if self.requested() {
                 tracing::warn!("second {name}: exiting immediately");
-                crate::log_output::flush_log();
+                crate::log_output::flush_log_briefly();
                 std::process::exit(code);
             }
             tracing::info!("{name}: shutting down (send it again to exit immediately)");
