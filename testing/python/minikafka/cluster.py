@@ -149,6 +149,8 @@ class Cluster:
     def run(self, *words: object, stdin: str = "") -> str:
         """Runs any `minikafka` command against this cluster, and returns its output."""
         variables = {"MINIKAFKA_BOOTSTRAP": self.bootstrap_servers, "MINIKAFKA_UI": self.ui}
+        # As under `minikafka run`, `health` then checks this cluster and not a local node.
+        variables["MINIKAFKA_RUN_FIXTURE"] = "1"
         if self._security:
             variables["MINIKAFKA_COMMAND_CONFIG"] = str(self._security / "client.properties")
         return command.run([str(word) for word in words], variables, stdin)

@@ -19,8 +19,9 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
-import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.ConditionEvaluationResult;
+import org.junit.jupiter.api.extension.ExecutionCondition;
 import org.junit.jupiter.api.extension.ExtensionContext;
 
 /**
@@ -34,11 +35,18 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  * <p>The methods take the arguments of the {@code minikafka} command that they are named after. A test that injects a
  * fault fails if no client ever connects, because it has then tested another cluster.
  */
-public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
+public final class MiniKafka implements ExecutionCondition, BeforeEachCallback, AfterEachCallback, AfterAllCallback {
     /** Spring Boot reads the first, and Quarkus and Micronaut the second. */
     private static final List<String> PROPERTIES = List.of("spring.kafka.bootstrap-servers", "kafka.bootstrap.servers");
 
+    private static final String CLUSTER_VARIABLES = "MINIKAFKA_(BOOTSTRAP|COMMAND_CONFIG|UI.*)";
+
     private static final Pattern BOOTSTRAP = Pattern.compile("\"bootstrap\":\"([^\"]+)\"");
+
+    private static final Pattern BROKERS = Pattern.compile("--brokers[ =](\\d{1,9})");
+
+    /** Quarkus runs a copy of the test class, whose extension finds the variables in properties with this prefix. */
+    private static final String SHARED = "minikafka.junit.";
 
     private final List<String> flags;
     /** What points a command at this cluster. */
@@ -64,8 +72,7 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
 
     /** The value for a client's {@code bootstrap.servers}. */
     public String bootstrapServers() {
-        requireStarted();
-        return variables.get("MINIKAFKA_BOOTSTRAP");
+        return variables().get("MINIKAFKA_BOOTSTRAP");
     }
 
     /** Crashes nodes, as in {@code kill("2")} or {@code kill("--leader-of", "orders:0")}. */
@@ -85,44 +92,70 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
 
     /** Runs any {@code minikafka} command against this cluster, and returns its output. Throws if it fails. */
     public String run(String... arguments) {
-        requireStarted();
-        try {
-            Path errors = Files.createTempFile(directory, "errors", null);
-            Process process = command(List.of(arguments)).redirectError(errors.toFile()).start();
-            process.getOutputStream().close();
-            String output = new String(process.getInputStream().readAllBytes(), UTF_8);
-            if (process.onExit().join().exitValue() != 0) {
-                throw failure(List.of(arguments), errors);
+        List<String> words = List.of(arguments);
+        ProcessBuilder builder = command(words);
+        builder.environment().putAll(variables());
+
+        // Files, because a timeout cannot interrupt the reading of a pipe.
+        try (var output = new TemporaryFile(); var errors = new TemporaryFile()) {
+            Process process = builder.redirectOutput(output.path.toFile()).redirectError(errors.path.toFile()).start();
+            try {
+                process.getOutputStream().close();
+                if (process.waitFor() != 0) {
+                    throw failure(words, errors.path);
+                }
+            } finally {
+                process.destroyForcibly();
             }
-            return output;
+            return new String(Files.readAllBytes(output.path), UTF_8);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            throw new IllegalStateException("`minikafka " + String.join(" ", words) + "` was interrupted", error);
         }
     }
 
+    /** Starts the cluster. Quarkus and Micronaut start the application in a {@code beforeAll} that precedes ours. */
     @Override
-    public void beforeAll(ExtensionContext context) throws IOException {
-        if (owner != null) {
-            return;
+    public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext context) {
+        if (owner == null && context.getTestMethod().isEmpty()) {
+            try {
+                open(context);
+            } catch (IOException | RuntimeException error) {
+                // JUnit calls no afterAll after a failed condition.
+                close();
+                throw new IllegalStateException(error.getMessage(), error);
+            }
         }
+        return ConditionEvaluationResult.enabled(null);
+    }
+
+    private void open(ExtensionContext context) throws IOException {
         owner = context.getUniqueId();
         directory = Files.createTempDirectory("minikafka-");
 
         boolean isUnderRun = System.getenv().keySet().stream().anyMatch(name -> name.startsWith("MINIKAFKA_RUN_"));
         if (isUnderRun && flags.isEmpty()) {
             variables.putAll(System.getenv());
+            variables.keySet().removeIf(name -> !name.matches(CLUSTER_VARIABLES));
         } else {
             start();
         }
 
-        for (String name : PROPERTIES) {
-            replacedProperties.put(name, System.setProperty(name, bootstrapServers()));
-        }
+        PROPERTIES.forEach(name -> setProperty(name, bootstrapServers()));
+        variables.forEach((name, value) -> setProperty(SHARED + name, value));
+    }
+
+    private void setProperty(String name, String value) {
+        replacedProperties.put(name, System.setProperty(name, value));
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
-        requireStarted();
+        if (owner == null) {
+            throw notStarted();
+        }
     }
 
     @Override
@@ -141,10 +174,13 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
     }
 
     @Override
-    public void afterAll(ExtensionContext context) throws IOException {
-        if (!context.getUniqueId().equals(owner)) {
-            return;
+    public void afterAll(ExtensionContext context) {
+        if (context.getUniqueId().equals(owner)) {
+            close();
         }
+    }
+
+    private void close() {
         replacedProperties.forEach((name, value) -> {
             if (value == null) {
                 System.clearProperty(name);
@@ -153,15 +189,22 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
             }
         });
 
-        if (supervisor != null) {
-            // The cluster ends with its input, and so also with a JVM that is killed.
-            supervisor.getOutputStream().close();
-            supervisor.onExit().join();
-        }
-        try (Stream<Path> paths = Files.walk(directory)) {
-            paths.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
+        try {
+            if (supervisor != null) {
+                // The cluster ends with its input, and so also with a JVM that is killed.
+                supervisor.getOutputStream().close();
+                supervisor.onExit().join();
+            }
+            if (directory != null) {
+                try (Stream<Path> paths = Files.walk(directory)) {
+                    paths.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
+                }
+            }
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
         }
 
+        directory = null;
         owner = null;
         supervisor = null;
         hasSeenClient = false;
@@ -179,10 +222,10 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
         if (!hasFlag("--controllers") && !hasFlag("--combined")) {
             arguments.add("--controllers=1");
         }
-        if (!hasFlag("--brokers")) {
-            // A topic that is created automatically should survive its leader too.
-            arguments.add("-Xdefault.replication.factor=3");
-        }
+        // A topic that is created automatically should survive its leader too.
+        Matcher brokers = BROKERS.matcher(String.join(" ", flags));
+        int replicas = brokers.find() ? Math.min(3, Integer.parseInt(brokers.group(1))) : 3;
+        arguments.add("-Xdefault.replication.factor=" + replicas);
         arguments.addAll(flags);
 
         Path errors = directory.resolve("errors");
@@ -198,6 +241,8 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
         }
 
         variables.put("MINIKAFKA_UI", Files.readString(data.resolve("config/ui-address")).strip());
+        // As under `minikafka run`, `health` then checks this cluster and not a local node.
+        variables.put("MINIKAFKA_RUN_FIXTURE", "1");
         Path credentials = data.resolve("security/client.properties");
         if (Files.exists(credentials)) {
             variables.put("MINIKAFKA_COMMAND_CONFIG", credentials.toString());
@@ -224,18 +269,32 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
         return hasSeenClient;
     }
 
-    private void requireStarted() {
-        if (owner == null) {
-            throw new IllegalStateException("the cluster has not started; use a static field with @RegisterExtension");
+    private Map<String, String> variables() {
+        if (owner != null) {
+            return variables;
         }
+
+        Map<String, String> shared = new HashMap<>();
+        for (String name : System.getProperties().stringPropertyNames()) {
+            if (name.startsWith(SHARED)) {
+                shared.put(name.substring(SHARED.length()), System.getProperty(name));
+            }
+        }
+        if (shared.isEmpty()) {
+            throw notStarted();
+        }
+        return shared;
+    }
+
+    private static IllegalStateException notStarted() {
+        return new IllegalStateException("the cluster has not started; use a static field with @RegisterExtension");
     }
 
     private ProcessBuilder command(List<String> arguments) {
         ProcessBuilder builder = new ProcessBuilder(executable());
         builder.command().addAll(arguments);
         // These would configure the nodes, or point the command at another cluster.
-        builder.environment().keySet().removeIf(name -> name.matches("KAFKA_.*|MINIKAFKA_(BOOTSTRAP|COMMAND_CONFIG|UI.*)"));
-        builder.environment().putAll(variables);
+        builder.environment().keySet().removeIf(name -> name.matches("KAFKA_.*|" + CLUSTER_VARIABLES));
         return builder;
     }
 
@@ -243,6 +302,9 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
     private static String executable() {
         String given = System.getenv("MINIKAFKA_BIN");
         if (given != null && !given.isEmpty()) {
+            if (given.contains("/") && !new File(given).canExecute()) {
+                throw new IllegalStateException("MINIKAFKA_BIN is " + given + ", which is not a program");
+            }
             return given;
         }
         Stream<String> path = Stream.of(System.getenv().getOrDefault("PATH", "").split(File.pathSeparator));
@@ -257,5 +319,16 @@ public final class MiniKafka implements BeforeAllCallback, BeforeEachCallback, A
     private static IllegalStateException failure(List<String> arguments, Path errors) throws IOException {
         String message = new String(Files.readAllBytes(errors), UTF_8).strip();
         return new IllegalStateException("`minikafka " + String.join(" ", arguments) + "` failed: " + message);
+    }
+
+    private record TemporaryFile(Path path) implements AutoCloseable {
+        TemporaryFile() throws IOException {
+            this(Files.createTempFile("minikafka-", null));
+        }
+
+        @Override
+        public void close() throws IOException {
+            Files.delete(path);
+        }
     }
 }

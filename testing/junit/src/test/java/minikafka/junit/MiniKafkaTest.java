@@ -16,12 +16,26 @@ import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Order;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestMethodOrder;
+import org.junit.jupiter.api.extension.BeforeAllCallback;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
 @TestMethodOrder(MethodOrderer.OrderAnnotation.class)
+@ExtendWith(MiniKafkaTest.Framework.class)
 class MiniKafkaTest {
+    /** Reads its configuration when Quarkus and Micronaut do. */
+    static class Framework implements BeforeAllCallback {
+        static String servers;
+
+        @Override
+        public void beforeAll(ExtensionContext context) {
+            servers = System.getProperty("kafka.bootstrap.servers");
+        }
+    }
+
     @RegisterExtension
-    static final MiniKafka kafka = new MiniKafka("--topic", "orders");
+    static final MiniKafka kafka = new MiniKafka("--brokers", "3", "--topic", "orders");
 
     private static void send(String value) throws Exception {
         Map<String, Object> config = Map.of("bootstrap.servers", System.getProperty("kafka.bootstrap.servers"));
@@ -54,6 +68,24 @@ class MiniKafkaTest {
     void aFailedCommandThrowsItsMessage() {
         var error = assertThrows(IllegalStateException.class, () -> kafka.run("topic", "describe", "order"));
         assertTrue(error.getMessage().contains("did you mean orders?"), error.getMessage());
+    }
+
+    @Test
+    void aFrameworkAndItsCopyOfTheClassFindTheCluster() {
+        assertEquals(kafka.bootstrapServers(), Framework.servers);
+        assertEquals(kafka.bootstrapServers(), new MiniKafka().bootstrapServers());
+    }
+
+    @Test
+    void newTopicsAreReplicated() {
+        assertTrue(kafka.run("topic", "create", "other").contains("3 replicas"));
+    }
+
+    @Test
+    void aTimeoutEndsACommand() {
+        Thread.currentThread().interrupt();
+        assertThrows(IllegalStateException.class, () -> kafka.run("consume", "orders"));
+        assertTrue(Thread.interrupted());
     }
 
     @Nested
