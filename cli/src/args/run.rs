@@ -32,7 +32,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=50))]
     pub(crate) controllers: u16,
     /// Port of the first broker, for a command with a fixed address [default: any free port]
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65186))]
+    #[arg(long, visible_alias = "base-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65186))]
     pub(crate) port: Option<u16>,
     /// Set a config on all nodes, or with ID:KEY=VALUE on one
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = key_and_value)]

@@ -56,11 +56,10 @@ pub(crate) fn health(args: &Health) -> Outcome {
     }
 }
 
-/// The variable counts only under `minikafka run` or a test fixture, which also name a web UI. In a
-/// container it is set too, and the node is meant.
+/// The variable counts only under `minikafka run` or a test fixture. In a container it is set too, and the
+/// node is meant.
 fn bootstrap(args: &Health) -> Option<String> {
-    let is_under_test = crate::run::is_inside() || std::env::var_os("MINIKAFKA_UI").is_some();
-    if args.bootstrap.is_none() && args.at.is_none() && is_under_test {
+    if args.bootstrap.is_none() && args.at.is_none() && crate::run::is_inside() {
         return std::env::var("MINIKAFKA_BOOTSTRAP").ok();
     }
     args.bootstrap.clone()

@@ -1,10 +1,12 @@
 //! Notices a command that never connects to its cluster. Such a test may pass against another one.
+//!
+//! It polls the brokers' HTTP servers. A Kafka connection would use up the command's request rules.
 
 use std::time::Duration;
 
-use minikafka_cluster::kept_framework_variables;
-use minikafka_command::{Brokers, Connection, errln};
-use minikafka_explain::ClientList;
+use minikafka_cluster::Http;
+use minikafka_command::errln;
+use minikafka_explain::{ClientIdentity, ClientList};
 use minikafka_ui::OWN_CLIENTS;
 use tokio::time::{sleep, timeout};
 
@@ -14,46 +16,62 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct ClientWatch {
-    /// `None` once a client has been seen, or if the brokers cannot be queried.
-    brokers: Option<Brokers>,
+    /// Each lists the clients of all. The first is the next to be polled.
+    brokers: Vec<Http>,
+    has_seen_client: bool,
+    /// Whether some broker did not respond to some poll.
+    has_gaps: bool,
 }
 
 impl ClientWatch {
-    pub(super) fn new(connection: &Connection) -> Self {
-        Self { brokers: connection.brokers().ok() }
+    pub(super) fn new(brokers: Vec<Http>) -> Self {
+        Self { brokers, has_seen_client: false, has_gaps: false }
     }
 
     /// Completes when a client has connected.
     pub(super) async fn watch(&mut self) {
-        while self.brokers.is_some() {
+        while !self.has_seen_client {
             sleep(POLL_INTERVAL).await;
             self.poll().await;
         }
     }
 
     pub(super) async fn warn_if_unused(&mut self) {
-        let _ = timeout(LAST_POLL_TIMEOUT, self.poll()).await;
-        if self.brokers.is_none() {
+        if !self.has_seen_client && timeout(LAST_POLL_TIMEOUT, self.poll()).await.is_err() {
+            self.has_gaps = true;
+        }
+        if self.has_seen_client {
             return;
         }
 
         errln!(
             "warning: no client but minikafka's own connected to this cluster, so the command may have used another"
         );
+        if self.has_gaps {
+            errln!("  but a broker was down, and a client that connected just before may have been missed");
+        }
         errln!(
-            "  it gets the brokers in KAFKA_BOOTSTRAP_SERVERS; for another variable, run `env NAME={{bootstrap}} ...`,"
+            "  the brokers are in KAFKA_BOOTSTRAP_SERVERS; for another variable, run `env NAME={{bootstrap}} ...`,"
         );
         errln!("  and for a fixed address, pass --port");
-        for name in kept_framework_variables() {
-            errln!("  {name} was set already, and kept its value");
-        }
     }
 
     async fn poll(&mut self) {
-        let Some(brokers) = &self.brokers else { return };
-        let Ok(list) = brokers.query_async::<ClientList>("clients", &[]).await else { return };
-        if list.clients.iter().any(|client| !OWN_CLIENTS.contains(&&*client.identity.client_id)) {
-            self.brokers = None;
+        for _ in 0..self.brokers.len() {
+            if let Ok(list) = self.brokers[0].get::<ClientList>("/v1/clients").await {
+                self.has_seen_client = list.clients.iter().any(|client| !is_own(&client.identity));
+                self.has_gaps |= !list.silent_brokers.is_empty();
+                return;
+            }
+            self.has_gaps = true;
+            self.brokers.rotate_left(1);
         }
     }
+}
+
+/// Our imitations of Kafka's tools share their ids with Java's clients, and their library with Rust applications.
+fn is_own(client: &ClientIdentity) -> bool {
+    let id = client.client_id.as_str();
+    let is_our_library = client.library.as_deref() == Some("minikafka");
+    OWN_CLIENTS.contains(&id) || (is_our_library && minikafka_kafka_tools::CLIENT_IDS.contains(&id))
 }

@@ -1,12 +1,14 @@
 //! What the command of `minikafka run` is told about its cluster.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use minikafka_cluster::framework_variables;
-use minikafka_command::{Connection, Output};
+use minikafka_cluster::{Http, framework_variables};
+use minikafka_model::config::keys;
 use minikafka_node::platform::processes_with_variable;
+use minikafka_node::{environment, load_config};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
@@ -23,6 +25,23 @@ pub(super) struct Ready {
     bootstrap: String,
     external_bootstrap: Option<String>,
     security: Option<PathBuf>,
+    processes: Vec<Process>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Process {
+    /// Absent from a controller.
+    kafka: Option<String>,
+    http: SocketAddr,
+    config: PathBuf,
+}
+
+impl Process {
+    fn http_client(&self) -> Http {
+        let config = load_config(Some(&self.config), environment(), &[]).ok();
+        let token = config.as_ref().and_then(|it| it.resolved.get(keys::MINIKAFKA_HTTP_TOKEN));
+        Http::at(self.http).with_token(token)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -37,7 +56,7 @@ pub(super) struct Environment {
 
 impl Environment {
     pub(super) fn command(&self, words: &[OsString]) -> Command {
-        let Ready { bootstrap, external_bootstrap, security } = &self.cluster;
+        let Ready { bootstrap, external_bootstrap, security, .. } = &self.cluster;
         let fill = |word: &OsString| {
             word.to_str().map_or_else(|| word.clone(), |text| text.replace("{bootstrap}", bootstrap).into())
         };
@@ -70,14 +89,8 @@ impl Environment {
         command
     }
 
-    pub(super) fn connection(&self) -> Connection {
-        Connection {
-            bootstrap: self.cluster.bootstrap.clone(),
-            timeout: None,
-            set: Vec::new(),
-            command_config: self.cluster.security.as_ref().map(|it| it.join("client.properties")),
-            output: Output::Json,
-        }
+    pub(super) fn brokers(&self) -> Vec<Http> {
+        self.cluster.processes.iter().filter(|it| it.kafka.is_some()).map(Process::http_client).collect()
     }
 }
 

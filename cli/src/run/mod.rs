@@ -39,7 +39,7 @@ pub(crate) async fn run(args: &Run) -> u8 {
     })
 }
 
-/// Whether this process descends from the command of a run.
+/// Whether this process descends from the command of a run. The pytest and JUnit fixtures set such a variable too.
 pub(crate) fn is_inside() -> bool {
     std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with(environment::MARKER_PREFIX))
 }
@@ -59,7 +59,11 @@ async fn run_command(args: &Run, watchdog: &mut Watchdog, signals: &mut StopSign
         signal = signals.next_signal() => return Ok(code_of_signal(signal.as_raw())),
     };
     let Some(environment) = environment else { return Ok(OWN_FAILURE) };
-    let mut clients = ClientWatch::new(&environment.connection());
+    for name in minikafka_cluster::kept_framework_variables() {
+        errln!("warning: {name} was set already and keeps its value, so the command may use another cluster");
+    }
+
+    let mut clients = ClientWatch::new(environment.brokers());
     let mut child = match environment.command(&args.command).kill_on_drop(true).spawn() {
         Ok(child) => child,
         Err(error) => {

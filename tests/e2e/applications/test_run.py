@@ -76,6 +76,8 @@ def test_commands_use_the_new_cluster_and_its_lab(start, tmp_path, flags):
     [
         (["true"], 0, UNUSED),
         (["minikafka", "topic", "list"], 0, UNUSED),
+        (["minikafka", "kafka-topics.sh", "--describe", "--bootstrap-server={bootstrap}"], 0, UNUSED),
+        (["--secure", "minikafka", "topic", "list", "-Xclient.id=app"], 0, ""),
         (["minikafka", "topic", "list", "-Xclient.id=app"], 0, ""),
         (["absent-program"], 127, "absent-program"),
         (["/etc/passwd"], 126, "/etc/passwd"),
@@ -94,6 +96,13 @@ def test_a_client_counts_although_its_broker_is_killed(start):
     script = "minikafka topic list -Xclient.id=app; sleep 3; minikafka lab kill 1"
     code, _, stderr = finish(start("--brokers=1", "sh", "-ec", script))
     assert (code, stderr) == (0, "")
+
+
+def test_the_watch_for_clients_uses_up_no_rule_and_admits_its_gaps(start):
+    script = "minikafka lab fail --disconnect --count 1; sleep 2; minikafka lab rules; minikafka lab kill 1"
+    code, stdout, stderr = finish(start("--brokers=1", "sh", "-ec", script))
+    assert code == 0 and "active" in stdout and "ended" not in stdout, stdout
+    assert "may have been missed" in stderr
 
 
 def test_frameworks_get_the_brokers_unless_the_user_has_set_them(start):
@@ -163,7 +172,7 @@ def test_the_example_survives_its_leader_kill(start, name, tool):
 def test_the_junit_extension():
     require("mvn")
     done = subprocess.run(run_examples.junit_extension(), capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and "Tests run: 4, Failures: 0, Errors: 0" in done.stdout, done.stdout
+    assert done.returncode == 0 and "Tests run: 7, Failures: 0, Errors: 0" in done.stdout, done.stdout
 
 
 @pytest.mark.slow

@@ -89,6 +89,21 @@ pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
     Ok(known)
 }
 
+/// The default `client.id` of each tool.
+pub const CLIENT_IDS: [&str; 11] = [
+    "GetOffsetShell",
+    "admin-1",
+    "adminclient-1",
+    "console-consumer",
+    "console-producer",
+    "console-share-consumer",
+    "log-dirs-tool",
+    "perf-consumer-client",
+    "perf-producer-client",
+    "producer-1",
+    "reassign-partitions-tool",
+];
+
 /// The client configuration of a tool.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
