@@ -44,6 +44,10 @@ pub(super) fn report(broker: &Explainer, request: &WatchRequest) -> BrokerReport
     BrokerReport {
         id: Some(broker.id.0),
         address: listener.map(|it| host_port(&it.host, it.port)),
+        protocols: listeners
+            .clone()
+            .map(|it| (host_port(&it.host, it.port), it.security_protocol.clone()))
+            .collect(),
         listeners: listeners.map(|it| (it.name.clone(), host_port(&it.host, it.port))).collect(),
         groups,
         heartbeat_ms: settings.heartbeat_interval.as_millis() as u64,

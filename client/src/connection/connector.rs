@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use minikafka_model::config::SecurityProtocol;
 use minikafka_security::{HandshakeError, Secret, Stream, tls};
 use minikafka_wire::Frame;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -26,6 +27,17 @@ pub struct Connector(pub(crate) Security);
 struct UnexpectedTls;
 
 impl Connector {
+    /// The `security.protocol` of its connections, such as `SASL_SSL`.
+    pub fn security_protocol(&self) -> &'static str {
+        let protocol = match (&self.0.login, &self.0.tls) {
+            (None, None) => SecurityProtocol::Plaintext,
+            (None, Some(_)) => SecurityProtocol::Ssl,
+            (Some(_), None) => SecurityProtocol::SaslPlaintext,
+            (Some(_), Some(_)) => SecurityProtocol::SaslSsl,
+        };
+        protocol.name()
+    }
+
     /// Returns an authenticated stream, for requests that the client has no method for. Writes must be
     /// flushed. `limit` applies to connecting, and again to the handshakes.
     ///

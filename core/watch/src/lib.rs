@@ -121,6 +121,9 @@ pub struct BrokerReport {
     /// The name and the advertised address of each listener.
     #[serde(default)]
     pub listeners: Vec<(String, String)>,
+    /// The security protocol at each advertised address. Absent up to 0.3.0.
+    #[serde(default)]
+    pub protocols: BTreeMap<String, String>,
     pub registered: bool,
     pub stopping: bool,
     pub heartbeat_ms: u64,

@@ -97,6 +97,8 @@ pub struct State {
     pub(crate) trace: Option<TraceId>,
     /// A saved recording that the page opens.
     pub replay: Option<Arc<str>>,
+    /// The security protocol of the hub's Kafka clients.
+    protocol: &'static str,
     needed_at: u64,
     published_at: u64,
 }
@@ -118,9 +120,18 @@ impl State {
         1000 * u64::from(self.slowdown())
     }
 
-    /// The address of a broker's inter-broker listener, if the broker responds.
+    /// Where to connect to a broker that responds: its inter-broker listener, unless only another has our protocol.
     pub fn address(&self, broker: i32) -> Option<&str> {
-        self.observed.nodes.get(&broker).filter(|_| self.view.responds(broker))?.broker()?.address.as_deref()
+        if !self.view.responds(broker) {
+            return None;
+        }
+        let report = self.observed.nodes.get(&broker)?.broker()?;
+        let inter_broker = report.address.as_ref()?;
+
+        let has_our_protocol =
+            |address: &&String| report.protocols.get(*address).is_some_and(|it| it == self.protocol);
+        let others = report.listeners.iter().map(|(_, address)| address);
+        Some(std::iter::once(inter_broker).chain(others).find(has_our_protocol).unwrap_or(inter_broker))
     }
 
     /// The partitions to report in detail, most important first.
@@ -163,8 +174,10 @@ pub struct Hub {
 
 impl Hub {
     pub(crate) fn new(access: Access, launcher: Launcher, client: ClientBuilder) -> Arc<Self> {
+        // Invalid settings are reported when a client is needed.
+        let protocol = client.connector().unwrap_or_default().security_protocol();
         let hub = Arc::new(Self {
-            state: Mutex::default(),
+            state: Mutex::new(State { protocol, ..State::default() }),
             updates: broadcast::Sender::new(BACKLOG),
             poll_now: Notify::new(),
             polled: watch::Sender::default(),

@@ -75,7 +75,8 @@ impl Server {
         let routes = HttpRoutes {
             router: http::routes(Arc::clone(&lab), guard, assets, codec),
             is_public: http::is_public,
-            refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints",
+            refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints, or the \
+                      one in the container's log",
         };
         lab.hub().spawn(access.serve(listener, routes, Shutdown::new()));
         Self { lab, url }
