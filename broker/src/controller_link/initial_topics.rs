@@ -1,13 +1,17 @@
 //! Creates the topics of `minikafka.create.topics` at a start. One that cannot be created costs only a warning.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_metadata::Image;
 use minikafka_model::ErrorCode;
+use minikafka_model::config::{Resolved, keys};
 use minikafka_proto::cluster::{CreateTopic, CreateTopics, TopicConfig};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::forwarder::Forwarder;
+use crate::metadata_cache::MetadataCache;
 
 /// How long a topic waits for enough brokers. Those of a new cluster start at about the same time.
 const BROKERS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -21,10 +25,25 @@ const DEFAULT: i32 = -1;
 )]
 struct Malformed(String);
 
+/// The listed topics, for an automatic creation that comes first. A client is waiting, so the replicas are limited to
+/// the brokers that there are.
+pub(crate) fn initial_topics(config: &Resolved, image: &Image) -> Vec<CreateTopic> {
+    let list = config.get(keys::MINIKAFKA_CREATE_TOPICS).unwrap_or_default();
+    let mut topics: Vec<_> = entries(list).iter().filter_map(|entry| parse(entry).ok()).collect();
+    for topic in &mut topics {
+        topic.replication_factor = topic.replication_factor.min(image.uncordoned_brokers() as i32);
+    }
+    topics
+}
+
+/// Clears `is_creating` once each topic has been tried. Those that wait for brokers must not delay this one's
+/// readiness, on which the start of the others may depend.
 pub(super) async fn create_initial_topics(
     list: String,
     forwarder: Forwarder,
+    metadata: Arc<MetadataCache>,
     mut unfenced: watch::Receiver<bool>,
+    is_creating: watch::Sender<bool>,
 ) {
     let mut pending = Vec::new();
     for entry in entries(&list) {
@@ -38,28 +57,45 @@ pub(super) async fn create_initial_topics(
     }
 
     let deadline = Instant::now() + BROKERS_TIMEOUT;
-    let mut is_first_round = true;
-    while !pending.is_empty() {
-        let mut waiting = Vec::new();
-        for topic in pending {
+    loop {
+        let is_first_round = *is_creating.borrow();
+        for topic in std::mem::take(&mut pending) {
             let name = &topic.name;
+            let may_wait = topic.replication_factor != 0 && Instant::now() < deadline;
             match create(&forwarder, &topic).await {
                 Ok(()) => tracing::info!("Created topic {name:?}"),
-                Err((ErrorCode::TopicAlreadyExists, _)) => {}
-                Err((ErrorCode::InvalidReplicationFactor, reason)) if Instant::now() < deadline => {
+                Err((ErrorCode::TopicAlreadyExists, _)) => warn_if_smaller(&metadata.image(), &topic),
+                Err((ErrorCode::InvalidReplicationFactor, reason)) if may_wait => {
                     if is_first_round {
                         tracing::info!(
                             "Waiting up to {BROKERS_TIMEOUT:?} to create topic {name:?}: {reason}"
                         );
                     }
-                    waiting.push(topic);
+                    pending.push(topic);
                 }
                 Err((_, reason)) => tracing::warn!("Cannot create topic {name:?}: {reason}"),
             }
         }
-        pending = waiting;
-        is_first_round = false;
+
+        is_creating.send_replace(false);
+        if pending.is_empty() {
+            return;
+        }
         sleep(RETRY_BACKOFF).await;
+    }
+}
+
+fn warn_if_smaller(image: &Image, listed: &CreateTopic) {
+    let Some(existing) = image.topic_by_name(&listed.name) else { return };
+    let partitions = existing.partitions.len() as i32;
+    let replicas = existing.partitions.values().map(|it| it.replicas.len() as i32).min().unwrap_or_default();
+
+    if partitions < listed.partitions || replicas < listed.replication_factor {
+        tracing::warn!(
+            "Topic {0:?} exists as {0}:{partitions}:{replicas}, with fewer partitions or replicas than listed; \
+             enlarge it, or delete it and restart this broker",
+            listed.name
+        );
     }
 }
 
@@ -78,9 +114,12 @@ async fn create(forwarder: &Forwarder, topic: &CreateTopic) -> Result<(), (Error
 fn entries(list: &str) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for part in list.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty()) {
-        let is_policy = matches!(part.split_whitespace().next(), Some("compact" | "delete"));
+        let is_policy = |word: Option<&str>| matches!(word, Some("compact" | "delete"));
+        let starts_with_policy = is_policy(part.split_whitespace().next());
         match entries.last_mut() {
-            Some(last) if is_policy && (last.ends_with(":compact") || last.ends_with(":delete")) => {
+            Some(last)
+                if starts_with_policy && is_policy(last.rsplit_once([':', '=']).map(|(_, end)| end)) =>
+            {
                 *last += &format!(",{part}");
             }
             _ => entries.push(part.to_owned()),
@@ -105,6 +144,7 @@ fn parse(entry: &str) -> Result<CreateTopic, Malformed> {
     let mut configs = Vec::from_iter(words.next().map(|policy| config("cleanup.policy", policy)));
     for word in words.filter(|word| *word != "--config") {
         let (key, value) = word.trim_start_matches("--config=").split_once('=').ok_or_else(malformed)?;
+        configs.retain(|earlier| earlier.name != key);
         configs.push(config(key, value));
     }
     Ok(CreateTopic { name, partitions, replication_factor, configs, ..CreateTopic::default() })
@@ -128,6 +168,10 @@ mod tests {
     #[test]
     fn lists_are_read_as_people_write_them() {
         assert_eq!(parsed(" a:3:1,\n b , c:2,"), ["a 3 1", "b -1 -1", "c 2 -1"]);
+        assert_eq!(
+            parsed("a:1:1:compact --config=cleanup.policy=compact,delete"),
+            ["a 1 1 cleanup.policy=compact,delete"]
+        );
         assert_eq!(
             parsed("a:1:1:compact,delete,b:x:1"),
             ["a 1 1 cleanup.policy=compact,delete", "malformed"]

@@ -42,6 +42,8 @@ pub(crate) struct LinkParts {
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     /// Set once the metadata has caught up, so that the listeners may open.
     pub(crate) caught_up: watch::Sender<bool>,
+    /// Set until each topic of `minikafka.create.topics` has been tried.
+    pub(crate) is_creating_topics: watch::Sender<bool>,
     /// The broker asks to be unfenced only after the listeners are open.
     pub(crate) listener_state: watch::Receiver<ListenerState>,
 }
@@ -119,10 +121,19 @@ async fn run(
         forwards,
         fetchers,
         caught_up,
+        is_creating_topics,
         mut listener_state,
     } = parts;
     if let Some(list) = settings.config.get(keys::MINIKAFKA_CREATE_TOPICS) {
-        spawn_local(create_initial_topics(list.to_owned(), forwarder, unfenced.subscribe()));
+        is_creating_topics.send_replace(true);
+        let metadata = Arc::clone(&publisher.metadata);
+        spawn_local(create_initial_topics(
+            list.to_owned(),
+            forwarder,
+            metadata,
+            unfenced.subscribe(),
+            is_creating_topics,
+        ));
     }
     let controllers = Arc::new(controllers);
     let lifecycle = LifecycleManager::new(

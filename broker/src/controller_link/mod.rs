@@ -15,6 +15,7 @@ mod replica_updater;
 
 pub(crate) use controllers::{Controllers, Voter};
 pub(crate) use forwarder::{ForwardError, Forwarded, Forwarder};
+pub(crate) use initial_topics::initial_topics;
 pub(crate) use lifecycle::{LifecycleEnd, Registration};
 pub(crate) use link::{ControllerLink, LinkParts};
 pub(crate) use producer_ids::ProducerIds;

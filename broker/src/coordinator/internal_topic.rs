@@ -15,9 +15,6 @@ use parking_lot::Mutex;
 use crate::controller_link::Forwarder;
 use crate::diagnostics::Diagnostics;
 
-/// How long brokers that start together may take to register.
-const STARTUP_GRACE: Duration = Duration::from_secs(5);
-
 /// The minimum time between two requests to the controller.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -76,8 +73,13 @@ impl InternalTopic {
         config.size(&key).min(size.max(1))
     }
 
+    /// How long brokers that start together may take to register.
+    fn startup_grace(&self) -> Duration {
+        self.config.get(keys::MINIKAFKA_INITIAL_BROKERS_WAIT_MS)
+    }
+
     fn is_cluster_size_known(&self) -> bool {
-        self.state.lock().joined.is_some_and(|at| at.elapsed() >= STARTUP_GRACE)
+        self.state.lock().joined.is_some_and(|at| at.elapsed() >= self.startup_grace())
     }
 
     /// Warns once if the cluster has outgrown the topic's replication factor.
@@ -125,7 +127,8 @@ impl InternalTopic {
         let (name, factor, key) = (self.name, self.replication_factor(image), self.key("replication.factor"));
         let brokers = image.uncordoned_brokers();
         if brokers < factor && !self.config.is_given(&key) && !self.is_cluster_size_known() {
-            return tracing::info!("Waiting up to {STARTUP_GRACE:?} for more brokers before creating {name}");
+            let grace = self.startup_grace();
+            return tracing::info!("Waiting up to {grace:?} for more brokers before creating {name}");
         }
         if brokers < factor {
             let reason = format!(

@@ -30,6 +30,7 @@ pub(crate) struct BrokerHttp {
     pub(crate) explainer: Explainer,
     pub(crate) registered: Arc<BrokerEpochCell>,
     pub(crate) unfenced: watch::Receiver<bool>,
+    pub(crate) is_creating_topics: watch::Receiver<bool>,
     pub(crate) stopping: minikafka_node::Shutdown,
 }
 
@@ -48,6 +49,11 @@ impl HttpHandler for BrokerHttp {
             reasons.push(format!(
                 "broker {} is fenced: it has not caught up with the metadata, or its heartbeats do not \
                  reach the controller",
+                self.settings.id
+            ));
+        } else if *self.is_creating_topics.borrow() {
+            reasons.push(format!(
+                "broker {} is creating the topics of minikafka.create.topics",
                 self.settings.id
             ));
         }

@@ -119,6 +119,7 @@ impl Broker {
         let (caught_up, metadata_ready) = watch::channel(false);
         let NetworkThread { thread: network, listeners, listener_state } =
             start_network(&components, secured, dispatch, metadata_ready, &stop_network)?;
+        let is_creating_topics = watch::Sender::new(false);
         let link = ControllerLink::start(LinkParts {
             controllers: components.controllers(),
             publisher: Arc::new(components.metadata_publisher()),
@@ -134,9 +135,11 @@ impl Broker {
             forwarder,
             forwards,
             caught_up,
+            is_creating_topics: is_creating_topics.clone(),
             listener_state: listener_state.clone(),
         })?;
-        let http_handler = Arc::new(components.http_handler(link.unfenced.clone()));
+        let http_handler =
+            Arc::new(components.http_handler(link.unfenced.clone(), is_creating_topics.subscribe()));
         let http = start_http(&settings, security.http, Arc::clone(&http_handler), &stop_background)?;
         let maintenance = components.log_maintenance();
         let task = maintenance.clone().run(stop_background.clone());

@@ -245,7 +245,11 @@ impl Components {
         }
     }
 
-    pub(super) fn http_handler(&self, unfenced: watch::Receiver<bool>) -> BrokerHttp {
+    pub(super) fn http_handler(
+        &self,
+        unfenced: watch::Receiver<bool>,
+        is_creating_topics: watch::Receiver<bool>,
+    ) -> BrokerHttp {
         let gauges = Gauges {
             shares: Arc::clone(&self.shares),
             max_transaction_ms: self.settings.config.get(keys::TRANSACTION_MAX_TIMEOUT_MS),
@@ -279,6 +283,7 @@ impl Components {
             explainer: self.explainer(),
             registered: Arc::clone(&self.epoch),
             unfenced,
+            is_creating_topics,
             stopping: self.stopping.clone(),
         }
     }

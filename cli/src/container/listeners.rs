@@ -20,6 +20,10 @@ fn is_alone(sources: &Sources, role: Role) -> bool {
     role == Role::Node && !controllers.is_some_and(|controllers| controllers.contains(','))
 }
 
+fn inter_broker_listener(sources: &Sources) -> Option<String> {
+    sources.key(INTER_BROKER).or_else(|| sources.key("security.inter.broker.protocol"))
+}
+
 pub(super) fn is_loopback(host: &str) -> bool {
     ["localhost", "127.0.0.1", "[::1]"].contains(&host)
 }
@@ -44,7 +48,7 @@ pub(super) fn is_closed(sources: &Sources, role: Role) -> bool {
 /// Gives a single node an inter-broker listener that a client in its own container can reach. The advertised address
 /// may be that of a published port, such as `localhost:29092` for 9092.
 pub(super) fn make_reachable_from_inside(sources: &mut Sources, role: Role) {
-    let Some(name) = sources.key(INTER_BROKER) else { return };
+    let Some(name) = inter_broker_listener(sources) else { return };
     let address_in = |key: &str| {
         let listeners = sources.key(key)?;
         let (_, host, port) = split(&listeners).find(|(it, ..)| it.eq_ignore_ascii_case(&name))?;
@@ -69,7 +73,7 @@ pub(super) fn advertises_loopback_to_brokers(sources: &Sources) -> bool {
     let Some(advertised) = sources.key(ADVERTISED) else {
         return sources.key("advertised.host.name").is_some_and(|host| is_loopback(&host));
     };
-    let inter_broker = sources.key(INTER_BROKER).unwrap_or_else(|| "PLAINTEXT".to_owned());
+    let inter_broker = inter_broker_listener(sources).unwrap_or_else(|| "PLAINTEXT".to_owned());
     let named = split(&advertised).find(|(name, ..)| name.eq_ignore_ascii_case(&inter_broker));
     named.or_else(|| split(&advertised).next()).is_some_and(|(_, host, _)| is_loopback(host))
 }
@@ -152,7 +156,7 @@ pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) 
             names.iter().map(|name| format!("{name}:{}", sources.protocol(name))).collect();
         sources.set(PROTOCOL_MAP, map.join(","));
     }
-    let chosen = sources.key(INTER_BROKER).or_else(|| sources.key("security.inter.broker.protocol"));
+    let chosen = inter_broker_listener(sources);
     if let (true, None, Some((first, ..))) = (role.is_broker(), chosen, of_broker.first()) {
         let usual = ["PLAINTEXT", "INTERNAL"].into_iter().take(1 + usize::from(bitnami::is_used(sources)));
         let name = usual.into_iter().find(|usual| of_broker.iter().any(|(name, ..)| name == usual));
@@ -204,10 +208,7 @@ pub(super) fn isolate_single_node(sources: &mut Sources, role: Role, id: &str) {
         && !sources.key("super.users").is_some_and(|users| users.contains("User:ANONYMOUS"))
         && !sources.listeners_with(|it| it != SecurityProtocol::Plaintext).is_empty();
     let listeners = sources.key(LISTENERS).unwrap_or_default();
-    let inter_broker = sources
-        .key(INTER_BROKER)
-        .or_else(|| sources.key("security.inter.broker.protocol"))
-        .unwrap_or_default();
+    let inter_broker = inter_broker_listener(sources).unwrap_or_default();
     let moves_controller = protocol == SecurityProtocol::Plaintext && !is_loopback(&host);
     let moves_broker = sources.protocol(&inter_broker) == SecurityProtocol::Plaintext
         && split(&listeners)

@@ -25,7 +25,7 @@ use minikafka_cluster::{Http, Signal};
 use minikafka_command::{Failure, Outcome, errln, read_text};
 use minikafka_lab::view;
 use minikafka_lab_engine::{Agent, Supervisor, serve_agent};
-use minikafka_model::config::{broker_key, check_pem_value, is_secret, keys};
+use minikafka_model::config::{Resolved, broker_key, check_pem_value, is_secret, keys};
 use minikafka_model::properties;
 use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
@@ -35,7 +35,6 @@ use crate::args::Container;
 use process::NodeProcess;
 use role::Role;
 use settings::Settings;
-use web_ui::WebUi;
 
 /// Where Apache's image looks for a mounted configuration.
 const MOUNTED: &str = "/mnt/shared/config";
@@ -56,13 +55,27 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
         return io::stdout().write_all(text.as_bytes()).map(|()| 0).map_err(Failure::error);
     }
     write_client_files(&settings.client_properties);
-    let lab = args.lab.as_ref().filter(|it| !it.is_empty()).and_then(|it| LabLink::new(it, &settings, env));
+    let lab = args.lab.as_ref().filter(|it| !it.is_empty()).and_then(|it| LabLink::new(it, &settings, &env));
+    if let Some(web_ui) = &settings.web_ui
+        && let Some(config) = node_config(&settings, &env)
+        && let Err(error) = web_ui.start(config.get(keys::MINIKAFKA_HTTP_TOKEN))
+    {
+        errln!("WARN cannot start the web UI: {error}");
+    }
+
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
     let code = runtime.block_on(supervise(settings, lab));
     // Do not wait for a DNS lookup of the agent.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
+}
+
+/// What the node will load, with the values of config providers. If that is invalid, the node itself reports it.
+fn node_config(settings: &Settings, env: &BTreeMap<String, String>) -> Option<Resolved> {
+    let mut env = env.clone();
+    env.retain(|name, _| !settings.consumed_variables.contains(name));
+    load_config_text("", &settings.properties, env, &[]).ok().map(|loaded| loaded.resolved)
 }
 
 /// Writes the client files that Bitnami's image provides, unless they exist or the image has no place for them.
@@ -112,10 +125,9 @@ struct LabLink {
 }
 
 impl LabLink {
-    /// Returns `None` if the configuration is invalid, which the node itself reports, or is secured.
-    fn new(server: &str, settings: &Settings, mut env: BTreeMap<String, String>) -> Option<Self> {
-        env.retain(|name, _| !settings.consumed_variables.contains(name));
-        let config = load_config_text("", &settings.properties, env, &[]).ok()?.resolved;
+    /// Returns `None` if the configuration is invalid or secured.
+    fn new(server: &str, settings: &Settings, env: &BTreeMap<String, String>) -> Option<Self> {
+        let config = node_config(settings, env)?;
         if minikafka_node::restricts_http(&config) {
             let warning = "a secured node ignores MINIKAFKA_LAB, whose connection is not authenticated";
             errln!("WARN {warning}; use `minikafka ui --node`");
@@ -142,9 +154,6 @@ async fn supervise(settings: Settings, lab: Option<LabLink>) -> io::Result<u8> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hang_up = signal(SignalKind::hangup())?;
     let mut quit = signal(SignalKind::quit())?;
-    if let Some(Err(error)) = settings.web_ui.as_ref().map(WebUi::start) {
-        errln!("WARN cannot start the web UI: {error}");
-    }
     let node = Arc::new(NodeProcess::new(settings));
     node.start()?;
     let agent = lab.map(|LabLink { server, id, role, http }| {

@@ -14,7 +14,7 @@ use minikafka_node::{key_of_variable, may_be_empty};
 use minikafka_security::sasl::JaasFile;
 
 use super::role::Role;
-use super::sources::{DATA, HTTP_LISTEN, SERVERS, Sources, VOTERS};
+use super::sources::{CLUSTER_NAMES, DATA, HTTP_LISTEN, SERVERS, Sources, VOTERS};
 use super::web_ui::{self, WebUi};
 use super::{bitnami, listeners, secret_files, zookeeper};
 use crate::args::CONTAINER_HTTP;
@@ -23,8 +23,6 @@ use crate::args::CONTAINER_HTTP;
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Where the image's `kafka-storage format` leaves the cluster id and the first SCRAM users.
 const FORMATTED: &str = "/etc/kafka/format.properties";
-/// Variables that set the cluster id, in order of precedence.
-const CLUSTER_NAMES: [&str; 3] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
 /// Variables that configure the JVM or another image and are ignored.
 const IGNORED_VARIABLES: &[&str] = &[
     "KAFKA_HEAP_OPTS",
@@ -109,7 +107,7 @@ pub(crate) fn complete(
     secret_files::apply(&mut sources)?;
     let client_properties = bitnami::secure(&mut sources)?;
     listeners::isolate_single_node(&mut sources, role, &id);
-    size_internal_topics(&mut sources, role);
+    skip_wait_for_brokers(&mut sources, role);
     let web_ui = web_ui::configure(&mut sources, role, &id);
     pass_on_topics(&mut sources);
     drop_unused_variables(&mut sources);
@@ -148,12 +146,12 @@ fn add_only_controller(sources: &mut Sources, role: Role, id: &str, host: &str) 
     sources.set(VOTERS, format!("{id}@{address}"));
 }
 
-/// Spares the first group and transaction the broker's wait for more brokers, where none can come.
-fn size_internal_topics(sources: &mut Sources, role: Role) {
+/// Spares the first group and transaction the broker's wait for more brokers, where no container can join.
+/// The replication factors stay open, for brokers that share this one's loopback.
+fn skip_wait_for_brokers(sources: &mut Sources, role: Role) {
     let expects_others = sources.key("default.replication.factor").is_some_and(|factor| factor != "1");
     if listeners::is_closed(sources, role) && !expects_others {
-        sources.or("offsets.topic.replication.factor", "1");
-        sources.or("transaction.state.log.replication.factor", "1");
+        sources.or("minikafka.initial.brokers.wait.ms", "0");
     }
 }
 

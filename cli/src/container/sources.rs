@@ -15,6 +15,8 @@ pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const SERVERS: &str = "controller.quorum.bootstrap.servers";
 pub(super) const INTER_BROKER: &str = "inter.broker.listener.name";
 pub(super) const HTTP_LISTEN: &str = "minikafka.http.listen";
+/// Variables that set the cluster id, in order of precedence.
+pub(super) const CLUSTER_NAMES: [&str; 3] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
 /// The data volume, writable by any user.
 pub(super) const DATA: &str = "/var/lib/kafka/data";
 
@@ -100,6 +102,15 @@ impl Sources {
         let given = self.env.keys().filter_map(|name| key_of_variable(name)).chain(self.file.keys().cloned());
         let keys = given.chain(self.derived.iter().map(|(key, _)| key.clone()));
         keys.filter(|key| key.ends_with(ending)).filter_map(|key| self.key(&key)).collect()
+    }
+
+    /// Whether the node uses TLS, SASL or ACLs. `listeners` may not have been derived yet.
+    pub(super) fn is_secured(&self) -> bool {
+        let has_secured_listener = ["listeners", ADVERTISED]
+            .into_iter()
+            .filter_map(|key| self.key(key))
+            .any(|list| split(&list).any(|(name, ..)| self.protocol(name) != SecurityProtocol::Plaintext));
+        has_secured_listener || self.key("authorizer.class.name").is_some()
     }
 
     pub(super) fn is_derived(&self, key: &str) -> bool {

@@ -6,44 +6,33 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use minikafka_model::config::SecurityProtocol;
-
 use super::listeners;
 use super::role::Role;
-use super::sources::{HTTP_LISTEN, Sources};
+use super::sources::{HTTP_LISTEN, Sources, split};
 use crate::args::CONTAINER_HTTP;
 
 pub(super) const PORT_VARIABLE: &str = "MINIKAFKA_UI_PORT";
 
-#[derive(PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WebUi {
     port: u16,
     /// This container's node, as `minikafka ui --node` takes it.
     node: String,
-    token: Option<String>,
-}
-
-impl std::fmt::Debug for WebUi {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WebUi").field("port", &self.port).field("node", &self.node).finish_non_exhaustive()
-    }
 }
 
 /// Completes the node's settings for a web UI, if the environment asks for one.
 pub(super) fn configure(sources: &mut Sources, role: Role, id: &str) -> Option<WebUi> {
     // Kubernetes sets the variable to a URL if there is a Service named minikafka-ui.
     let text = sources.variable(PORT_VARIABLE).filter(|text| !text.starts_with("tcp://"))?;
-    let Some(port) = text.parse().ok().filter(|port| *port > 0) else {
+    let Some(port) = text.parse().ok().filter(|port: &u16| *port > 0) else {
         sources
             .warnings
             .push(format!("no web UI: {PORT_VARIABLE} is {text:?}; expected a port such as 9442"));
         return None;
     };
 
-    let token = sources.key("minikafka.http.token");
-    let is_secured = sources.key("authorizer.class.name").is_some()
-        || !sources.listeners_with(|it| it != SecurityProtocol::Plaintext).is_empty();
-    if is_secured && token.is_none() {
+    let is_secured = sources.is_secured();
+    if is_secured && sources.key("minikafka.http.token").is_none() {
         sources.warnings.push(format!(
             "no web UI: a node with TLS, SASL or ACLs needs KAFKA_MINIKAFKA_HTTP_TOKEN for {PORT_VARIABLE}, and \
              client settings in the file that MINIKAFKA_COMMAND_CONFIG names"
@@ -60,9 +49,18 @@ pub(super) fn configure(sources: &mut Sources, role: Role, id: &str) -> Option<W
 
     let listen = sources.key(HTTP_LISTEN).unwrap_or_default();
     let (host, http_port) = listen.rsplit_once(':').unwrap_or_default();
+    let listeners = sources.key("listeners").unwrap_or_default();
+    let mut node_ports = split(&listeners).map(|(.., port)| port).chain([http_port]);
+    if node_ports.any(|taken| taken.parse() == Ok(port)) {
+        sources
+            .warnings
+            .push(format!("no web UI: the node listens on {port}; set {PORT_VARIABLE} to another port"));
+        return None;
+    }
+
     let host = if ["", "0.0.0.0", "[::]"].contains(&host) { "127.0.0.1" } else { host };
     let scheme = if is_enabled(sources, "minikafka.http.ssl.enable") { "https://" } else { "" };
-    Some(WebUi { port, node: format!("{id}@{scheme}{host}:{http_port}"), token })
+    Some(WebUi { port, node: format!("{id}@{scheme}{host}:{http_port}") })
 }
 
 fn open_http_to_other_nodes(sources: &mut Sources) {
@@ -83,11 +81,11 @@ fn is_enabled(sources: &Sources, key: &str) -> bool {
 
 impl WebUi {
     /// Starts the process, which ends with this one. The entry point reaps it like an orphan.
-    pub(super) fn start(&self) -> io::Result<()> {
+    pub(super) fn start(&self, token: Option<&str>) -> io::Result<()> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["ui", "--listen", &format!(":{}", self.port), "--node", &self.node]);
         command.args(["--container", &std::process::id().to_string()]);
-        command.envs(self.token.iter().map(|token| ("MINIKAFKA_HTTP_TOKEN", token)));
+        command.envs(token.map(|token| ("MINIKAFKA_HTTP_TOKEN", token)));
         command.stdin(Stdio::null()).process_group(0).spawn().map(drop)
     }
 }

@@ -8,7 +8,7 @@ use minikafka_model::config::split_address;
 use minikafka_node::net::host_port;
 
 use super::listeners::{PRIVATE_LISTENER, advertises_loopback_to_brokers, is_loopback};
-use super::sources::{ADVERTISED, Sources, split};
+use super::sources::{ADVERTISED, CLUSTER_NAMES, Sources, split};
 use super::web_ui::PORT_VARIABLE;
 
 const REPLICATION_FACTORS: [&str; 3] = [
@@ -66,7 +66,9 @@ fn conversion(sources: &Sources, connect: &str, has_id: bool) -> String {
 
     let mut variables = vec![("KAFKA_PROCESS_ROLES", "broker"), ("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters)];
     let has_own_network = controllers.iter().all(|(_, (host, _))| !is_loopback(host));
-    if has_own_network && advertises_loopback_to_brokers(sources) {
+    let needs_listener = has_own_network && advertises_loopback_to_brokers(sources);
+    // Ours has no authentication.
+    if needs_listener && !sources.is_secured() {
         variables.push(("KAFKA_INTER_BROKER_LISTENER_NAME", PRIVATE_LISTENER));
     }
     let as_map: String = variables.iter().map(|(name, value)| format!("      {name}: {value}\n")).collect();
@@ -76,14 +78,19 @@ fn conversion(sources: &Sources, connect: &str, has_id: bool) -> String {
         "To form one cluster, paste this into the environment of every broker, in place of any variable of the same \
          name:\n\n{as_map}\nor, if that is a list:\n\n{as_list}\n"
     );
+    if needs_listener && sources.is_secured() {
+        text += "Brokers cannot reach each other at localhost: also give each a secured listener under its service's \
+                 name, and name it in KAFKA_INTER_BROKER_LISTENER_NAME.\n\n";
+    }
     if !has_id {
         text += "Also give each broker its own KAFKA_BROKER_ID, such as 1, 2 and 3.\n\n";
     }
 
     let variable = |key: &str| format!("KAFKA_{}", key.to_uppercase().replace('.', "_"));
     let keys = CONTROLLER_KEYS.iter().filter_map(|key| Some((variable(key), sources.key(key)?)));
-    let others = [PORT_VARIABLE, "CLUSTER_ID"]
+    let others = [PORT_VARIABLE]
         .into_iter()
+        .chain(CLUSTER_NAMES)
         .filter_map(|name| Some((name.to_owned(), sources.variable(name)?)));
     let shared: String =
         keys.chain(others).map(|(name, value)| format!("      {name}: {value:?}\n")).collect();

@@ -20,6 +20,9 @@ ELSEWHERE = {
         "test_rolling_upgrade.py::test_finalizing_needs_every_node_and_cannot_be_undone"
     ),
     "minikafka.create.topics": "test_container_services.py::test_a_single_container_creates_its_topics_and_serves_the_web_ui",
+    "minikafka.initial.brokers.wait.ms": (
+        "test_container_services.py::test_a_single_container_creates_its_topics_and_serves_the_web_ui"
+    ),
     "minikafka.lab.faults.enable": "test_http.py::test_faults_bite_are_listed_and_expire",
     "num.replica.fetchers": "test_admin.py::test_num_replica_fetchers_changes_live",
 }

@@ -9,7 +9,7 @@ import urllib.error
 import urllib.request
 
 import pytest
-from cluster import BINARY, eventually
+from cluster import BINARY, eventually, probe
 from namespaces import in_namespaces
 
 UI = "http://127.0.0.1:9442"
@@ -71,6 +71,7 @@ def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, co
     log = containers.log("a")
     assert re.findall(r'Cannot create topic "(.*?)"', log) == ["typo:x", "bad name"]
     assert "unknown key" not in log
+    # The entry point sets minikafka.initial.brokers.wait.ms=0.
     minikafka("consume orders --group g --exit-eof")
     containers.wait_for("a", "Creating __consumer_offsets")
     assert "for more brokers" not in containers.log("a")
@@ -81,6 +82,66 @@ def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, co
     eventually("the web UI has ended", lambda: not is_served(), 20)
 
 
+@in_namespaces()
+def test_early_clients_find_the_topics_as_listed(request, containers):
+    topics = [f"t{number}:3:1" for number in range(20)]
+    containers.start("a", CREATE_TOPICS=",".join([*topics, "wide:3:2:compact"]))
+    assert minikafka("health --wait 60s") == "ready\n"
+    assert len(minikafka("topic list").split()) == len(topics)
+
+    # This one still waits for a second broker.
+    connection = probe.Conn(("127.0.0.1", 9092), 20)
+    connection.call("Metadata", 12, {"Topics": [{"Name": "wide"}], "AllowAutoTopicCreation": True})
+    connection.s.close()
+    containers.wait_for("a", "exists as wide:3:1")
+    assert "cleanup.policy=compact" in minikafka("topic describe wide")
+
+
+@in_namespaces()
+def test_health_checks_the_node_whatever_cluster_the_variables_name(request, containers, monkeypatch):
+    containers.start("a")
+    monkeypatch.setenv("MINIKAFKA_UI", UI)
+    monkeypatch.setenv("MINIKAFKA_BOOTSTRAP", "127.0.0.1:29092")
+    assert minikafka("health --wait 30s") == "ready\n"
+
+
+@in_namespaces()
+def test_the_web_ui_of_a_secured_node_finds_its_token_and_its_listener(request, containers, tmp_path):
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+    (tmp_path / "secrets").write_text("token=token-from-a-provider\n")
+    (tmp_path / "client").write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
+        f'sasl.jaas.config={module} username="admin" password="secret";\n'
+    )
+    containers.start(
+        "a",
+        MINIKAFKA_UI_PORT=9442,
+        MINIKAFKA_COMMAND_CONFIG=tmp_path / "client",
+        KAFKA_MINIKAFKA_HTTP_TOKEN=f"${{file:{tmp_path}/secrets:token}}",
+        CONFIG_PROVIDERS="file",
+        CONFIG_PROVIDERS_FILE_CLASS="org.apache.kafka.common.config.provider.FileConfigProvider",
+        ADVERTISED_LISTENERS="INT://localhost:19092,EXT://localhost:9092",
+        LISTENER_SECURITY_PROTOCOL_MAP="INT:PLAINTEXT,EXT:SASL_PLAINTEXT",
+        SASL_ENABLED_MECHANISMS="PLAIN",
+        LISTENER_NAME_EXT_PLAIN_SASL_JAAS_CONFIG=f'{module} user_admin="secret";',
+        CREATE_TOPICS="orders:1:1",
+    )
+    key = key_of(containers, "a")
+    eventually("it reads the topic", lambda: reads_orders(key), 30)
+    assert call("/v1/snapshot")[0] == 401
+
+
+def key_of(containers, name):
+    containers.wait_for(name, "#key=")
+    return {"Authorization": "Bearer " + re.search(r"#key=(\w+)", containers.log(name))[1]}
+
+
+def reads_orders(key):
+    status, lines = call("/v1/records", {"topic": "orders"}, **key)
+    assert status == 200 and json.loads(lines.splitlines()[-1])["unavailable"] == 0, lines
+    return True
+
+
 def is_served():
     with contextlib.suppress(OSError):
         return bool(call("/"))
@@ -88,8 +149,7 @@ def is_served():
 
 
 def assert_the_ui_shows_and_guards(containers, name, nodes):
-    containers.wait_for(name, "web UI: ")
-    key = {"Authorization": "Bearer " + re.search(r"#key=(\w+)", containers.log(name))[1]}
+    key = key_of(containers, name)
 
     def shows_all():
         tables = json.loads(call("/v1/snapshot")[1])["tables"]
@@ -98,18 +158,18 @@ def assert_the_ui_shows_and_guards(containers, name, nodes):
         ]
 
     eventually("it shows every node", shows_all, 60)
-    search = {"topic": "orders"}
-    status, lines = call("/v1/records", search, **key)
-    assert (status, json.loads(lines.splitlines()[-1])["unavailable"]) == (200, 0), lines
-    assert call("/v1/records", search)[0] == 403
+    # The topic appears in the metadata before its log is open.
+    eventually("it reads the topic", lambda: reads_orders(key), 30)
+    assert call("/v1/records", {"topic": "orders"})[0] == 403
     assert call("/v1/lab/actions", {"action": "kill", "node": 1}, **key)[0] == 403
     assert call("/v1/snapshot", Host="example.org")[0] == 403
 
 
+@pytest.mark.parametrize("choice", [{}, {"SECURITY_INTER_BROKER_PROTOCOL": "PLAINTEXT"}])
 @in_namespaces()
-def test_the_web_ui_reads_records_behind_a_published_port(request, containers):
+def test_the_web_ui_reads_records_behind_a_published_port(request, containers, choice):
     listeners = {"LISTENERS": "PLAINTEXT://:9092", "ADVERTISED_LISTENERS": "PLAINTEXT://localhost:29092"}
-    containers.start("a", MINIKAFKA_UI_PORT=9442, CREATE_TOPICS="orders:1:1", **listeners)
+    containers.start("a", MINIKAFKA_UI_PORT=9442, CREATE_TOPICS="orders:1:1", **listeners, **choice)
     assert_the_ui_shows_and_guards(containers, "a", nodes=1)
 
 

@@ -12,7 +12,7 @@ use minikafka_wire::metadata::{
     MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic, RequestTopic,
 };
 
-use crate::controller_link::Forwarder;
+use crate::controller_link::{Forwarder, initial_topics};
 use crate::coordinator::{GroupCoordinator, TransactionCoordinator};
 use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::{ClusterView, check_topic_name, is_internal};
@@ -64,7 +64,12 @@ pub(crate) fn handle(
         transactions.ensure_topic(view.image, forwarder);
     }
     if (1..=MAX_CREATED_TOPICS).contains(&missing.len()) {
-        let topics = missing.into_iter().map(|name| auto_created(name, &settings.config)).collect();
+        let listed = initial_topics(&settings.config, view.image);
+        let definition = |name: String| match listed.iter().find(|topic| topic.name == name) {
+            Some(topic) => topic.clone(),
+            None => auto_created(name, &settings.config),
+        };
+        let topics = missing.into_iter().map(definition).collect();
         forwarder.forward_detached(CreateTopics { topics, validate_only: false }, settings.request_timeout);
     }
     let cluster_operations = request.include_cluster_authorized_operations;

@@ -244,7 +244,7 @@ fn brokers_that_advertise_only_localhost_get_a_listener_for_each_other() {
 }
 
 #[test]
-fn internal_topics_have_one_replica_only_if_no_broker_can_join() {
+fn the_wait_for_brokers_is_skipped_only_if_no_broker_can_join() {
     for (env, is_closed) in [
         ("", true),
         ("ZOOKEEPER_CONNECT=z:2181 ADVERTISED_LISTENERS=A://kafka:9092", true),
@@ -254,7 +254,25 @@ fn internal_topics_have_one_replica_only_if_no_broker_can_join() {
         ("DEFAULT_REPLICATION_FACTOR=3", false),
     ] {
         let settings = container(env, &[]).unwrap();
-        assert_eq!(line(&settings, "offsets.topic.replication.factor"), is_closed.then_some("1"), "{env}");
+        assert_eq!(line(&settings, "minikafka.initial.brokers.wait.ms"), is_closed.then_some("0"), "{env}");
+        assert_eq!(line(&settings, "offsets.topic.replication.factor"), None);
+    }
+}
+
+#[test]
+fn the_pasted_lines_keep_the_cluster_id_and_open_no_secured_broker() {
+    let env = "ZOOKEEPER_CONNECT=zoo:2181 BROKER_ID=2 CLUSTER_ID=c ADVERTISED_LISTENERS=SASL_PLAINTEXT://localhost:9092";
+    let text = container(env, &[]).unwrap_err();
+    assert!(text.contains("KAFKA_CLUSTER_ID: \"c\"") && text.contains("a secured listener"), "{text}");
+    assert!(!text.contains("=MINIKAFKA"), "{text}");
+}
+
+#[test]
+fn the_web_ui_takes_no_port_of_its_node() {
+    for port in ["9092", "9093", "9644"] {
+        let settings = completed(&[("MINIKAFKA_UI_PORT", port)], None);
+        assert_eq!(settings.web_ui, None);
+        assert!(settings.warnings[0].contains(port));
     }
 }
 

@@ -418,6 +418,7 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.http.listen", String, None, NonEmpty, ReadOnly),
     key("minikafka.http.ssl.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.http.token", Password, None, NonEmpty, ReadOnly),
+    key("minikafka.initial.brokers.wait.ms", Long, Some("5000"), AtLeast(0), ReadOnly),
     key("minikafka.initial.scram.credentials", Password, None, Any, ReadOnly),
     key("minikafka.lab.faults.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.log.format", String, Some("text"), OneOf(&["text", "json"]), ReadOnly),

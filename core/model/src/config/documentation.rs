@@ -250,6 +250,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.http.ssl.enable", "Whether the HTTP server uses TLS."),
     ("minikafka.http.token",
      "The bearer token that the HTTP routes require, except /health/live and /health/ready."),
+    ("minikafka.initial.brokers.wait.ms",
+     "How long after its start a broker waits for others before it gives an internal topic fewer \
+      replicas than the default."),
     ("minikafka.initial.scram.credentials",
      "The SCRAM users that a controller creates in a new cluster, separated by semicolons, each as in \
       `SCRAM-SHA-256=[name=admin,password=secret]`."),

@@ -75,6 +75,7 @@ keys! {
     MINIKAFKA_HTTP_LISTEN: Text = "minikafka.http.listen";
     MINIKAFKA_HTTP_SSL_ENABLE: bool = "minikafka.http.ssl.enable";
     MINIKAFKA_HTTP_TOKEN: Text = "minikafka.http.token";
+    MINIKAFKA_INITIAL_BROKERS_WAIT_MS: Duration = "minikafka.initial.brokers.wait.ms";
     MINIKAFKA_LAB_FAULTS_ENABLE: bool = "minikafka.lab.faults.enable";
     MINIKAFKA_LOG_FORMAT: Text = "minikafka.log.format";
     MINIKAFKA_LOG_SCRUB_BYTES_PER_SECOND: usize = "minikafka.log.scrub.bytes.per.second";
