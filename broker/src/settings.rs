@@ -72,6 +72,8 @@ pub struct BrokerSettings {
     pub event_order: EventOrder,
     /// The injected faults, shared with the other roles of the process.
     pub fault_table: Arc<Faults>,
+    /// The topics of `minikafka.create.topics` that could not be created as listed.
+    pub refused_initial_topics: Arc<parking_lot::Mutex<Vec<String>>>,
     /// The rules for client requests. Embedded brokers share one table.
     pub request_faults: Arc<RequestFaults>,
     /// `minikafka.http.listen`. `None` disables HTTP.
@@ -175,6 +177,7 @@ impl BrokerSettings {
             log_dir: PathBuf::from(log_dir),
             take_lock: true,
             event_order: EventOrder::default(),
+            refused_initial_topics: Arc::default(),
             fault_table: Arc::default(),
             request_faults: Arc::default(),
             http: config.get(keys::MINIKAFKA_HTTP_LISTEN).map(str::to_owned),

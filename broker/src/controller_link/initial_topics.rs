@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use minikafka_metadata::Image;
 use minikafka_model::ErrorCode;
-use minikafka_model::config::{Resolved, keys};
+use minikafka_model::config::keys;
 use minikafka_proto::cluster::{CreateTopic, CreateTopics, TopicConfig};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::forwarder::Forwarder;
 use crate::metadata_cache::MetadataCache;
+use crate::settings::BrokerSettings;
 
 /// How long a topic waits for enough brokers. Those of a new cluster start at about the same time.
 const BROKERS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,10 +27,11 @@ const DEFAULT: i32 = -1;
 struct Malformed(String);
 
 /// The listed topics, for an automatic creation that comes first. A client is waiting, so the replicas are limited to
-/// the brokers that there are.
-pub(crate) fn initial_topics(config: &Resolved, image: &Image) -> Vec<CreateTopic> {
-    let list = config.get(keys::MINIKAFKA_CREATE_TOPICS).unwrap_or_default();
+/// the brokers that there are, and a topic whose entry was refused gets the defaults.
+pub(crate) fn initial_topics(settings: &BrokerSettings, image: &Image) -> Vec<CreateTopic> {
+    let list = settings.config.get(keys::MINIKAFKA_CREATE_TOPICS).unwrap_or_default();
     let mut topics: Vec<_> = entries(list).iter().filter_map(|entry| parse(entry).ok()).collect();
+    topics.retain(|topic| !settings.refused_initial_topics.lock().contains(&topic.name));
     for topic in &mut topics {
         topic.replication_factor = topic.replication_factor.min(image.uncordoned_brokers() as i32);
     }
@@ -40,6 +42,7 @@ pub(crate) fn initial_topics(config: &Resolved, image: &Image) -> Vec<CreateTopi
 /// readiness, on which the start of the others may depend.
 pub(super) async fn create_initial_topics(
     list: String,
+    settings: Arc<BrokerSettings>,
     forwarder: Forwarder,
     metadata: Arc<MetadataCache>,
     mut unfenced: watch::Receiver<bool>,
@@ -73,7 +76,10 @@ pub(super) async fn create_initial_topics(
                     }
                     pending.push(topic);
                 }
-                Err((_, reason)) => tracing::warn!("Cannot create topic {name:?}: {reason}"),
+                Err((_, reason)) => {
+                    tracing::warn!("Cannot create topic {name:?}: {reason}");
+                    settings.refused_initial_topics.lock().push(topic.name);
+                }
             }
         }
 
@@ -93,7 +99,7 @@ fn warn_if_smaller(image: &Image, listed: &CreateTopic) {
     if partitions < listed.partitions || replicas < listed.replication_factor {
         tracing::warn!(
             "Topic {0:?} exists as {0}:{partitions}:{replicas}, with fewer partitions or replicas than listed; \
-             enlarge it, or delete it and restart this broker",
+             add partitions or reassign it, or lower its entry",
             listed.name
         );
     }

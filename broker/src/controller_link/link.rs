@@ -129,6 +129,7 @@ async fn run(
         let metadata = Arc::clone(&publisher.metadata);
         spawn_local(create_initial_topics(
             list.to_owned(),
+            Arc::clone(&settings),
             forwarder,
             metadata,
             unfenced.subscribe(),

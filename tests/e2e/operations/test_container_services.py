@@ -85,16 +85,18 @@ def test_a_single_container_creates_its_topics_and_serves_the_web_ui(request, co
 @in_namespaces()
 def test_early_clients_find_the_topics_as_listed(request, containers):
     topics = [f"t{number}:3:1" for number in range(20)]
-    containers.start("a", CREATE_TOPICS=",".join([*topics, "wide:3:2:compact"]))
+    containers.start("a", CREATE_TOPICS=",".join([*topics, "wide:3:2:compact", "typo:1:1:compakt"]))
     assert minikafka("health --wait 60s") == "ready\n"
     assert len(minikafka("topic list").split()) == len(topics)
 
-    # This one still waits for a second broker.
+    # The first still waits for a second broker, and the entry of the other was refused.
     connection = probe.Conn(("127.0.0.1", 9092), 20)
-    connection.call("Metadata", 12, {"Topics": [{"Name": "wide"}], "AllowAutoTopicCreation": True})
+    for name in ("wide", "typo"):
+        connection.call("Metadata", 12, {"Topics": [{"Name": name}], "AllowAutoTopicCreation": True})
     connection.s.close()
     containers.wait_for("a", "exists as wide:3:1")
     assert "cleanup.policy=compact" in minikafka("topic describe wide")
+    eventually("it is created with the defaults", lambda: "typo" in minikafka("topic list"), 30)
 
 
 @in_namespaces()

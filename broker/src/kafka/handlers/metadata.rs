@@ -64,7 +64,7 @@ pub(crate) fn handle(
         transactions.ensure_topic(view.image, forwarder);
     }
     if (1..=MAX_CREATED_TOPICS).contains(&missing.len()) {
-        let listed = initial_topics(&settings.config, view.image);
+        let listed = initial_topics(settings, view.image);
         let definition = |name: String| match listed.iter().find(|topic| topic.name == name) {
             Some(topic) => topic.clone(),
             None => auto_created(name, &settings.config),
