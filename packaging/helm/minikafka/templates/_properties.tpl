@@ -9,9 +9,44 @@
 {{ if .Values.sasl.secretName }}SASL_SSL{{ else if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
-{{- define "minikafka.secretProvider" -}}
-config.providers=dir
-config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
+{{/* Takes a map, and joins the keys of nested maps with dots. A nested key wins, because `--set` produces those. */}}
+{{- define "minikafka.flatten" -}}
+{{- $flat := dict }}
+{{- range $key, $value := . }}
+  {{- if kindIs "map" $value }}
+    {{- range $rest, $leaf := include "minikafka.flatten" $value | fromJson }}
+      {{- $_ := set $flat (printf "%s.%s" $key $rest) $leaf }}
+    {{- end }}
+  {{- else if not (hasKey $flat $key) }}
+    {{- $_ := set $flat $key $value }}
+  {{- end }}
+{{- end }}
+{{- toJson $flat }}
+{{- end }}
+
+{{/* The value `config` with its defaults, as a flat JSON object. */}}
+{{- define "minikafka.config" -}}
+{{- /* Pods that gave up would restart up to five minutes apart, and might never run together to form a quorum. */}}
+{{- $config := dict "initial.broker.registration.timeout.ms" "2147483647" }}
+{{- range $key, $value := include "minikafka.flatten" .Values.config | fromJson }}
+  {{- if not (kindIs "invalid" $value) }}
+    {{- $_ := set $config $key $value }}
+    {{- /* Outside clients must meet the same demands, such as ssl.client.auth. Keys of their own sort later and win. */}}
+    {{- if and ($.Values.external).type (hasPrefix "listener.name.broker." (lower $key)) }}
+      {{- $_ := set $config (regexReplaceAll "(?i)^listener.name.broker" $key "listener.name.external") $value }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- toJson $config }}
+{{- end }}
+
+{{/* Takes a list of names. */}}
+{{- define "minikafka.providers" -}}
+{{- $classes := dict "dir" "Directory" "env" "EnvVar" "file" "File" -}}
+config.providers={{ join "," . }}
+{{- range . }}
+config.providers.{{ . }}.class=org.apache.kafka.common.config.provider.{{ get $classes . }}ConfigProvider
+{{- end }}
 {{- end }}
 
 {{/* What the chart sets on every node. It must not depend on brokers.count, or scaling would restart all pods. */}}
@@ -22,11 +57,16 @@ controller.listener.names=CONTROLLER
 inter.broker.listener.name=BROKER
 listener.security.protocol.map=BROKER:{{ include "minikafka.protocol" . }},CONTROLLER:
   {{- if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
+  {{- if (.Values.external).type }},EXTERNAL:{{ include "minikafka.protocol" . }}{{ end }}
 {{- /* The volume's own directory belongs to root, and may contain lost+found. */}}
 log.dirs=/var/lib/kafka/data/logs
 minikafka.http.listen=:9644
+{{- if or (include "minikafka.advertisesNodeIp" .) (eq (toString .Values.rackFrom) "nodeList") }}
+{{ include "minikafka.providers" (list "dir" "env" "file") }}
+{{- else if .Values.tls.secretName }}
+{{ include "minikafka.providers" (list "dir") }}
+{{- end }}
 {{- if .Values.tls.secretName }}
-{{ include "minikafka.secretProvider" . }}
 ssl.keystore.type=PEM
 ssl.keystore.key=${dir:/etc/minikafka/tls:tls.key}
 ssl.keystore.certificate.chain=${dir:/etc/minikafka/tls:tls.crt}
@@ -45,18 +85,18 @@ super.users=User:admin
 
 {{- define "minikafka.sharedProperties" -}}
 {{ include "minikafka.chartProperties" . }}
-{{- range $key, $value := .Values.config }}
+{{- range $key, $value := include "minikafka.config" . | fromJson }}
 {{ $key }}={{ include "minikafka.escape" $value }}
 {{- end }}
 {{ end }}
 
-{{/* Takes `id`, `host`, `isBroker` and `isVoter`. */}}
+{{/* Takes `id`, `host`, `isBroker`, `isVoter`, and for outside clients `externalListener` and `externalAddress`. */}}
 {{- define "minikafka.podProperties" -}}
 node.id={{ .id }}
 {{- if .isBroker }}
 process.roles=broker{{ if .isVoter }},controller{{ end }}
-listeners=BROKER://:9092{{ if .isVoter }},CONTROLLER://:9093{{ end }}
-advertised.listeners=BROKER://{{ .host }}:9092
+listeners=BROKER://:9092{{ if .isVoter }},CONTROLLER://:9093{{ end }}{{ with .externalListener }},EXTERNAL://{{ . }}{{ end }}
+advertised.listeners=BROKER://{{ .host }}:9092{{ with .externalAddress }},EXTERNAL://{{ . }}{{ end }}
 {{- else }}
 process.roles=controller
 listeners=CONTROLLER://:9093
@@ -73,7 +113,7 @@ ssl.key.location=/etc/minikafka/tls/tls.key
 ssl.certificate.location=/etc/minikafka/tls/tls.crt
 {{- end }}
 {{- if .Values.sasl.secretName }}
-{{ include "minikafka.secretProvider" . }}
+{{ include "minikafka.providers" (list "dir") }}
 sasl.mechanism=SCRAM-SHA-512
 sasl.username=admin
 sasl.password=${dir:/etc/minikafka/sasl:password}
