@@ -22,13 +22,13 @@ use minikafka_node::{Clock, DiagnosticQuery, IoKind, Shutdown, spawn_named};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse};
 use minikafka_proto::{
-    Peer, check_caller, collect_clients, collect_reports, collect_trace, describe_partition,
-    identity_response, is_clients_query, node_response, read_group, read_query, read_trace,
-    read_transaction_query, steps_response,
+    Peer, check_caller, check_stop, collect_clients, collect_trace, describe_partition, identify,
+    is_clients_query, node_response, read_group, read_query, read_trace, read_transaction_query,
+    steps_response,
 };
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
 use minikafka_storage::{LogReader, ProducerVerdict};
-use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, partition_key, safe_to_stop};
+use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, partition_key};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
@@ -122,16 +122,8 @@ impl Explainer {
         params: &BTreeMap<String, String>,
     ) -> Result<StopVerdict, StopError> {
         let query = StopQuery::parse(self.id.0, params)?;
-        let reports = collect_reports(
-            self.peers(image),
-            &self.security,
-            image.cluster(),
-            &PartitionQuery::all_replicas(),
-        )
-        .await;
-        let latest = self.metadata.image();
-        let metadata = Metadata::summarize(None, &latest, &self.settings.config);
-        safe_to_stop(query, &reports, &metadata.unwrap_or_default())
+        let metadata = || Metadata::summarize(None, &self.metadata.image(), &self.settings.config);
+        check_stop(query, self.peers(image), &self.security, image.cluster(), &metadata).await
     }
 
     /// Asks every node for its version, for `cluster info`.
@@ -224,6 +216,7 @@ impl Explainer {
         let mut service = ServiceDiagnostics {
             registering: self.registered.get().is_none(),
             stopping: self.stopping.requested(),
+            incarnation: Some(self.registered.incarnation),
             ..ServiceDiagnostics::default()
         };
         if *query == PartitionQuery::health() {
@@ -550,7 +543,8 @@ fn refusal(producers: &minikafka_storage::ProducerStates, query: &PartitionQuery
 impl Witness for Explainer {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
-        if let Some(identity) = identity_response(it, self.metadata.load().cluster(), Node::Broker(self.id)) {
+        let own = self.security.brokers.identity();
+        if let Some(identity) = identify(it, self.metadata.load().cluster(), Node::Broker(self.id), own) {
             return Ok(Response::new(identity));
         }
         check_caller(&it.cluster_id, it.protocol_level, self.metadata.load().cluster())?;

@@ -1,4 +1,5 @@
-//! Holds back the responses to clients while another process may have taken this broker's place.
+//! Holds back the responses to clients while another process may have taken this broker's place, or while
+//! its cluster may have been founded by mistake.
 //!
 //! The check comes just before the socket, so that it also covers waiting writes, offset commits and transactions.
 
@@ -6,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use minikafka_model::Mono;
 use minikafka_node::Clock;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 #[derive(Debug)]
 pub(crate) struct ResponseGate {
@@ -15,6 +16,10 @@ pub(crate) struct ResponseGate {
     open_until: AtomicU64,
     is_closed_for_good: AtomicBool,
     extended: Notify,
+    /// Why the controller has this broker refuse clients. The listeners then close their connections.
+    suspension: watch::Sender<Option<String>>,
+    /// Whether that is set, without a lock.
+    is_suspended: AtomicBool,
 }
 
 impl ResponseGate {
@@ -25,6 +30,8 @@ impl ResponseGate {
             open_until: u64::MAX.into(),
             is_closed_for_good: false.into(),
             extended: Notify::new(),
+            suspension: watch::Sender::default(),
+            is_suspended: false.into(),
         }
     }
 
@@ -37,9 +44,31 @@ impl ResponseGate {
         self.is_closed_for_good.store(true, Ordering::Release);
     }
 
+    pub(crate) fn set_suspension(&self, reason: Option<String>) {
+        if *self.suspension.borrow() == reason {
+            return;
+        }
+        match &reason {
+            Some(reason) => tracing::error!("{reason}"),
+            None => tracing::info!("serving clients again, because the claim of the older cluster has ended"),
+        }
+        self.is_suspended.store(reason.is_some(), Ordering::Release);
+        self.suspension.send_replace(reason);
+        self.extended.notify_waiters();
+    }
+
+    pub(crate) fn suspension(&self) -> watch::Receiver<Option<String>> {
+        self.suspension.subscribe()
+    }
+
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::Acquire)
+    }
+
     pub(crate) fn is_open(&self) -> bool {
         self.clock.mono().0 < self.open_until.load(Ordering::Acquire)
             && !self.is_closed_for_good.load(Ordering::Acquire)
+            && !self.is_suspended()
     }
 
     pub(crate) async fn opened(&self) {

@@ -9,11 +9,17 @@ use tokio::sync::watch;
 pub(crate) struct BrokerEpochCell {
     epoch: watch::Sender<Option<BrokerEpoch>>,
     refused: Mutex<Option<String>>,
+    /// Tells this process from earlier ones, also before it has an epoch.
+    pub(crate) incarnation: u32,
 }
 
 impl Default for BrokerEpochCell {
     fn default() -> BrokerEpochCell {
-        BrokerEpochCell { epoch: watch::Sender::new(None), refused: Mutex::default() }
+        BrokerEpochCell {
+            epoch: watch::Sender::new(None),
+            refused: Mutex::default(),
+            incarnation: rand::random(),
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use minikafka_proto::cluster::{admin_request, admin_response, config_resource};
 use crate::cluster_codec::{Bad, id_bytes, uuid};
 
 /// An admin request. Those about the quorum bypass the controller's state machine.
+#[expect(clippy::large_enum_variant, reason = "it only carries one request to its handler")]
 pub(crate) enum Operation {
     Command(Command),
     DescribeQuorum,

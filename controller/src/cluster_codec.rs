@@ -61,6 +61,7 @@ pub(crate) fn register_broker(
         rack: it.rack,
         log_dirs: dirs.collect::<Result<_, Bad>>()?,
         previous_epoch: it.previous_broker_epoch.map(BrokerEpoch),
+        is_forced: it.forced,
         history: it.history.map(Into::into),
         max_level: max_level(it.caller.as_ref()),
     })

@@ -13,8 +13,11 @@ use minikafka_node::{Direction, FaultKind, Shutdown};
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::admin_response;
 use minikafka_proto::cluster::cluster_server::Cluster;
-use minikafka_proto::{LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL, REQUEST_ID_HEADER};
-use minikafka_quorum::{CommandError, Cursor};
+use minikafka_proto::{
+    LAST_CHECKSUM_HEADER, LAST_TERM_HEADER, PROTOCOL_LEVEL, REQUEST_ID_HEADER, decode_founding,
+    encode_founding,
+};
+use minikafka_quorum::{Claimant, CommandError, Cursor};
 use minikafka_raft::{RoleName, VoterChange, VoterStatus};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -67,6 +70,7 @@ impl ClusterService {
             active_controller: leader.map(|id| id.0),
             active_endpoint: leader.map(|id| self.shared.addresses.endpoint(id)).unwrap_or_default(),
             term: picture.quorum.term.0,
+            ..wire::Status::default()
         }
     }
 
@@ -74,8 +78,16 @@ impl ClusterService {
         Some(self.status(ErrorCode::None, ""))
     }
 
-    /// The handshake: cluster, level, ids. A refusal names both sides.
     fn welcome(&self, caller: Option<&wire::Caller>) -> Result<Caller, Refused> {
+        self.welcome_as(Claimant::Node, caller)
+    }
+
+    /// The handshake: level, cluster, founding, ids. A refusal names both sides.
+    fn welcome_as(
+        &self,
+        claimant: fn(i32) -> Claimant,
+        caller: Option<&wire::Caller>,
+    ) -> Result<Caller, Refused> {
         let us = self.shared.id;
         let Some(caller) = caller else {
             return Err(self.status(ErrorCode::InvalidRequest, "the request does not identify its caller"));
@@ -95,6 +107,23 @@ impl ClusterService {
             );
             return Err(self.status(ErrorCode::InconsistentClusterId, text));
         }
+
+        let founding = decode_founding(&caller.founding);
+        // The refusal names no active controller, which the caller would follow.
+        self.shared.check_founding(claimant(them), founding).map_err(|message| wire::Status {
+            error_code: ErrorCode::InconsistentClusterId.code().into(),
+            message,
+            founding: encode_founding(self.shared.identity.founding()),
+            ..wire::Status::default()
+        })?;
+        if founding.is_some() && self.shared.identity.founding().is_none() {
+            // It may be about to found a second cluster, which would then handle the request.
+            return Err(self.status(
+                ErrorCode::NotController,
+                format!("controller {us} has no metadata yet; {NOT_EXECUTED}"),
+            ));
+        }
+
         let directory = codec::directory(&caller.directory_id).map_err(|bad| self.bad(&bad))?;
         Ok(Caller { broker: BrokerId(them), directory })
     }
@@ -362,7 +391,7 @@ impl Cluster for ClusterService {
         let it = request.into_inner();
         let broker = BrokerId(it.caller.as_ref().map_or(-1, |caller| caller.node_id));
         self.pass(FaultKind::Heartbeats, broker, Direction::In).await?;
-        let caller = self.welcome(it.caller.as_ref());
+        let caller = self.welcome_as(|id| Claimant::RunningBroker(BrokerId(id)), it.caller.as_ref());
         if let Ok(caller) = &caller {
             let applied = (it.metadata_offset >= 0).then_some(MetadataOffset(it.metadata_offset));
             self.note(caller, it.broker_epoch, applied);

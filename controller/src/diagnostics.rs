@@ -16,12 +16,12 @@ use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
-    Peer, check_caller, collect_reports, collect_trace, describe_partition, identity_response, node_response,
-    read_query, steps_response,
+    Peer, check_caller, check_stop, collect_trace, describe_partition, identify, node_response, read_query,
+    steps_response,
 };
 use minikafka_quorum::ControllerEvent;
 use minikafka_raft::VoterStatus;
-use minikafka_watch::{Metadata, StopError, StopQuery, StopVerdict, safe_to_stop};
+use minikafka_watch::{LeaseRequest, Metadata, StopError, StopQuery, StopVerdict};
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
@@ -64,16 +64,8 @@ impl DiagnosticsService {
         params: &BTreeMap<String, String>,
     ) -> Result<StopVerdict, StopError> {
         let query = StopQuery::parse(self.shared.id.0, params)?;
-        let reports = collect_reports(
-            self.peers(),
-            &self.security,
-            &self.shared.cluster,
-            &PartitionQuery::all_replicas(),
-        )
-        .await;
-        let picture = self.shared.picture.load_full();
-        let metadata = Metadata::summarize(None, &picture.image, &self.config);
-        safe_to_stop(query, &reports, &metadata.unwrap_or_default())
+        let metadata = || Metadata::summarize(None, &self.shared.picture.load().image, &self.config);
+        check_stop(query, self.peers(), &self.security, &self.shared.cluster, &metadata).await
     }
 
     fn peers(&self) -> Vec<Peer> {
@@ -139,6 +131,8 @@ impl DiagnosticsService {
             brokers: picture.image.brokers().values().map(incarnation).collect(),
             shortage: picture.shortage.clone(),
             quorum: Some(self.quorum(&picture, now)),
+            refused_nodes: self.shared.refused_nodes(),
+            stop_leases: Some(self.shared.stop_leases.lock().current(now)),
         }
     }
 
@@ -158,6 +152,7 @@ impl DiagnosticsService {
             observers: quorum.observers.iter().map(|it| it.id).collect(),
             changing: self.shared.addresses.is_changing(),
             stopping: self.shared.is_stopping(),
+            incarnation: Some(self.shared.incarnation),
         }
     }
 }
@@ -167,10 +162,16 @@ impl Witness for DiagnosticsService {
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
         let it = request.get_ref();
         let node = Node::Controller(self.shared.id.to_string());
-        if let Some(identity) = identity_response(it, &self.shared.cluster, node) {
+        if let Some(identity) = identify(it, &self.shared.cluster, node, &self.shared.identity) {
             return Ok(Response::new(identity));
         }
         check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
+        if let Ok(lease) = serde_json::from_str::<LeaseRequest>(&it.question) {
+            let is_granted =
+                self.shared.stop_leases.lock().take(self.shared.clock.mono(), self.shared.id, &lease);
+            return Ok(Response::new(FactsResponse { facts: is_granted.to_string() }));
+        }
+
         let query = read_query(it)?;
         let diagnostics =
             NodeDiagnostics { broker: None, controller: Some(DiagnosticsService::diagnostics(self, &query)) };

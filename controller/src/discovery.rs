@@ -11,7 +11,7 @@ use minikafka_model::ControllerId;
 use minikafka_node::{Transport, WarningLimiter};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{AdminRequest, Caller, DescribeQuorum, Status};
-use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, Target};
+use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL, Target, encode_founding};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -65,6 +65,9 @@ impl Discovery {
                     addresses.set_discovered_leader(Some((ControllerId(id), active_endpoint)));
                     has_found = true;
                 }
+                Ok(status) if !status.founding.is_empty() => {
+                    reasons.push(format!("{server}: {}", status.message));
+                }
                 Ok(_) => reasons.push(format!("{server} knows no leader")),
                 Err(why) => reasons.push(format!("{server}: {why}")),
             }
@@ -91,6 +94,7 @@ impl Discovery {
             protocol_level: PROTOCOL_LEVEL,
             max_feature_level: MAX_LEVEL.into(),
             trace_parent: String::new(),
+            founding: encode_founding(shared.identity.founding()),
         };
         let command = Some(DescribeQuorum {}.wrap());
         let request = AdminRequest { caller: Some(caller), command, ..AdminRequest::default() };

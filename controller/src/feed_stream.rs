@@ -139,6 +139,7 @@ impl Stream {
             committed: committed.0 - 1,
             active_controller: Some(leader.0),
             term: picture.quorum.term.0,
+            suspension: self.shared.suspension(),
         }))
         .await
     }
@@ -167,6 +168,7 @@ impl Stream {
             active_controller: leader.map(|id| id.0),
             active_endpoint: leader.map(|id| self.shared.addresses.endpoint(id)).unwrap_or_default(),
             term: picture.quorum.term.0,
+            ..Status::default()
         };
         let _gone = self.send(Body::Refused(refused)).await;
         None

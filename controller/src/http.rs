@@ -202,6 +202,7 @@ impl ControllerHttpHandler {
         json!({
             "active": picture.active,
             "cluster_id": self.shared.cluster.0,
+            "founding": self.shared.identity.founding().filter(|it| it.has_id()).map(|it| it.to_string()),
             "directory": picture.directory.to_string(),
             "metadata_offset": image.offset().map(|at| at.0),
             "brokers": image.brokers().values().map(|it| broker(it)).collect::<Vec<_>>(),

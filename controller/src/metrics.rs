@@ -1,5 +1,6 @@
 //! The controller's metrics for `/metrics`.
 
+use minikafka_explain::RefusalReason;
 use minikafka_metadata::Image;
 use minikafka_model::metric::controller as list;
 use minikafka_node::Scrape;
@@ -13,6 +14,7 @@ pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     brokers(shared, image, scrape);
     partitions(image, scrape);
     raft(&picture, scrape);
+    refused_nodes(shared, scrape);
     scrape.put(&list::ACTIVE, &[], i64::from(picture.active));
     scrape.put(&list::LAST_APPLIED, &[], image.offset().map_or(-1, |at| at.0));
     scrape.put(&list::LAST_COMMITTED, &[], picture.quorum.committed.0 - 1);
@@ -23,6 +25,13 @@ pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     scrape.put(&list::STALLED, &[], i64::from(picture.stats.stalled));
     scrape.put(&list::UNCLEAN_ELECTIONS, &[], shared.metrics.unclean_elections.get());
     scrape.put(&list::ELR_ELECTIONS, &[], shared.metrics.elr_elections.get());
+}
+
+fn refused_nodes(shared: &Shared, scrape: &mut Scrape) {
+    let refused = shared.refused_nodes();
+    let duplicates = refused.iter().filter(|node| node.reason == RefusalReason::Duplicate).count();
+    scrape.put(&list::REFUSED_NODES, &[&"duplicate_node"], duplicates);
+    scrape.put(&list::REFUSED_NODES, &[&"second_cluster"], refused.len() - duplicates);
 }
 
 fn brokers(shared: &Shared, image: &Image, scrape: &mut Scrape) {

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::Node;
-use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::ControllerId;
 use minikafka_node::{Shutdown, Transport, WarningLimiter};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::raft_client::RaftClient;
 use minikafka_proto::raft::raft_server::Raft;
-use minikafka_proto::raft::{Envelope, Hello, Refusal};
-use minikafka_proto::{PROTOCOL_LEVEL, Target};
+use minikafka_proto::raft::{Envelope, Refusal};
+use minikafka_proto::{Target, decode_founding, encode_founding};
+use minikafka_quorum::Claimant;
 use minikafka_raft::Message;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -24,8 +24,8 @@ use tonic::transport::Endpoint;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::address_book::Handshake;
-use crate::raft_codec;
 use crate::shared::{FromPeers, Shared};
+use crate::{handshake, raft_codec};
 
 /// The capacity of a peer's send queue. When it is full new messages are dropped, and Raft retransmits.
 const QUEUE: usize = 256;
@@ -88,8 +88,9 @@ impl Peers {
     /// Queues a message for a peer, or drops it where the peer does not keep up.
     pub(crate) fn send(&self, to: ControllerId, message: &Message) {
         if let Some(queue) = self.queues.get(&to) {
+            let founding = encode_founding(self.shared.identity.founding());
             // A full or closed queue is a lost message.
-            let _lost = queue.try_send(raft_codec::encode(message));
+            let _lost = queue.try_send(Envelope { founding, ..raft_codec::encode(message) });
         }
     }
 }
@@ -142,18 +143,9 @@ impl Link {
         let reached = target.or_any_controller().channel(configure, |stream| stream).await;
         let mut client = RaftClient::new(reached.map_err(|error| error.to_string())?.connection);
         let (sender, receiver) = mpsc::channel(QUEUE);
-        let hello = Hello {
-            cluster_id: self.shared.cluster.0.clone(),
-            node_id: self.shared.id.0,
-            directory_id: bytes::Bytes::copy_from_slice(&self.shared.picture.load().directory.0.to_bytes()),
-            protocol_level: PROTOCOL_LEVEL,
-            to: self.peer.0,
-            max_feature_level: MAX_LEVEL.into(),
-            endpoint: self.shared.endpoint.clone(),
-            dynamic_voters: self.shared.addresses.is_dynamic(),
-        };
-        let hello = Envelope { trace_parent: String::new(), body: Some(Body::Hello(hello)) };
-        sender.try_send(hello).map_err(|_| "the stream did not open".to_owned())?;
+        sender
+            .try_send(handshake::hello(&self.shared, self.peer))
+            .map_err(|_| "the stream did not open".to_owned())?;
         let response =
             client.exchange(ReceiverStream::new(receiver)).await.map_err(|e| e.message().to_owned())?;
         let mut refusals = response.into_inner();
@@ -193,69 +185,6 @@ impl RaftService {
         let refusals = WarningLimiter::new(MAX_REFUSALS_LOGGED, 1);
         RaftService { shared, refusals, inbox, shutdown }
     }
-
-    /// Validates a handshake. Returns the peer's id and feature level, or an error that names both sides.
-    fn check(&self, hello: &Hello) -> Result<(ControllerId, u16), String> {
-        let ours = &self.shared;
-        let (them, us) = (hello.node_id, ours.id);
-        if hello.protocol_level != PROTOCOL_LEVEL {
-            let theirs = hello.protocol_level;
-            return Err(format!(
-                "controller {them} speaks protocol level {theirs}, controller {us} speaks {PROTOCOL_LEVEL}"
-            ));
-        }
-        if hello.cluster_id != ours.cluster.0 {
-            return Err(format!(
-                "controller {them} belongs to cluster '{}', controller {us} to cluster '{}'",
-                hello.cluster_id, ours.cluster
-            ));
-        }
-        if hello.to != us.0 {
-            return Err(format!(
-                "controller {them} looks for controller {}, but this is controller {us}",
-                hello.to
-            ));
-        }
-        let id = ControllerId(them);
-        self.check_membership(id, hello)?;
-        let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
-        let supported = self.shared.picture.load().image.check_node_level(max_level);
-        supported.map_err(|why| format!("controller {them} is too old: {why}"))?;
-        Ok((id, max_level))
-    }
-
-    /// A controller with static voters may have missed the change that added the peer, unless it leads.
-    fn check_membership(&self, peer: ControllerId, hello: &Hello) -> Result<(), String> {
-        let us = self.shared.id;
-        let addresses = &self.shared.addresses;
-        let voters = addresses.voters();
-        let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
-        if let Some(other) = other_process.filter(|_| addresses.is_dynamic()) {
-            return Err(format!(
-                "controller {peer} is already connected from {:?}; stop that process, or choose another node.id. If \
-                 its host has died, that connection ends within a minute",
-                other.endpoint
-            ));
-        }
-        if peer != us && voters.contains_key(&peer) {
-            return Ok(());
-        }
-        if peer == us || !hello.dynamic_voters {
-            return Err(format!(
-                "controller {peer} is not another voter of controller {us} (controller.quorum.voters); to join, it \
-                 needs its own node.id, and controller.quorum.bootstrap.servers instead"
-            ));
-        }
-        let picture = self.shared.picture.load();
-        // A sole voter is about to lead, unless it waits to be admitted again after damage.
-        let leads = picture.quorum.leader == Some(us) || (voters.len() == 1 && picture.blocked.is_none());
-        if leads && !addresses.is_dynamic() {
-            return Err(format!(
-                "controller {peer} cannot join while the voters are static; run `minikafka features kraft.version=1`"
-            ));
-        }
-        Ok(())
-    }
 }
 
 #[tonic::async_trait]
@@ -268,33 +197,25 @@ impl Raft for RaftService {
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let mut incoming = request.into_inner();
         let (refusals, outgoing) = mpsc::channel(1);
-        let Some(Envelope { body: Some(Body::Hello(hello)), .. }) = incoming.message().await? else {
+        let Some(Envelope { body: Some(Body::Hello(hello)), founding, .. }) = incoming.message().await?
+        else {
             return Err(Status::failed_precondition("a Raft stream must begin with a handshake"));
         };
-        let (peer, max_level) = self.check(&hello).map_err(|reason| {
-            let id = self.shared.id;
-            self.refusals.warn(&reason, format_args!("[RaftManager id={id}] refused a connection: {reason}"));
-            Status::failed_precondition(reason)
-        })?;
+        let (peer, max_level) =
+            handshake::check(&self.shared, &hello, decode_founding(&founding)).map_err(|reason| {
+                let id = self.shared.id;
+                self.refusals
+                    .warn(&reason, format_args!("[RaftManager id={id}] refused a connection: {reason}"));
+                Status::failed_precondition(reason)
+            })?;
         let handshake =
             Handshake { max_level, endpoint: hello.endpoint, dynamic_voters: hello.dynamic_voters };
         let report = self.shared.addresses.record_incoming(peer, handshake);
         let (inbox, shutdown) = (self.inbox.clone(), self.shutdown.clone());
+        let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
-            let listening = async {
-                loop {
-                    match incoming.message().await {
-                        Ok(Some(envelope)) => match raft_codec::decode(envelope) {
-                            Ok(Some(message)) => inbox(FromPeers::Message(peer, message)),
-                            Ok(None) => return Some("a second handshake on one stream".to_owned()),
-                            Err(error) => return Some(error.to_string()),
-                        },
-                        // Whether the stream ended or failed, the peer has exited or disconnected.
-                        Ok(None) | Err(_) => return None,
-                    }
-                }
-            };
-            let ended = tokio::select! { reason = listening => reason, () = shutdown.wait() => None };
+            let listening = listen(&shared, peer, incoming, &inbox);
+            let ended = tokio::select! { result = listening => result.err(), () = shutdown.wait() => None };
             drop(report);
             inbox(FromPeers::Closed(peer));
             if let Some(reason) = ended {
@@ -307,4 +228,21 @@ impl Raft for RaftService {
         });
         Ok(Response::new(ReceiverStream::new(outgoing)))
     }
+}
+
+/// Passes on a peer's messages until it exits or disconnects. Fails at an invalid message.
+async fn listen(
+    shared: &Shared,
+    peer: ControllerId,
+    mut incoming: Streaming<Envelope>,
+    inbox: &Inbox,
+) -> Result<(), String> {
+    while let Ok(Some(envelope)) = incoming.message().await {
+        // Either side may have got its founding since the handshake.
+        let founding = decode_founding(&envelope.founding);
+        shared.check_founding(Claimant::Controller(peer), founding)?;
+        let message = raft_codec::decode(envelope).map_err(|error| error.to_string())?;
+        inbox(FromPeers::Message(peer, founding, message.ok_or("a second handshake on one stream")?));
+    }
+    Ok(())
 }

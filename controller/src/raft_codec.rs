@@ -58,6 +58,7 @@ pub(crate) fn encode(message: &Message) -> wire::Envelope {
             term: m.term.0,
             start: m.start.0,
             start_term: m.start_term.0,
+            start_checksum: m.start_checksum,
             entries: m.entries.iter().map(encode_entry).collect(),
             committed: m.committed.0,
             sequence: m.sequence,
@@ -91,7 +92,7 @@ pub(crate) fn encode(message: &Message) -> wire::Envelope {
         }),
         Message::TimeoutNow { term } => Body::TimeoutNow(wire::TimeoutNow { term: term.0 }),
     };
-    wire::Envelope { trace_parent: String::new(), body: Some(body) }
+    wire::Envelope { body: Some(body), ..wire::Envelope::default() }
 }
 
 fn encode_entry(entry: &Entry) -> wire::Entry {
@@ -191,6 +192,7 @@ fn decode_append_request(m: wire::AppendRequest) -> Result<Message, CodecError> 
         term: Term(m.term),
         start: MetadataOffset(m.start),
         start_term: Term(m.start_term),
+        start_checksum: m.start_checksum,
         entries,
         committed: MetadataOffset(m.committed),
         sequence: m.sequence,
@@ -258,6 +260,7 @@ mod tests {
                 committed: MetadataOffset(2),
             }),
             Message::AppendRequest(AppendRequest {
+                start_checksum: Some(7),
                 term: Term(4),
                 start: MetadataOffset(38),
                 start_term: Term(2),
@@ -305,7 +308,7 @@ mod tests {
 
     #[test]
     fn malformed_messages_give_specific_errors() {
-        let empty = wire::Envelope { trace_parent: String::new(), body: None };
+        let empty = wire::Envelope::default();
         assert_eq!(decode(empty), Err(CodecError::Missing("body")));
         let mut bad = encode(&Message::TimeoutNow { term: Term(1) });
         bad.body = Some(Body::SnapshotResponse(wire::SnapshotResponse::default()));

@@ -60,7 +60,9 @@ impl RaftThread {
         let mut crashed = Vec::new();
         for work in inputs {
             let input = match work {
-                Work::Peer(FromPeers::Message(from, message)) => Input::Message { from, message },
+                Work::Peer(FromPeers::Message(from, founding, message)) => {
+                    Input::Message { from, founding, message }
+                }
                 Work::Peer(FromPeers::Opened(peer)) => Input::PeerOpened(peer),
                 Work::Peer(FromPeers::Closed(peer)) => Input::PeerClosed(peer),
                 Work::Command(request) => Input::Command(request),
@@ -128,6 +130,7 @@ impl RaftThread {
 
     /// Publishes the state first, so that a caller who receives a response can see its effect.
     fn deliver(&mut self) {
+        self.shared.identity.set_founding(self.engine.founding());
         self.shared.addresses.update_voters(self.engine.raft());
         self.peers.update();
         self.publish();

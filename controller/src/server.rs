@@ -16,7 +16,8 @@ use arc_swap::ArcSwap;
 use minikafka_metadata::Image;
 use minikafka_node::{
     Clock, DescriptorCache, DirLock, EventRing, Faults, HttpHandler, HttpStartError, HttpThread, IoMonitor,
-    NodeSecurity, OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread, net, platform, spawn_named,
+    NodeSecurity, OsDisk, PanicScope, ReadyFile, Shutdown, block_on_thread, is_registration_forced, net,
+    platform, spawn_named, take_forced_registration,
 };
 use minikafka_proto::cluster::cluster_server::ClusterServer;
 use minikafka_proto::raft::raft_server::RaftServer;
@@ -118,7 +119,7 @@ impl Controller {
         let lock = directory::lock(settings)?;
         let mut engine = open_engine(settings, &clock)?;
         engine.set_configured_endpoints(settings.voters.clone());
-        let shared = Arc::new(share(settings, clock, &engine));
+        let shared = Arc::new(share(settings, &security, clock, &engine)?);
         for warning in settings.warnings(&shared.addresses.stored_voters()) {
             tracing::warn!("{warning}");
         }
@@ -328,11 +329,30 @@ fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Re
     })
 }
 
-fn share(settings: &ControllerSettings, clock: Clock, engine: &Engine<Reply>) -> Shared {
+fn share(
+    settings: &ControllerSettings,
+    security: &NodeSecurity,
+    clock: Clock,
+    engine: &Engine<Reply>,
+) -> io::Result<Shared> {
+    let identity = Arc::clone(security.controllers.identity());
+    identity.set_founding(engine.founding());
+    // A broker in the same directory starts next, and removes the file.
+    let is_forced = if settings.take_lock {
+        take_forced_registration(&settings.directory)?
+    } else {
+        is_registration_forced(&settings.directory)
+    };
+
     let picture = Picture::of(engine, clock.mono());
     let addresses = AddressBook::new(settings.voters.clone(), engine.raft());
-    Shared {
+    Ok(Shared {
         id: settings.id,
+        identity,
+        incarnation: rand::random(),
+        is_forced,
+        refusals: Mutex::default(),
+        stop_leases: Mutex::default(),
         cluster: engine.cluster_id().clone(),
         endpoint: settings.endpoint(&addresses.stored_voters()),
         addresses,
@@ -350,7 +370,7 @@ fn share(settings: &ControllerSettings, clock: Clock, engine: &Engine<Reply>) ->
         hand_over: AtomicBool::new(false),
         stop: AtomicBool::new(false),
         stopping: AtomicBool::new(false),
-    }
+    })
 }
 
 struct NetworkThread {

@@ -7,18 +7,22 @@ use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use minikafka_control::Duplicate;
+use minikafka_explain::{RefusalReason, RefusedNode};
 use minikafka_metadata::Image;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, MetadataOffset, Mono, WallMs,
+    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, WallMs,
 };
-use minikafka_node::{Clock, EventRing, Faults};
-use minikafka_quorum::{ControllerEvent, Engine, Feed, Outcome, Request, Stats};
-use minikafka_raft::{Message, Status, VoterChange};
+use minikafka_node::{Clock, ClusterIdentity, EventRing, Faults};
+use minikafka_quorum::{Claimant, ControllerEvent, Engine, Feed, Outcome, Request, Stats};
+use minikafka_raft::{Message, Status, VoterChange, VotersAt};
+use minikafka_watch::StopLeases;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::address_book::AddressBook;
 use crate::counters::ControllerMetrics;
+use crate::refusals::{OwnQuorum, Refusals, describe_mismatch};
 
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const QUEUE: usize = 8192;
@@ -31,9 +35,10 @@ pub(crate) type Reply = oneshot::Sender<Outcome>;
 
 /// An event from the transport for the Raft thread.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all of them are messages")]
 pub(crate) enum FromPeers {
-    /// A message from a peer.
-    Message(ControllerId, Message),
+    /// A message from a peer of this founding.
+    Message(ControllerId, Option<Founding>, Message),
     /// A connection to this peer was established.
     Opened(ControllerId),
     /// The peer's process closed its connection.
@@ -95,6 +100,9 @@ pub(crate) struct Picture {
     /// What it lacks, if its disk is full or a write waits for file descriptors.
     pub(crate) shortage: Option<String>,
     pub(crate) directory: DirectoryId,
+    pub(crate) committed_voters: Option<VotersAt>,
+    /// The processes that want the id of another broker, while this controller is active.
+    pub(crate) duplicates: Vec<Duplicate>,
     pub(crate) stats: Stats,
     pub(crate) image: Image,
     /// The time remaining in each broker's session, while this controller is active.
@@ -112,6 +120,8 @@ impl Picture {
             blocked: engine.blocked(),
             shortage: engine.shortage(),
             directory: engine.directory_id(),
+            committed_voters: engine.raft().committed_voters().cloned(),
+            duplicates: engine.control().duplicates(now),
             stats: engine.stats(),
             image: engine.image().clone(),
             sessions: brokers.map(|id| (*id, engine.control().session_left(*id, now))).collect(),
@@ -124,12 +134,19 @@ impl Picture {
 pub(crate) struct Shared {
     pub(crate) id: ControllerId,
     pub(crate) cluster: ClusterId,
+    pub(crate) identity: Arc<ClusterIdentity>,
+    /// Tells this process from earlier ones.
+    pub(crate) incarnation: u32,
+    /// The operator lets it take its vote back from a successor.
+    pub(crate) is_forced: bool,
+    pub(crate) refusals: Mutex<Refusals>,
+    pub(crate) stop_leases: Mutex<StopLeases>,
     /// `host:port` at which the other controllers can reach this one.
     pub(crate) endpoint: String,
     pub(crate) addresses: AddressBook,
     pub(crate) clock: Clock,
     pub(crate) picture: ArcSwap<Picture>,
-    /// Rises with each change of role, term, leader or activity.
+    /// Rises with each change of role, term, leader or activity, and when clients must be refused.
     pub(crate) turns: watch::Sender<u64>,
     pub(crate) feed: Arc<Feed>,
     /// Wakes the brokers' streams when the feed changes.
@@ -151,6 +168,35 @@ impl Shared {
     /// Keeps an event and writes it to the log.
     pub(crate) fn emit(&self, event: ControllerEvent) {
         self.events.emit(self.clock.wall(), event);
+    }
+
+    /// Refuses a node of another founding, and records its claim. The error names both sides and the remedy.
+    pub(crate) fn check_founding(
+        &self,
+        claimant: Claimant,
+        founding: Option<Founding>,
+    ) -> Result<(), String> {
+        let own = self.identity.founding();
+        if let Some(founding) = founding.filter(|it| Some(*it) != own) {
+            let was_serving = self.suspension().is_none();
+            self.refusals.lock().claims.record(self.clock.mono(), claimant, founding);
+            if was_serving && self.suspension().is_some() {
+                self.turns.send_modify(|turn| *turn += 1);
+            }
+        }
+        Founding::check(own, founding).map_err(|mismatch| describe_mismatch(mismatch, self.id, claimant))
+    }
+
+    pub(crate) fn refused_nodes(&self) -> Vec<RefusedNode> {
+        let picture = self.picture.load();
+        let is_sole_voter = picture.quorum.voters.iter().map(|voter| voter.id).eq([self.id]);
+        let own = OwnQuorum { id: self.id, founding: self.identity.founding(), is_sole_voter };
+        self.refusals.lock().list(self.clock.mono(), own, &picture.duplicates)
+    }
+
+    /// Why the brokers must refuse clients, if they must.
+    pub(crate) fn suspension(&self) -> Option<String> {
+        self.refused_nodes().into_iter().find(|it| it.reason == RefusalReason::OlderCluster).map(|it| it.text)
     }
 
     /// How long the Raft thread has been stalled, if it is.

@@ -4,6 +4,7 @@ use minikafka_metadata::{BrokerHistory, MetadataLoss, Position, UsedIds};
 use minikafka_model::{BrokerEpoch, MetadataOffset, PartitionEpoch, ProducerId, Term};
 
 use crate::cluster;
+use crate::convert_founding::{decode_founding, encode_founding};
 
 impl From<BrokerHistory> for cluster::BrokerHistory {
     fn from(BrokerHistory { used, loss }: BrokerHistory) -> Self {
@@ -14,6 +15,7 @@ impl From<BrokerHistory> for cluster::BrokerHistory {
             broker_epoch: used.broker_epoch.0,
             partition_epoch: used.partition_epoch.0,
             next_producer_id: used.next_producer_id.0,
+            founding: encode_founding(used.founding),
             accepts_loss: loss == MetadataLoss::Accepted,
         }
     }
@@ -27,6 +29,7 @@ impl From<cluster::BrokerHistory> for BrokerHistory {
             broker_epoch: BrokerEpoch(it.broker_epoch),
             partition_epoch: PartitionEpoch(it.partition_epoch),
             next_producer_id: ProducerId(it.next_producer_id),
+            founding: decode_founding(&it.founding),
         };
         BrokerHistory {
             used,

@@ -47,3 +47,13 @@ pub async fn hear_witnesses(
 pub async fn hear_steps(peers: Vec<Peer>, cluster: &ClusterId, trace: TraceId) -> Trace {
     collect_trace(peers, &NodeSecurity::default(), cluster, trace).await
 }
+
+/// The response of a node without a founding, if the request is for its identity.
+#[deprecated(note = "use `identify`")]
+pub fn identity_response(
+    request: &crate::witness::FactsRequest,
+    cluster: &ClusterId,
+    node: minikafka_explain::Node,
+) -> Option<crate::witness::FactsResponse> {
+    crate::identify(request, cluster, node, &minikafka_node::ClusterIdentity::default())
+}

@@ -223,6 +223,10 @@ pub fn collect_versions<'a>(
         };
         ClusterVersions {
             finalized_level: image.level(),
+            founding: image.founding().filter(|it| it.has_id()).map(|it| it.to_string()),
+            cordoned: Some(
+                image.brokers().keys().filter(|id| image.is_cordoned(**id)).map(|id| id.0).collect(),
+            ),
             nodes: peers.iter().zip(responses).map(version).collect(),
         }
     })
@@ -293,13 +297,14 @@ fn address_fault((peer, failure): (String, AddressFailure)) -> AddressFault {
     let kind = match failure.error {
         AddressError::Unresolved(_) => AddressFaultKind::Unresolved,
         AddressError::Outdated(..) => AddressFaultKind::Outdated,
-        AddressError::WrongPeer { .. } => AddressFaultKind::WrongPeer,
+        AddressError::WrongPeer { .. } | AddressError::SecondCluster(_) => AddressFaultKind::WrongPeer,
     };
     let failing_ms = failure.first.elapsed().as_millis() as u64;
-    AddressFault { peer, kind, text: failure.error.to_string(), failing_ms }
+    let is_second_cluster = matches!(failure.error, AddressError::SecondCluster(_));
+    AddressFault { peer, kind, text: failure.error.to_string(), failing_ms, is_second_cluster }
 }
 
-fn diagnostics_request(cluster: &ClusterId, query: &impl Serialize) -> FactsRequest {
+pub(crate) fn diagnostics_request(cluster: &ClusterId, query: &impl Serialize) -> FactsRequest {
     FactsRequest {
         cluster_id: cluster.0.clone(),
         protocol_level: PROTOCOL_LEVEL,
@@ -307,7 +312,7 @@ fn diagnostics_request(cluster: &ClusterId, query: &impl Serialize) -> FactsRequ
     }
 }
 
-async fn request_diagnostics<T: DeserializeOwned>(
+pub(crate) async fn request_diagnostics<T: DeserializeOwned>(
     peer: &Peer,
     security: &NodeSecurity,
     request: FactsRequest,

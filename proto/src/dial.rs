@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use minikafka_explain::Node;
-use minikafka_model::ClusterId;
+use minikafka_model::{ClusterId, Founding, FoundingMismatch};
 use minikafka_node::net::split_host_port;
 use minikafka_node::{AddressError, DialHistory, OtherHost, Transport};
 use minikafka_security::{LookupBudget, ResolveError, Resolver, Stream};
@@ -134,7 +134,10 @@ impl Target {
                     if self.accepts_substitute(&found) {
                         substitute = Some(Reached { connection, socket, node: Some(found.node.clone()) });
                     }
-                    self.wrong_peer(self.describe(&found), socket)
+                    match self.second_cluster(&found) {
+                        Some(text) => AddressError::SecondCluster(text).into(),
+                        None => self.wrong_peer(self.describe(&found), socket),
+                    }
                 }
                 Ok((connection, found)) => {
                     self.history().connected(socket);
@@ -213,13 +216,41 @@ impl Target {
             (Node::Controller(name), Node::Controller(_)) if *name == self.address => true,
             (expected, found) => expected == found,
         };
-        is_same_node && found.cluster == self.cluster.0
+        is_same_node && found.cluster == self.cluster.0 && self.second_cluster(found).is_none()
+    }
+
+    fn is_same_copy(&self, found: &Identity) -> bool {
+        found.copy_name.as_deref() == self.transport.identity().copy_name()
+    }
+
+    /// Describes a node that has this cluster's id, but belongs to another founding or copy.
+    fn second_cluster(&self, found: &Identity) -> Option<String> {
+        if found.cluster != self.cluster.0 {
+            return None;
+        }
+        let own = self.transport.identity();
+        let peer = || format!("{} at {}", self.describe(found), self.address);
+        if !self.is_same_copy(found) {
+            let name = |name: Option<&str>| name.map_or("not set".to_owned(), |name| format!("{name:?}"));
+            return Some(format!(
+                "minikafka.cluster.copy.name is {} on {}, and {} on the caller. Give all nodes of a restored copy the \
+                 same value, and only the copy's addresses",
+                name(found.copy_name.as_deref()),
+                peer(),
+                name(own.copy_name())
+            ));
+        }
+
+        let mismatch = Founding::check(own.founding(), found.founding).err()?;
+        Some(format!("{}. {}", mismatch.describe("the caller", peer()), FoundingMismatch::REMEDY))
     }
 
     /// Another cluster at an address that has never worked is a mistake in the configuration, which its
-    /// controller explains best.
+    /// controller explains best. One of another founding must learn of the caller too. But a copy runs beside
+    /// its original on purpose, and must not disturb it.
     fn accepts_substitute(&self, found: &Identity) -> bool {
         self.accepts_any_controller
+            && self.is_same_copy(found)
             && matches!(found.node, Node::Controller(_))
             && (found.cluster == self.cluster.0 || !self.history().has_worked())
     }

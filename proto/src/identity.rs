@@ -5,7 +5,8 @@
 use bytes::{BufMut, Bytes};
 use h2::client::SendRequest;
 use minikafka_explain::Node;
-use minikafka_model::ClusterId;
+use minikafka_model::{ClusterId, Founding};
+use minikafka_node::ClusterIdentity;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tonic::Code;
@@ -26,11 +27,24 @@ const MAX_RESPONSE_BYTES: usize = 8 << 10;
 pub(crate) struct Identity {
     pub(crate) cluster: String,
     pub(crate) node: Node,
+    /// These two are absent before 0.4.0.
+    pub(crate) founding: Option<Founding>,
+    pub(crate) copy_name: Option<String>,
 }
 
 /// The response of `node`, if the request is for its identity.
-pub fn identity_response(request: &FactsRequest, cluster: &ClusterId, node: Node) -> Option<FactsResponse> {
-    let identity = (request.question == QUERY).then(|| Identity { cluster: cluster.0.clone(), node })?;
+pub fn identify(
+    request: &FactsRequest,
+    cluster: &ClusterId,
+    node: Node,
+    own: &ClusterIdentity,
+) -> Option<FactsResponse> {
+    let identity = (request.question == QUERY).then(|| Identity {
+        cluster: cluster.0.clone(),
+        node,
+        founding: own.founding(),
+        copy_name: own.copy_name().map(str::to_owned),
+    })?;
     Some(FactsResponse { facts: serde_json::to_string(&identity).unwrap_or_default() })
 }
 

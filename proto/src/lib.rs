@@ -6,6 +6,7 @@
 mod admin;
 pub mod channel;
 mod convert_acl;
+mod convert_founding;
 mod convert_history;
 mod convert_replica;
 mod convert_time;
@@ -14,8 +15,10 @@ mod diagnostics;
 mod dial;
 mod identity;
 mod response_timeout;
+mod safe_to_stop;
 
 pub use admin::AdminCommand;
+pub use convert_founding::{decode_founding, encode_founding};
 pub use convert_replica::{Malformed, PartitionFetch, PeerBroker};
 pub use diagnostics::{
     DIAGNOSTICS_TIMEOUT, Peer, address_faults, check_caller, collect_clients, collect_reports, collect_trace,
@@ -23,7 +26,8 @@ pub use diagnostics::{
     read_group, read_query, read_trace, read_transaction_query, steps_response,
 };
 pub use dial::{DialError, Reached, Target};
-pub use identity::identity_response;
+pub use identity::identify;
+pub use safe_to_stop::check_stop;
 
 /// `minikafka.raft.v1`: the Raft of the metadata log, controller to controller.
 #[allow(unused_qualifications, clippy::all)]

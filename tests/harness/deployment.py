@@ -1,9 +1,10 @@
 """A cluster whose nodes are configured and started one by one, as in docs/operating/deploy.md."""
 
 import json
+import shutil
 import subprocess
 
-from cluster import BINARY, Cluster, Node
+from cluster import BINARY, Cluster, Node, eventually
 
 ROLES = {"node": "broker,controller", "broker": "broker", "controller": "controller"}
 CONFIG = {
@@ -16,11 +17,38 @@ CONFIG = {
 }
 
 
+def await_log(node, text):
+    eventually(f"{node} logs {text!r}", lambda: text in node.log(), 30)
+
+
+def await_cause(node, cause):
+    """Returns what the node says about its cluster."""
+
+    def has_it():
+        diagnosis = node.get("/v1/explain?cluster=true")
+        assert diagnosis["cause"] == cause, diagnosis
+        return diagnosis
+
+    return eventually(f"{node} reports {cause}", has_it, 30)
+
+
+def unmount(node):
+    """Leaves a stopped node an empty directory, and returns the path of its own."""
+    disk = node.data.rename(node.data.with_suffix(".unmounted"))
+    node.data.mkdir()
+    return disk
+
+
+def mount(node, disk):
+    shutil.rmtree(node.data)
+    disk.rename(node.data)
+
+
 class Deployment(Cluster):
     """Starts without nodes. A host is a number below 20, which has its own ports and directory."""
 
-    def __init__(self, **arguments):
-        super().__init__(config=CONFIG, **arguments)
+    def __init__(self, config=None, **arguments):
+        super().__init__(config=CONFIG | (config or {}), **arguments)
 
     def up(self):
         self.brokers = {}

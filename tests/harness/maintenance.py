@@ -11,7 +11,7 @@ from cluster import BINARY, eventually
 from confluent_kafka import Consumer, Producer
 
 FEATURE = "minikafka.version"
-HIGHEST = 1
+HIGHEST = 2
 
 
 def run(c, *words):

@@ -50,7 +50,7 @@ class Release:
 
 
 PREVIOUS = Release("0.3.0", "0828301", "MINIKAFKA_TEST_PREVIOUS_BIN")
-# The last release without feature levels. Only an upgrade from it has to be finalized.
+# The last release without feature levels.
 LEVEL_0 = Release("0.2.0", "fdf76a1", "MINIKAFKA_TEST_LEVEL_0_BIN")
 
 

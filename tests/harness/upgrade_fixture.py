@@ -5,6 +5,7 @@ MINIKAFKA_BIN=<binary of the release> PYTHONPATH=tests/e2e python tests/harness/
 With a release such as 0.2.0, the archives are named after it and also hold the state of `fill_release`.
 """
 
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -180,6 +181,32 @@ def check_move(c: lab.Cluster) -> None:
     assert read_all(c.bootstrap, "moving") == MOVING
 
 
+def fill_former_directory(c: lab.Cluster) -> None:
+    """Gives broker 3 a new disk, and keeps what identifies the old one."""
+    broker = c.brokers[3]
+    broker.stop()
+    former = (broker.data / "meta.properties").read_text()
+    shutil.rmtree(broker.data)
+    broker.data.mkdir()
+    (broker.data / "former.properties").write_text(former)
+    broker.start()
+    broker.ready()
+
+
+def check_former_directory(c: lab.Cluster) -> None:
+    broker = c.brokers[3]
+    with tempfile.TemporaryDirectory() as data:
+        shutil.copy(broker.data / "former.properties", f"{data}/meta.properties")
+        listener = "PLAINTEXT://127.0.0.1:0"
+        settings = [f"log.dirs={data}", f"listeners={listener}", f"advertised.listeners={listener}"]
+        settings += ["minikafka.http.listen=127.0.0.1:0", f"minikafka.ready.file={data}/ready"]
+        command = [lab.BINARY, "broker", "--config", broker.config, *(f"-X{it}" for it in settings)]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as old:
+            is_refused = any("is superseded by" in line for line in old.stdout or ())
+            old.kill()
+    assert is_refused
+
+
 def fill_quota(c):
     entry = {"Entity": QUOTA_ENTITY, "Ops": [{"Key": "producer_byte_rate", "Value": 1024}]}
     assert ask(c.brokers[1], "AlterClientQuotas", 1, {"Entries": [entry]})["Entries"][0]["ErrorCode"] == 0
@@ -272,6 +299,8 @@ def write(ending: str, version: str, release: str | None = None) -> None:
     with tempfile.TemporaryDirectory() as data:
         with lab.Cluster(config=config, data=data) as c:
             c.http_headers = {"Authorization": f"Bearer {HTTP_TOKEN}"}
+            if int(version) >= 8:
+                fill_former_directory(c)
             if int(version) >= 4:
                 fill_security(c)
             fill(c)

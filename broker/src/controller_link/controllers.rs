@@ -12,19 +12,20 @@ use minikafka_explain::Node;
 use minikafka_metadata::MAX_LEVEL;
 use minikafka_model::{BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode};
 use minikafka_node::net::split_host_port;
-use minikafka_node::{Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
+use minikafka_node::{ClusterIdentity, Count, Direction, FaultKind, Faults, IdleTimeout, Transport};
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::cluster::{
     AdminResponse, AllocateProducerIdsResponse, AlterPartitionResponse, Caller, ConfirmMetadataRequest,
     ConfirmMetadataResponse, HeartbeatResponse, RegisterBrokerResponse, Status,
 };
-use minikafka_proto::{PROTOCOL_LEVEL, Target};
+use minikafka_proto::{PROTOCOL_LEVEL, Target, encode_founding};
 use minikafka_security::Resolver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response};
 
+use super::second_cluster::SecondCluster;
 use crate::error_code::HasErrorCode;
 use crate::grpc_limits::PEER_TIMEOUT;
 
@@ -100,6 +101,7 @@ pub(crate) struct Controllers {
     faults: Arc<Faults>,
     transport: Transport,
     current: Mutex<Current>,
+    pub(super) second_cluster: SecondCluster,
 }
 
 /// An attempt to connect. It has its own task, because it may need longer than any caller can wait.
@@ -145,6 +147,7 @@ impl Controllers {
         directory: DirectoryId,
         faults: Arc<Faults>,
         transport: Transport,
+        second_cluster: SecondCluster,
     ) -> Controllers {
         let caller = Caller {
             cluster_id: cluster.0.clone(),
@@ -152,7 +155,7 @@ impl Controllers {
             directory_id: directory.0.to_bytes().to_vec().into(),
             protocol_level: PROTOCOL_LEVEL,
             max_feature_level: MAX_LEVEL.into(),
-            trace_parent: String::new(),
+            ..Caller::default()
         };
         // When the active controller fails, a slow look-up of the next could outlast the session.
         for (host, _) in voters.iter().filter_map(|voter| split_host_port(&voter.address)) {
@@ -167,12 +170,17 @@ impl Controllers {
             faults,
             transport,
             current,
+            second_cluster,
         }
     }
 
     /// Returns the identity to put in a request.
     pub(crate) fn caller(&self) -> Option<Caller> {
-        Some(self.caller.clone())
+        Some(Caller { founding: encode_founding(self.identity().founding()), ..self.caller.clone() })
+    }
+
+    pub(super) fn identity(&self) -> &ClusterIdentity {
+        self.transport.identity()
     }
 
     /// Returns a client of the presumed active controller, connecting if necessary.
@@ -258,6 +266,16 @@ impl Controllers {
         }
     }
 
+    /// Whether a response is the refusal by a controller of another founding. Either kind is counted.
+    pub(super) fn is_foreign(&self, connection: &Connection, status: &Status) -> bool {
+        if status.founding.is_empty() {
+            self.second_cluster.record_own_controller();
+            return false;
+        }
+        self.second_cluster.record_refusal(&connection.voter.address, self.voters().len(), &status.message);
+        true
+    }
+
     pub(super) fn voters(&self) -> Arc<Vec<Voter>> {
         self.voters.load_full()
     }
@@ -339,6 +357,12 @@ impl Controllers {
         };
         if let Some(kind) = kind {
             self.faults.pass(kind, peer, Direction::In).await.map_err(blocked)?;
+        }
+        if let Some(status) = response.status()
+            && self.is_foreign(&connection, status)
+        {
+            self.disconnect(&connection);
+            return Err(format!("controller at {}: {}", connection.voter.address, status.message));
         }
         match response.status() {
             Some(status) if status.error_code == i32::from(ErrorCode::NotController.code()) => {

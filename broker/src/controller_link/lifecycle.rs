@@ -35,6 +35,8 @@ pub(crate) struct Registration {
     pub(crate) directory: DirectoryId,
     /// Reported in every heartbeat, because the active controller may be too old to store it.
     pub(crate) statically_cordoned: bool,
+    /// The operator lets this directory take the broker id back from a successor.
+    pub(crate) is_forced: bool,
     /// From the clean-shutdown marker.
     pub(crate) previous_epoch: Option<BrokerEpoch>,
 }
@@ -58,7 +60,7 @@ pub(crate) struct LifecycleManager {
     diagnostics: Arc<Diagnostics>,
     replicas: Arc<ReplicaManager>,
     epoch: Arc<BrokerEpochCell>,
-    gate: Arc<ResponseGate>,
+    pub(super) gate: Arc<ResponseGate>,
     heartbeat_interval: Duration,
     session_timeout: Duration,
     /// Notified when the next timer deadline may have changed.
@@ -241,6 +243,7 @@ impl LifecycleManager {
             rack: it.rack.clone(),
             log_dirs: vec![it.directory.0.to_bytes().to_vec().into()],
             previous_broker_epoch: it.previous_epoch.map(|epoch| epoch.0),
+            forced: it.is_forced,
             history: self.replicas.logs.history().map(Into::into),
             timeout_ms: i64::try_from(within.as_millis()).unwrap_or(i64::MAX),
         };

@@ -159,6 +159,11 @@ async fn run(
             }
         }
     });
+    spawn_local({
+        let lifecycle = std::rc::Rc::clone(&lifecycle);
+        let controllers = Arc::clone(&controllers);
+        async move { lifecycle.fail(controllers.second_cluster.taken_over().await) }
+    });
     spawn_local(report_unreachable(
         Arc::clone(&controllers),
         Arc::clone(&publisher.metadata),

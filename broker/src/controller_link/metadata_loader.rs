@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use minikafka_log_manager::{MetadataWentBack, RegisteredImage};
-use minikafka_metadata::{Delta, Image, Position, decode_records, decode_snapshot};
+use minikafka_metadata::{Delta, Image, Position, contradiction, decode_records, decode_snapshot};
 use minikafka_model::{ControllerId, ErrorCode, MetadataOffset, Term, WallMs};
 use minikafka_node::{Clock, Direction, FaultKind, Faults};
 use minikafka_proto::cluster::metadata_chunk::Body;
@@ -245,6 +245,7 @@ impl MetadataLoader {
             Some(Body::Progress(progress)) => {
                 // The registration response may have arrived after the successor's record.
                 self.lifecycle.check_not_replaced(&self.image)?;
+                self.lifecycle.gate.set_suspension(progress.suspension);
                 self.committed = Some(MetadataOffset(progress.committed));
                 self.names.update(&self.image, &self.controllers, &self.publisher.settings);
                 if self.updater.is_behind() {
@@ -261,7 +262,11 @@ impl MetadataLoader {
                 Err(self.diverged(status.message))
             }
             Some(Body::Refused(status)) => {
-                self.controllers.redirected(connection, &status);
+                if self.controllers.is_foreign(connection, &status) {
+                    self.controllers.disconnect(connection);
+                } else {
+                    self.controllers.redirected(connection, &status);
+                }
                 Err(Interrupted::Retry(format!(
                     "controller at {}: {}",
                     connection.voter.address, status.message
@@ -319,6 +324,7 @@ impl MetadataLoader {
 
     async fn applied(&mut self, delta: Delta) -> Result<(), LoadError> {
         self.lifecycle.check_not_replaced(&self.image)?;
+        self.adopt_founding();
         if self.logs_open {
             self.apply_to_replicas(Some(delta)).await?;
         } else {
@@ -332,6 +338,14 @@ impl MetadataLoader {
         }
         self.check_caught_up();
         Ok(())
+    }
+
+    /// Until the logs are open, the image may be older than the id that they were stored with.
+    fn adopt_founding(&self) {
+        let identity = self.controllers.identity();
+        if self.logs_open || identity.founding().is_none() {
+            identity.set_founding(self.image.founding());
+        }
     }
 
     /// Opens the logs, once the metadata contains this process's registration.
@@ -353,26 +367,4 @@ impl MetadataLoader {
             self.caught_up.send_replace(true);
         }
     }
-}
-
-/// Evidence that `new` is not a later state of `old`. The controller cannot check this itself, because it
-/// sends a snapshot only when it no longer has the broker's last entry.
-fn contradiction(old: &Image, new: &Image) -> Option<String> {
-    if new.offset() < old.offset() || new.next_producer_id() < old.next_producer_id() {
-        return Some("is older".to_owned());
-    }
-    // A broker epoch is the offset of the registration, so `old` has seen every epoch up to its own offset.
-    for (id, broker) in new.brokers() {
-        let known = old
-            .broker(*id)
-            .is_some_and(|it| (it.epoch, it.incarnation) == (broker.epoch, broker.incarnation));
-        if !known && Some(broker.registered_at()) <= old.offset() {
-            return Some(format!("has another registration of broker {id}"));
-        }
-    }
-    let (at, _) = old.partitions().find(|(at, before)| match new.partition(*at) {
-        Some(after) => after.partition_epoch < before.partition_epoch,
-        None => new.topic(at.topic).is_some(),
-    })?;
-    Some(format!("has an older state of partition {}-{}", old.topic_name(at.topic)?, at.partition))
 }

@@ -12,6 +12,7 @@ mod name_refresher;
 mod producer_ids;
 mod reachability;
 mod replica_updater;
+mod second_cluster;
 
 pub(crate) use controllers::{Controllers, Voter};
 pub(crate) use forwarder::{ForwardError, Forwarded, Forwarder};
@@ -19,3 +20,4 @@ pub(crate) use initial_topics::initial_topics;
 pub(crate) use lifecycle::{LifecycleEnd, Registration};
 pub(crate) use link::{ControllerLink, LinkParts};
 pub(crate) use producer_ids::ProducerIds;
+pub(crate) use second_cluster::SecondCluster;

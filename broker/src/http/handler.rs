@@ -30,6 +30,7 @@ pub(crate) struct BrokerHttp {
     pub(crate) explainer: Explainer,
     pub(crate) registered: Arc<BrokerEpochCell>,
     pub(crate) unfenced: watch::Receiver<bool>,
+    pub(crate) suspension: watch::Receiver<Option<String>>,
     pub(crate) is_creating_topics: watch::Receiver<bool>,
     pub(crate) stopping: minikafka_node::Shutdown,
 }
@@ -45,6 +46,8 @@ impl HttpHandler for BrokerHttp {
                 |refused| format!("the active controller rejected it: {refused}"),
             );
             reasons.push(format!("broker {} is not registered yet: {why}", self.settings.id));
+        } else if let Some(why) = &*self.suspension.borrow() {
+            reasons.push(format!("broker {}: {why}", self.settings.id));
         } else if !*self.unfenced.borrow() {
             reasons.push(format!(
                 "broker {} is fenced: it has not caught up with the metadata, or its heartbeats do not \

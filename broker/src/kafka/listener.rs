@@ -94,10 +94,17 @@ pub(crate) async fn accept_all(listener: OpenListener, acceptor: Arc<Acceptor>, 
     let disk = &acceptor.dispatch.diagnostics.disk;
     // Dropping the set closes the connections.
     let mut connections = JoinSet::new();
+    let mut suspension = acceptor.dispatch.gate.suspension();
     loop {
         let (stream, address) = tokio::select! {
             accepted = socket.accept() => accepted,
             Some(_) = connections.join_next() => continue,
+            Ok(()) = suspension.changed() => {
+                if suspension.borrow().is_some() {
+                    connections.abort_all();
+                }
+                continue;
+            }
             () = stop.wait() => return,
         };
         // A secured listener bounds its handshakes itself, and counts only authenticated clients.
@@ -153,6 +160,10 @@ impl Acceptor {
         let settings = &self.dispatch.settings;
         let mut started = self.started.clone();
         if !matches!(timeout(settings.connection_idle, started.wait_for(|it| *it)).await, Ok(Ok(_))) {
+            return;
+        }
+        // A closed connection sends the client on to its next bootstrap server. Any response could keep it here.
+        if self.dispatch.gate.is_suspended() {
             return;
         }
         let end = match &self.security {

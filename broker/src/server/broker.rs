@@ -101,6 +101,7 @@ impl Broker {
         let secured = ListenerSecurity::load_all(&settings)?;
         let io = IoMonitor::with_faults(SLOW_APPEND, Arc::clone(&settings.fault_table));
         let (logs, dir_lock) = crate::log_dir::open(&settings, Arc::clone(&io), clock.mono())?;
+        let is_forced = minikafka_node::take_forced_registration(&settings.log_dir)?;
         let stores = secured.values().filter_map(ListenerSecurity::stores).chain(security.brokers.stores());
         let components = Components::new(
             Arc::clone(&settings),
@@ -123,7 +124,7 @@ impl Broker {
         let link = ControllerLink::start(LinkParts {
             controllers: components.controllers(),
             publisher: Arc::new(components.metadata_publisher()),
-            registration: registration(&settings, components.logs.identity(), &listeners),
+            registration: registration(&settings, components.logs.identity(), &listeners, is_forced),
             settings: Arc::clone(&components.settings),
             replicas: Arc::clone(&components.replicas),
             diagnostics: Arc::clone(&components.diagnostics),
@@ -222,9 +223,10 @@ impl Broker {
             Ok(end) = end.wait_for(|end| matches!(end, Some(LifecycleEnd::GiveUp(_)))) => match *end {
                 Some(LifecycleEnd::GiveUp(last)) => format!(
                     "no controller accepted the registration within {:?} \
-                     (initial.broker.registration.timeout.ms); last error: {}",
+                     (initial.broker.registration.timeout.ms); last error: {}{}",
                     self.settings.registration_timeout,
-                    reason_of(last)
+                    reason_of(last),
+                    self.epoch.refused().map(|why| format!(": {why}")).unwrap_or_default()
                 ),
                 Some(LifecycleEnd::ShutDown(_)) | None => String::new(),
             },

@@ -9,7 +9,7 @@ use minikafka_node::{Clock, Faults, IoMonitor, NodeSecurity, Shutdown};
 use minikafka_security::tls::ListenerTls;
 use tokio::sync::watch;
 
-use crate::controller_link::{Controllers, Forwarder, ProducerIds, Voter};
+use crate::controller_link::{Controllers, Forwarder, ProducerIds, SecondCluster, Voter};
 use crate::coordinator::{GroupCoordinator, Peers, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::{Diagnostics, DiskMonitor};
 use crate::disk_watchdog::DiskWatchdog;
@@ -63,6 +63,7 @@ impl Components {
         io: Arc<IoMonitor>,
     ) -> Components {
         let (id, identity) = (settings.id, logs.identity());
+        security.brokers.identity().set_founding(logs.founding());
         let faults = Arc::clone(&settings.fault_table);
         let metadata = Arc::new(MetadataCache::new(Image::empty(identity.cluster.clone())));
         let disk = DiskMonitor::new(clock, Arc::clone(&faults), io, settings.front_threads);
@@ -200,6 +201,7 @@ impl Components {
             identity.directory,
             Arc::clone(&self.faults),
             self.security.controllers.clone(),
+            SecondCluster::new(self.clock, &self.settings),
         )
     }
 
@@ -275,6 +277,7 @@ impl Components {
             purgatory: Arc::clone(&self.replicas.purgatory),
         };
         BrokerHttp {
+            suspension: self.gate.suspension(),
             settings: Arc::clone(&self.settings),
             logs: Arc::clone(&self.logs),
             diagnostics: Arc::clone(&self.diagnostics),

@@ -16,8 +16,10 @@ pub(super) fn registration(
     settings: &BrokerSettings,
     identity: &DirectoryIdentity,
     bound: &BTreeMap<String, SocketAddr>,
+    is_forced: bool,
 ) -> Registration {
     Registration {
+        is_forced,
         incarnation: incarnation(),
         listeners: advertised(settings, bound),
         rack: settings.rack.clone(),

@@ -352,6 +352,7 @@ impl Cluster for Controller {
                         committed,
                         active_controller: Some(101),
                         term: 1,
+                        suspension: None,
                     }));
                     chunks
                 };

@@ -70,7 +70,7 @@ impl Supervisor<'_> {
             && cluster.mark_finalized()?
         {
             minikafka_command::errln!(
-                "note: this data is from release 0.2.0 or earlier. It takes the highest level of \
+                "note: this data is from release 0.3.0 or earlier. It takes the highest level of \
                  minikafka.version, which that release cannot open. -X {key}=false keeps the level of \
                  other such directories"
             );

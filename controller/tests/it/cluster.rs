@@ -168,6 +168,7 @@ pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) ->
 
 pub(crate) fn caller(node: i32) -> Option<wire::Caller> {
     Some(wire::Caller {
+        founding: bytes::Bytes::new(),
         cluster_id: CLUSTER.to_owned(),
         node_id: node,
         directory_id: vec![node as u8; 16].into(),
@@ -179,6 +180,7 @@ pub(crate) fn caller(node: i32) -> Option<wire::Caller> {
 
 pub(crate) fn registration(node: i32, incarnation: u8) -> wire::RegisterBrokerRequest {
     wire::RegisterBrokerRequest {
+        forced: false,
         caller: caller(node),
         incarnation_id: vec![incarnation; 16].into(),
         listeners: vec![wire::Listener {

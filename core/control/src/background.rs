@@ -51,7 +51,7 @@ impl Control {
         let nodes = NodeLevels { voters: &self.voters, sessions: &active.sessions };
         nodes.require(&active.image, MAX_LEVEL).ok()?;
         let mut draft = active.draft(&self.config, at);
-        draft.set_feature(MINIKAFKA_VERSION, MAX_LEVEL);
+        draft.update_feature(MINIKAFKA_VERSION, MAX_LEVEL);
         Some(active.settle(at, draft, Response::Background(Background::Finalized)))
     }
 

@@ -90,6 +90,8 @@ pub struct RegisterBroker {
     pub previous_epoch: Option<BrokerEpoch>,
     /// `None` from a new directory and from release 0.2.0.
     pub history: Option<BrokerHistory>,
+    /// The operator lets a former directory take the broker id back.
+    pub is_forced: bool,
     /// The highest level of `minikafka.version` that it supports.
     pub max_level: u16,
 }

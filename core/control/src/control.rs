@@ -9,6 +9,7 @@ use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, ErrorCode, Mono, seed
 use crate::command::{BrokerIdentity, Command};
 use crate::config::ControlConfig;
 use crate::draft::{DecisionContext, Draft};
+use crate::duplicates::Duplicate;
 use crate::event::ControlEvent;
 use crate::node_levels::{NodeLevels, VoterLevels};
 use crate::producer_ids::first_id_by_clock;
@@ -143,6 +144,11 @@ impl Control {
         let active = self.active.as_ref()?;
         let epoch = active.image.broker(broker)?.epoch;
         active.sessions.left(broker, epoch, now, self.config.session_timeout)
+    }
+
+    /// The processes that keep trying to register with the id of another broker.
+    pub fn duplicates(&self, now: Mono) -> Vec<Duplicate> {
+        self.active.iter().flat_map(|active| active.sessions.duplicates.confirmed(now)).cloned().collect()
     }
 
     /// Advances past a Raft entry that contains no metadata.

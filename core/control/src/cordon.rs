@@ -13,6 +13,11 @@ impl Draft<'_> {
         self.set_broker_config(broker, STATIC_CORDON, cordoned.then_some("true"));
     }
 
+    /// Cordons a broker as a drain does, so that the operator lifts it in the same way.
+    pub(crate) fn cordon(&mut self, broker: BrokerId) {
+        self.set_broker_config(broker, keys::CORDONED_LOG_DIRS.name(), Some("*"));
+    }
+
     /// A later broker with the id of an unregistered one must not inherit its cordon.
     pub(crate) fn remove_cordon(&mut self, broker: BrokerId) {
         self.set_static_cordon(broker, false);

@@ -6,7 +6,7 @@ use minikafka_metadata::{
     ConfigResource, DYNAMIC_VOTERS_LEVEL, ELIGIBLE_LEADER_REPLICAS, KRAFT_VERSION, MAX_LEVEL,
     METADATA_VERSION, MINIKAFKA_VERSION, Record, TRANSACTION_VERSION,
 };
-use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_model::{BrokerId, ErrorCode, Founding, Uuid, WallMs};
 
 use crate::command::{FeatureUpdate, Overrides, UpdateFeatures, UpgradeType};
 use crate::draft::{Draft, Exclusion, MIN_ISR};
@@ -61,8 +61,11 @@ pub fn bootstrap_records(elr: u16) -> Vec<Record> {
 impl Draft<'_> {
     pub(crate) fn update_features(&mut self, it: UpdateFeatures, nodes: NodeLevels<'_>) -> Response {
         // If a feature is listed more than once, the last update wins.
-        let wanted: BTreeMap<String, FeatureUpdate> =
-            it.updates.into_iter().map(|update| (update.name.clone(), update)).collect();
+        let wanted: BTreeMap<String, FeatureUpdate> = it
+            .updates
+            .into_iter()
+            .map(|update| (update.name.clone(), self.keep_higher_level(update)))
+            .collect();
         for update in wanted.values() {
             if let Err(problem) = self.check_feature(update, nodes) {
                 return Response::Refused(Refusal::new(
@@ -79,12 +82,20 @@ impl Draft<'_> {
             .map(|update| {
                 let level = u16::try_from(update.level).unwrap_or(0);
                 if !it.validate_only && self.image.feature(&update.name) != level {
-                    self.set_feature(&update.name, level);
+                    self.update_feature(&update.name, level);
                 }
                 FeatureResult { name: update.name, level }
             })
             .collect();
         Response::UpdatedFeatures(results)
+    }
+
+    /// A script that finalizes the level of an earlier release must also succeed on a cluster that has passed it.
+    fn keep_higher_level(&self, mut update: FeatureUpdate) -> FeatureUpdate {
+        if update.name == MINIKAFKA_VERSION && update.kind == UpgradeType::Upgrade && update.level > 0 {
+            update.level = update.level.max(self.image.level().cast_signed());
+        }
+        update
     }
 
     fn check_feature(&self, update: &FeatureUpdate, nodes: NodeLevels<'_>) -> Result<(), String> {
@@ -153,9 +164,25 @@ impl Draft<'_> {
         if level > 0 {
             self.set_feature(MINIKAFKA_VERSION, level);
         }
+        self.draw_founding_id(self.at.now.wall.max(WallMs(1)));
     }
 
-    pub(crate) fn set_feature(&mut self, name: &str, level: u16) {
+    /// Changes a level of an existing cluster.
+    pub(crate) fn update_feature(&mut self, name: &str, level: u16) {
+        self.set_feature(name, level);
+        self.draw_founding_id(Founding::WITHOUT_ID.time);
+    }
+
+    /// Gives the cluster its id, in the entry that finalizes the level for it.
+    fn draw_founding_id(&mut self, time: WallMs) {
+        if !self.image.identity_enabled() || self.image.founding().is_some_and(Founding::has_id) {
+            return;
+        }
+        let id = std::iter::repeat_with(|| Uuid::from_random(self.rng.wide())).flatten().next();
+        self.put(Record::Founding(Founding::new(id.unwrap_or_default(), time)));
+    }
+
+    fn set_feature(&mut self, name: &str, level: u16) {
         let before = self.image.feature(name);
         self.put(Record::FeatureLevel { name: name.to_owned(), level });
         self.emit(ControlEvent::FeatureLevel { feature: name.to_owned(), level });

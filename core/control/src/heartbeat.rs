@@ -69,6 +69,7 @@ impl Draft<'_> {
             // End the session now, so that the next incarnation need not wait for it to expire.
             sessions.end(broker);
         }
+        self.mark_duplicates(broker, &sessions.duplicates.record_heartbeat(broker));
         self.set_static_cordon(broker, it.statically_cordoned);
         self.take_dirs_offline(broker, &it.offline_log_dirs);
         let probe_request = self.handle_hung_replicas(sessions, it);

@@ -11,7 +11,7 @@ use minikafka_metadata::{
     BrokerHistory, MetadataLoss, PartitionChange, PartitionState, Record, SKIPPED_EPOCHS,
     SKIPPED_PRODUCER_IDS, UsedIds,
 };
-use minikafka_model::{BrokerId, ErrorCode, ProducerId};
+use minikafka_model::{BrokerId, ErrorCode, Founding, ProducerId};
 
 use crate::command::{Command, RegisterBroker};
 use crate::control::{Control, Decision};
@@ -51,7 +51,8 @@ impl Draft<'_> {
         let is_retry = known.is_some_and(|known| known.incarnation == it.incarnation);
         // This shows a loss even after a snapshot has replaced the entry that the broker names.
         let lacks_registration = known.is_some_and(|known| known.epoch < used.broker_epoch);
-        if is_retry || (loss == MetadataLoss::Unknown && !lacks_registration) {
+        let is_other_founding = Founding::check(self.image.founding(), used.founding).is_err();
+        if is_retry || (loss == MetadataLoss::Unknown && !lacks_registration && !is_other_founding) {
             return Ok(());
         }
         self.skip_producer_ids(it.broker, &used);

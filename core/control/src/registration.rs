@@ -25,6 +25,10 @@ impl Draft<'_> {
         // expire. It counts as old from its first attempt.
         sessions.cap_level(it.broker, it.max_level);
         if let Err(refusal) = self.check_registration(sessions, &it).and_then(|()| self.check_history(&it)) {
+            if refusal.code == ErrorCode::DuplicateBrokerRegistration {
+                let is_superseded = self.check_not_superseded(&it).is_err();
+                sessions.duplicates.record_attempt(self.at.now.mono, &it, is_superseded);
+            }
             self.emit(ControlEvent::RegistrationRefused {
                 broker: it.broker,
                 code: refusal.code.code(),
@@ -33,6 +37,8 @@ impl Draft<'_> {
             });
             return Response::Refused(refusal);
         }
+
+        sessions.duplicates.record_registration(&it);
         let known = self.image.broker(it.broker).cloned();
         match known {
             Some(known) if known.incarnation == it.incarnation => self.amend(&known, it),
@@ -41,7 +47,13 @@ impl Draft<'_> {
                 sessions.end(it.broker);
                 self.register_again(it)
             }
-            None => self.register_again(it),
+            None => {
+                // A removed broker that boots again must not be given replicas, because it will be switched off.
+                if self.former_directory(&it).is_some() {
+                    self.cordon(it.broker);
+                }
+                self.register_again(it)
+            }
         }
     }
 
@@ -60,6 +72,7 @@ impl Draft<'_> {
         self.image.check_node_level(it.max_level).map_err(|why| {
             Refusal::new(ErrorCode::UnsupportedVersion, format!("broker {} is too old: {why}", it.broker))
         })?;
+        self.check_not_superseded(it)?;
         let other = self.image.broker(it.broker).filter(|known| known.incarnation != it.incarnation);
         // A broker in controlled shutdown is about to exit, so its successor need not wait.
         if let Some(known) = other.filter(|known| !known.in_controlled_shutdown) {
@@ -137,6 +150,7 @@ impl Draft<'_> {
     fn register_again(&mut self, it: RegisterBroker) -> Response {
         let broker = it.broker;
         let epoch = BrokerEpoch(self.at.next.offset.0);
+        self.supersede_directories(broker, &it.log_dirs);
         self.put(Record::RegisterBroker(fenced_registration(it, epoch)));
         self.move_to_known_dirs(broker);
         self.emit(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });
@@ -168,6 +182,7 @@ impl Draft<'_> {
         };
         self.remove_unclean(broker, Reason::Unregistered);
         self.remove_cordon(broker);
+        self.supersede_directories(broker, &[]);
         self.put(Record::UnregisterBroker { broker, epoch: known.epoch });
         self.emit(ControlEvent::Unregistration { broker, broker_epoch: known.epoch });
         sessions.end(broker);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, MetadataOffset, Mono};
 
+use crate::duplicates::Duplicates;
 use crate::hang_reports::HungReplicas;
 
 /// An unbroken series of heartbeats that agree on whether the broker can append.
@@ -64,6 +65,7 @@ impl Session {
 pub(crate) struct Sessions {
     by_broker: BTreeMap<BrokerId, Session>,
     pub(crate) hung_replicas: HungReplicas,
+    pub(crate) duplicates: Duplicates,
 }
 
 impl Sessions {
@@ -75,7 +77,7 @@ impl Sessions {
             .filter(|broker| !broker.fenced)
             .map(|broker| (broker.id, Session::new(broker.epoch, now)))
             .collect();
-        Sessions { by_broker, hung_replicas: HungReplicas::default() }
+        Sessions { by_broker, ..Sessions::default() }
     }
 
     pub(crate) fn get(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Session> {

@@ -15,14 +15,16 @@ impl AddressFault {
     pub(crate) fn cause(&self) -> Cause {
         match self.kind {
             AddressFaultKind::Unresolved | AddressFaultKind::Outdated => Cause::DnsFailure,
+            AddressFaultKind::WrongPeer if self.is_second_cluster => Cause::SecondCluster,
             AddressFaultKind::WrongPeer => Cause::WrongPeer,
         }
     }
 
     fn remedy(&self) -> &'static str {
         match self.cause() {
-            Cause::DnsFailure => "Check the name and the name servers.",
-            _ => "Check DNS, advertised.listeners and controller.quorum.voters.",
+            Cause::DnsFailure => " Check the name and the name servers.",
+            Cause::SecondCluster => "",
+            _ => " Check DNS, advertised.listeners and controller.quorum.voters.",
         }
     }
 }
@@ -42,7 +44,7 @@ impl ClusterView<'_> {
             let from =
                 if callers.is_empty() { String::new() } else { format!(" from {}", some_names(&callers)) };
             let text =
-                format!("There is no connection{from} to {}: {}. {}", fault.peer, fault.text, fault.remedy());
+                format!("There is no connection{from} to {}: {}.{}", fault.peer, fault.text, fault.remedy());
             Problem { cause: fault.cause(), node: Some(fault.peer.clone()), text }
         };
         by_peer.into_values().map(problem).collect()

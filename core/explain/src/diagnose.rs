@@ -30,8 +30,9 @@ const CHECKS: [Check; 9] = [
 /// Predicts the outcome of a write from the state that the nodes reported.
 pub fn diagnose(query: &PartitionQuery, reports: &[NodeReport]) -> Explanation {
     let view = ClusterView::of(query, reports);
+    let verdict = view.clients_refused().or_else(|| view.frame());
     let verdict =
-        view.frame().or_else(|| view.topic_refused()).or_else(|| view.topic()).or_else(|| view.obstacle());
+        verdict.or_else(|| view.topic_refused()).or_else(|| view.topic()).or_else(|| view.obstacle());
     let verdict =
         verdict.or_else(|| view.failed_writes()).or_else(|| view.throttled()).unwrap_or_else(|| view.fine());
     Explanation {
@@ -400,7 +401,7 @@ impl ClusterView<'_> {
     }
 
     pub(crate) fn details(&self) -> Vec<String> {
-        let mut details = Vec::new();
+        let mut details = Vec::from_iter(self.refusal_warning());
         if let Some(partition) = self.partition {
             details.push(format!(
                 "{}: leader {}, leader epoch {}, replicas {}, ISR {}, ELR {}.",

@@ -87,6 +87,10 @@ pub enum Cause {
     ReplicaOutOfSync,
     /// The topic of the transaction coordinators cannot be created.
     TransactionTopicMissing,
+    /// Nodes of another founding use the same cluster id.
+    SecondCluster,
+    /// A second process keeps trying to join with the id of a node.
+    DuplicateNode,
 }
 
 /// The predicted outcome of a write.

@@ -22,6 +22,7 @@ mod hung_disk;
 mod lagging;
 mod problems;
 mod query;
+mod refused_nodes;
 mod refused_topics;
 mod report;
 mod risks;
@@ -48,8 +49,8 @@ pub use query::{Acks, PartitionQuery, ProducerParams, Query};
 pub use report::{
     AddressFault, AddressFaultKind, AutoCreation, BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics,
     Fetching, FollowerDiagnostics, HungDisk, IsrChange, Limits, Node, NodeDiagnostics, NodeReport,
-    PartitionDiagnostics, QuorumDiagnostics, Recent, ReplicaDiagnostics, Role, ServiceDiagnostics,
-    StreamDiagnostics, StreamPace,
+    PartitionDiagnostics, QuorumDiagnostics, Recent, RefusalReason, RefusedNode, ReplicaDiagnostics, Role,
+    ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace,
 };
 pub use risks::{quorum_risk, setting_risk};
 pub use stability::{

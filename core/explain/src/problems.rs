@@ -8,7 +8,7 @@ use crate::report::{Node, NodeReport};
 use crate::time::Elapsed;
 use crate::view::{ClusterView, names, some_names};
 
-/// Lists the problems of addresses, the quorum, the partition's replicas and the other nodes, in that order.
+/// Lists the problems of refused nodes, addresses, the quorum, the partition's replicas and the other nodes, in order.
 pub fn problems(query: &PartitionQuery, reports: &[NodeReport]) -> Vec<Problem> {
     ClusterView::of(query, reports).problems()
 }
@@ -67,12 +67,14 @@ pub(crate) fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem
 
 impl ClusterView<'_> {
     fn problems(&self) -> Vec<Problem> {
-        let mut problems = self.address_problems();
+        let mut problems = self.refusal_problems();
+        problems.extend(self.address_problems());
         problems.extend(self.quorum_problem().into_iter().chain(self.replica_problems()));
         for problem in self.reports.iter().flat_map(|report| self.node_problems(report)) {
             let covers = |known: &Problem| {
-                let explains_silence = matches!(known.cause, Cause::DnsFailure | Cause::WrongPeer)
-                    && matches!(problem.cause, Cause::BrokerSilent | Cause::ControllerSilent);
+                let explains_silence =
+                    matches!(known.cause, Cause::DnsFailure | Cause::WrongPeer | Cause::SecondCluster)
+                        && matches!(problem.cause, Cause::BrokerSilent | Cause::ControllerSilent);
                 known.node == problem.node
                     && (explains_silence || [problem.cause, Cause::FollowerSilent].contains(&known.cause))
             };

@@ -140,6 +140,9 @@ pub struct ServiceDiagnostics {
     pub failing_replicas: BTreeMap<String, Vec<i32>>,
     /// The `min.insync.replicas` that it applies to each of its topics.
     pub min_isr: BTreeMap<String, usize>,
+    /// Random, and drawn at its start. Absent before 0.4.0.
+    #[serde(default)]
+    pub incarnation: Option<u32>,
 }
 
 /// A disk operation that does not return.
@@ -329,6 +332,43 @@ pub struct ControllerDiagnostics {
     /// Absent from 0.2.0, where every controller is a voter.
     #[serde(default)]
     pub quorum: Option<QuorumDiagnostics>,
+    /// The nodes that it keeps refusing.
+    #[serde(default)]
+    pub refused_nodes: Vec<RefusedNode>,
+    /// The stops that were allowed in the last seconds. Absent before 0.4.0, which grants none.
+    #[serde(default)]
+    pub stop_leases: Option<Vec<StopLease>>,
+}
+
+/// A node that keeps trying to join.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedNode {
+    pub reason: RefusalReason,
+    /// Sentences that name the node and the remedy.
+    pub text: String,
+}
+
+/// Why a controller refuses a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RefusalReason {
+    /// Another process has its id.
+    Duplicate,
+    /// It leads an older founding that claims this sole voter, whose brokers refuse clients meanwhile.
+    OlderCluster,
+    /// It belongs to another founding, which can acknowledge writes.
+    LiveCluster,
+    /// It belongs to another founding, and serves nobody.
+    #[serde(other)]
+    OtherFounding,
+}
+
+/// Permission to stop one process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StopLease {
+    pub node: i32,
+    /// That of its broker, or else of its controller. The lease ends early if the node reports another.
+    pub incarnation: Option<u32>,
 }
 
 /// The quorum as one controller sees it.
@@ -343,6 +383,9 @@ pub struct QuorumDiagnostics {
     pub changing: bool,
     /// Whether this controller is shutting down.
     pub stopping: bool,
+    /// Random, and drawn at its start. Absent before 0.4.0.
+    #[serde(default)]
+    pub incarnation: Option<u32>,
 }
 
 impl ControllerDiagnostics {
@@ -380,6 +423,9 @@ pub struct AddressFault {
     pub text: String,
     /// How long the attempts have been failing.
     pub failing_ms: u64,
+    /// The wrong peer has the right ids, but belongs to another founding or copy. `text` then has the remedy.
+    #[serde(default)]
+    pub is_second_cluster: bool,
 }
 
 /// What is wrong with an address.

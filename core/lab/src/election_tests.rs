@@ -141,6 +141,8 @@ impl World {
             brokers: BROKERS.map(session).to_vec(),
             shortage: None,
             quorum: None,
+            refused_nodes: Vec::new(),
+            stop_leases: None,
         };
 
         let report = |node, said| NodeReport { node, age_ms: 0, said: Ok(said), address_faults: Vec::new() };

@@ -108,6 +108,8 @@ fn controller_condition(id: i32, change: impl Fn(&mut ControllerDiagnostics)) ->
         brokers: Vec::new(),
         shortage: None,
         quorum: None,
+        refused_nodes: Vec::new(),
+        stop_leases: None,
     };
     change(&mut controller);
     let diagnostics = NodeDiagnostics { broker: None, controller: Some(controller) };

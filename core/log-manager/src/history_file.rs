@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use minikafka_metadata::{BrokerHistory, MetadataLoss, Position, UsedIds};
-use minikafka_model::{BrokerEpoch, MetadataOffset, PartitionEpoch, ProducerId, Term};
+use minikafka_model::{BrokerEpoch, Founding, MetadataOffset, PartitionEpoch, ProducerId, Term, WallMs};
 use minikafka_storage::{Disk, FileWrite, LogError};
 
 use crate::checked_line;
@@ -48,12 +48,13 @@ fn encode(BrokerHistory { used, loss }: BrokerHistory) -> String {
         MetadataLoss::Found => "found",
         MetadataLoss::Accepted => "accepted",
     };
-    format!("{offset} {term} {checksum} {broker_epoch} {partition_epoch} {next_producer_id} {loss}")
+    let founding = used.founding.map(|it| format!(" {} {}", it.id, it.time.0)).unwrap_or_default();
+    format!("{offset} {term} {checksum} {broker_epoch} {partition_epoch} {next_producer_id} {loss}{founding}")
 }
 
 fn decode(line: &str) -> Option<BrokerHistory> {
     let mut fields = line.split(' ');
-    let used = UsedIds {
+    let mut used = UsedIds {
         applied: Position {
             offset: MetadataOffset(fields.next()?.parse().ok()?),
             term: Term(fields.next()?.parse().ok()?),
@@ -62,6 +63,7 @@ fn decode(line: &str) -> Option<BrokerHistory> {
         broker_epoch: BrokerEpoch(fields.next()?.parse().ok()?),
         partition_epoch: PartitionEpoch(fields.next()?.parse().ok()?),
         next_producer_id: ProducerId(fields.next()?.parse().ok()?),
+        founding: None,
     };
     let loss = match fields.next()? {
         "none" => MetadataLoss::Unknown,
@@ -69,5 +71,8 @@ fn decode(line: &str) -> Option<BrokerHistory> {
         "accepted" => MetadataLoss::Accepted,
         _ => return None,
     };
+    if let Some(id) = fields.next() {
+        used.founding = Some(Founding::new(id.parse().ok()?, WallMs(fields.next()?.parse().ok()?)));
+    }
     Some(BrokerHistory { used, loss })
 }

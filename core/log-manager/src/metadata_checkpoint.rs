@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use minikafka_metadata::{BrokerHistory, ConfigResource, Image, MetadataLoss, Position, UsedIds};
-use minikafka_model::{BrokerEpoch, MetadataOffset, PartitionEpoch, ProducerId, Term};
+use minikafka_model::{BrokerEpoch, Founding, MetadataOffset, PartitionEpoch, ProducerId, Term};
 use minikafka_storage::{Disk, FileWrite, LogError, OpenMode};
 
 use crate::checked_line;
@@ -19,7 +19,8 @@ const UNKNOWN_TERM: Term = Term(-1);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the metadata went backwards: this broker had applied offset {applied}, but the controllers have lost that \
-     history. No log was changed. Restore the controllers' latest data. Or accept the loss: delete {} on each \
+     history. No log was changed. Restore the controllers' latest data, while all of them are stopped. Or accept the \
+     loss: delete {} on each \
      broker whose log says so, and start them together. That can lose records: logs of unknown topics are renamed to \
      *-stray, older retention settings apply, and a replica that was out of sync may lead. Controllers of release \
      0.2.0 need a forced recovery first (\"Older metadata\" in docs/operating/lost-quorum.md)",
@@ -87,6 +88,11 @@ impl MetadataCheckpoint {
         let used = self.history.get()?.used;
         // The controllers would take an unknown term for another entry.
         (used.applied.term != UNKNOWN_TERM || self.accepts_loss()).then_some(BrokerHistory { used, loss })
+    }
+
+    /// Deleting the file also frees the broker to join another founding, whose controllers then find the loss.
+    pub(crate) fn founding(&self) -> Option<Founding> {
+        if self.is_deleted { None } else { self.history.get()?.used.founding }
     }
 
     pub(crate) fn accepts_loss(&self) -> bool {
@@ -165,6 +171,7 @@ fn only_offset(offset: MetadataOffset) -> UsedIds {
         broker_epoch: BrokerEpoch(0),
         partition_epoch: PartitionEpoch::ZERO,
         next_producer_id: ProducerId(0),
+        founding: None,
     }
 }
 

@@ -104,6 +104,10 @@ impl Image {
                 }
                 self.next_producer_id = *next;
             }
+            Record::Founding(founding) => self.founding = Some(*founding),
+            Record::FormerDirectories { broker, directories } => {
+                Arc::make_mut(&mut self.former_directories).insert(*broker, directories.clone());
+            }
             Record::NoOp => {}
             Record::ClientQuota { entity, kind, value } => {
                 Arc::make_mut(&mut self.client_quotas).set(entity, *kind, *value);

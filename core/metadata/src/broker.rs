@@ -16,6 +16,14 @@ pub struct Listener {
     pub security_protocol: String,
 }
 
+/// A log directory that a broker id had before it was removed, or registered with another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerDirectory {
+    pub id: DirectoryId,
+    /// It has tried to register while its successor ran, so the two are on different hosts.
+    pub was_duplicate: bool,
+}
+
 /// A broker's current registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerRegistration {

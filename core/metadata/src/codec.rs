@@ -106,6 +106,8 @@ fn payload(record: &Record) -> Vec<u8> {
         Record::Config { resource, key, value } => bytes_of(&(resource, key, value)),
         Record::FeatureLevel { name, level } => bytes_of(&(name, level)),
         Record::ProducerIds { broker, epoch, next } => bytes_of(&(broker, epoch, next)),
+        Record::Founding(founding) => bytes_of(founding),
+        Record::FormerDirectories { broker, directories } => bytes_of(&(broker, directories)),
         Record::NoOp => Vec::new(),
         Record::ClientQuota { entity, kind, value } => bytes_of(&(entity, kind, value)),
         Record::ClearElr { topic } => bytes_of(topic),
@@ -144,7 +146,7 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
     let known = type_name_of(number);
     let name = known.unwrap_or("of an unknown kind");
     let unknown = CodecError::UnknownType { number, name, position };
-    if !matches!(number, 0..=5 | 9 | 11 | 12 | 14 | 15 | 17..=20 | 22 | 28) {
+    if !matches!(number, 0..=5 | 9 | 11 | 12 | 14 | 15 | 17..=20 | 22 | 28 | 1000 | 1001) {
         return Err(unknown);
     }
     if !matches!((number, version), (_, VERSION) | (12, FINALIZING_VERSION)) {
@@ -202,6 +204,11 @@ fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Resu
             Record::RemoveScramCredential { user, mechanism }
         }
         28 => Record::ClearElr { topic: value::<Option<TopicId>>(payload).ok_or(damaged)? },
+        1000 => Record::Founding(value(payload).ok_or(damaged)?),
+        1001 => {
+            let (broker, directories) = value(payload).ok_or(damaged)?;
+            Record::FormerDirectories { broker, directories }
+        }
         _ => return Err(unknown),
     })
 }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
-    BrokerId, ClusterId, MetadataOffset, PartitionIndex, ProducerId, Term, TopicId, TopicPartition,
+    BrokerId, ClusterId, Founding, MetadataOffset, PartitionIndex, ProducerId, Term, TopicId, TopicPartition,
 };
 
 use crate::authorizer::Acls;
-use crate::broker::BrokerRegistration;
+use crate::broker::{BrokerRegistration, FormerDirectory};
 use crate::error::Violation;
 use crate::partition::PartitionState;
 use crate::quota::ClientQuotas;
-use crate::record::{ConfigResource, ELIGIBLE_LEADER_REPLICAS};
+use crate::record::{ConfigResource, ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION};
 
 /// The position of an entry in the metadata log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,9 +38,11 @@ pub struct TopicImage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
     pub(crate) cluster: ClusterId,
+    pub(crate) founding: Option<Founding>,
     pub(crate) position: Option<Position>,
     pub(crate) features: Arc<BTreeMap<String, u16>>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
+    pub(crate) former_directories: Arc<BTreeMap<BrokerId, Vec<FormerDirectory>>>,
     pub(crate) topics: Arc<BTreeMap<TopicId, Arc<TopicImage>>>,
     pub(crate) names: Arc<BTreeMap<Arc<str>, TopicId>>,
     pub(crate) configs: Arc<BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
@@ -55,9 +57,11 @@ impl Image {
     pub fn empty(cluster: ClusterId) -> Image {
         Image {
             cluster,
+            founding: None,
             position: None,
             features: Arc::default(),
             brokers: Arc::default(),
+            former_directories: Arc::default(),
             topics: Arc::default(),
             names: Arc::default(),
             configs: Arc::default(),
@@ -71,6 +75,12 @@ impl Image {
     /// The cluster's id.
     pub fn cluster(&self) -> &ClusterId {
         &self.cluster
+    }
+
+    /// The founding that this metadata belongs to; `None` before the first records.
+    pub fn founding(&self) -> Option<Founding> {
+        let has_begun = self.feature(METADATA_VERSION) > 0;
+        self.founding.or(has_begun.then_some(Founding::WITHOUT_ID))
     }
 
     /// The position of the last applied entry, if any.
@@ -113,6 +123,11 @@ impl Image {
     /// One broker's registration.
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
+    }
+
+    /// The directories that a broker id no longer has. They outlast its registration.
+    pub fn former_directories(&self, id: BrokerId) -> &[FormerDirectory] {
+        self.former_directories.get(&id).map_or(&[], Vec::as_slice)
     }
 
     /// Whether the broker is registered, unfenced and not in controlled shutdown.

@@ -15,8 +15,10 @@ const EPOCH_SKIPS_LEVEL: u16 = 1;
 pub const DYNAMIC_VOTERS_LEVEL: u16 = 1;
 /// Kafka's feature for a quorum whose voters can change (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
+/// From this level on, the metadata has the id of its founding and the former directories of brokers.
+pub const IDENTITY_LEVEL: u16 = 2;
 /// The highest level that this release supports. It supports all lower ones too.
-pub const MAX_LEVEL: u16 = SHARE_UPDATES_LEVEL;
+pub const MAX_LEVEL: u16 = IDENTITY_LEVEL;
 
 impl Image {
     /// The finalized level of `minikafka.version`. It never falls.
@@ -32,6 +34,11 @@ impl Image {
     /// Whether a partition change may skip epochs.
     pub fn epoch_skips_enabled(&self) -> bool {
         self.level() >= EPOCH_SKIPS_LEVEL
+    }
+
+    /// Whether the founding and the former directories of brokers may be written.
+    pub fn identity_enabled(&self) -> bool {
+        self.level() >= IDENTITY_LEVEL
     }
 
     /// Whether voter sets may have endpoints, and may change.

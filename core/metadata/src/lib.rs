@@ -11,6 +11,7 @@ mod apply;
 mod authorizer;
 mod broker;
 mod codec;
+mod contradiction;
 mod cordon;
 mod delta;
 mod error;
@@ -25,14 +26,16 @@ mod snapshot;
 mod used_ids;
 
 pub use authorizer::{Acls, Denial, Requester};
-pub use broker::{BrokerRegistration, Listener};
+pub use broker::{BrokerRegistration, FormerDirectory, Listener};
 pub use codec::{CodecError, MAX_RECORD_BYTES, decode_records, encode_records, encoded_len};
+pub use contradiction::contradiction;
 pub use cordon::STATIC_CORDON;
 pub use delta::{BrokerDelta, Delta, PartitionDelta};
 pub use error::{ApplyError, Violation};
 pub use image::{Image, Position, TopicImage};
 pub use level::{
-    DYNAMIC_VOTERS_LEVEL, KRAFT_VERSION, MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld, SHARE_UPDATES_LEVEL,
+    DYNAMIC_VOTERS_LEVEL, IDENTITY_LEVEL, KRAFT_VERSION, MAX_LEVEL, MINIKAFKA_VERSION, NodeTooOld,
+    SHARE_UPDATES_LEVEL,
 };
 pub use partition::{PartitionChange, PartitionState, Recovery, SKIPPED_EPOCHS};
 pub use plan::{LocalPlan, LocalReplica, local_plan};

@@ -1,13 +1,14 @@
-//! The records of the metadata log. Type numbers and names are Kafka's; the payload is our own.
+//! The records of the metadata log. Type numbers below 1000 and their names are Kafka's; the payload is our own.
 
 use minikafka_model::acl::Acl;
 use minikafka_model::scram::{ScramCredential, ScramMechanism};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex, ProducerId, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, DirectoryId, Founding, IncarnationId, PartitionIndex, ProducerId, TopicId,
+    TopicPartition,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::broker::Listener;
+use crate::broker::{FormerDirectory, Listener};
 use crate::partition::{PartitionChange, PartitionState};
 use crate::quota::{QuotaEntity, QuotaType, QuotaValue};
 
@@ -144,6 +145,14 @@ pub enum Record {
         kind: QuotaType,
         value: Option<QuotaValue>,
     },
+    /// Gives the cluster the id of its founding, once.
+    Founding(Founding),
+    /// Replaces the former directories of a broker id.
+    FormerDirectories {
+        broker: BrokerId,
+        /// The oldest comes first.
+        directories: Vec<FormerDirectory>,
+    },
 }
 
 impl Record {
@@ -167,6 +176,8 @@ impl Record {
             Record::NoOp => 20,
             Record::RemoveScramCredential { .. } => 22,
             Record::ClearElr { .. } => 28,
+            Record::Founding(_) => 1000,
+            Record::FormerDirectories { .. } => 1001,
         }
     }
 
@@ -198,6 +209,8 @@ impl Record {
             | Record::ScramCredential { .. }
             | Record::RemoveScramCredential { .. }
             | Record::ClientQuota { .. }
+            | Record::Founding(_)
+            | Record::FormerDirectories { .. }
             | Record::NoOp => None,
         }
     }
@@ -242,6 +255,8 @@ pub(crate) const fn type_name_of(number: u16) -> Option<&'static str> {
         26 => "RemoveDelegationTokenRecord",
         27 => "RegisterControllerRecord",
         28 => "ClearElrRecord",
+        1000 => "FoundingRecord",
+        1001 => "FormerDirectoriesRecord",
         _ => return None,
     })
 }

@@ -103,6 +103,10 @@ fn for_each_record(image: &Image, mut visit: impl FnMut(Record)) {
     for (name, level) in image.features() {
         visit(Record::FeatureLevel { name: name.clone(), level: *level });
     }
+    image.founding.into_iter().map(Record::Founding).for_each(&mut visit);
+    for (broker, directories) in image.former_directories.iter() {
+        visit(Record::FormerDirectories { broker: *broker, directories: directories.clone() });
+    }
     for (id, broker) in image.brokers() {
         visit(Record::RegisterBroker(RegisterBroker {
             broker: *id,

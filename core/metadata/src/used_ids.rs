@@ -1,6 +1,6 @@
 //! What a broker remembers of the metadata, so that controllers which lost some hand nothing out twice.
 
-use minikafka_model::{BrokerEpoch, PartitionEpoch, ProducerId};
+use minikafka_model::{BrokerEpoch, Founding, PartitionEpoch, ProducerId};
 
 use crate::image::{Image, Position};
 
@@ -19,6 +19,8 @@ pub struct UsedIds {
     /// The highest of any partition. No leader epoch is above it.
     pub partition_epoch: PartitionEpoch,
     pub next_producer_id: ProducerId,
+    /// Whose metadata it was. Releases before 0.4.0 do not store it.
+    pub founding: Option<Founding>,
 }
 
 impl UsedIds {
@@ -31,6 +33,7 @@ impl UsedIds {
             broker_epoch,
             partition_epoch: epochs.max().unwrap_or(PartitionEpoch::ZERO),
             next_producer_id: image.next_producer_id(),
+            founding: image.founding(),
         })
     }
 }

@@ -9,6 +9,7 @@ pub mod batch;
 pub mod checksum;
 pub mod config;
 mod error_code;
+mod founding;
 pub mod group;
 mod ids;
 pub mod metric;
@@ -23,6 +24,7 @@ mod time;
 mod trace;
 
 pub use error_code::{ErrorCode, NOT_EXECUTED};
+pub use founding::{Founding, FoundingMismatch};
 pub use ids::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,
     Offset, ParseUuidError, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Term,

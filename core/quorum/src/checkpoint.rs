@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use minikafka_model::{ClusterId, DirectoryId, MetadataOffset};
+use minikafka_model::{ClusterId, DirectoryId, Founding, MetadataOffset};
 use minikafka_raft::HardState;
 use minikafka_storage::{Disk, DiskOp, File, MetaProperties, OpenMode};
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,10 @@ pub(crate) struct Checkpoint {
     pub(crate) voter_id: DirectoryId,
     /// Every entry below this offset is durable, in the log or in a snapshot.
     pub(crate) synced_end: MetadataOffset,
+    /// Every entry below this offset is durable and committed. `None` if an older release wrote the file last.
+    pub(crate) committed_end: Option<MetadataOffset>,
+    /// The founding of the committed entries. It outlasts damage to them.
+    pub(crate) founding: Option<Founding>,
     pub(crate) vote: VoteDigest,
     /// The number of the directory that received this voter's damaged files, if it ever had any.
     pub(crate) damaged_dir: Option<u32>,
@@ -54,6 +58,8 @@ impl Checkpoint {
             directory_id: meta.directory,
             voter_id: meta.directory,
             synced_end: MetadataOffset::ZERO,
+            committed_end: None,
+            founding: None,
             vote: VoteDigest::of(&HardState::default()),
             damaged_dir: None,
             formatting: false,
@@ -77,7 +83,7 @@ impl Checkpoint {
                 slot.ok_or_else(|| MetadataLogError::unsupported(&path, "written by a newer version"))?,
             );
         }
-        let newest = slots.into_iter().max_by_key(|slot| slot.sequence);
+        let newest = slots.into_iter().max_by_key(|slot| (slot.sequence, slot.committed_end));
         newest.map(Some).ok_or_else(|| MetadataLogError::damaged(&path, "no slot matches its checksum"))
     }
 
@@ -138,6 +144,22 @@ impl CheckpointFile {
         self.file.sync().at(DiskOp::Sync, &self.path)?;
         self.current = next;
         self.file.write_at(&line, (1 - first) * SLOT_BYTES as u64).at(DiskOp::Write, &self.path)
+    }
+
+    /// Raises the commit offset without a sync, so only a power failure before the next update can lose it. It goes to
+    /// the slot that was not synced, which may be torn in any case.
+    pub(crate) fn record_commit(&mut self, end: MetadataOffset) -> Result<(), MetadataLogError> {
+        let committed_end = Some(end.min(self.current.synced_end));
+        if committed_end <= self.current.committed_end {
+            return Ok(());
+        }
+        let next = Checkpoint { committed_end, ..self.current.clone() };
+        let second = 1 - next.sequence % 2;
+        self.file
+            .write_at(&next.line(&self.path)?, second * SLOT_BYTES as u64)
+            .at(DiskOp::Write, &self.path)?;
+        self.current = next;
+        Ok(())
     }
 
     /// Makes the second copy of the last update durable too.

@@ -8,11 +8,12 @@ use minikafka_raft::{Entry, Payload, RaftLog};
 
 use crate::error::QuorumError;
 use crate::metadata_log::MetadataLog;
+use crate::scan::Scan;
 
 /// Bytes read from the log at a time while replaying it.
 const READ_BYTES: usize = 1 << 20;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Committed {
     pub(crate) image: Image,
     /// The offset after the last applied entry.
@@ -88,8 +89,20 @@ impl Committed {
     }
 }
 
+/// The metadata after all intact entries, committed or not.
+pub(crate) fn replay(scan: &Scan, cluster: ClusterId) -> Result<Image, QuorumError> {
+    let mut image = match &scan.snapshot {
+        Some(snapshot) => decode_snapshot(&snapshot.image)?,
+        None => Image::empty(cluster),
+    };
+    for entry in &scan.entries {
+        apply_entry(&mut image, entry)?;
+    }
+    Ok(image)
+}
+
 /// Applies an entry. Raft's own entries only advance the position.
-pub(crate) fn apply_entry(image: &mut Image, entry: &Entry) -> Result<Option<Delta>, QuorumError> {
+fn apply_entry(image: &mut Image, entry: &Entry) -> Result<Option<Delta>, QuorumError> {
     let at = Position { offset: entry.offset, term: entry.term };
     let Payload::Command(bytes) = &entry.payload else {
         image.advance(at);

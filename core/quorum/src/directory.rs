@@ -8,13 +8,16 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use minikafka_model::{ClusterId, ControllerId, DirectoryId, MetadataOffset, Uuid, WallMs, seeded_bug};
+use minikafka_model::{
+    ClusterId, ControllerId, DirectoryId, Founding, MetadataOffset, Uuid, WallMs, seeded_bug,
+};
 use minikafka_raft::{HardState, Payload, RaftLog};
 use minikafka_storage::{Disk, DiskOp, LogDirectory, LogError, META_PROPERTIES, MetaProperties};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::checkpoint::{CHECKPOINT_FILE, Checkpoint, CheckpointFile};
+use crate::committed::replay;
 use crate::config::EngineConfig;
 use crate::error::{At, MetadataLogError, QuorumError, catch_damage};
 use crate::event::QuorumEvent;
@@ -65,6 +68,7 @@ impl Directory {
         };
         meta.as_ref().map_or(Ok(()), |meta| self.check_owner(meta))?;
         self.check_recovery_voters()?;
+        let founding = checkpoint.as_ref().and_then(|checkpoint| checkpoint.founding);
         if let Some(unfinished) = checkpoint.filter(|checkpoint| checkpoint.formatting) {
             self.format(unfinished)?;
         } else if self.is_new()? {
@@ -74,12 +78,16 @@ impl Directory {
         let Verified { mut checkpoint, vote, scan } = match catch_damage(self.verify())? {
             Ok(verified) => verified,
             Err(damage) => {
-                events.push(self.reset(damage, meta, rng)?);
+                events.push(self.reset(damage, meta, founding, rng)?);
                 self.verify()?
             }
         };
         events
             .extend(scan.repairs().map(|(reason, text)| QuorumEvent::storage(self.config.id, reason, text)));
+        if checkpoint.committed_end.is_none() {
+            checkpoint.committed_end = Some(scan.start());
+            checkpoint.founding = founding_of_older_release(&scan, checkpoint.meta().cluster);
+        }
         let log = MetadataLog::from_scan(&self.disk, scan, now)?;
         checkpoint.synced_end = log.end();
         checkpoint.vote = VoteDigest::of(&vote.state);
@@ -229,6 +237,7 @@ impl Directory {
         &self,
         damage: MetadataLogError,
         meta: Option<MetaProperties>,
+        founding: Option<Founding>,
         rng: &mut StdRng,
     ) -> Result<QuorumEvent, QuorumError> {
         if self.known_voters()? == [self.config.id].into() && !self.recovery_requested()? {
@@ -252,6 +261,7 @@ impl Directory {
         let number = last.unwrap_or(0).saturating_add(1);
         let mut checkpoint = self.new_identity(Some(meta), rng)?;
         checkpoint.damaged_dir = Some(number);
+        checkpoint.founding = founding;
         let text = format!(
             "the metadata is damaged: {damage}. Moved the files to {} and took the new directory id {}; this \
              controller does not vote until the quorum has admitted it again",
@@ -276,6 +286,7 @@ impl Directory {
             }
         });
         checkpoint.voter_id = directory;
+        checkpoint.committed_end = Some(MetadataOffset::ZERO);
         checkpoint.formatting = true;
         Ok(checkpoint)
     }
@@ -308,6 +319,13 @@ impl Directory {
         files::replace(disk, &self.path(META_PROPERTIES), file.get().meta().to_text().as_bytes())?;
         file.update(|checkpoint| checkpoint.formatting = false)
     }
+}
+
+/// An older release drops the founding from the checkpoint, even if it then refuses to start. The log still shows how
+/// the cluster began, but not whether an id that it got later was committed.
+fn founding_of_older_release(scan: &Scan, cluster: ClusterId) -> Option<Founding> {
+    let founding = replay(scan, cluster).ok()?.founding()?;
+    Some(if founding.differs_from(Founding::WITHOUT_ID) { founding } else { Founding::WITHOUT_ID })
 }
 
 fn random_uuid(rng: &mut StdRng) -> Uuid {

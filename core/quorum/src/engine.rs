@@ -8,6 +8,7 @@
 //! A read that finds damage makes the engine save its image as a snapshot and reopen the directory, which
 //! applies the same rules as a start.
 
+mod history;
 mod voters;
 
 use std::collections::VecDeque;
@@ -18,8 +19,8 @@ use bytes::Bytes;
 use minikafka_control::{Command, Control, HeartbeatReply, Response};
 use minikafka_metadata::{Delta, Image, Position, encode_snapshot};
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode, MetadataOffset, Mono, Now,
-    Ticket, seeded_bug,
+    BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, ErrorCode, Founding, MetadataOffset, Mono,
+    Now, Ticket, seeded_bug,
 };
 use minikafka_raft::{
     self as raft, Broken, Effect, Entry, Message, Payload, Raft, RaftConfig, RaftLog, RoleName, SnapshotInfo,
@@ -62,6 +63,8 @@ pub enum Input<R> {
     Message {
         /// The sender.
         from: ControllerId,
+        /// The sender's [`Engine::founding`].
+        founding: Option<Founding>,
         message: Message,
     },
     /// A connection to this voter was established.
@@ -128,6 +131,8 @@ struct Voter {
     raft: Raft,
     committed: Committed,
     recovery: Option<Recovery>,
+    /// That of the leader which sent the first entries. It keeps other leaders out until these are committed.
+    source_founding: Option<Founding>,
     /// The received part of the leader's snapshot.
     incoming_snapshot: Vec<u8>,
     needs_sync: bool,
@@ -152,12 +157,21 @@ impl Voter {
             seed: rng.random(),
         };
         let mut raft = Raft::new(raft_config, vote, &store.log, now.mono)?;
+        raft.protect_committed(checkpoint.committed_end.unwrap_or(MetadataOffset::ZERO));
         if checkpoint.damaged_dir.is_some() {
             raft.forbid_bootstrap();
         }
         let committed = Committed::new(&checkpoint.meta().cluster, &store.log)?;
         let recovery = directory.recovery_requested()?.then(Recovery::default);
-        Ok(Voter { store, raft, committed, recovery, incoming_snapshot: Vec::new(), needs_sync: false })
+        Ok(Voter {
+            store,
+            raft,
+            committed,
+            recovery,
+            source_founding: None,
+            incoming_snapshot: Vec::new(),
+            needs_sync: false,
+        })
     }
 }
 
@@ -166,6 +180,7 @@ impl Voter {
 enum Task {
     Effect(Effect),
     Sync,
+    SaveCommit,
     Snapshot,
     FinishRecovery,
     Reopen,
@@ -257,7 +272,12 @@ impl<R> Engine<R> {
     /// The disk fails or an invariant is broken.
     pub fn handle(&mut self, now: Now, input: Input<R>) -> Result<(), QuorumError> {
         let input = match input {
-            Input::Message { from, message } => raft::Input::Message { from, message },
+            Input::Message { from, founding, message } => {
+                if !self.admit_message(founding, &message) {
+                    return Ok(());
+                }
+                raft::Input::Message { from, message }
+            }
             Input::PeerOpened(peer) => raft::Input::PeerOpened(peer),
             Input::PeerClosed(peer) => raft::Input::PeerClosed(peer),
             Input::TransferLeadership => raft::Input::TransferLeadership { to: None },
@@ -364,6 +384,9 @@ impl<R> Engine<R> {
                 other => other?,
             }
             self.step(now, raft::Input::Trimmed { start: self.log().start() });
+        }
+        if self.is_running() {
+            self.tasks.push_back(Task::SaveCommit);
         }
         self.run_tasks(now)?;
         self.restore_reserve(now.mono);
@@ -649,6 +672,7 @@ impl<R> Engine<R> {
                 let last_term = self.log().last_term();
                 self.step(now, raft::Input::Persisted { end, last_term });
             }
+            Task::SaveCommit => self.save_commit()?,
             Task::Snapshot => self.snapshot(now)?,
             Task::FinishRecovery => {
                 if let Some(recovery) = &self.voter.recovery {
@@ -714,6 +738,9 @@ impl<R> Engine<R> {
             Effect::InstallSnapshot(info) => self.install(now, info)?,
             Effect::Event(event) => self.emit(QuorumEvent::of(self.directory.config.id, event)),
             Effect::Halt(Broken::Log(error)) => return Err(error.clone().into()),
+            Effect::Halt(broken @ (Broken::CommittedConflict { .. } | Broken::Diverged { .. })) => {
+                return Err(QuorumError::OtherHistory(broken.to_string()));
+            }
             Effect::Halt(broken) => return Err(QuorumError::Broken(broken.clone())),
         }
         Ok(())
@@ -734,6 +761,7 @@ impl<R> Engine<R> {
         let bytes = Bytes::copy_from_slice(&self.voter.incoming_snapshot);
         let input = if let Some((snapshot, image)) = self.log().verify_snapshot(info, bytes) {
             let committed = Committed::at(self.cluster_id(), image, info.end)?;
+            self.check_snapshot(&committed.image)?;
             self.voter.store.install(snapshot, now.wall)?;
             self.voter.committed = committed;
             self.feed.reset(self.log());

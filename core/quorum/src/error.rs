@@ -49,7 +49,7 @@ impl MetadataLogError {
 pub enum QuorumError {
     /// A forced recovery was requested, and the configured voters are not those of the log.
     #[error(
-        "forced recovery needs controller.quorum.voters to list the current voters, on every controller; this \
+        "forced recovery needs controller.quorum.voters to list the current voters, on every voter; this \
          one knows of {known:?}. To cancel the recovery, delete the file force-recovery"
     )]
     RecoveryNeedsVoters { known: Vec<i32> },
@@ -94,6 +94,14 @@ pub enum QuorumError {
     /// A Raft invariant does not hold.
     #[error("the quorum is broken: {0}")]
     Broken(Broken),
+    /// The leader has another history than this controller.
+    #[error(
+        "the quorum is broken: {0}. This controller's metadata is kept. That happens if a restore or a forced recovery \
+         left out a controller. If the leader's history is the right one, keep a copy of this controller's metadata \
+         directory, and start it with an empty one, but leave a broker's records in place (\"Two histories\" in \
+         docs/operating/lost-quorum.md)"
+    )]
+    OtherHistory(String),
     /// An entry cannot be read back from the log.
     #[error(transparent)]
     Read(#[from] LogReadError),

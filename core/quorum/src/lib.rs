@@ -7,9 +7,11 @@
 //! - `store` keeps log, vote and checkpoint in step; `directory` opens a store and handles damage.
 //! - `committed`, `feed` and `event_queue` hold the state in memory; `recovery` restarts a lost quorum.
 //! - `takeover` replaces an active controller that brokers cannot reach.
+//! - `claims` and `superseded` judge the nodes of other foundings, and replaced hosts.
 //! - `engine` connects all of them to Raft.
 
 mod checkpoint;
+mod claims;
 mod committed;
 mod config;
 mod directory;
@@ -26,10 +28,12 @@ mod scan;
 mod seeded;
 mod snapshot;
 mod store;
+mod superseded;
 mod takeover;
 mod vote_file;
 
 pub use checkpoint::CHECKPOINT_FILE;
+pub use claims::{Claim, Claimant, Claims};
 pub use config::EngineConfig;
 pub use engine::{Engine, Input, Output, Stats};
 pub use entry::read_entries;
@@ -40,4 +44,5 @@ pub use feed::{Cursor, Divergence, Feed, FeedEntry, FeedSnapshot, Next};
 pub use files::FORCE_RECOVERY_FILE;
 pub use metadata_log::MetadataLog;
 pub use seeded::SeededBug;
+pub use superseded::{Membership, Superseded};
 pub use vote_file::{VOTE_FILE, VoteFile};

@@ -9,15 +9,15 @@ use std::collections::BTreeMap;
 
 use minikafka_metadata::{
     ConfigResource, Image, PartitionState, Position, Record, SKIPPED_EPOCHS, SKIPPED_PRODUCER_IDS,
-    decode_snapshot, encode_snapshot,
+    encode_snapshot,
 };
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ControllerId, DirectoryId, MetadataOffset, Mono, ProducerId, Term, TopicPartition,
-    WallMs,
+    BrokerEpoch, BrokerId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, ProducerId, Term,
+    TopicPartition, WallMs,
 };
 use minikafka_raft::{HardState, LogEnd, Message, VoteRequest, VoterSet, VotersAt};
 
-use crate::committed::apply_entry;
+use crate::committed::replay;
 use crate::directory::Directory;
 use crate::error::QuorumError;
 use crate::event::QuorumEvent;
@@ -73,16 +73,15 @@ impl Recovery {
         let config = &directory.config;
         let best = Scan::salvage(disk, &config.directory)?;
         let checkpoint = store.checkpoint.get();
-        let mut image = match &best.snapshot {
-            Some(snapshot) => decode_snapshot(&snapshot.image)?,
-            None => Image::empty(checkpoint.meta().cluster),
-        };
-        for entry in &best.entries {
-            apply_entry(&mut image, entry)?;
-        }
+        let mut image = replay(&best, checkpoint.meta().cluster)?;
         let term = Term(checkpoint.vote.term.max(best.last_term()).0.saturating_add(SKIPPED_EPOCHS));
         let offset = best.end();
-        image.apply(Position { offset, term }, &skip_epochs(&image))?;
+        let mut records = skip_epochs(&image);
+        if !image.founding().is_some_and(Founding::has_id) {
+            // The damage may have taken the entry with the id, which the brokers still have.
+            records.extend(checkpoint.founding.filter(|it| it.has_id()).map(Record::Founding));
+        }
+        image.apply(Position { offset, term }, &records)?;
         let mut voters = VotersAt { offset, voters: VoterSet::new(self.empty.clone()) };
         voters.voters.0.retain(|id, _| config.voters.contains(id));
         voters.voters.0.insert(config.id, checkpoint.voter_id);
@@ -91,6 +90,7 @@ impl Recovery {
         store.save_vote(&HardState { term, voted_for: None, ..store.vote.load()? })?;
         store.install(Snapshot::new(offset.next(), term, &voters, &encode_snapshot(&image)), now)?;
         store.save_vote(&HardState { term, voted_for: Some(config.id), voters: Some(voters) })?;
+        store.checkpoint.update(|checkpoint| checkpoint.founding = image.founding())?;
         files::remove(disk, &directory.path(FORCE_RECOVERY_FILE))?;
         files::sync_dir(disk, &config.directory)?;
         let text = format!(

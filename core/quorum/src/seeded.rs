@@ -7,9 +7,12 @@ pub enum SeededBug {
     DamageCutAsTornTail,
     /// No space is reserved, so a full disk stalls the controller.
     NoReserve,
+    /// Messages from a controller of another founding reach Raft.
+    FoundingsNotCompared,
 }
 
 impl SeededBug {
     /// Every bug.
-    pub const ALL: &[SeededBug] = &[SeededBug::DamageCutAsTornTail, SeededBug::NoReserve];
+    pub const ALL: &[SeededBug] =
+        &[SeededBug::DamageCutAsTornTail, SeededBug::NoReserve, SeededBug::FoundingsNotCompared];
 }

@@ -45,7 +45,10 @@ impl Store {
     /// Replaces the log by a snapshot.
     pub(crate) fn install(&mut self, snapshot: Snapshot, now: WallMs) -> Result<(), MetadataLogError> {
         let end = snapshot.info.end;
-        self.checkpoint.update(|checkpoint| checkpoint.synced_end = checkpoint.synced_end.min(end))?;
+        self.checkpoint.update(|checkpoint| {
+            checkpoint.synced_end = checkpoint.synced_end.min(end);
+            checkpoint.committed_end = checkpoint.committed_end.min(Some(end));
+        })?;
         self.log.replace_by(snapshot, now)?;
         self.sync()
     }

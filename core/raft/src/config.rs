@@ -123,7 +123,8 @@ pub enum ConfigError {
     #[error(
         "controller.quorum.voters is {configured:?}, but this metadata log belongs to the voters \
          {founded:?}. Restore the setting. To change the voters, see \"Adding a controller\" in \
-         docs/operating/resize.md. Emptying the controllers' directories would start a new cluster, without any topic"
+         docs/operating/resize.md. Emptying the controllers' directories would start a new cluster, without any topic. \
+         If this directory has founded one by mistake, see \"A second cluster\" in docs/operating/lost-quorum.md"
     )]
     OtherVoters {
         /// Ids of `controller.quorum.voters`.

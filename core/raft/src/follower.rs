@@ -4,7 +4,7 @@ use minikafka_model::{ControllerId, MetadataOffset, Mono, seeded_bug};
 
 use crate::entry::Entry;
 use crate::event::RaftEvent;
-use crate::log::SnapshotInfo;
+use crate::log::{RaftLog, SnapshotInfo};
 use crate::message::{AppendRequest, AppendResponse, Conflict, Message};
 use crate::node::Node;
 use crate::seeded::SeededBug;
@@ -44,9 +44,14 @@ impl Follower {
     pub(crate) fn append_entries(
         &mut self,
         node: &mut Node,
+        log: &dyn RaftLog,
         request: AppendRequest,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
+        if let Some(offset) = committed_conflict(node, log, &request)? {
+            return Err(Broken::CommittedConflict { leader: self.leader, term: node.term(), offset });
+        }
+
         let sequence = request.sequence;
         let sent_at = request.sent_at;
         if sequence > self.sequence {
@@ -57,7 +62,7 @@ impl Follower {
         let conflict = check_consistency(node, &request);
         if conflict.is_none() {
             let end = MetadataOffset(request.start.0 + request.entries.len() as i64);
-            self.append_new(node, request.entries, out)?;
+            self.append_new(node, request.entries, out);
             self.verified = self.verified.max(end);
             node.commit(request.committed.min(self.verified), out);
         }
@@ -68,22 +73,16 @@ impl Follower {
 
     /// Appends the entries that the log lacks, after removing any that conflict with them. Entries that match
     /// are kept: a delayed request must not cut off later ones, which may have been acknowledged.
-    fn append_new(&self, node: &mut Node, entries: Vec<Entry>, out: &mut Vec<Effect>) -> Result<(), Broken> {
+    fn append_new(&self, node: &mut Node, entries: Vec<Entry>, out: &mut Vec<Effect>) {
         let view = &node.view;
         let is_known = |entry: &Entry| {
             entry.offset < view.start()
                 || (entry.offset < view.end() && view.term_before(entry.offset.next()) == Some(entry.term))
         };
         let new: Vec<Entry> = entries.into_iter().skip_while(is_known).collect();
-        let Some(first) = new.first().map(|entry| entry.offset) else { return Ok(()) };
+        let Some(first) = new.first().map(|entry| entry.offset) else { return };
         if first < view.end() {
-            if first < node.committed {
-                return Err(Broken::CommittedConflict {
-                    leader: self.leader,
-                    term: node.term(),
-                    offset: first,
-                });
-            }
+            assert!(first >= node.known_committed(), "the committed entry {first} would be removed");
             out.push(Effect::Event(RaftEvent::Truncated {
                 from: view.end(),
                 to: first,
@@ -96,7 +95,6 @@ impl Follower {
         node.view.append(&new);
         out.push(Effect::Append(new));
         out.push(Effect::Sync);
-        Ok(())
     }
 
     /// Reports that more of the log is durable.
@@ -104,6 +102,34 @@ impl Follower {
         let message = node.append_response(self.verified, None, self.sequence, self.sent_at);
         out.push(Effect::Send { to: self.leader, message });
     }
+}
+
+/// The first committed entry that the request contradicts. Whole entries are compared, because a quorum that was
+/// restored from a copy uses the same terms again.
+fn committed_conflict(
+    node: &Node,
+    log: &dyn RaftLog,
+    request: &AppendRequest,
+) -> Result<Option<MetadataOffset>, Broken> {
+    let committed = node.known_committed();
+    let differs = |checksum| node.view.checksum_before(log, request.start).is_some_and(|own| own != checksum);
+    let contradicts_previous = match node.view.term_before(request.start) {
+        // One leader never writes two entries at an offset, so these logs may have parted anywhere before.
+        Some(term) if term == request.start_term => request.start_checksum.is_some_and(differs),
+        Some(_) => request.start <= committed,
+        None => false,
+    };
+    if contradicts_previous {
+        return Ok(Some(MetadataOffset(request.start.0 - 1)));
+    }
+
+    for entry in request.entries.iter().filter(|entry| (node.view.start()..committed).contains(&entry.offset))
+    {
+        if node.view.entries(log, entry.offset, 1)?.first() != Some(entry) {
+            return Ok(Some(entry.offset));
+        }
+    }
+    Ok(None)
 }
 
 /// The entry before the new ones must have the term that the leader names. By induction, the two logs are

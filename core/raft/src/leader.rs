@@ -185,8 +185,17 @@ impl Leader {
             let term = node.term();
             let committed = node.committed;
             let sequence = self.sequence;
-            let request =
-                AppendRequest { term, start, start_term, entries, committed, sequence, sent_at: now };
+            let start_checksum = progress.start_checksum(|| view.checksum_before(log, start));
+            let request = AppendRequest {
+                term,
+                start,
+                start_term,
+                start_checksum,
+                entries,
+                committed,
+                sequence,
+                sent_at: now,
+            };
             out.push(Effect::Send { to, message: Message::AppendRequest(request) });
             if !pipelined {
                 return Ok(());

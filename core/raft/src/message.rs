@@ -145,6 +145,8 @@ pub struct AppendRequest {
     pub start: MetadataOffset,
     /// Term of the entry just before `start`; `Term(0)` if there is none.
     pub start_term: Term,
+    /// The CRC-32 of that entry, while the leader looks for the follower's position. Absent before 0.4.0.
+    pub start_checksum: Option<u32>,
     pub entries: Vec<Entry>,
     /// What the leader knows to be committed (exclusive end).
     pub committed: MetadataOffset,

@@ -18,6 +18,8 @@ pub(crate) struct Node {
     pub(crate) view: View,
     /// The paper's `commitIndex`, as an exclusive end.
     pub(crate) committed: MetadataOffset,
+    /// The commit offset of an earlier process. It only protects entries: they are applied once a leader confirms it.
+    pub(crate) committed_before_start: MetadataOffset,
     /// The end of the entries that are synced to disk.
     pub(crate) durable: MetadataOffset,
     /// When a node that does not lead starts its next pre-vote.
@@ -34,6 +36,11 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn term(&self) -> Term {
         self.hard.term
+    }
+
+    /// No entry below this offset may be removed or replaced.
+    pub(crate) fn known_committed(&self) -> MetadataOffset {
+        self.committed.max(self.committed_before_start)
     }
 
     /// Enters a later term. The effect makes it durable before any message of that term is sent.

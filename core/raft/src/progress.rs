@@ -18,6 +18,8 @@ pub(crate) struct Progress {
     pub(crate) in_flight: VecDeque<u64>,
     /// The voter's log position is unknown, so only one append is in flight at a time.
     pub(crate) probing: bool,
+    /// That of the entry before `next`, so that the heartbeats to a voter which is down read no file.
+    probe_checksum: Option<u32>,
     pub(crate) directory: Option<DirectoryId>,
     /// The send time of the newest acknowledged request.
     pub(crate) contact: Option<Mono>,
@@ -41,6 +43,7 @@ impl Progress {
             received: MetadataOffset::ZERO,
             in_flight: VecDeque::new(),
             probing: true,
+            probe_checksum: None,
             directory: None,
             contact: None,
             caught_up: None,
@@ -64,10 +67,17 @@ impl Progress {
         }
     }
 
+    /// The `start_checksum` of the next request.
+    pub(crate) fn start_checksum(&mut self, read: impl FnOnce() -> Option<u32>) -> Option<u32> {
+        self.probe_checksum = if self.probing { self.probe_checksum.or_else(read) } else { None };
+        self.probe_checksum
+    }
+
     /// Starts again from `next`, one message at a time until the position is found.
     pub(crate) fn probe(&mut self, next: MetadataOffset) {
         self.next = next;
         self.probing = true;
+        self.probe_checksum = None;
         self.in_flight.clear();
     }
 }

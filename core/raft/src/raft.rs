@@ -82,6 +82,7 @@ impl Raft {
         let reported_role = (RoleName::Follower, hard.term, None);
         let node = Node {
             committed: view.start(),
+            committed_before_start: MetadataOffset::ZERO,
             durable: view.end(),
             config,
             hard,
@@ -220,7 +221,7 @@ impl Raft {
         match message {
             Message::VoteRequest(request) => self.handle_vote_request(now, from, &request, out),
             Message::VoteResponse(response) => self.handle_vote_response(now, log, from, &response, out)?,
-            Message::AppendRequest(request) => self.handle_append_request(now, from, request, out)?,
+            Message::AppendRequest(request) => self.handle_append_request(now, log, from, request, out)?,
             Message::SnapshotRequest(request) => self.handle_snapshot_request(now, from, &request, out)?,
             Message::AppendResponse(response) => {
                 if let Some((leader, node)) = self.leader_of_term(now, response.term, from, out) {
@@ -244,6 +245,7 @@ impl Raft {
     fn handle_append_request(
         &mut self,
         now: Mono,
+        log: &dyn RaftLog,
         from: ControllerId,
         request: AppendRequest,
         out: &mut Vec<Effect>,
@@ -252,7 +254,7 @@ impl Raft {
             return Err(Broken::TwoLeaders { other: from, term: request.term });
         }
         match self.follow(now, from, request.term, out) {
-            Some((follower, node)) => follower.append_entries(node, request, out)?,
+            Some((follower, node)) => follower.append_entries(node, log, request, out)?,
             // The response carries this node's term, which deposes the sender.
             None => {
                 let message =
@@ -273,10 +275,7 @@ impl Raft {
         if self.leads() && request.term <= self.term() {
             return Ok(());
         }
-        let committed = self.node.committed;
-        if request.info.end <= committed
-            && Some(request.info.last_term) > self.node.view.term_before(committed)
-        {
+        if self.node.is_contradicted_by(&request.info) {
             return Err(Broken::Diverged { leader: from, end: request.info.end });
         }
         let (next_position, done) = match self.follow(now, from, request.term, out) {
@@ -416,6 +415,14 @@ impl Raft {
                 leader.update_followers(&self.node, now);
             }
         }
+    }
+
+    /// Tells a new node how much of its log an earlier process knew to be committed. Raft itself needs no such
+    /// memory. But a leader whose quorum was restored or wiped would overwrite what may be the last copy.
+    pub fn protect_committed(&mut self, end: MetadataOffset) {
+        let node = &mut self.node;
+        let with_voters = node.hard.voters.as_ref().map_or(end, |set| end.max(set.offset.next()));
+        node.committed_before_start = with_voters.min(node.view.end());
     }
 
     /// Keeps this node out of the first election of a cluster. For a node whose log is empty because it was

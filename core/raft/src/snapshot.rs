@@ -1,5 +1,7 @@
 //! Chunked snapshot transfer to a voter whose log ends before the leader's starts (section 7 of the Raft paper).
 
+use std::cmp::Ordering;
+
 use minikafka_model::{ControllerId, Mono, seeded_bug};
 
 use crate::event::RaftEvent;
@@ -158,6 +160,17 @@ impl Follower {
 }
 
 impl Node {
+    /// Whether a snapshot and the committed entries cannot be parts of one log, whose terms never fall.
+    pub(crate) fn is_contradicted_by(&self, snapshot: &SnapshotInfo) -> bool {
+        let known = snapshot.end.clamp(self.view.start(), self.known_committed().max(self.view.start()));
+        let Some(term) = self.view.term_before(known) else { return false };
+        match snapshot.end.cmp(&known) {
+            Ordering::Less => snapshot.last_term > term,
+            Ordering::Equal => snapshot.last_term != term,
+            Ordering::Greater => snapshot.last_term < term,
+        }
+    }
+
     /// The snapshot has replaced the log and the state.
     pub(crate) fn install_snapshot(&mut self, info: &SnapshotInfo, out: &mut Vec<Effect>) {
         self.view.install(info);

@@ -154,10 +154,9 @@ pub enum Broken {
         /// The offset of the committed entry.
         offset: MetadataOffset,
     },
-    /// A snapshot has a later term than the committed entries after it.
+    /// A leader's snapshot belongs to another history than the committed entries.
     #[error(
-        "the snapshot of leader {leader} up to offset {end} contradicts what this controller has committed, as after \
-         a forced recovery without it; keep a copy of its metadata directory, and start it with an empty one"
+        "the snapshot of leader {leader} up to offset {end} contradicts what this controller has committed"
     )]
     Diverged { leader: ControllerId, end: MetadataOffset },
     /// Two leaders in one term.

@@ -140,6 +140,15 @@ impl View {
         self.spans.iter().rev().find(|(first, _)| *first <= last).map(|(_, term)| *term)
     }
 
+    /// The CRC-32 of the entry before `offset`, if that is in the log and can be read.
+    pub(crate) fn checksum_before(&self, log: &dyn RaftLog, offset: MetadataOffset) -> Option<u32> {
+        if offset <= self.start || offset > self.end {
+            return None;
+        }
+        let entries = self.entries(log, MetadataOffset(offset.0 - 1), 1).ok()?;
+        Some(crc32fast::hash(&entries.first()?.payload.content()))
+    }
+
     /// First offset of the run that the entry before `offset` belongs to.
     pub(crate) fn run_start(&self, offset: MetadataOffset) -> MetadataOffset {
         let last = MetadataOffset(offset.0 - 1);

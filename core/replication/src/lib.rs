@@ -41,6 +41,7 @@ mod fetch_response;
 mod follower;
 mod follower_fetch;
 mod follower_session;
+mod foreign_controllers;
 mod group_commit;
 mod high_watermark;
 mod invariant;
@@ -89,6 +90,7 @@ pub use event::{IsrDecision, ReplicaEvent};
 pub use follower::{FetchResponse, FetchState, Fetched, LeaderBounds, Next};
 pub use follower_fetch::{FollowerFetch, FollowerFetchResult};
 pub use follower_session::{FetchLimits, FollowerSession};
+pub use foreign_controllers::ForeignControllers;
 pub use isr::{Isr, IsrState};
 pub use leader_session::{LeaderSession, Served, SessionError, SessionRequest};
 pub use lifecycle::{

@@ -15,6 +15,9 @@ pub struct Caller {
     /// the highest minikafka.version that it supports
     #[prost(uint32, tag = "6")]
     pub max_feature_level: u32,
+    /// the id (16 bytes) and the time (i64) of its founding; empty if it has none
+    #[prost(bytes = "bytes", tag = "7")]
+    pub founding: ::prost::bytes::Bytes,
 }
 /// In every response. With NOT_CONTROLLER it names the active controller and its endpoint, if known.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -30,6 +33,9 @@ pub struct Status {
     pub active_endpoint: ::prost::alloc::string::String,
     #[prost(int32, tag = "5")]
     pub term: i32,
+    /// with INCONSISTENT_CLUSTER_ID: the controller's, if the caller has another
+    #[prost(bytes = "bytes", tag = "6")]
+    pub founding: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Listener {
@@ -58,11 +64,14 @@ pub struct RegisterBrokerRequest {
     pub previous_broker_epoch: ::core::option::Option<i64>,
     #[prost(int64, tag = "7")]
     pub timeout_ms: i64,
+    /// the operator lets a former directory take the id back
+    #[prost(bool, tag = "8")]
+    pub forced: bool,
     #[prost(message, optional, tag = "30")]
     pub history: ::core::option::Option<BrokerHistory>,
 }
 /// The last metadata that a broker applied. If the quorum has lost it, the response is OFFSET_OUT_OF_RANGE.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerHistory {
     #[prost(int64, tag = "1")]
     pub offset: i64,
@@ -78,6 +87,8 @@ pub struct BrokerHistory {
     pub next_producer_id: i64,
     #[prost(bool, tag = "7")]
     pub accepts_loss: bool,
+    #[prost(bytes = "bytes", tag = "8")]
+    pub founding: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterBrokerResponse {
@@ -793,7 +804,7 @@ pub struct SnapshotPiece {
     pub chunk: ::prost::bytes::Bytes,
 }
 /// The commit offset and the leader. Sent at least once per heartbeat interval on an idle stream.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
     /// offset of the last committed entry
     #[prost(int64, tag = "1")]
@@ -802,6 +813,9 @@ pub struct Progress {
     pub active_controller: ::core::option::Option<i32>,
     #[prost(int32, tag = "3")]
     pub term: i32,
+    /// why the broker must refuse clients
+    #[prost(string, optional, tag = "4")]
+    pub suspension: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeVoters {

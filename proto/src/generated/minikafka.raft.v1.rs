@@ -21,6 +21,17 @@ pub struct Hello {
     /// its voters come from the log, and not from its configuration
     #[prost(bool, tag = "8")]
     pub dynamic_voters: bool,
+    /// it is the active controller, and the receiver is one of its voters
+    #[prost(bool, tag = "9")]
+    pub leads_receiver: bool,
+    #[prost(int64, tag = "10")]
+    pub voters_offset: i64,
+    /// the newest set that it knows to be committed; empty if there is none
+    #[prost(bytes = "bytes", tag = "11")]
+    pub voters: ::prost::bytes::Bytes,
+    /// the operator lets it take its vote back from a successor
+    #[prost(bool, tag = "12")]
+    pub forced: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {
@@ -31,6 +42,9 @@ pub struct Refusal {
 pub struct Envelope {
     #[prost(string, tag = "1")]
     pub trace_parent: ::prost::alloc::string::String,
+    /// the sender's, as in cluster.proto. A new controller gets it after its handshake
+    #[prost(bytes = "bytes", tag = "2")]
+    pub founding: ::prost::bytes::Bytes,
     #[prost(oneof = "envelope::Body", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
     pub body: ::core::option::Option<envelope::Body>,
 }
@@ -122,6 +136,8 @@ pub struct AppendRequest {
     pub sequence: u64,
     #[prost(uint64, tag = "7")]
     pub sent_at: u64,
+    #[prost(uint32, optional, tag = "8")]
+    pub start_checksum: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Conflict {

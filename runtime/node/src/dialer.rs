@@ -27,6 +27,9 @@ pub enum AddressError {
     /// Another node or host has responded.
     #[error("the connection looks for {expected}, but reached {found} at {socket}")]
     WrongPeer { expected: String, found: String, socket: SocketAddr },
+    /// A node of another founding or copy of the cluster has responded. The text ends with the remedy.
+    #[error("{0}")]
+    SecondCluster(String),
 }
 
 /// The history of the connections over one transport. Nodes are named as in `broker 1`.

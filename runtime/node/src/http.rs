@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use axum::Json;
 use axum::Router;
 use axum::extract::{Query, State};
-use axum::http::{HeaderName, StatusCode, header};
+use axum::http::{HeaderName, Method, StatusCode, header};
 use axum::routing::{get, post};
 use minikafka_model::metric::node;
 use serde::{Deserialize, Serialize};
@@ -190,7 +190,6 @@ impl HttpServer {
             .route("/", get(async || INDEX))
             .route("/health/live", get(async || "ok\n"))
             .route("/health/ready", get(ready))
-            .route("/health/safe-to-stop", get(safe_to_stop))
             .route("/metrics", get(metrics))
             .route("/v1/state", get(async |State(s): State<Shared>| Json(s.handler.state())))
             .route("/v1/config", get(async |State(s): State<Shared>| Json(s.handler.config())))
@@ -207,7 +206,9 @@ impl HttpServer {
                 "/v1/trace",
                 get(async |state, params| inquire(DiagnosticQuery::Trace, state, params).await),
             );
-        let mut guarded = Router::new().route("/v1/watch", post(watch));
+        let mut guarded = Router::new()
+            .route("/health/safe-to-stop", get(safe_to_stop).post(safe_to_stop))
+            .route("/v1/watch", post(watch));
         if faults.is_some() {
             guarded = guarded
                 .route("/v1/faults", get(list_faults).post(set_fault).delete(clear_faults))
@@ -247,7 +248,9 @@ async fn ready(State(shared): State<Shared>) -> (StatusCode, Json<Value>) {
     (status, Json(json!({"ready": reasons.is_empty(), "because": reasons})))
 }
 
+/// POST also takes a lease.
 async fn safe_to_stop(
+    method: Method,
     State(shared): State<Shared>,
     Query(mut params): Query<BTreeMap<String, String>>,
 ) -> Result<(StatusCode, Json<Value>), (StatusCode, Json<Value>)> {
@@ -255,6 +258,10 @@ async fn safe_to_stop(
     let wait_ms = params.remove("wait_ms").map_or(Ok(0), |text| {
         text.parse().map_err(|_| invalid(format!("wait_ms must be a number of milliseconds, not '{text}'")))
     })?;
+    if params.insert("lease".to_owned(), (method == Method::POST).to_string()).is_some() {
+        return Err(invalid("unknown parameter 'lease'; use POST to take a lease".to_owned()));
+    }
+
     let started = Instant::now();
     loop {
         let verdict =

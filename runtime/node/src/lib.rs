@@ -5,6 +5,7 @@
 
 mod certificates;
 mod clock;
+mod cluster_identity;
 mod deprecated;
 mod descriptor_cache;
 mod dialer;
@@ -42,6 +43,7 @@ mod warning_limiter;
 
 pub use certificates::{CertificateAuthority, CertificateError};
 pub use clock::{Clock, ClockOffset};
+pub use cluster_identity::{ClusterIdentity, is_registration_forced, take_forced_registration};
 pub use descriptor_cache::DescriptorCache;
 pub use dialer::{AddressError, AddressFailure, DialHistory, Dialer};
 pub use dir_lock::{DirLock, DirLockError, LOCK_FILE};

@@ -10,6 +10,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 
 use crate::certificates::{CertificateAuthority, CertificateError};
+use crate::cluster_identity::ClusterIdentity;
 use crate::http_access::HttpAccess;
 use crate::net::host_port;
 use crate::transport::Transport;
@@ -68,7 +69,13 @@ impl NodeSecurity {
         } else {
             controllers.clone()
         };
-        Ok(Self { controllers, brokers, http: http_access(config)? })
+
+        let identity = Arc::new(ClusterIdentity::new(config.get(keys::MINIKAFKA_CLUSTER_COPY_NAME)));
+        Ok(Self {
+            controllers: controllers.with_identity(&identity),
+            brokers: brokers.with_identity(&identity),
+            http: http_access(config)?,
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
+use crate::cluster_identity::ClusterIdentity;
 use crate::dialer::Dialer;
 use crate::net::{Listener, host_port};
 use crate::warning_limiter::WarningLimiter;
@@ -40,6 +41,7 @@ const VERSION_1: &str = "is X.509 v1, which cannot identify a node; issue it aga
 pub struct Transport {
     mutual: Option<Arc<MutualTls>>,
     dialer: Arc<Dialer>,
+    identity: Arc<ClusterIdentity>,
 }
 
 struct MutualTls {
@@ -86,7 +88,16 @@ impl Transport {
             warnings: WarningLimiter::new(MAX_LOGGED_FAILURES, 1),
         };
         mutual.server().and(mutual.client())?;
-        Ok(Self { mutual: Some(Arc::new(mutual)), dialer: Arc::default() })
+        Ok(Self { mutual: Some(Arc::new(mutual)), ..Self::default() })
+    }
+
+    pub(crate) fn with_identity(self, identity: &Arc<ClusterIdentity>) -> Self {
+        Self { identity: Arc::clone(identity), ..self }
+    }
+
+    /// Which cluster the peers must belong to.
+    pub fn identity(&self) -> &Arc<ClusterIdentity> {
+        &self.identity
     }
 
     /// What this transport has learned about the addresses of other nodes.

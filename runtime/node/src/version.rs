@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde::{Deserialize, Serialize};
 
 /// The newest data format in `docs/internals/formats.md`.
-const DATA_FORMAT: u32 = 7;
+const DATA_FORMAT: u32 = 8;
 
 /// One node in the response to a `versions` query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,12 @@ pub struct ClusterVersions {
     /// The finalized level of `minikafka.version`.
     pub finalized_level: u16,
     pub nodes: Vec<NodeVersion>,
+    /// The id of the cluster's founding, from level 2 on.
+    #[serde(default)]
+    pub founding: Option<String>,
+    /// The brokers that get no new replicas. Absent before 0.4.0.
+    #[serde(default)]
+    pub cordoned: Option<Vec<i32>>,
 }
 
 /// Returns what `--version` prints after the program's name.

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from clients import read_all
 from cluster import eventually
-from deployment import Deployment
+from deployment import Deployment, await_log
 from upgrade_fixture import FIXTURES
 
 ADOPT = "features kraft.version=1"
@@ -28,10 +28,6 @@ def grow_to_three(c):
         controllers[id] = c.add("controller", id, c.servers(1, 2, 3))
         c.run(f"quorum add {id} --timeout 60s")
     return controllers
-
-
-def await_log(node, text):
-    eventually(f"{node} logs {text!r}", lambda: text in node.log(), 30)
 
 
 def stored_voters(node):
@@ -158,9 +154,9 @@ def test_a_voter_that_has_started_a_cluster_of_its_own_is_not_healthy(c):
     shutil.rmtree(stray.data)
     c.add("controller", 3, c.static(3)).ready()
     eventually(
-        "the diagnosis", lambda: "both active" in c.run("wait healthy --timeout 2s", succeeds=False), 30
+        "the diagnosis", lambda: "newer founding" in c.run("wait healthy --timeout 2s", succeeds=False), 30
     )
-    assert "several controllers are active" in c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)
+    assert "belongs to a second cluster" in c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)
 
 
 def test_stored_dynamic_voters_open_on_other_hosts(tmp_path):

@@ -114,8 +114,9 @@ def test_finalizing_needs_every_node_and_cannot_be_undone(tmp_path):
             assert "cannot be lowered" in run(c, "features", f"{FEATURE}=0", *flags).stderr
 
 
-def test_up_says_once_that_it_finalizes_old_data(tmp_path):
-    subprocess.run(["tar", "xzf", FIXTURES / "release-0.2.0-stopped.tar.gz", "-C", tmp_path], check=True)
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+def test_up_says_once_that_it_finalizes_old_data(tmp_path, release):
+    subprocess.run(["tar", "xzf", FIXTURES / f"release-{release}-stopped.tar.gz", "-C", tmp_path], check=True)
     for is_first_start in (True, False):
         with Cluster(data=tmp_path) as c:
             eventually("the highest level", lambda: level(c) == HIGHEST, 30)
@@ -124,7 +125,33 @@ def test_up_says_once_that_it_finalizes_old_data(tmp_path):
 
 def test_a_new_cluster_has_the_highest_level():
     with Cluster("--combined", config={"minikafka.auto.finalize.enable": "false"}) as c:
+        assert run(c, "features", f"{FEATURE}=1").stdout == f"{FEATURE} is at level {HIGHEST}\n"
         assert level(c) == HIGHEST
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
+def test_a_cluster_of_the_previous_release_gets_its_id_when_it_is_finalized(previous, layout):
+    with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
+
+        def founding():
+            return json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["founding"]
+
+        rollbacks = [(node, it) for node in (c.nodes[0], c.nodes[-1]) for it in (previous, BINARY)]
+        for node, binary in [(node, BINARY) for node in c.nodes] + rollbacks:
+            assert run(c, "wait", "safe-to-stop", "--at", node.http, "--lease").returncode == 0
+            restart(c, {node: binary})
+            advance()
+        assert founding() is None
+        assert run(c, *FINALIZE).returncode == 0
+
+        id = eventually("the id", founding, 30)
+        files = [node.data / "minikafka-used-ids" for node in c.brokers.values()]
+        eventually("the brokers store it", lambda: all(id in it.read_text() for it in files), 30)
+        for node in c.nodes:
+            restart(c, {node: BINARY})
+            advance()
+        assert founding() == id
 
 
 @pytest.mark.slow
@@ -155,7 +182,7 @@ def test_clients_lose_nothing_in_an_upgrade_from_the_previous_release_and_back(p
                 topics.append(c.create(f"added-{len(topics)}", [[1, 2, 3]]))
                 assert produce_all(c.bootstrap, topics[-1], [b"kept"]) == [(b"kept", None, 0)]
             eventually("the releases", lambda count=remaining: len(not_upgraded()) == count, 30)
-            assert level(c) == HIGHEST
+            assert level(c) == 1
 
         assert [read_all(c.bootstrap, topic, count=1) for topic in topics] == [[(0, b"kept")]] * len(topics)
         check_share_updates(c)

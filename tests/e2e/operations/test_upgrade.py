@@ -18,6 +18,7 @@ from upgrade_fixture import (
     PARTITIONS,
     QUOTA_ENTITY,
     StoredShareGroup,
+    check_former_directory,
     check_move,
     check_share_updates,
     in_sync,
@@ -27,7 +28,7 @@ from upgrade_fixture import (
 
 # The name of each pair of archives, and its format version.
 RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6}
-ARCHIVES = {f"format-{version}": version for version in range(1, 8)} | RELEASES
+ARCHIVES = {f"format-{version}": version for version in range(1, 9)} | RELEASES
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
@@ -60,6 +61,8 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
                 check_share_updates(c)
             if version >= 7 and added == [b"first"]:
                 check_move(c)
+            if version >= 8:
+                check_former_directory(c)
             lab.eventually("`up` finalizes the highest level", lambda: level(c) == HIGHEST, 30)
             kinds = {event["kind"] for node in c.brokers.values() for event in c.kinds(node)}
             assert not [kind for kind in kinds if "repair" in kind or "damage" in kind]

@@ -54,6 +54,8 @@ pub(crate) struct Machine {
     pub(crate) crash_at_op: Option<u64>,
     /// What the operator restores if a sole voter refuses to start.
     pub(crate) backup: Option<SimDisk>,
+    /// The real disk of a controller that runs on an empty one. The checker ignores the cluster that it founds.
+    pub(crate) unmounted: Option<SimDisk>,
     pub(crate) incarnation: u64,
 }
 
@@ -179,7 +181,9 @@ impl Cluster {
             .controller_ids
             .iter()
             .filter(|id| self.controller(**id).is_some_and(|it| it.engine.is_active()));
-        active.map(|id| Node::Controller(*id)).find(|node| self.machines[node].paused.is_none())
+        active
+            .map(|id| Node::Controller(*id))
+            .find(|node| self.machines[node].paused.is_none() && self.machines[node].unmounted.is_none())
     }
 
     pub(crate) fn count_survivors(&mut self) {
@@ -195,7 +199,7 @@ impl Cluster {
         let Some(controller) = self.active_controller() else { return Ok(false) };
         self.step(
             controller,
-            Input::Message(ADMIN, Message::Request { call: 0, command: Box::new(command) }),
+            Input::Message(ADMIN, Message::Request { call: 0, founding: None, command: Box::new(command) }),
         )?;
         Ok(true)
     }
@@ -439,6 +443,7 @@ impl Cluster {
             }
             self.kill(node);
         } else if let Node::Controller(id) = node
+            && self.machines[&node].unmounted.is_none()
             && let Some(Process::Controller(controller)) = &self.machines[&node].process
         {
             self.checker.quorum.inspect(&cx, id, controller).map_err(located)?;
@@ -502,6 +507,7 @@ impl Cluster {
             Observation::Exit(error) => Err(format!("the process exits: {error}")),
             Observation::Replaced => Err("the process exits, although nothing has replaced it".to_owned()),
             Observation::MetadataWentBack(error) => self.loss_found(node, &error),
+            Observation::Committed(_) if self.machines[&node].unmounted.is_some() => Ok(()),
             Observation::Committed(entry) => {
                 self.checker.committed(entry)?.into_iter().for_each(|at| self.add_clients(at));
                 Ok(())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_control::{Command, ControlConfig, Response};
-use minikafka_model::{ControllerId, Mono};
+use minikafka_model::{ControllerId, ErrorCode, Founding, Mono};
 use minikafka_quorum::{self as quorum, Engine, EngineConfig, Output, QuorumError, Request};
 use minikafka_raft::Limits;
 use minikafka_storage::{Disk, SimDisk};
@@ -102,7 +102,9 @@ impl Controller {
         let cx = &self.cx;
         for output in self.engine.take_outputs() {
             match output {
-                Output::Send { to, message } => cx.send(Node::Controller(to), Message::Raft(message)),
+                Output::Send { to, message } => {
+                    cx.send(Node::Controller(to), Message::Raft(self.engine.founding(), message));
+                }
                 Output::Reply { to: (to, call), outcome } => {
                     let result = match outcome {
                         Ok(Response::Refused(refusal)) => Err(refusal.code),
@@ -149,6 +151,15 @@ impl Controller {
         if sync || !self.engine.needs_sync() { self.engine.sync(now) } else { Ok(()) }
     }
 
+    /// The handshake of `controller/src/cluster_service.rs`.
+    fn check_caller(&self, founding: Option<Founding>) -> Result<(), ErrorCode> {
+        let own = self.engine.founding();
+        if own.is_none() && founding.is_some() {
+            return Err(ErrorCode::NotController);
+        }
+        Founding::check(own, founding).map_err(|_| ErrorCode::InconsistentClusterId)
+    }
+
     fn receive(&mut self, from: Node, message: Message) -> Result<(), QuorumError> {
         let now = self.cx.now();
         if let Node::Controller(peer) = from {
@@ -157,13 +168,22 @@ impl Controller {
             self.engine.set_voter_level(peer, is_connected.then_some(level));
         }
         let input = match (from, message) {
-            (Node::Controller(from), Message::Raft(message)) => quorum::Input::Message { from, message },
+            (Node::Controller(from), Message::Raft(founding, message)) => {
+                quorum::Input::Message { from, founding, message }
+            }
             (Node::Controller(peer), Message::PeerOpened) => quorum::Input::PeerOpened(peer),
             (Node::Controller(peer), Message::PeerClosed) => quorum::Input::PeerClosed(peer),
             (Node::Broker(broker), Message::Unreachable(active)) => {
                 quorum::Input::Unreachable { broker, active }
             }
-            (_, Message::Request { call, command }) => {
+            (_, Message::Request { call, founding, command }) => {
+                if let Err(code) = self.check_caller(founding) {
+                    self.cx.send(
+                        from,
+                        Message::Response { call, registered: None, result: Box::new(Err(code)) },
+                    );
+                    return Ok(());
+                }
                 if let Command::Heartbeat(heartbeat) = &*command {
                     self.engine.broker_contact(now, heartbeat.from.broker, heartbeat.from.epoch);
                 }
@@ -173,8 +193,11 @@ impl Controller {
             (_, Message::ChangeVoters(change)) => {
                 quorum::Input::ChangeVoters { change, deadline: now.after(COMMAND_TIMEOUT), reply: (from, 0) }
             }
-            (_, Message::FollowMetadata { stream, applied }) => {
-                self.subscriptions.push(Subscription::new(from, stream, applied, now));
+            (_, Message::FollowMetadata { stream, founding, applied }) => {
+                match self.check_caller(founding) {
+                    Ok(()) => self.subscriptions.push(Subscription::new(from, stream, applied, now)),
+                    Err(_) => self.cx.send(from, Message::StreamClosed { stream }),
+                }
                 return Ok(());
             }
             (_, Message::StreamClosed { stream }) => {

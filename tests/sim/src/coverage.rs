@@ -63,6 +63,7 @@ kinds! {
         LastLeaderRestored,
         LastLeaderEmptied,
         ControllersRestored,
+        SecondCluster,
     }
 }
 
@@ -135,6 +136,7 @@ kinds! {
         HiddenFilesReplaced,
         FollowersAwaited,
         MetadataLossFound,
+        BrokerLeftSecondCluster,
         MetadataLossAccepted,
         WriteAppendedEarly,
         ResponseHeld,

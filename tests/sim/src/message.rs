@@ -8,7 +8,7 @@ use minikafka_history::{RecordId, TransactionalRecord};
 use minikafka_metadata::Position;
 use minikafka_model::batch::ProducerStamp;
 use minikafka_model::{
-    BrokerEpoch, BrokerId, ControllerId, ErrorCode, LeaderEpoch, MetadataOffset, Mono, Offset,
+    BrokerEpoch, BrokerId, ControllerId, ErrorCode, Founding, LeaderEpoch, MetadataOffset, Mono, Offset,
     TopicPartition, WallMs,
 };
 use minikafka_quorum::{FeedEntry, FeedSnapshot};
@@ -112,7 +112,7 @@ pub(crate) enum Message {
     },
 
     // Between controllers.
-    Raft(minikafka_raft::Message),
+    Raft(Option<Founding>, minikafka_raft::Message),
     ChangeVoters(minikafka_raft::VoterChange),
     PeerOpened,
     PeerClosed,
@@ -122,6 +122,7 @@ pub(crate) enum Message {
     Unreachable(ControllerId),
     Request {
         call: u64,
+        founding: Option<Founding>,
         command: Box<Command>,
     },
     Response {
@@ -132,6 +133,7 @@ pub(crate) enum Message {
     },
     FollowMetadata {
         stream: StreamId,
+        founding: Option<Founding>,
         applied: Option<Position>,
     },
     Metadata {

@@ -53,7 +53,7 @@ impl Network {
                 Delivery::StreamFailed(stream)
             }
             _ if lost => Delivery::Lost,
-            (Some(_), _) | (_, Message::Raft(_) | Message::PeerOpened | Message::PeerClosed) => {
+            (Some(_), _) | (_, Message::Raft(..) | Message::PeerOpened | Message::PeerClosed) => {
                 let last = self.last_arrival.entry((from, to)).or_default();
                 *last = arrival.max(*last);
                 Delivery::At(*last)

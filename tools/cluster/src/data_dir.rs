@@ -35,6 +35,9 @@ struct Manifest {
     /// Whether the cluster has taken a level of `minikafka.version`. Release 0.2.0 has none.
     #[serde(default)]
     finalized: bool,
+    /// Whether it has taken level 2, which release 0.3.0 lacks.
+    #[serde(default)]
+    has_identity: bool,
 }
 
 /// Whether the directory holds a secured cluster.
@@ -184,7 +187,14 @@ impl DataDir {
                 break ClusterId(uuid.to_string());
             }
         };
-        let manifest = Manifest { format: FORMAT, cluster_id, shape, secure: false, finalized: true };
+        let manifest = Manifest {
+            format: FORMAT,
+            cluster_id,
+            shape,
+            secure: false,
+            finalized: true,
+            has_identity: true,
+        };
         self.write_manifest(&manifest)?;
         Ok(manifest.cluster_id)
     }
@@ -202,10 +212,12 @@ impl DataDir {
         Ok(directory)
     }
 
-    /// Records that the cluster takes the highest feature level. Returns whether it had none before.
+    /// Records that the cluster takes the highest feature level. Returns whether it had a lower one before.
     pub(crate) fn mark_finalized(&self) -> Result<bool, Error> {
-        let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.finalized) else { return Ok(false) };
-        self.write_manifest(&Manifest { finalized: true, ..manifest })?;
+        let Some(manifest) = read_manifest(&self.path)?.filter(|it| !it.has_identity) else {
+            return Ok(false);
+        };
+        self.write_manifest(&Manifest { finalized: true, has_identity: true, ..manifest })?;
         Ok(true)
     }
 

@@ -8,7 +8,13 @@ use crate::cluster::{Cluster, has};
 /// The reports in which broker 2 has a fault with the address of `peer`.
 fn reports(cluster: &Cluster, peer: &str, kind: AddressFaultKind, failing_ms: u64) -> Vec<NodeReport> {
     let mut reports = cluster.reports();
-    let fault = AddressFault { peer: peer.to_owned(), kind, text: "the error".to_owned(), failing_ms };
+    let fault = AddressFault {
+        peer: peer.to_owned(),
+        kind,
+        text: "the error".to_owned(),
+        failing_ms,
+        is_second_cluster: false,
+    };
     reports[1].address_faults.push(fault);
     reports
 }

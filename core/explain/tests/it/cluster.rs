@@ -108,6 +108,8 @@ impl Cluster {
             metadata_offset: Some(MetadataOffset(50)),
             partition: None,
             brokers: (1..=3).map(liveness).collect(),
+            refused_nodes: Vec::new(),
+            stop_leases: None,
         };
         Cluster {
             query: PartitionQuery::new("t", 0),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use minikafka_metadata::{ConfigResource, Delta, PartitionState, local_plan};
+use minikafka_metadata::{ConfigResource, Delta, MINIKAFKA_VERSION, PartitionState, local_plan};
 use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, seeded_bug};
 use minikafka_replication::{PartitionMetadata, Replica, Severity, brokers_of};
 use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
@@ -187,7 +187,8 @@ impl<H: Clone> LogManager<H> {
         // That checkpoint alone shows no loss once restored controllers have passed its offset.
         seeded_bug!(self.config, HistoryOmitsSettings => let changes_what_is_kept = false);
         let has_new_epoch = plan.lead.values().chain(plan.follow.values()).any(|it| it.leader_epoch_rose);
-        if changes_what_is_kept || has_new_epoch {
+        let may_have_founding_id = delta.features.contains(MINIKAFKA_VERSION);
+        if changes_what_is_kept || has_new_epoch || may_have_founding_id {
             self.checkpoint_history(rt, logs);
         }
         self.delete(rt, logs, &plan.delete.keys().copied().collect::<Vec<_>>());

@@ -9,7 +9,7 @@
 //! 3. Broker 2 returns. Both logs end in epoch 1, so it would keep `x` where its leader has `y`.
 
 use minikafka_metadata::{BrokerHistory, MetadataLoss};
-use minikafka_model::{Offset, TopicPartition};
+use minikafka_model::{Founding, Offset, TopicPartition};
 use minikafka_storage::{Log, ReadLimit};
 
 use super::{Hosted, LogManager, Logs, lock};
@@ -30,6 +30,11 @@ impl<H: Clone> LogManager<H> {
     /// What the broker's next registration reports.
     pub fn history(&self) -> Option<BrokerHistory> {
         lock(&self.metadata_checkpoint).history()
+    }
+
+    /// The founding that the logs belong to, or `None` if the broker may join any.
+    pub fn founding(&self) -> Option<Founding> {
+        lock(&self.metadata_checkpoint).founding()
     }
 
     /// The controller has refused a registration because it lacks that history.

@@ -411,6 +411,7 @@ pub(super) const BROKER_KEYS: &[KeyDef] = &[
 #[rustfmt::skip]
 pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.auto.finalize.enable", Boolean, Some("false"), Any, ReadOnly),
+    key("minikafka.cluster.copy.name", String, None, NonEmpty, ReadOnly),
     key("minikafka.cluster.id", String, None, NonEmpty, ReadOnly),
     key("minikafka.create.topics", String, None, Any, ReadOnly),
     key("minikafka.fast.failover.enable", Boolean, Some("false"), Any, ReadOnly),

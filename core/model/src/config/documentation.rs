@@ -232,6 +232,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.auto.finalize.enable",
      "Whether a controller finalizes the highest minikafka.version as soon as every node supports it. \
       No node can be rolled back after that. minikafka up enables it."),
+    ("minikafka.cluster.copy.name",
+     "Gives a restored copy of a cluster an identity of its own. A node connects only to nodes with the same \
+      value, so the copy and its original stay apart."),
     ("minikafka.cluster.id",
      "The cluster id (also CLUSTER_ID in the environment). Required for a new data directory, and \
       must match an existing one."),

@@ -69,6 +69,7 @@ keys! {
     METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS: i64 = "metadata.log.max.record.bytes.between.snapshots";
     METADATA_LOG_MAX_SNAPSHOT_INTERVAL_MS: Duration = "metadata.log.max.snapshot.interval.ms";
     MINIKAFKA_AUTO_FINALIZE_ENABLE: bool = "minikafka.auto.finalize.enable";
+    MINIKAFKA_CLUSTER_COPY_NAME: Text = "minikafka.cluster.copy.name";
     MINIKAFKA_CLUSTER_ID: Text = "minikafka.cluster.id";
     MINIKAFKA_CREATE_TOPICS: Text = "minikafka.create.topics";
     MINIKAFKA_FRONT_THREADS: usize = "minikafka.front.threads";

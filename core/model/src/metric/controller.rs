@@ -40,6 +40,8 @@ metrics! {
         "Operations waiting to be committed.";
     DAMAGE_FOUND = Counter, "minikafka_controller_metadata_damage" []
         "How often this process found damaged metadata files and moved them aside.";
+    REFUSED_NODES = Gauge, "minikafka_controller_refused_nodes" ["reason"]
+        "Nodes that keep trying to join. The reason is duplicate_node or second_cluster.";
     STALLED = Gauge, "minikafka_controller_storage_stalled" []
         "1 while a metadata write waits for disk space, quota or file descriptors, else 0.";
 

@@ -51,6 +51,7 @@ pub(crate) fn registration(broker: i32) -> Command {
         log_dirs: vec![DirectoryId(uuid)],
         previous_epoch: None,
         history: None,
+        is_forced: false,
         max_level: minikafka_metadata::MAX_LEVEL,
     })
 }
@@ -63,6 +64,8 @@ pub(crate) struct Cluster {
     pub(crate) failures: Vec<QuorumError>,
     /// The reasons of all quorum events.
     pub(crate) reasons: Vec<&'static str>,
+    /// The highest feature level that the voters report when they next start.
+    pub(crate) level: Option<u16>,
     pub(crate) now: Now,
     outcome: Option<Outcome>,
     starts: u128,
@@ -90,6 +93,7 @@ impl Cluster {
             failures: Vec::new(),
             reasons: Vec::new(),
             now: Now { mono: Mono(1), wall: WallMs(1) },
+            level: None,
             outcome: None,
             starts: 0,
         }
@@ -109,7 +113,9 @@ impl Cluster {
         self.starts += 1;
         let disk: Arc<dyn Disk> = Arc::new(self.disks[node].clone());
         let config = EngineConfig { id: ControllerId(node as i32), ..self.config.clone() };
-        self.engines.insert(node, Engine::open(&disk, config, self.starts, self.now)?);
+        let mut engine = Engine::open(&disk, config, self.starts, self.now)?;
+        self.config.voters.iter().for_each(|voter| engine.set_voter_level(*voter, self.level));
+        self.engines.insert(node, engine);
         Ok(())
     }
 
@@ -124,6 +130,7 @@ impl Cluster {
     fn call(&mut self, node: usize, call: impl FnOnce(&mut Engine<()>, Now) -> Result<(), QuorumError>) {
         let Some(engine) = self.engines.get_mut(&node) else { return };
         let result = call(engine, self.now);
+        let founding = engine.founding();
         let outputs = engine.take_outputs();
         if let Err(error) = result {
             self.failures.push(error);
@@ -132,7 +139,7 @@ impl Cluster {
         for output in outputs {
             match output {
                 Output::Send { to, message } => {
-                    let input = Input::Message { from: ControllerId(node as i32), message };
+                    let input = Input::Message { from: ControllerId(node as i32), founding, message };
                     self.deliver(to.0 as usize, input);
                 }
                 Output::Reply { outcome, .. } => self.outcome = Some(outcome),

@@ -60,12 +60,15 @@ fn a_follower_that_lags_or_has_no_leader_is_not_caught_up() {
         term,
         start,
         start_term: term,
+        start_checksum: None,
         entries: Vec::new(),
         committed: start.next(),
         sequence: u64::MAX,
         sent_at: now.mono,
     });
-    follower.handle(now, Input::Message { from: ControllerId(leader as i32), message }).unwrap();
+    follower
+        .handle(now, Input::Message { from: ControllerId(leader as i32), message, founding: None })
+        .unwrap();
     assert!(!follower.raft().is_caught_up());
     cluster.kill(leader);
     cluster.kill(node);

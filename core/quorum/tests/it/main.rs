@@ -5,5 +5,6 @@ mod damage;
 mod faults;
 mod feed;
 mod full_disk;
+mod histories;
 mod restored;
 mod trimming;

@@ -2,6 +2,7 @@
 //!
 //! Every node in doubt is assumed to leave together with that node.
 
+mod lease;
 mod nodes;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use minikafka_explain::NodeReport;
 
 use crate::{Metadata, Partition, majority};
+pub use lease::{LeaseRequest, StopLeases};
 use nodes::Nodes;
 pub use verdict::{Risk, RiskKind, StopError, StopQuery, StopVerdict};
 
@@ -28,6 +30,12 @@ pub fn safe_to_stop(
     };
     if nodes.has_rival() {
         return unknown("several controllers are active; see `minikafka explain --cluster`");
+    }
+    let is_foreign = |report: &NodeReport| {
+        report.said.is_err() && report.address_faults.iter().any(|it| it.is_second_cluster)
+    };
+    if reports.iter().any(is_foreign) {
+        return unknown("a node belongs to a second cluster; see `minikafka explain --cluster`");
     }
     if nodes.voters.len() != nodes.active.voters {
         return unknown("not all voters are known");

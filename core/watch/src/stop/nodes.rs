@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use minikafka_explain::{BrokerDiagnostics, ControllerDiagnostics, Node, NodeReport};
+use minikafka_explain::{BrokerDiagnostics, ControllerDiagnostics, Node, NodeReport, StopLease};
 
 use crate::{Partition, partition_key};
 
@@ -14,6 +14,7 @@ pub(super) type Doubt = &'static str;
 
 const SILENT: Doubt = "does not respond";
 const STOPPING: Doubt = "is shutting down";
+const LEASED: Doubt = "has just been allowed to stop";
 const NO_STORAGE: Doubt = "is short of storage";
 const OUT_OF_SYNC: Doubt = "is not in sync";
 
@@ -61,6 +62,19 @@ impl<'a> Nodes<'a> {
             .collect()
     }
 
+    /// Identifies the running process of a node.
+    pub(super) fn incarnation(&self, id: i32) -> Option<u32> {
+        match self.brokers.get(&id) {
+            Some(broker) => broker.service.incarnation,
+            None => self.controllers.get(&id)?.quorum.as_ref()?.incarnation,
+        }
+    }
+
+    fn has_stop_lease(&self, node: i32) -> bool {
+        let lease = StopLease { node, incarnation: self.incarnation(node) };
+        self.controllers.values().flat_map(|it| &it.stop_leases).any(|leases| leases.contains(&lease))
+    }
+
     fn is_broker_stopping(&self, id: i32) -> bool {
         self.shutting_down.contains(&id) || self.brokers.get(&id).is_some_and(|it| it.service.stopping)
     }
@@ -79,6 +93,7 @@ impl<'a> Nodes<'a> {
             (self.is_broker_stopping(id) || voter.quorum.as_ref().is_some_and(|it| it.stopping), STOPPING),
             (voter.shortage.is_some(), NO_STORAGE),
             (!is_in_sync, OUT_OF_SYNC),
+            (self.has_stop_lease(id), LEASED),
         ])
     }
 
@@ -94,6 +109,7 @@ impl<'a> Nodes<'a> {
             (broker.has_stale_metadata(), "receives no metadata"),
             (broker.shortage.is_some(), NO_STORAGE),
             (broker.hung_disk.is_some(), "has a hung disk"),
+            (self.has_stop_lease(id), LEASED),
         ])
     }
 

@@ -1,11 +1,11 @@
 use minikafka_explain::{
     BrokerDiagnostics, ControllerDiagnostics, HungDisk, Node, NodeDiagnostics, NodeReport, QuorumDiagnostics,
 };
-use minikafka_model::{BrokerId, ControllerId, MetadataOffset, Term};
+use minikafka_model::{BrokerId, ControllerId, MetadataOffset, Mono, Term};
 use serde_json::{from_value, json};
 
 use super::RiskKind::{self, Leader, MinIsr, Quorum, Unknown};
-use super::{StopError, StopQuery, StopVerdict, safe_to_stop};
+use super::{LeaseRequest, StopError, StopLeases, StopQuery, StopVerdict, safe_to_stop};
 use crate::{Metadata, Partition};
 
 const VOTERS: [i32; 3] = [101, 102, 103];
@@ -79,7 +79,7 @@ impl Cluster {
         self.controllers[reporter].quorum.as_mut().unwrap()
     }
 
-    fn check(&self, node: i32, accept_permanent: bool) -> Result<StopVerdict, StopError> {
+    fn reports(&self) -> Vec<NodeReport> {
         let report = |node, said: Option<NodeDiagnostics>| NodeReport {
             node,
             age_ms: 0,
@@ -97,8 +97,16 @@ impl Cluster {
                 controller.map(|it| NodeDiagnostics { broker: None, controller: Some(it) }),
             )
         });
-        let reports: Vec<_> = brokers.chain(controllers).collect();
-        safe_to_stop(StopQuery { node, local_node: 1, accept_permanent }, &reports, &self.metadata)
+        brokers.chain(controllers).collect()
+    }
+
+    fn check(&self, node: i32, accept_permanent: bool) -> Result<StopVerdict, StopError> {
+        let reports = self.reports();
+        safe_to_stop(
+            StopQuery { node, local_node: 1, accept_permanent, takes_lease: false },
+            &reports,
+            &self.metadata,
+        )
     }
 
     /// The kind of each risk, and whether it is permanent.
@@ -245,4 +253,23 @@ fn the_list_of_partitions_is_bounded() {
 #[test]
 fn an_unknown_id_is_an_error() {
     assert_eq!(Cluster::new(&[1]).check(7, true), Err(StopError::UnknownNode(7, vec![1, 2, 3, 200])));
+}
+
+#[test]
+fn a_lease_holds_back_only_conflicting_stops_until_its_node_has_restarted() {
+    let mut cluster = Cluster::new(&VOTERS);
+    assert_eq!(LeaseRequest::new(1, &cluster.reports()), None, "an older release grants none");
+    cluster.controllers[0].stop_leases = Some(Vec::new());
+    let [first, second] = [1, 2].map(|node| LeaseRequest::new(node, &cluster.reports()).unwrap());
+
+    let mut leases = StopLeases::default();
+    assert!(leases.take(Mono(0), first.grantor, &first));
+    assert!(!leases.take(Mono(0), second.grantor, &second), "its verdict has not seen the first");
+    assert_eq!(leases.current(Mono(0).after(std::time::Duration::from_secs(10))), []);
+
+    // A standby's copy is enough.
+    cluster.controllers[1].stop_leases = Some(leases.current(Mono(0)));
+    assert_eq!([1, 2, 101].map(|node| cluster.risks(node)), [vec![], vec![(MinIsr, false)], vec![]]);
+    cluster.brokers[0].service.incarnation = Some(7);
+    assert_eq!(cluster.risks(2), []);
 }

@@ -25,11 +25,13 @@ pub struct StopQuery {
     /// The node that handles the query. It may not have joined the cluster yet.
     pub local_node: i32,
     pub accept_permanent: bool,
+    /// Whether a safe verdict comes with a lease.
+    pub takes_lease: bool,
 }
 
 impl StopQuery {
     pub fn parse(local_node: i32, params: &BTreeMap<String, String>) -> Result<Self, StopError> {
-        let mut query = Self { node: local_node, local_node, accept_permanent: false };
+        let mut query = Self { node: local_node, local_node, accept_permanent: false, takes_lease: false };
         for (name, value) in params {
             let invalid =
                 |expected| StopError::InvalidValue { name: name.clone(), expected, value: value.clone() };
@@ -38,6 +40,7 @@ impl StopQuery {
                 "accept_permanent" => {
                     query.accept_permanent = value.parse().map_err(|_| invalid("true or false"))?;
                 }
+                "lease" => query.takes_lease = value.parse().map_err(|_| invalid("true or false"))?,
                 _ => return Err(StopError::UnknownParameter(name.clone())),
             }
         }
@@ -57,6 +60,11 @@ pub struct StopVerdict {
 }
 
 impl StopVerdict {
+    /// The verdict for a stop that seemed safe, but got no lease.
+    pub fn without_lease(query: StopQuery) -> Self {
+        Self::new(query, vec![Risk::unknown("the active controller has not granted the lease")])
+    }
+
     pub(super) fn new(query: StopQuery, risks: Vec<Risk>) -> Self {
         let node = query.node;
         let permanent = !risks.is_empty() && risks.iter().all(|it| it.permanent);

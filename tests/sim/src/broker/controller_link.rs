@@ -9,16 +9,19 @@ use minikafka_control::{
 };
 use minikafka_log_manager::{MetadataWentBack, RegisteredImage, Runtime};
 use minikafka_metadata::{Delta, Image, Listener, decode_records, decode_snapshot};
-use minikafka_model::{BrokerEpoch, ControllerId, ErrorCode, IncarnationId, Mono, TopicPartition, Uuid};
+use minikafka_model::{
+    BrokerEpoch, ControllerId, ErrorCode, Founding, IncarnationId, Mono, TopicPartition, Uuid,
+};
 use minikafka_replication::{
-    BrokerLifecycle, HeartbeatResponse, IsrProposal, IsrResponse, LifecycleEffect, OwnRegistration, StreamId,
+    BrokerLifecycle, ForeignControllers, HeartbeatResponse, IsrProposal, IsrResponse, LifecycleEffect,
+    OwnRegistration, StreamId,
 };
 
 use super::Broker;
 use crate::context::{Context, Observation, Timer};
 use crate::coverage::Event;
 use crate::message::{FeedItem, Message, Node};
-use crate::setup::ms;
+use crate::setup::{SESSION, ms};
 
 const CALL_TIMEOUT: Duration = ms(400);
 const FEED_TIMEOUT: Duration = ms(1200);
@@ -35,6 +38,7 @@ pub(super) struct Link {
     pub(super) epoch: Option<BrokerEpoch>,
     /// The first one is presumed to be active.
     voters: Vec<ControllerId>,
+    foreign: ForeignControllers<ControllerId>,
     calls: BTreeMap<u64, (ControllerId, Call)>,
     feed: Option<(ControllerId, StreamId)>,
     /// When to open a new feed, unless the current one delivers something first.
@@ -54,6 +58,7 @@ impl Link {
             incarnation: IncarnationId(Uuid(cx.random())),
             epoch: None,
             voters: cx.shuffled(voters),
+            foreign: ForeignControllers::new(SESSION),
             calls: BTreeMap::new(),
             feed: None,
             feed_deadline: cx.now(),
@@ -95,17 +100,34 @@ impl Broker {
         }
     }
 
+    fn founding(&self) -> Option<Founding> {
+        self.rt.logs.founding().or(self.image.founding())
+    }
+
     fn call(&mut self, kind: Call, command: Command) {
         let (call, controller) = (self.cx.next_id(), self.link.voters[0]);
         self.link.calls.insert(call, (controller, kind));
-        self.cx.send(Node::Controller(controller), Message::Request { call, command: Box::new(command) });
+        self.cx.send(
+            Node::Controller(controller),
+            Message::Request { call, founding: self.founding(), command: Box::new(command) },
+        );
         self.cx.after(CALL_TIMEOUT, Timer::CallTimeout(call));
     }
 
     /// `Err(None)` is a timeout.
     pub(super) fn complete_call(&mut self, id: u64, result: Result<Response, Option<ErrorCode>>) {
         let Some((controller, call)) = self.link.calls.remove(&id) else { return };
-        if matches!(result, Err(None | Some(ErrorCode::NotController))) {
+        match result {
+            Err(Some(ErrorCode::InconsistentClusterId)) => {
+                if self.link.foreign.record(self.cx.now(), controller, self.link.voters.len()) {
+                    self.cx.count(Event::BrokerLeftSecondCluster);
+                    return self.close();
+                }
+            }
+            Err(None) => {}
+            _ => self.link.foreign.clear(),
+        }
+        if matches!(result, Err(None | Some(ErrorCode::NotController | ErrorCode::InconsistentClusterId))) {
             self.link.avoid(controller);
         }
         if matches!((&call, &result), (Call::Register { .. } | Call::Heartbeat, Err(None))) {
@@ -230,12 +252,14 @@ impl Broker {
             rack: None,
             log_dirs: vec![identity.directory],
             previous_epoch: identity.previous_epoch,
+            is_forced: false,
             history: self.rt.logs.history(),
             max_level: minikafka_metadata::MAX_LEVEL,
         })
     }
 
     pub(super) fn check_feed(&mut self) {
+        let founding = self.founding();
         let (cx, link) = (&self.cx, &mut self.link);
         if link.feed_deadline <= cx.now() {
             if let Some((controller, stream)) = link.feed {
@@ -246,7 +270,7 @@ impl Broker {
             link.feed_deadline = cx.now().after(FEED_TIMEOUT);
             cx.send(
                 Node::Controller(controller),
-                Message::FollowMetadata { stream, applied: self.image.position() },
+                Message::FollowMetadata { stream, founding, applied: self.image.position() },
             );
         }
         self.rt.timers.set(cx, link.feed_deadline, Timer::Feed);

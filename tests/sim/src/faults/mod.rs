@@ -17,6 +17,7 @@ mod older_controllers;
 mod older_copy;
 mod operator;
 mod scenarios;
+mod second_cluster;
 mod transactions;
 mod transient;
 mod voters;
@@ -130,6 +131,7 @@ impl Injector {
                 | Fault::BrokerEmptied
                 | Fault::LastLeaderRestored
                 | Fault::LastLeaderEmptied
+                | Fault::SecondCluster
                 | Fault::ControllersRestored => match self.cx.workload.restores {
                     true => (70, 12),
                     false => continue,
@@ -210,6 +212,7 @@ impl Injector {
                 self.replace_last_leaders_directory(fault)
             }
             Fault::ControllersRestored => self.restore_older_controllers(),
+            Fault::SecondCluster => self.start_controllers_without_disks(),
             Fault::BrokersCutFromActiveController => Ok(self.cut_brokers_from_active_controller()),
             Fault::ControllerPowerLoss | Fault::ControllerDamage | Fault::ControllerWipe => {
                 self.impair_controller(fault)

@@ -67,5 +67,7 @@ fn controller(cluster: &Cluster, id: ControllerId, at: TopicPartition) -> Option
         brokers: brokers.collect(),
         shortage: engine.shortage(),
         quorum: None,
+        refused_nodes: Vec::new(),
+        stop_leases: None,
     })
 }

@@ -65,6 +65,14 @@ impl Run {
         self.injector.cluster.restore_controllers(backup)
     }
 
+    /// Lets the controllers found a second cluster on empty disks, and gives them their own back one at a time.
+    #[track_caller]
+    pub fn found_second_cluster(&mut self) -> StepResult {
+        self.begin("found a second cluster");
+        ensure!(self.injector.start_controllers_without_disks()?, "a broker is impaired");
+        Ok(())
+    }
+
     /// Starts a broker under restored controllers, waits for it to exit, and accepts the loss.
     #[track_caller]
     pub fn start_and_accept_loss(&mut self, broker: i32) -> StepResult {

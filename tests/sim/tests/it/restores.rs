@@ -5,7 +5,7 @@ use std::time::Duration;
 use minikafka_log_manager::RepairStage;
 use minikafka_replication::Severity;
 use minikafka_sim::Event;
-use minikafka_sim::schedule::{Backup, CONTROLLER, Field, Run, Schedule, StepResult};
+use minikafka_sim::schedule::{Backup, CONTROLLER, Field, Run, Schedule, Shape, StepResult};
 
 use crate::schedules::{ALL_TIMEOUTS, THREE_BROKERS};
 
@@ -388,4 +388,38 @@ pub(crate) fn lost_setting() -> Schedule {
         run.until("a broker exits", |it| it.has_seen(Event::MetadataLossFound))
     })
     .with_config("retention.ms", "31536000000")
+}
+
+#[test]
+fn disks_that_return_to_a_second_cluster_keep_their_metadata() {
+    second_cluster().check();
+    second_cluster().combined().check();
+}
+
+pub(crate) fn second_cluster() -> Schedule {
+    Schedule::new(Shape { brokers: 3, controllers: 3 }, |run| {
+        run.write(5)?;
+        run.found_second_cluster()?;
+        run.write(5)
+    })
+}
+
+/// The broker is killed each time, so its old directory is first refused as a duplicate.
+#[test]
+fn a_brokers_old_disk_returns_on_the_same_host() {
+    Schedule::new(THREE_BROKERS, |run| {
+        run.write(5)?;
+        run.crash(3)?;
+        let disk = run.back_up(3);
+        run.empty(3)?;
+        run.start(3)?;
+        run.until("the empty directory is in sync", |it| it.is_active(3) && it.isr() == [1, 2, 3])?;
+        run.write(5)?;
+
+        run.crash(3)?;
+        run.restore(3, &disk)?;
+        run.start(3)?;
+        run.until("the old directory has caught up", |it| it.is_active(3) && it.log_end(3) == Some(10))
+    })
+    .check();
 }

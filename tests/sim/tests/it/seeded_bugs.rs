@@ -30,6 +30,7 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
             schedules::frozen_leader_with_a_request(),
             "before any heartbeat",
         ),
+        (Bug::Quorum(Quorum::FoundingsNotCompared), restores::second_cluster(), "contradicts"),
         (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
         (
             Bug::Replication(Replication::FailedAppendIgnoresOffsets),

@@ -96,7 +96,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("codec", &["model", "wire", "security"]),
     ("security", &["model"]),
     ("node", &["model", "security", "storage"]),
-    ("proto", &["model", "storage", "node", "security", "metadata", "explain"]),
+    ("proto", &["model", "storage", "node", "security", "metadata", "explain", "watch"]),
     (
         "broker",
         &[

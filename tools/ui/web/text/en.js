@@ -228,6 +228,8 @@ export const en = {
   "cause.broker_silent": "A broker does not respond.",
   "cause.dns_failure": "The name of a node does not resolve.",
   "cause.wrong_peer": "Another node responds at a node's address.",
+  "cause.second_cluster": "A second cluster has the same cluster id.",
+  "cause.duplicate_node": "A second process keeps trying to join with a node's id.",
   "cause.controller_silent": "A controller does not respond.",
 
   // Producer and trace

@@ -225,6 +225,8 @@ export const zh = {
   "cause.broker_silent": "有 broker 无响应。",
   "cause.dns_failure": "有节点的主机名无法解析。",
   "cause.wrong_peer": "某节点的地址上响应的是另一个节点。",
+  "cause.second_cluster": "另一个集群使用了相同的集群 ID。",
+  "cause.duplicate_node": "另一个进程不断尝试以某节点的 ID 加入。",
   "cause.controller_silent": "有控制器无响应。",
 
   // Producer and trace

@@ -185,6 +185,7 @@ impl World {
             log_dirs: vec![DirectoryId(Uuid(1000 + broker.0 as u128))],
             previous_epoch: None,
             max_level: MAX_LEVEL,
+            is_forced: false,
         }
     }
 

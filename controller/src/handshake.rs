@@ -1,0 +1,147 @@
+//! The first message of a Raft stream, and the reasons for refusing its sender.
+
+use minikafka_metadata::MAX_LEVEL;
+use minikafka_model::{ControllerId, Founding, MetadataOffset};
+use minikafka_proto::raft::envelope::Body;
+use minikafka_proto::raft::{Envelope, Hello};
+use minikafka_proto::{PROTOCOL_LEVEL, encode_founding};
+use minikafka_quorum::{Claimant, Membership, Superseded};
+use minikafka_raft::{VoterSet, VotersAt};
+
+use crate::cluster_codec;
+use crate::shared::Shared;
+
+pub(crate) fn hello(ours: &Shared, to: ControllerId) -> Envelope {
+    let picture = ours.picture.load();
+    let voters = picture.committed_voters.as_ref();
+    let hello = Hello {
+        cluster_id: ours.cluster.0.clone(),
+        node_id: ours.id.0,
+        directory_id: cluster_codec::id_bytes(picture.directory.0),
+        protocol_level: PROTOCOL_LEVEL,
+        to: to.0,
+        max_feature_level: MAX_LEVEL.into(),
+        endpoint: ours.endpoint.clone(),
+        dynamic_voters: ours.addresses.is_dynamic(),
+        leads_receiver: picture.active && picture.quorum.voters.iter().any(|voter| voter.id == to),
+        voters_offset: voters.map_or(0, |set| set.offset.0),
+        voters: voters.map(|set| set.voters.encode()).unwrap_or_default(),
+        forced: ours.is_forced,
+    };
+    Envelope {
+        founding: encode_founding(ours.identity.founding()),
+        body: Some(Body::Hello(hello)),
+        ..Envelope::default()
+    }
+}
+
+/// Validates a handshake. Returns the peer's id and feature level, or an error that names both sides.
+pub(crate) fn check(
+    ours: &Shared,
+    hello: &Hello,
+    founding: Option<Founding>,
+) -> Result<(ControllerId, u16), String> {
+    let them = hello.node_id;
+    let us = ours.id;
+    if hello.protocol_level != PROTOCOL_LEVEL {
+        let theirs = hello.protocol_level;
+        return Err(format!(
+            "controller {them} speaks protocol level {theirs}, controller {us} speaks {PROTOCOL_LEVEL}"
+        ));
+    }
+    if hello.cluster_id != ours.cluster.0 {
+        return Err(format!(
+            "controller {them} belongs to cluster '{}', controller {us} to cluster '{}'",
+            hello.cluster_id, ours.cluster
+        ));
+    }
+    if hello.to != us.0 {
+        return Err(format!(
+            "controller {them} looks for controller {}, but this is controller {us}",
+            hello.to
+        ));
+    }
+
+    let id = ControllerId(them);
+    let claimant = if hello.leads_receiver { Claimant::Leader(id) } else { Claimant::Controller(id) };
+    ours.check_founding(claimant, founding)?;
+    if let Err(reason) = check_not_duplicate(ours, id, hello) {
+        ours.refusals.lock().record_duplicate(ours.clock.mono(), id, hello.endpoint.clone(), reason.clone());
+        return Err(reason);
+    }
+    ours.refusals.lock().record_accepted(id, &hello.endpoint);
+    check_own_vote(ours, hello).map_err(|superseded| superseded.to_string())?;
+    check_membership(ours, id, hello)?;
+
+    let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
+    let supported = ours.picture.load().image.check_node_level(max_level);
+    supported.map_err(|why| format!("controller {them} is too old: {why}"))?;
+    Ok((id, max_level))
+}
+
+fn committed_voters(hello: &Hello) -> Option<VotersAt> {
+    Some(VotersAt {
+        offset: MetadataOffset(hello.voters_offset),
+        voters: VoterSet::decode(&hello.voters).ok()?,
+    })
+}
+
+/// Refuses a peer whose id belongs to another host.
+fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<(), String> {
+    if !hello.forced
+        && let Some(own_voters) = &ours.picture.load().committed_voters
+        && let Some(voters) = &committed_voters(hello)
+    {
+        let directory = cluster_codec::directory(&hello.directory_id)?;
+        let membership = Membership { id: peer, directory, endpoint: &hello.endpoint, voters };
+        membership.check(own_voters).map_err(|superseded| superseded.to_string())?;
+    }
+
+    let addresses = &ours.addresses;
+    let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
+    if let Some(other) = other_process.filter(|_| addresses.is_dynamic()) {
+        return Err(format!(
+            "controller {peer} is already connected from {:?}; stop that process, or choose another node.id. If \
+                 its host has died, that connection ends within a minute",
+            other.endpoint
+        ));
+    }
+    Ok(())
+}
+
+/// While its successor is down, the others may find a replaced controller through an outdated file.
+fn check_own_vote(ours: &Shared, hello: &Hello) -> Result<(), Superseded> {
+    let picture = ours.picture.load();
+    match (&picture.committed_voters, committed_voters(hello)) {
+        (Some(voters), Some(other)) if !ours.is_forced => {
+            Membership { id: ours.id, directory: picture.directory, endpoint: &ours.endpoint, voters }
+                .check(&other)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A controller with static voters may have missed the change that added the peer, unless it leads.
+fn check_membership(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<(), String> {
+    let us = ours.id;
+    let addresses = &ours.addresses;
+    let voters = addresses.voters();
+    if peer != us && voters.contains_key(&peer) {
+        return Ok(());
+    }
+    if peer == us || !hello.dynamic_voters {
+        return Err(format!(
+            "controller {peer} is not another voter of controller {us} (controller.quorum.voters); to join, it \
+                 needs its own node.id, and controller.quorum.bootstrap.servers instead"
+        ));
+    }
+    let picture = ours.picture.load();
+    // A sole voter is about to lead, unless it waits to be admitted again after damage.
+    let leads = picture.quorum.leader == Some(us) || (voters.len() == 1 && picture.blocked.is_none());
+    if leads && !addresses.is_dynamic() {
+        return Err(format!(
+            "controller {peer} cannot join while the voters are static; run `minikafka features kraft.version=1`"
+        ));
+    }
+    Ok(())
+}

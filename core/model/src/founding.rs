@@ -1,0 +1,119 @@
+//! Tells apart two clusters that have the same cluster id.
+//!
+//! Controllers need no format step, so whenever all configured voters start empty, they *found* a cluster under the
+//! configured id. Each founding has its own history, and all begin with term 1, so Raft would splice their logs.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Uuid, WallMs};
+
+/// The identity of one founding of a quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Founding {
+    /// The founder's clock. It is 0 if the cluster began without an id, which makes it older than all others.
+    pub time: WallMs,
+    /// Random, or zero until a cluster that began without an id is given one.
+    pub id: Uuid,
+}
+
+impl Founding {
+    /// A cluster that began below level 2 of `minikafka.version`, and has not finalized that level yet.
+    pub const WITHOUT_ID: Founding = Founding::new(Uuid::ZERO, WallMs(0));
+
+    /// Creates a founding from its parts.
+    pub const fn new(id: Uuid, time: WallMs) -> Founding {
+        Founding { time, id }
+    }
+
+    /// Whether it is any other than [`Founding::WITHOUT_ID`].
+    pub fn has_id(self) -> bool {
+        self.id != Uuid::ZERO
+    }
+
+    /// Whether the two cannot be the same cluster. A node without an id may just have missed the entry that gave
+    /// its cluster one, unless the other has had its id from the start.
+    pub fn differs_from(self, other: Founding) -> bool {
+        self.time != other.time || (self.has_id() && other.has_id() && self.id != other.id)
+    }
+
+    /// Whether it was founded first.
+    pub fn is_older_than(self, other: Founding) -> bool {
+        self.time < other.time
+    }
+
+    /// Compares the foundings of two nodes. One that is new, or runs an older release, has none and may join any.
+    ///
+    /// # Errors
+    /// The nodes must exchange no entries, votes or records.
+    pub fn check(own: Option<Founding>, other: Option<Founding>) -> Result<(), FoundingMismatch> {
+        match own.zip(other) {
+            Some((own, other)) if own.differs_from(other) => Err(FoundingMismatch { own, other }),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for Founding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.has_id() { self.id.fmt(f) } else { f.write_str("(no id yet)") }
+    }
+}
+
+/// Two nodes belong to different foundings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FoundingMismatch {
+    /// That of the node which compares them.
+    pub own: Founding,
+    /// That of its peer.
+    pub other: Founding,
+}
+
+impl FoundingMismatch {
+    /// What an operator should do.
+    pub const REMEDY: &str = "Controllers that start on empty directories found a second cluster: stop its nodes, and \
+         check their mounts, log.dirs and list of controllers (\"A second cluster\" in docs/operating/lost-quorum.md)";
+
+    /// Names both nodes and both foundings.
+    pub fn describe(self, own_node: impl fmt::Display, other_node: impl fmt::Display) -> String {
+        let FoundingMismatch { own, other } = self;
+        let (other_age, own_age) = match other.time.cmp(&own.time) {
+            std::cmp::Ordering::Less => ("older ", "newer "),
+            std::cmp::Ordering::Equal => ("", ""),
+            std::cmp::Ordering::Greater => ("newer ", "older "),
+        };
+        format!(
+            "{other_node} belongs to the {other_age}founding {other} of this cluster id, and {own_node} to the \
+             {own_age}founding {own}"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_an_id_fits_only_a_cluster_that_began_without_one() {
+        let founded = |id| Some(Founding::new(Uuid(id), WallMs(5)));
+        let upgraded = |id| Some(Founding::new(Uuid(id), WallMs(0)));
+        let cases = [
+            (founded(1), founded(1), true),
+            (founded(1), founded(2), false),
+            (upgraded(1), upgraded(2), false),
+            (upgraded(1), Some(Founding::WITHOUT_ID), true),
+            (founded(1), Some(Founding::WITHOUT_ID), false),
+            (founded(1), None, true),
+        ];
+        for (a, b, fits) in cases {
+            assert_eq!(
+                [Founding::check(a, b).is_ok(), Founding::check(b, a).is_ok()],
+                [fits; 2],
+                "{a:?} {b:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The nodes of other foundings that keep contacting this controller, and what follows from that.
+//!
+//! Refusing them protects the metadata, but not the clients:
+//!
+//! 1. A cluster grows from one voter to three. The file of the first still lists only itself.
+//! 2. That node loses its disk, and founds a second cluster at an address that all clients know.
+//! 3. It acknowledges their writes, which are lost when it is emptied and rejoins.
+//!
+//! So a sole voter refuses clients while the real cluster claims it. Nothing less may stop a cluster, because a
+//! forgotten node of a discarded one makes claims too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use minikafka_model::{BrokerId, ControllerId, Founding, FoundingMismatch, Mono};
+
+/// Longer than an election in the other cluster.
+const LIFETIME: Duration = Duration::from_secs(5);
+const MAX_CLAIMS: usize = 64;
+
+/// A node that takes this controller for one of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Claimant {
+    /// An active controller that names this one as a voter.
+    Leader(ControllerId),
+    /// A broker that sends heartbeats, and so serves clients.
+    RunningBroker(BrokerId),
+    /// Any other controller.
+    Controller(ControllerId),
+    /// A node with any other request, such as a registration.
+    Node(i32),
+}
+
+impl Claimant {
+    fn node_id(self) -> i32 {
+        match self {
+            Claimant::Leader(id) | Claimant::Controller(id) => id.0,
+            Claimant::RunningBroker(id) => id.0,
+            Claimant::Node(id) => id,
+        }
+    }
+}
+
+impl fmt::Display for Claimant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Claimant::Leader(id) | Claimant::Controller(id) => write!(f, "controller {id}"),
+            Claimant::RunningBroker(id) => write!(f, "broker {id}"),
+            Claimant::Node(id) => write!(f, "node {id}"),
+        }
+    }
+}
+
+/// A recent contact from another founding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Claim {
+    pub claimant: Claimant,
+    pub mismatch: FoundingMismatch,
+}
+
+impl Claim {
+    /// Whether the other cluster can acknowledge writes.
+    pub fn is_from_live_cluster(&self) -> bool {
+        matches!(self.claimant, Claimant::Leader(_) | Claimant::RunningBroker(_))
+    }
+
+    /// Whether the brokers of this controller must refuse clients, if it is the only voter.
+    pub fn suspends_sole_voter(&self) -> bool {
+        matches!(self.claimant, Claimant::Leader(_)) && self.mismatch.other.is_older_than(self.mismatch.own)
+    }
+}
+
+/// The founding of each claimant, and the time of its last contact.
+#[derive(Debug, Default)]
+pub struct Claims(BTreeMap<Claimant, (Founding, Mono)>);
+
+impl Claims {
+    /// Records a contact. The foundings are compared later, because this controller may be about to get its own.
+    pub fn record(&mut self, now: Mono, claimant: Claimant, founding: Founding) {
+        self.0.retain(|_, (_, last)| now.since(*last) < LIFETIME);
+        self.0.insert(claimant, (founding, now));
+        if self.0.len() > MAX_CLAIMS {
+            self.0.pop_last();
+        }
+    }
+
+    /// The claims that have not ended, the gravest first.
+    pub fn current(&self, now: Mono, own: Option<Founding>) -> Vec<Claim> {
+        let recent = self.0.iter().filter(|(_, (_, last))| now.since(*last) < LIFETIME);
+        let claims = recent.filter_map(|(claimant, (founding, _))| {
+            Some(Claim { claimant: *claimant, mismatch: Founding::check(own, Some(*founding)).err()? })
+        });
+
+        // One process makes several kinds of request.
+        let mut nodes = BTreeSet::new();
+        claims.filter(|claim| nodes.insert((claim.claimant.node_id(), claim.mismatch.other))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{Uuid, WallMs};
+
+    use super::*;
+
+    #[test]
+    fn only_the_leader_of_an_older_founding_suspends_a_sole_voter_and_only_while_it_calls() {
+        let [older, own, newer] = [1, 2, 3].map(|n: u8| Founding::new(Uuid(n.into()), WallMs(n.into())));
+        let leader = Claimant::Leader(ControllerId(2));
+        let cases = [
+            (leader, older, Some(true)),
+            (leader, Founding::WITHOUT_ID, Some(true)),
+            (leader, newer, Some(false)),
+            (leader, own, None),
+            (Claimant::Controller(ControllerId(2)), older, Some(false)),
+            (Claimant::RunningBroker(BrokerId(2)), older, Some(false)),
+        ];
+        for (claimant, founding, suspends) in cases {
+            let mut claims = Claims::default();
+            claims.record(Mono(0), claimant, founding);
+            assert_eq!(claims.current(Mono(0), Some(own)).first().map(Claim::suspends_sole_voter), suspends);
+            assert_eq!(claims.current(Mono(0).after(LIFETIME), Some(own)), []);
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Keeps the metadata of this controller apart from other histories: those of another founding, and those of a quorum
+//! that was restored without it.
+
+use minikafka_metadata::{Image, contradiction};
+use minikafka_model::{Founding, MetadataOffset, seeded_bug};
+use minikafka_raft::{Message, RaftLog};
+
+use super::Engine;
+use crate::error::QuorumError;
+use crate::seeded::SeededBug;
+
+impl<R> Engine<R> {
+    /// The founding that this controller belongs to. `None` while it is new.
+    pub fn founding(&self) -> Option<Founding> {
+        let source = if self.has_empty_log() { None } else { self.voter.source_founding };
+        self.committed_founding().or(source)
+    }
+
+    /// After a start, the checkpoint knows more than the entries that are applied so far.
+    fn committed_founding(&self) -> Option<Founding> {
+        let stored = self.voter.store.checkpoint.get().founding;
+        stored.filter(|it| it.has_id()).or(self.image().founding()).or(stored)
+    }
+
+    fn has_empty_log(&self) -> bool {
+        self.raft().log_end() == MetadataOffset::ZERO
+    }
+
+    /// Whether Raft may see a message. Without this check:
+    ///
+    /// 1. All voters start without their disks, found a second cluster, and raise its term above the real one.
+    /// 2. One returns with its disk, and follows the new leader.
+    /// 3. Both logs begin with term 1, so it takes the leader's entries for a continuation of its own.
+    pub(super) fn admit_message(&mut self, founding: Option<Founding>, message: &Message) -> bool {
+        seeded_bug!(self.directory.bug, FoundingsNotCompared => return true);
+        if Founding::check(self.founding(), founding).is_err() {
+            return false;
+        }
+        if self.has_empty_log() && matches!(message, Message::AppendRequest(_)) {
+            self.voter.source_founding = founding;
+        }
+        true
+    }
+
+    /// Stores the commit offset and the founding, for the next start.
+    pub(super) fn save_commit(&mut self) -> Result<(), QuorumError> {
+        let founding = self.committed_founding();
+        let checkpoint = &mut self.voter.store.checkpoint;
+        if checkpoint.get().founding != founding {
+            checkpoint.update(|checkpoint| checkpoint.founding = founding)?;
+        }
+        Ok(checkpoint.record_commit(self.voter.committed.applied)?)
+    }
+
+    /// A snapshot replaces the whole log, and its term says little about the entries before its end.
+    pub(super) fn check_snapshot(&self, snapshot: &Image) -> Result<(), QuorumError> {
+        let mut committed = self.voter.committed.clone();
+        if let Some(end) = self.voter.store.checkpoint.get().committed_end {
+            committed.apply(end.min(self.log().end()), self.log(), |_, _| {})?;
+        }
+        contradiction(&committed.image, snapshot).map_or(Ok(()), |evidence| {
+            let text = format!(
+                "the leader's snapshot contradicts what this controller has committed: it {evidence}"
+            );
+            Err(QuorumError::OtherHistory(text))
+        })
+    }
+}

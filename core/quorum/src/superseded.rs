@@ -1,0 +1,82 @@
+//! Keeps the controller of a replaced host from taking its vote back while its successor restarts.
+//!
+//! The leader admits any directory that responds under a voter's id. A replaced one gives itself away: its own voter
+//! set still names it. Since it is refused in both directions, it never learns a newer set.
+
+use minikafka_model::{ControllerId, DirectoryId};
+use minikafka_raft::VotersAt;
+
+/// What a controller says about its place in the quorum when it connects.
+#[derive(Debug, Clone, Copy)]
+pub struct Membership<'a> {
+    pub id: ControllerId,
+    pub directory: DirectoryId,
+    /// `host:port` of its listener.
+    pub endpoint: &'a str,
+    /// The newest set that it knows to be committed.
+    pub voters: &'a VotersAt,
+}
+
+/// A voter's directory has a successor on another host.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "controller {id} at {endpoint:?} was replaced by the one at {successor:?}. Stop it and keep it from starting. To \
+     return to it, stop the other host, create the file force-registration in its metadata directory, and restart it \
+     (\"Replacing a host\" in docs/operating/deploy.md)"
+)]
+pub struct Superseded {
+    id: ControllerId,
+    endpoint: String,
+    successor: String,
+}
+
+impl Membership<'_> {
+    /// Compares it with the committed voters of another controller. Static voters need no check, because the leader
+    /// calls only their configured endpoints.
+    ///
+    /// # Errors
+    /// The two must not connect.
+    pub fn check(&self, other: &VotersAt) -> Result<(), Superseded> {
+        let names_it = |set: &VotersAt| set.voters.directory(self.id) == Some(self.directory);
+        let has_lost_its_vote =
+            names_it(self.voters) && other.offset > self.voters.offset && !names_it(other);
+        match other.voters.endpoints().get(&self.id) {
+            Some(successor) if has_lost_its_vote && successor != self.endpoint => Err(Superseded {
+                id: self.id,
+                endpoint: self.endpoint.to_owned(),
+                successor: successor.clone(),
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{MetadataOffset, Uuid};
+    use minikafka_raft::VoterSet;
+
+    use super::*;
+
+    const ID: ControllerId = ControllerId(3);
+
+    fn set(offset: i64, directory: u128, endpoint: &str) -> VotersAt {
+        let voters =
+            VoterSet([(ID, DirectoryId(Uuid(directory)))].into(), [(ID, endpoint.to_owned())].into());
+        VotersAt { offset: MetadataOffset(offset), voters }
+    }
+
+    #[test]
+    fn only_a_former_voter_with_a_successor_elsewhere_is_refused() {
+        let voter =
+            Membership { id: ID, directory: DirectoryId(Uuid(1)), endpoint: "a", voters: &set(5, 1, "a") };
+        assert!(voter.check(&set(9, 2, "b")).is_err());
+        assert!(voter.check(&set(9, 2, "a")).is_ok(), "its disk was mounted again");
+        assert!(voter.check(&set(9, 1, "b")).is_ok(), "its directory has moved");
+        assert!(voter.check(&set(2, 2, "b")).is_ok(), "it is the successor, and the other lags");
+        assert!(
+            Membership { voters: &set(5, 2, "b"), ..voter }.check(&set(9, 2, "b")).is_ok(),
+            "it is still copying"
+        );
+    }
+}

@@ -1,0 +1,55 @@
+//! Decides when a broker gives up, because a second cluster has taken the place of its controllers.
+//!
+//! One controller of another founding proves nothing: it may have lost its disk, while the quorum works on.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use minikafka_model::Mono;
+
+/// The controllers of other foundings that a broker has reached since one of its own last responded.
+#[derive(Debug)]
+pub struct ForeignControllers<Address> {
+    /// Long enough to try every controller.
+    timeout: Duration,
+    addresses: BTreeSet<Address>,
+    /// When they became a majority.
+    majority_since: Option<Mono>,
+}
+
+impl<Address: Ord> ForeignControllers<Address> {
+    pub fn new(session_timeout: Duration) -> Self {
+        ForeignControllers { timeout: session_timeout / 2, addresses: BTreeSet::new(), majority_since: None }
+    }
+
+    /// A controller of the broker's own founding has responded. It need not be active.
+    pub fn clear(&mut self) {
+        self.addresses.clear();
+        self.majority_since = None;
+    }
+
+    /// Records the refusal by one of `known` controllers, and returns whether the broker must exit.
+    pub fn record(&mut self, now: Mono, address: Address, known: usize) -> bool {
+        self.addresses.insert(address);
+        let is_majority = self.addresses.len() > known / 2;
+        is_majority && now.since(*self.majority_since.get_or_insert(now)) >= self.timeout
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_exits_only_under_a_lasting_majority_and_without_a_controller_of_its_own() {
+        let second = |n| Mono(0).after(Duration::from_secs(n));
+        let mut foreign = ForeignControllers::new(Duration::from_secs(8));
+        assert!(!foreign.record(second(0), "a", 3));
+        assert!(!foreign.record(second(50), "a", 3));
+        assert!(!foreign.record(second(50), "b", 3));
+        assert!(foreign.record(second(54), "a", 3));
+        foreign.clear();
+        assert!(!foreign.record(second(55), "a", 3));
+        assert!(!foreign.record(second(55), "b", 3));
+    }
+}

@@ -1,0 +1,64 @@
+//! Makes operators who wait together stop their nodes in turn. Otherwise:
+//!
+//! 1. Node 1 is down. One operator waits to stop node 2, and another node 3.
+//! 2. Node 1 returns, and both waits end in the same moment. The quorum loses its majority.
+//!
+//! A node with a lease counts as stopped. The active controller grants it, and the others keep a copy, because the
+//! active one may be the next to stop.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_explain::{NodeReport, StopLease};
+use minikafka_model::{ControllerId, Mono};
+use serde::{Deserialize, Serialize};
+
+use super::nodes::Nodes;
+
+/// Long enough for a stop to begin, after which the node itself reports it.
+const LEASE_TIME: Duration = Duration::from_secs(10);
+
+/// Asks a controller for a lease, after a verdict that the stop is safe.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRequest {
+    stop_lease: StopLease,
+    /// The controller that was active for the verdict.
+    pub grantor: ControllerId,
+    /// Its leases at that time.
+    considered: Vec<StopLease>,
+}
+
+impl LeaseRequest {
+    /// Returns `None` unless the active controller grants leases.
+    pub fn new(node: i32, reports: &[NodeReport]) -> Option<LeaseRequest> {
+        let nodes = Nodes::of(reports, &[])?;
+        Some(LeaseRequest {
+            stop_lease: StopLease { node, incarnation: nodes.incarnation(node) },
+            grantor: nodes.active.id,
+            considered: nodes.active.stop_leases.clone()?,
+        })
+    }
+}
+
+/// A controller's leases by node, each with its end.
+#[derive(Debug, Default)]
+pub struct StopLeases(BTreeMap<i32, (StopLease, Mono)>);
+
+impl StopLeases {
+    /// The leases that have not expired.
+    pub fn current(&self, now: Mono) -> Vec<StopLease> {
+        self.0.values().filter(|(_, end)| now < *end).map(|(lease, _)| *lease).collect()
+    }
+
+    /// Returns false if the verdict is outdated, because this controller has granted another lease since.
+    pub fn take(&mut self, now: Mono, own_id: ControllerId, request: &LeaseRequest) -> bool {
+        self.0.retain(|_, (_, end)| now < *end);
+        let wanted = request.stop_lease;
+        let is_new = |lease: &StopLease| lease.node != wanted.node && !request.considered.contains(lease);
+        if own_id == request.grantor && self.current(now).iter().any(is_new) {
+            return false;
+        }
+        self.0.insert(wanted.node, (wanted, now.after(LEASE_TIME)));
+        true
+    }
+}

@@ -1,0 +1,57 @@
+//! What a node compares with its peers beyond the cluster id, and the file with which an operator overrules a refusal.
+
+use std::io;
+use std::path::Path;
+
+use minikafka_model::Founding;
+use parking_lot::Mutex;
+
+const FORCE_REGISTRATION_FILE: &str = "force-registration";
+
+/// Shared by the transports of one broker or controller.
+#[derive(Debug, Default)]
+pub struct ClusterIdentity {
+    /// `minikafka.cluster.copy.name`.
+    copy_name: Option<String>,
+    /// `None` until a new node has received metadata.
+    founding: Mutex<Option<Founding>>,
+}
+
+impl ClusterIdentity {
+    pub(crate) fn new(copy_name: Option<&str>) -> ClusterIdentity {
+        ClusterIdentity { copy_name: copy_name.map(str::to_owned), founding: Mutex::default() }
+    }
+
+    pub fn copy_name(&self) -> Option<&str> {
+        self.copy_name.as_deref()
+    }
+
+    pub fn founding(&self) -> Option<Founding> {
+        *self.founding.lock()
+    }
+
+    pub fn set_founding(&self, founding: Option<Founding>) {
+        *self.founding.lock() = founding;
+    }
+}
+
+/// Whether the operator lets this directory take its node id back from a successor.
+pub fn is_registration_forced(directory: &Path) -> bool {
+    directory.join(FORCE_REGISTRATION_FILE).exists()
+}
+
+/// Like [`is_registration_forced`], and removes the file. It must not still apply when the host is next replaced.
+///
+/// # Errors
+/// The file cannot be removed.
+pub fn take_forced_registration(directory: &Path) -> io::Result<bool> {
+    if !is_registration_forced(directory) {
+        return Ok(false);
+    }
+    let path = directory.join(FORCE_REGISTRATION_FILE);
+    std::fs::remove_file(&path).map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot remove {}: {error}", path.display()))
+    })?;
+    tracing::warn!("removed {}: this process may take its node id back from a successor", path.display());
+    Ok(true)
+}
