@@ -48,8 +48,9 @@ pub(crate) fn run(args: &Wait) -> Outcome {
         let started = Instant::now();
         let text = match &args.condition {
             WaitFor::Healthy(brokers) => poll_cluster(brokers, healthy).await,
-            WaitFor::SafeToStop { node, accept_permanent, at, brokers } => {
-                return Box::pin(safe_to_stop::run(*node, at.as_deref(), *accept_permanent, brokers)).await;
+            WaitFor::SafeToStop { node, accept_permanent, lease, at, brokers } => {
+                return Box::pin(safe_to_stop::run(*node, at.as_deref(), *accept_permanent, *lease, brokers))
+                    .await;
             }
             WaitFor::Stable { group, members, brokers } => {
                 poll_cluster(brokers, async |client, _| stable(client, group, *members).await).await

@@ -38,6 +38,9 @@ pub(crate) enum WaitFor {
         /// Accept what waiting cannot cure: one replica, a minimum ISR of all replicas, or one or two voters
         #[arg(long)]
         accept_permanent: bool,
+        /// Hold back conflicting stops for 10 s even if there was no need to wait, as a stop hook should
+        #[arg(long)]
+        lease: bool,
         /// Query the HTTP port of a local node instead of a broker; a secured one needs MINIKAFKA_HTTP_TOKEN
         #[arg(long, value_name = "PORT")]
         at: Option<String>,

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::{StreamExt, future, stream};
 use minikafka_client::{ClusterDescription, ClusterNode};
-use minikafka_command::{Connection, Outcome, Output, connect, print_line, run};
+use minikafka_command::{Connection, Outcome, Output, connect, print_line, printable, run};
+use minikafka_model::BrokerId;
 use minikafka_node::ClusterVersions;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -27,14 +28,20 @@ pub(crate) fn info(args: &ClusterInfo) -> Outcome {
         let versions =
             timeout(left.min(VERSIONS_TIMEOUT), versions(&args.connection, &cluster)).await.ok().flatten();
         print_line(&match args.connection.output {
-            Output::Table => table(&cluster) + &versions.as_ref().map(versions_table).unwrap_or_default(),
+            Output::Table => {
+                table(&cluster, versions.as_ref())
+                    + &versions.as_ref().map(versions_table).unwrap_or_default()
+            }
             Output::Json => object(&cluster, versions.as_ref()).to_string(),
         })
     })
 }
 
 /// Tries every broker, because during an upgrade only some know the query. Apache Kafka does not.
-async fn versions(connection: &Connection, cluster: &ClusterDescription) -> Option<ClusterVersions> {
+pub(crate) async fn versions(
+    connection: &Connection,
+    cluster: &ClusterDescription,
+) -> Option<ClusterVersions> {
     // A pipe cannot be read a second time.
     if connection.command_config.as_ref().is_some_and(|path| !path.is_file()) {
         return None;
@@ -57,7 +64,9 @@ fn versions_table(versions: &ClusterVersions) -> String {
         };
         table.add_row([node.node.as_str(), release, level.as_str()]);
     }
-    format!("\n\nFinalized minikafka.version: {}\n{}", versions.finalized_level, table.render())
+    let founding =
+        versions.founding.as_ref().map(|id| format!("Founding: {}\n", printable(id))).unwrap_or_default();
+    format!("\n\n{founding}Finalized minikafka.version: {}\n{}", versions.finalized_level, table.render())
 }
 
 fn state(node: &ClusterNode) -> &'static str {
@@ -68,14 +77,20 @@ fn state(node: &ClusterNode) -> &'static str {
     }
 }
 
-fn table(cluster: &ClusterDescription) -> String {
+/// `None` if no broker has said so.
+fn is_cordoned(id: BrokerId, versions: Option<&ClusterVersions>) -> Option<bool> {
+    Some(versions?.cordoned.as_ref()?.contains(&id.0))
+}
+
+fn table(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> String {
     let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE"]);
     for (id, node) in &cluster.nodes {
+        let cordon = if is_cordoned(*id, versions) == Some(true) { ", cordoned" } else { "" };
         table.add_row([
             id.to_string(),
             node.broker.address.to_string(),
             node.broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            state(node).to_owned(),
+            format!("{}{cordon}", state(node)),
         ]);
     }
     format!("Cluster: {}\n{}", cluster.cluster_id.as_deref().unwrap_or("unknown"), table.render())
@@ -91,6 +106,7 @@ fn object(cluster: &ClusterDescription, versions: Option<&ClusterVersions>) -> V
                 "address": node.broker.address.to_string(),
                 "rack": node.broker.rack,
                 "fenced": node.fenced,
+                "cordoned": is_cordoned(*id, versions),
             })
         })
         .collect();

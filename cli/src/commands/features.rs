@@ -1,11 +1,19 @@
 //! `minikafka features`: shows and changes the finalized feature levels.
 
+use std::time::Duration;
+
 use minikafka_client::{Client, FeatureChange, FeatureUpdate, OfferedVersions};
 use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::args::Features;
 use crate::table::Table;
+
+const MINIKAFKA_VERSION: &str = "minikafka.version";
+/// Within this time, a running broker has sent a heartbeat to a newly active controller.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Updates the given levels, or lists all levels if none are given.
 pub(crate) fn features(args: &Features) -> Outcome {
@@ -31,16 +39,32 @@ async fn set(args: &Features, client: &Client) -> Outcome {
         .iter()
         .map(|(name, level)| FeatureUpdate { name: name.clone(), level: *level, change })
         .collect();
-    client.admin().update_features(&updates, args.validate_only).await?;
+    let deadline =
+        Instant::now() + args.connection.timeout.map_or(REPORT_TIMEOUT, |it| it.min(REPORT_TIMEOUT));
+    while let Err(error) = client.admin().update_features(&updates, args.validate_only).await {
+        if !error.to_string().contains("has not reported yet") || Instant::now() >= deadline {
+            return Err(error.into());
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
+
+    let mut levels = args.levels.clone();
+    for (name, level) in levels.iter_mut().filter(|(name, _)| name == MINIKAFKA_VERSION) {
+        // A cluster that has passed the level keeps its own.
+        let offers = client.admin().api_versions().await.into_iter().flatten();
+        *level = offers
+            .filter_map(|(_, offered)| offered.ok()?.features.get(name).copied())
+            .fold(*level, i16::max);
+    }
     match args.connection.output {
         Output::Table => {
             let word = if args.validate_only { "could be" } else { "is" };
-            let lines = args.levels.iter().map(|(name, level)| format!("{name} {word} at level {level}"));
+            let lines = levels.iter().map(|(name, level)| format!("{name} {word} at level {level}"));
             print_line(&lines.collect::<Vec<String>>().join("\n"))
         }
         Output::Json => {
             let levels: Vec<Value> =
-                args.levels.iter().map(|(name, level)| json!({"name": name, "level": level})).collect();
+                levels.iter().map(|(name, level)| json!({"name": name, "level": level})).collect();
             print_line(&json!({"schema": 1, "features": levels, "changed": !args.validate_only}).to_string())
         }
     }

@@ -28,7 +28,7 @@ mod watch;
 
 pub(crate) use api_versions::api_versions;
 pub(crate) use clients::clients;
-pub(crate) use cluster::info;
+pub(crate) use cluster::{info, versions};
 pub(crate) use completions::completions;
 pub(crate) use configs::configs;
 pub(crate) use consume::consume;

@@ -25,19 +25,20 @@ pub(crate) fn drain(ClusterDrain { brokers, options }: &ClusterDrain) -> Outcome
             let failure = Failure::of(Kind::NotFound, format!("there is no broker {id}"));
             return Err(failure.hint(format!("the brokers are {}", join(snapshot.brokers.keys()))));
         }
-        let mover = Mover { admin, goal, options };
+        let mover = Mover::new(admin, goal, options);
         if options.dry_run {
             return mover.dry_run(&snapshot).await;
         }
-        // A refused drain must not leave a cordon.
+
         snapshot.plan(goal)?;
-        for id in ids.iter().filter(|id| snapshot.brokers.contains_key(id)) {
-            admin.cordon_broker(*id).await?;
-        }
-        let new_replicas = mover.run().await?;
-        for id in live_brokers(admin).await?.into_keys().filter(|id| ids.contains(id)) {
-            check_no_hidden_replicas(admin, id).await?;
-        }
+        let drained = async {
+            let new_replicas = mover.run().await?;
+            for id in live_brokers(admin).await?.into_keys().filter(|id| ids.contains(id)) {
+                check_no_hidden_replicas(admin, id).await?;
+            }
+            Ok(new_replicas)
+        };
+        let new_replicas = mover.with_cordons(&snapshot, Box::pin(drained)).await?;
         let message = format!("Drained broker {}: no replicas are left, and none will be added.", join(ids));
         Done { new_replicas, message }.print(options.connection.output)
     }))
@@ -67,7 +68,7 @@ pub(crate) fn balance(ClusterBalance { replication_factor, options }: &ClusterBa
             let state = if snapshot.running.contains(id) { "cordoned" } else { "down" };
             errln!("warning: broker {id} is {state}, and gets no replicas");
         }
-        let mover = Mover { admin, goal, options };
+        let mover = Mover::new(admin, goal, options);
         if options.dry_run {
             return mover.dry_run(&snapshot).await;
         }
@@ -112,15 +113,17 @@ pub(crate) fn remove(ClusterRemove { broker, options }: &ClusterRemove) -> Outco
                  {id}`"
             );
         }
-        let mover = Mover { admin, goal, options };
+        let mover = Mover::new(admin, goal, options);
         if options.dry_run {
             return mover.dry_run(&snapshot).await;
         }
-        if snapshot.brokers.contains_key(&id) {
-            admin.cordon_broker(id).await?;
-        }
-        let new_replicas = mover.run().await?;
-        check_stopped(admin, id).await?;
+
+        let drained = async {
+            let new_replicas = mover.run().await?;
+            check_stopped(admin, id).await?;
+            Ok(new_replicas)
+        };
+        let new_replicas = mover.with_cordons(&snapshot, Box::pin(drained)).await?;
         let message = match admin.unregister_broker(id).await {
             Ok(()) => format!("Removed broker {id}."),
             Err(error) if error.kafka_code() == Some(ErrorCode::BrokerIdNotRegistered) => {

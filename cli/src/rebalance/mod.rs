@@ -4,8 +4,10 @@
 //! cluster reports, so an interrupted command can simply be repeated.
 
 mod commands;
+mod cordon;
 mod mover;
 mod planner;
+mod racks;
 mod report;
 mod snapshot;
 mod spread;

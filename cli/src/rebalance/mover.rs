@@ -1,5 +1,6 @@
 //! Moves partitions until a goal is reached.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::time::sleep;
 use super::planner::Goal;
 use super::report::{Event, Plan, Progress, Waiting};
 use super::snapshot::Snapshot;
-use super::throttle;
+use super::{racks, throttle};
 use crate::args::MoveOptions;
 use crate::commands::{missed_targets, progress};
 
@@ -24,9 +25,15 @@ pub(super) struct Mover<'a> {
     pub(super) admin: &'a Admin,
     pub(super) goal: &'a Goal,
     pub(super) options: &'a MoveOptions,
+    /// Whether the controller has accepted one of its moves.
+    pub(super) has_moved: Cell<bool>,
 }
 
-impl Mover<'_> {
+impl<'a> Mover<'a> {
+    pub(super) fn new(admin: &'a Admin, goal: &'a Goal, options: &'a MoveOptions) -> Mover<'a> {
+        Mover { admin, goal, options, has_moved: Cell::new(false) }
+    }
+
     /// Prints what [`Mover::run`] would do.
     pub(super) async fn dry_run(&self, snapshot: &Snapshot) -> Outcome {
         let targets = snapshot.plan(self.goal)?;
@@ -74,8 +81,12 @@ impl Mover<'_> {
 
     /// Prints the plan, and returns how many replicas it copies.
     async fn announce(&self, snapshot: &Snapshot, targets: &Assignment) -> Outcome<usize> {
-        let plan = Plan::new(snapshot, targets, self.options.dry_run);
+        let plan =
+            Plan::new(snapshot, targets, self.options.dry_run, racks::warnings(snapshot, targets, self.goal));
         plan.print(self.options.connection.output)?;
+        for warning in &plan.warnings {
+            errln!("warning: {warning}");
+        }
         self.warn_of_min_isr(snapshot, targets).await;
         Ok(plan.new_replicas)
     }
@@ -123,6 +134,9 @@ impl Mover<'_> {
         }
         for moves in growing.chunks(PARTITIONS_PER_REQUEST) {
             results.extend(self.admin.alter_reassignments(moves).await?);
+        }
+        if results.iter().any(|(_, result)| result.is_ok()) {
+            self.has_moved.set(true);
         }
         results.into_iter().try_for_each(|(key, result)| match result {
             Err(error) if error.code != ErrorCode::UnknownTopicOrPartition => {

@@ -40,6 +40,8 @@ pub(super) struct Plan {
     brokers: BTreeMap<BrokerId, Load>,
     /// In the format of `partition reassign --file`.
     partitions: Vec<Change>,
+    /// What it gives up of the spread over racks.
+    pub(super) warnings: Vec<String>,
 }
 
 /// A broker's counts before and after the plan.
@@ -58,10 +60,21 @@ struct Change {
 }
 
 impl Plan {
-    pub(super) fn new(snapshot: &Snapshot, targets: &Assignment, dry_run: bool) -> Plan {
+    pub(super) fn new(
+        snapshot: &Snapshot,
+        targets: &Assignment,
+        dry_run: bool,
+        warnings: Vec<String>,
+    ) -> Plan {
         let brokers = snapshot.brokers.keys().map(|id| (*id, Load::default())).collect();
-        let mut plan =
-            Plan { dry_run, new_replicas: 0, new_preferred_leaders: 0, brokers, partitions: Vec::new() };
+        let mut plan = Plan {
+            dry_run,
+            new_replicas: 0,
+            new_preferred_leaders: 0,
+            brokers,
+            partitions: Vec::new(),
+            warnings,
+        };
         for (key, before) in &snapshot.assignment {
             let after = targets.get(key).unwrap_or(before);
             for (when, replicas) in [before, after].into_iter().enumerate() {

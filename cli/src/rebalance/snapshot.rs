@@ -127,7 +127,7 @@ fn target(ongoing: &Reassignment) -> Vec<BrokerId> {
     ongoing.replicas.iter().copied().filter(|id| !ongoing.removing.contains(id)).collect()
 }
 
-async fn is_cordoned(admin: &Admin, id: BrokerId) -> Result<bool, Error> {
+pub(super) async fn is_cordoned(admin: &Admin, id: BrokerId) -> Result<bool, Error> {
     let key = [keys::CORDONED_LOG_DIRS.name().to_owned()];
     let entries = admin.describe_configs(&ConfigResource::Broker(id), Some(&key)).await?;
     Ok(entries.into_iter().filter_map(|it| it.value).any(|dirs| !dirs.trim().is_empty()))

@@ -27,14 +27,20 @@ pub(super) async fn run(
     node: Option<i32>,
     at: Option<&str>,
     accept_permanent: bool,
+    always_takes_lease: bool,
     args: &Brokers,
 ) -> Outcome {
     let mut params = vec![("accept_permanent", accept_permanent.to_string())];
     params.extend(node.map(|id| ("node", id.to_string())));
     let flags = connection(args)?;
-    let query = async |attempt| match at {
-        Some(at) => query_local_node(at, &params).await,
-        None => Box::pin(query_brokers(&flags, &params, attempt)).await,
+    let query = async |attempt| {
+        // All who wait for the same node would be released together.
+        let takes_lease = always_takes_lease || attempt > 0;
+        match at {
+            Some(at) => query_local_node(at, &params, takes_lease).await,
+            None if takes_lease => Box::pin(lease_through_brokers(&flags, &params, attempt)).await,
+            None => Box::pin(query_brokers(&flags, &params, attempt)).await,
+        }
     };
     let started = Instant::now();
     let timeout = args.connection.timeout.unwrap_or(DEFAULT_TIMEOUT);
@@ -69,14 +75,21 @@ pub(super) async fn run(
     }
 }
 
-async fn query_local_node(at: &str, params: &[(&str, String)]) -> Outcome<StopVerdict> {
+async fn query_local_node(at: &str, params: &[(&str, String)], takes_lease: bool) -> Outcome<StopVerdict> {
     #[derive(Deserialize)]
     struct Rejection {
         error: String,
     }
     let params: Vec<_> = params.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let http = Http::at(Health::address(Some(at))?).with_token(http_token().as_deref());
-    http.get(&format!("/health/{ROUTE}?{}", params.join("&"))).await.or_else(|error| match &error {
+    let path = format!("/health/{ROUTE}?{}", params.join("&"));
+    let mut response = if takes_lease { http.post(&path, &()).await } else { http.get(&path).await };
+    if matches!(response, Err(HttpError::Status { status: 405, .. })) {
+        // Release 0.3.0 has no leases.
+        response = http.get(&path).await;
+    }
+
+    response.or_else(|error| match &error {
         HttpError::Status { status: 503, body, .. } => {
             serde_json::from_str(body).map_err(|_| Failure::error(&error))
         }
@@ -94,6 +107,21 @@ async fn query_local_node(at: &str, params: &[(&str, String)]) -> Outcome<StopVe
         HttpError::NoResponse { .. } => Err(Failure::of(Kind::CannotConnect, &error)),
         _ => Err(Failure::error(&error)),
     })
+}
+
+async fn lease_through_brokers(
+    flags: &Connection,
+    params: &[(&str, String)],
+    attempt: usize,
+) -> Outcome<StopVerdict> {
+    let with_lease = [params, &[("lease", true.to_string())]].concat();
+    match query_brokers(flags, &with_lease, attempt).await {
+        // Release 0.3.0 has no leases.
+        Err(failure) if failure.message().starts_with("unknown parameter 'lease'") => {
+            query_brokers(flags, params, attempt).await
+        }
+        result => result,
+    }
 }
 
 /// Each attempt starts with another bootstrap server, because one that is cut off knows nothing.

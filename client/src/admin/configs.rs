@@ -208,13 +208,25 @@ impl Admin {
     }
 
     /// Keeps new replicas off a broker by setting `cordoned.log.dirs=*` (KIP-1066). With minikafka, the broker
-    /// may be down. Unset the config to lift the cordon.
+    /// may be down. [`Admin::uncordon_broker`] lifts the cordon.
     ///
     /// # Errors
     /// As [`Admin::alter_configs`].
     pub async fn cordon_broker(&self, id: BrokerId) -> Result<(), Error> {
+        self.change_cordon(id, ConfigChange::Set("*".to_owned())).await
+    }
+
+    /// Unsets a broker's dynamic `cordoned.log.dirs`. With minikafka, the broker may be down.
+    ///
+    /// # Errors
+    /// As [`Admin::alter_configs`].
+    pub async fn uncordon_broker(&self, id: BrokerId) -> Result<(), Error> {
+        self.change_cordon(id, ConfigChange::Unset).await
+    }
+
+    async fn change_cordon(&self, id: BrokerId, change: ConfigChange) -> Result<(), Error> {
         let resource = ConfigResource::Broker(id);
-        let changes = [("cordoned.log.dirs".to_owned(), ConfigChange::Set("*".to_owned()))];
+        let changes = [("cordoned.log.dirs".to_owned(), change)];
         match self.alter(&Target { owner: None, ..Target::of(&resource) }, &changes, false).await {
             // In Apache Kafka, only the broker itself accepts the change.
             Err(error) if error.kafka_code() == Some(ErrorCode::InvalidRequest) => {

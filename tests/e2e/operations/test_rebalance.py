@@ -9,7 +9,7 @@ from typing import Any
 import barrier
 import kafka_tools
 import pytest
-from clients import BROKER, TOPIC, ask, configure, produce_all, read_all
+from clients import BROKER, TOPIC, ask, configure, produce_all, read_all, reassign
 from cluster import BINARY, HTTP_ACCESS, Cluster, eventually
 from config_support import restart, small_cluster
 from maintenance import stock_clients
@@ -230,3 +230,41 @@ def test_a_drain_does_not_overlook_a_topic_that_acls_hide() -> None:
         c.create("secret", [[2]])
         run(c, "kafka-acls.sh --add --allow-principal User:other --topic secret")
         assert "still has a replica of secret" in run(c, "cluster drain 2", REFUSED)
+
+
+def test_a_drain_warns_before_it_gives_up_a_rack(c: Cluster) -> None:
+    c.create("orders", [[1, 4]])
+    for id, rack in [(1, "a"), (2, "a"), (4, "b")]:
+        restart(c.brokers[id], {"broker.rack": rack})
+    assert "broker 3 has no broker.rack" in run(c, "cluster drain 4 --dry-run")
+    restart(c.brokers[3], {"broker.rack": "b"})
+    assert "warning" not in run(c, "cluster drain 4 --dry-run")
+
+    c.brokers[3].stop()
+    await_fenced(c, 3)
+    [warning] = json.loads(run(c, "cluster drain 4 --dry-run -o json"))["warnings"]
+    assert "orders-0, end up in fewer racks" in warning and "start or uncordon broker 3" in warning
+    assert warning in run(c, "cluster drain 4")
+
+
+@pytest.mark.parametrize("was_cordoned", [False, True])
+def test_a_drain_that_another_has_overtaken_leaves_the_cordon_as_it_was(
+    c: Cluster, was_cordoned: bool
+) -> None:
+    c.create("orders", [[1, 2, 3]])
+    # A move to a stopped broker holds the drain between its check and its plan.
+    c.create("moving", [[3]])
+    if was_cordoned:
+        run(c, "configs set --broker 3 cordoned.log.dirs=*")
+    c.brokers[2].stop()
+    await_fenced(c, 2)
+    assert reassign(c.brokers[1], "moving", [2]) == 0
+    with subprocess.Popen(command(c, "cluster drain 3 -o json"), stdout=subprocess.PIPE) as drain:
+        try:
+            assert any(json.loads(it)["event"] == "waiting" for it in drain.stdout or ())
+            run(c, "configs set --broker 4 cordoned.log.dirs=*")
+            c.brokers[2].start()
+            assert drain.wait(60) == REFUSED
+        finally:
+            drain.kill()
+    assert is_cordoned(c, 3) == was_cordoned

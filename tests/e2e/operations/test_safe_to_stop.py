@@ -3,7 +3,7 @@
 import json
 import subprocess
 import urllib.error
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from typing import Any
 
 import pytest
@@ -110,3 +110,35 @@ def test_one_upgraded_broker_is_enough() -> None:
         wait(c, 2)
         c.brokers[2].kill()
         await_risks(c, 1, quorum="controller 2 does not respond", min_isr="broker 2 does not respond")
+
+
+def test_two_operators_who_wait_for_the_same_node_are_released_in_turn() -> None:
+    with Cluster("--combined", timers=TIMERS) as c, ThreadPoolExecutor() as pool:
+        c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
+        c.brokers[3].stop()
+        waits = {pool.submit(wait, c, id): id for id in (1, 2)}
+        wait(c, 1, "--timeout=3s", code=TIMED_OUT)
+        c.brokers[3].start()
+
+        first = waits.pop(next(as_completed(waits)))
+        [(waiting, second)] = waits.items()
+        refusal = wait(c, second, "--timeout=2s", code=TIMED_OUT).stderr
+        assert f"{first} has just been allowed to stop" in refusal and not waiting.done()
+        c.brokers[first].stop()
+        c.brokers[first].start()
+        waiting.result()
+
+
+def test_only_a_hook_takes_a_lease_without_waiting() -> None:
+    with Cluster(timers=TIMERS) as c:
+        c.create("orders", [[1, 2, 3]], min_insync_replicas=2)
+        for node in c.nodes:
+            assert route(node, "wait_ms=60000")[0] == 200
+            assert "allowed to stop" not in json.dumps([route(other) for other in c.nodes])
+        assert route(c.brokers[1], "lease=true")[0] == 400
+
+        wait(c, "--at", c.brokers[1].http, "--lease")
+        assert "broker 1 has just been allowed to stop" in route(c.brokers[2])[1]["text"]
+        assert "allowed to stop" not in route(c.controllers[101])[1]["text"]
+        # Nobody stops broker 1, so its lease expires.
+        wait(c, 2)

@@ -1,0 +1,56 @@
+//! Cordons the brokers of a drain, and lifts those cordons again if the drain is refused.
+//!
+//! Checking first is not enough: two drains can each pass their check, and then meet the other's cordon.
+
+use minikafka_command::reassignment::join;
+use minikafka_command::{Kind, Outcome, errln};
+use minikafka_model::BrokerId;
+
+use super::mover::Mover;
+use super::snapshot::{Snapshot, is_cordoned};
+use crate::commands::versions;
+
+impl Mover<'_> {
+    /// Runs `work` while the drained brokers are cordoned.
+    pub(super) async fn with_cordons<T>(
+        &self,
+        snapshot: &Snapshot,
+        work: impl Future<Output = Outcome<T>>,
+    ) -> Outcome<T> {
+        let mut added = Vec::new();
+        for id in snapshot.brokers.keys().copied().filter(|id| self.goal.drains(*id)) {
+            if self.is_cordoned(snapshot, id).await == Some(false) {
+                added.push(id);
+            }
+            self.admin.cordon_broker(id).await?;
+        }
+
+        let failure = match work.await {
+            Ok(done) => return Ok(done),
+            Err(failure) => failure,
+        };
+        let must_undo = failure.kind() == Kind::Refused && !self.has_moved.get();
+        let mut left = Vec::new();
+        for id in added {
+            if !must_undo || self.admin.uncordon_broker(id).await.is_err() {
+                left.push(id);
+            }
+        }
+        if !left.is_empty() {
+            errln!(
+                "warning: broker {} stays cordoned; `minikafka configs unset --broker ID cordoned.log.dirs` lifts that",
+                join(left)
+            );
+        }
+        Err(failure)
+    }
+
+    /// Only a broker itself describes its configs, so the others are asked about one that is down.
+    async fn is_cordoned(&self, snapshot: &Snapshot, id: BrokerId) -> Option<bool> {
+        if snapshot.running.contains(&id) {
+            return is_cordoned(self.admin, id).await.ok();
+        }
+        let cluster = self.admin.describe_cluster().await.ok()?;
+        Some(versions(&self.options.connection, &cluster).await?.cordoned?.contains(&id.0))
+    }
+}

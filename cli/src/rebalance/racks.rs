@@ -1,0 +1,52 @@
+//! Warns of a plan that leaves partitions in fewer racks.
+
+use std::collections::BTreeSet;
+
+use minikafka_command::reassignment::{Assignment, join, name};
+use minikafka_model::BrokerId;
+
+use super::planner::Goal;
+use super::snapshot::Snapshot;
+
+pub(super) fn warnings(snapshot: &Snapshot, targets: &Assignment, goal: &Goal) -> Vec<String> {
+    lost_racks(snapshot, targets, goal).into_iter().chain(missing_racks(snapshot, goal)).collect()
+}
+
+fn lost_racks(snapshot: &Snapshot, targets: &Assignment, goal: &Goal) -> Option<String> {
+    let rack = |id: &BrokerId| snapshot.brokers.get(id)?.rack.as_deref();
+    let racks = |replicas: &[BrokerId]| BTreeSet::from_iter(replicas.iter().filter_map(rack));
+    let narrowed =
+        targets.iter().filter(|(key, after)| racks(after).len() < racks(&snapshot.assignment[key]).len());
+    let narrowed: Vec<_> = narrowed.collect();
+    let (first, _) = narrowed.first()?;
+
+    let adds_rack = |id: &BrokerId| {
+        rack(id).is_some_and(|rack| narrowed.iter().any(|(_, after)| !racks(after).contains(rack)))
+    };
+    let unavailable =
+        snapshot.brokers.iter().filter(|(id, broker)| !broker.accepts_replicas && !goal.drains(**id));
+    let helpers: Vec<_> = unavailable.map(|(id, _)| *id).filter(adds_rack).collect();
+    let remedy = if helpers.is_empty() {
+        "add a broker in another rack".to_owned()
+    } else {
+        format!("start or uncordon broker {}", join(helpers))
+    };
+    Some(format!(
+        "{} partition(s), such as {}, end up in fewer racks; to restore the spread, {remedy}, and run `minikafka cluster \
+         balance`",
+        narrowed.len(),
+        name(first)
+    ))
+}
+
+fn missing_racks(snapshot: &Snapshot, goal: &Goal) -> Option<String> {
+    let staying = snapshot.brokers.iter().filter(|(id, _)| !goal.drains(**id));
+    let (with_rack, without): (Vec<_>, Vec<_>) = staying.partition(|(_, broker)| broker.rack.is_some());
+    if with_rack.is_empty() || without.is_empty() {
+        return None;
+    }
+    let ids = join(without.into_iter().map(|(id, _)| id));
+    Some(format!(
+        "broker {ids} has no broker.rack, and counts as a further rack; set it and restart that broker"
+    ))
+}
