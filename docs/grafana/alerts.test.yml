@@ -77,3 +77,15 @@ tests:
         exp_samples:
           - {labels: '{alertname="AllNodesDown"}', value: 1}
           - {labels: '{alertname="NoActiveController"}', value: 1}
+
+  - name: a replaced host tries to register between its restarts
+    interval: 1m
+    input_series:
+      - *controller
+      - *active
+      - {series: 'minikafka_controller_refused_nodes{reason="duplicate_node"}', values: 0 1 0 0 1}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="NodeRefused"}', value: 1}

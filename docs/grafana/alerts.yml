@@ -29,6 +29,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} controllers are active; there should be one. Without one no leader is elected and no ISR changes."
+      # A refused broker exits after a minute, and its service manager may wait five before the next start.
+      - alert: NodeRefused
+        expr: max by (reason) (max_over_time(minikafka_controller_refused_nodes[6m])) > 0
+        for: 0s
+        labels: {severity: warning}
+        annotations:
+          summary: "A node keeps trying to join ({{ $labels.reason }}): run `minikafka explain --cluster`, and stop it."
       - alert: PartitionWithoutLeader
         expr: max(kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 10s
