@@ -31,7 +31,7 @@ def archive(root: Path, names: list[str], entry_point: list[str]) -> Path:
     config = {
         "os": "linux",
         "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],
-        "config": {"Entrypoint": entry_point},
+        "config": {"Entrypoint": entry_point, "Env": ["PATH=/usr/bin:/bin"]},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
     }
     manifest = [{"Config": "config.json", "RepoTags": names, "Layers": ["layer.tar"]}]
@@ -44,12 +44,22 @@ def archive(root: Path, names: list[str], entry_point: list[str]) -> Path:
     return path
 
 
-def slim(directory: Path) -> Path:
-    """The files of the slim image, with the binary under test, which need not be static."""
+def slim(directory: Path, binary: Path = BINARY, tags: tuple[str, ...] = TAGS) -> Path:
+    """The files of the slim image, with a binary that need not be static."""
     root = directory / "slim"
-    subprocess.run([ROOT / "packaging/docker/pack", BINARY, root, directory / "full"], check=True)
-    copy_libraries(BINARY, root)
-    return archive(root, [f"{REPOSITORY}:{tag}" for tag in TAGS], ["/usr/bin/minikafka"])
+    subprocess.run([ROOT / "packaging/docker/pack", binary, root, directory / "full"], check=True)
+    copy_libraries(binary, root)
+    return archive(root, [f"{REPOSITORY}:{tag}" for tag in tags], ["/usr/bin/minikafka"])
+
+
+def with_shell(directory: Path) -> Path:
+    """Takes the place of the full image, with programs that every Debian has."""
+    root = directory / "shell"
+    (root / "bin").mkdir(parents=True)
+    for name in ("sh", "gzip", "mkdir", "mktemp", "mv", "rm", "sleep", "tar", "touch"):
+        shutil.copy(f"/bin/{name}", root / "bin")
+        copy_libraries(root / "bin" / name, root)
+    return archive(root, [f"{REPOSITORY}:{tag}-full" for tag in TAGS], [])
 
 
 def sandbox(directory: Path) -> Path:

@@ -17,7 +17,15 @@ HOME = Path("/run/kubernetes")
 NODE = "worker"
 ADDRESS = "10.88.0.1"
 RUNC = "runc --root /run/containerd/runc/k8s.io"
-VOLUMES = 20
+VOLUMES = 80
+DISKS = Path("/var/lib/volumes")
+STORAGE_CLASS = {
+    "apiVersion": "storage.k8s.io/v1",
+    "kind": "StorageClass",
+    "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+    "provisioner": "kubernetes.io/no-provisioner",
+    "allowVolumeExpansion": True,
+}
 API_SERVER = f"""kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir {HOME}
     --bind-address {ADDRESS} --advertise-address {ADDRESS} --service-cluster-ip-range 10.89.0.0/24
     --token-auth-file tokens.csv --disable-admission-plugins ServiceAccount --service-account-issuer test
@@ -25,7 +33,7 @@ API_SERVER = f"""kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir 
     --kubelet-preferred-address-types InternalIP"""
 API_CLIENTS = [
     """kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0
-        --flex-volume-plugin-dir volume-plugins""",
+        --flex-volume-plugin-dir volume-plugins --kube-api-qps 200""",
     "kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0",
     f"kubelet --kubeconfig kubeconfig --config kubelet.yaml --node-ip {ADDRESS}",
     # The size of the connection table is a setting of the whole machine.
@@ -50,12 +58,22 @@ def get(kind: str) -> dict[str, Any]:
     return {it["metadata"]["name"]: it for it in json.loads(shell(f"kubectl get {kind} -o json"))["items"]}
 
 
+def import_image(archive: Path) -> None:
+    shell(f"ctr --namespace k8s.io images import {archive}")
+
+
+def disk_of(pod: str) -> Path:
+    return DISKS / get("pvc")[f"data-{pod}"]["spec"]["volumeName"]
+
+
 def local_volume(name: str) -> dict[str, Any]:
     """Like a new disk, the volume belongs to root and contains lost+found."""
-    path = Path("/var/lib/volumes") / name
-    (path / "lost+found").mkdir(0o700, parents=True)
+    path = DISKS / name
+    shell(f"mount --mkdir -t tmpfs -o mode=755 tmpfs {path}")
+    (path / "lost+found").mkdir(0o700)
     on_node = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [NODE]}]}
     spec = {
+        "storageClassName": "local",
         "capacity": {"storage": "10Gi"},
         "accessModes": ["ReadWriteOnce"],
         "local": {"path": str(path)},
@@ -84,18 +102,22 @@ class Kubernetes:
             self.spawn(command)
         eventually("containerd responds", lambda: shell("ctr version"), 60)
         with tempfile.TemporaryDirectory(dir=HOME) as directory:
-            for build in (images.sandbox, images.slim):
-                shell(f"ctr --namespace k8s.io images import {build(Path(directory))}")
+            for build in (images.sandbox, images.slim, images.with_shell):
+                import_image(build(Path(directory)))
         eventually("the API server is ready", lambda: shell("kubectl get --raw /readyz"), 120, every=1)
         for command in API_CLIENTS:
             self.spawn(command)
+        shell("kubectl create -f -", json.dumps(STORAGE_CLASS))
         shell("kubectl create -f -", "".join(json.dumps(local_volume(f"disk-{n}")) for n in range(VOLUMES)))
         eventually("the node takes pods", lambda: "taints" not in get("nodes")[NODE]["spec"], 120, every=1)
 
-    def kill_containers(self) -> None:
-        """Sends SIGKILL to everything in every pod."""
+    def kill_containers(self, namespace: str = "default") -> None:
+        """Sends SIGKILL to everything in every pod of a namespace."""
         for container in json.loads(shell(f"{RUNC} list --format json")) or []:
-            if container["pid"]:
+            if (
+                container["pid"]
+                and container["annotations"]["io.kubernetes.cri.sandbox-namespace"] == namespace
+            ):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(container["pid"], signal.SIGKILL)
 

@@ -1,95 +1,40 @@
-"""The procedures in docs/operating/kubernetes.md, on a real Kubernetes."""
+"""Installing, changing and scaling by docs/operating/kubernetes.md, on a real Kubernetes."""
 
 import contextlib
 import json
-import re
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import confluent_kafka
 import images
-import node_logs
 import pytest
-from cluster import BINARY, ROOT
+from charts import CHART, previous_chart
+from cluster import BINARY
 from confluent_kafka.admin import AdminClient
-from local_kubernetes import NODE, Kubernetes, attempt, get, shell
+from helm_release import (
+    DOMAIN,
+    FIRST_TAG,
+    INSTALL,
+    ONE_NODE,
+    SECOND_TAG,
+    UPGRADE,
+    ZONE,
+    Release,
+    await_replaced,
+    containers,
+    follow,
+    install,
+    minikafka,
+)
+from local_kubernetes import NODE, attempt, get, import_image, shell
 from maintenance import stock_clients
+from previous_release import PREVIOUS
 from waiting import eventually
 
-MANUAL = ROOT / "docs/operating/kubernetes.md"
-FIRST_TAG, SECOND_TAG = images.TAGS
-DOMAIN = "kafka-nodes.default.svc.cluster.local"
-INSTALL = f"helm install kafka packaging/helm/minikafka --set image.repository={images.REPOSITORY}"
-UPGRADE = "helm upgrade kafka packaging/helm/minikafka --reset-then-reuse-values"
+pytestmark = pytest.mark.usefixtures("clone")
+
 TIMED_OUT = 5
-
-
-@pytest.fixture(scope="module")
-def kubernetes():
-    with contextlib.closing(Kubernetes()) as kubernetes:
-        node_logs.containers.add(kubernetes)
-        kubernetes.start()
-        shell("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
-        yield kubernetes
-        node_logs.containers.remove(kubernetes)
-
-
-@pytest.fixture(autouse=True)
-def clone(kubernetes, tmp_path, monkeypatch):
-    (tmp_path / "packaging").symlink_to(ROOT / "packaging")
-    monkeypatch.chdir(tmp_path)
-    yield
-    shell(f"kubectl delete statefulsets,services,pdb,configmaps,secrets --all; kubectl uncordon {NODE}")
-    kubernetes.kill_containers()
-    shell("kubectl delete pods,pvc --all --now; kubectl delete --raw /api/v1/namespaces/default/events")
-
-
-class Release:
-    """What `stock_clients` needs of a cluster."""
-
-    bootstrap = "kafka.default.svc.cluster.local:9092"
-
-    def create(self, topic, assignment, min_insync_replicas):
-        config = f"min.insync.replicas={min_insync_replicas}"
-        minikafka(f"topic create {topic} --partitions {len(assignment)} --config {config}")
-        minikafka("wait healthy")
-        return topic
-
-
-def blocks(heading):
-    section = MANUAL.read_text().split(f"\n## {heading}\n")[1].split("\n##")[0]
-    found = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
-    assert found, f"no commands under {heading}"
-    return found
-
-
-def follow(heading, tag=FIRST_TAG):
-    print(heading, shell(f"IMAGE={images.REPOSITORY} TAG={tag}\n" + "".join(blocks(heading))), sep="\n")
-
-
-def minikafka(words):
-    return shell(f"kubectl exec kafka-0 -- minikafka {words}")
-
-
-def containers():
-    """The id of each running container, by pod."""
-    return {
-        name: status["containerID"]
-        for name, pod in get("pods").items()
-        for status in pod["status"].get("containerStatuses", [])
-        if "running" in status["state"]
-    }
-
-
-def await_replaced(before):
-    def are_new():
-        now = containers()
-        return all(now[pod] != before[pod] for pod in before)
-
-    eventually("new containers run", are_new, 120, every=1)
-    shell("kubectl wait --for condition=Ready pods --all --timeout 2m")
-    minikafka("wait healthy")
 
 
 def brokers_with_replicas():
@@ -144,6 +89,9 @@ def test_combined_nodes_roll_out_scale_and_die_without_losing_a_record(kubernete
     assert "minikafka_build_info" in shell(f"curl -fsS http://kafka-1.{DOMAIN}:9644/metrics")
     with stock_clients(Release()) as advance:
         roll_out_while_a_pod_is_down("kafka", advance)
+        assert "log.retention.hours=24" in minikafka(
+            "kafka-configs.sh --bootstrap-server localhost:9092 --describe --all --broker 0"
+        )
 
         before = containers()
         follow("Scale up")
@@ -213,11 +161,16 @@ def test_an_upgrade_cannot_change_what_is_fixed():
         "controllers.count=5,brokers.count=5": "voters",
         "layout=separate": "voters",
         "clusterDomain=other.local": "voters",
+        "fullnameOverride=other": "name",
         "clusterId=other": "clusterId",
         "tls.secretName=a,tls.subject=CN=a,metrics.secretName=a": "protocol",
     }.items():
         assert f"cannot change the {what} from" in attempt(f"{UPGRADE} --set {values}").stderr
+    assert "Work on the volumes" in attempt(f"{UPGRADE} --set maintenanceImage=shell").stderr
     assert get("configmaps")["kafka"] == before
+
+    assert "--all-brokers min.insync.replicas=3" in shell(f"{UPGRADE} --set config.min.insync.replicas=3")
+    assert "WARNING" not in shell(UPGRADE)
 
 
 def test_a_required_spread_leaves_one_pod_without_a_quorum_which_still_uninstalls():
@@ -231,5 +184,125 @@ def test_a_required_spread_leaves_one_pod_without_a_quorum_which_still_uninstall
     eventually("two pods find no node", lambda: refused() == 2, 60, every=1)
     [pod] = eventually("the third runs", containers, 60, every=1)
     assert get("pods")[pod]["metadata"]["annotations"]["note"] == text
-    shell("helm uninstall kafka --cascade foreground --wait --timeout 2m")
-    assert get("pods") == {}
+    shell("helm uninstall kafka --cascade foreground")
+    eventually("the pods are gone", lambda: get("pods") == {}, 120, every=1)
+
+
+def test_the_previous_release_upgrades_with_its_data(tmp_path):
+    if not PREVIOUS.binary.exists():
+        pytest.skip(PREVIOUS.why_missing)
+    chart = previous_chart(tmp_path)
+    import_image(images.slim(tmp_path, PREVIOUS.binary, (PREVIOUS.version,)))
+    shell(f"helm install kafka {chart} --set image.repository={images.REPOSITORY} --wait")
+    assert PREVIOUS.version in minikafka("cluster info")
+    claims = get("pvc")
+
+    with stock_clients(Release()) as advance:
+        before = containers()
+        shell(f"helm upgrade kafka {CHART} --reuse-values --set image.tag={FIRST_TAG} --wait")
+        await_replaced(before)
+        advance()
+    eventually("all nodes are upgraded", lambda: PREVIOUS.version not in minikafka("cluster info"), 30)
+    assert get("pvc") == claims
+    assert failed_hooks() == []
+
+
+def test_a_confirmation_covers_one_scale_down():
+    def refusal(values):
+        done = attempt(f"{UPGRADE} --set {values}")
+        assert "brokers.count would fall" in done.stderr, done
+        return done.stderr
+
+    shell(f"kubectl cordon {NODE}; {INSTALL} --set brokers.count=5")
+    assert "cluster drain 3 4`" in refusal("brokers.count=3,scaleDown.drained=true")
+    confirmation = refusal("brokers.count=4").split()[-1]
+    refusal(f"brokers.count=3,{confirmation}")
+    shell(f"{UPGRADE} --set brokers.count=4,{confirmation}")
+    refusal("brokers.count=3")
+    shell("helm rollback kafka 1")
+    refusal(f"brokers.count=4,{confirmation}")
+    assert get("statefulsets")["kafka"]["spec"]["replicas"] == 5
+
+    # The manual warns of this.
+    shell("helm rollback kafka 2")
+    assert get("statefulsets")["kafka"]["spec"]["replicas"] == 4
+
+
+def test_an_installation_of_the_previous_chart_scales_down_until_it_opts_in(tmp_path):
+    shell(f"kubectl cordon {NODE}")
+    shell(f"helm install kafka {previous_chart(tmp_path)} --set image.repository=none,brokers.count=6")
+    assert "cannot change the name" in attempt(f"{UPGRADE} --set fullnameOverride=other").stderr
+    for count in (5, 4):
+        assert "Set scaleDown.guard=true" in shell(f"{UPGRADE} --set brokers.count={count}")
+    shell(f"{UPGRADE} --set scaleDown.guard=true")
+    forgetful = f"helm upgrade kafka {CHART} --set image.repository=none"
+    assert "would fall from 4 to 3" in attempt(forgetful).stderr
+    shell(f"{forgetful},scaleDown.guard=false")
+
+
+def test_a_dependency_serves_beside_its_parent_and_an_alias():
+    shell("helm create shop; sed -i 's/^replicaCount: 1/replicaCount: 0/' shop/values.yaml")
+    follow("Install as a dependency")
+    minikafka("topic create orders")
+    before = containers()
+
+    with open("shop/Chart.yaml", "a") as file:
+        file.write('  - {name: minikafka, version: "*", alias: audit}\n')
+    values = f"{ONE_NODE},fullnameOverride=audit,image.repository={images.REPOSITORY},image.tag={FIRST_TAG}"
+    upgrade = "helm upgrade shop ./shop --set " + ",".join(f"audit.{it}" for it in values.split(","))
+    shell(f"{upgrade} --wait")
+    assert "orders" not in shell("kubectl exec audit-0 -- minikafka topic list")
+    assert before.items() < containers().items()
+    assert {"shop", "kafka", "audit"} < get("services").keys()
+    assert "name from audit to other" in attempt(f"{upgrade},audit.fullnameOverride=other").stderr
+
+
+def rack():
+    [broker] = json.loads(minikafka("cluster info -o json"))["brokers"]
+    return broker["rack"]
+
+
+def await_in_status(text):
+    eventually(f"the pod shows {text}", lambda: text in str(get("pods")["kafka-0"]["status"]), 60, every=0.5)
+
+
+def test_the_rack_comes_from_the_list_of_nodes():
+    install(ONE_NODE)
+    assert "no node with the label" in attempt(f"{UPGRADE} --set rackFrom=nodeList").stderr
+    shell(f"kubectl label node {NODE} {ZONE}=zone-a")
+    follow("Spread replicas over zones")
+    assert rack() == "zone-a"
+
+    # The pod now lands on a node that Helm has not seen.
+    rename = json.dumps({"data": {NODE: None, "retired": "broker.rack=zone-a"}})
+    shell(f"kubectl patch configmap kafka-zones -p '{rename}'")
+    shell(f"kubectl label node {NODE} {ZONE}=zone-b --overwrite; kubectl delete pod kafka-0")
+    await_in_status(f"/zones-at-last-helm-upgrade/{NODE}: No such file or directory")
+    shell(f"{UPGRADE} --wait")
+    assert rack() == "zone-b"
+
+
+def test_a_pod_waits_for_its_zone_label_and_has_its_account_priority_and_volumes():
+    shell("""
+        kubectl create serviceaccount streaming
+        kubectl create priorityclass streaming --value 1000
+        kubectl create configmap extra --from-literal extra.properties=num.partitions=7
+    """)
+    values = {
+        "rackFrom": "podLabel",
+        "serviceAccountName": "streaming",
+        "priorityClassName": "streaming",
+        "extraVolumes": [{"name": "extra", "configMap": {"name": "extra"}}],
+        "extraVolumeMounts": [{"name": "extra", "mountPath": "/extra"}],
+    }
+    shell(f"{INSTALL} --set image.tag={FIRST_TAG},{ONE_NODE} --values -", json.dumps(values))
+    await_in_status("node affinity")
+    shell(f"kubectl label node {NODE} {ZONE}=zone-c")
+    await_in_status("missing value for ZONE_LABEL_OF_POD")
+    # Kubernetes 1.35 does this when it schedules the pod.
+    shell(f"kubectl label pod kafka-0 {ZONE}=zone-c; kubectl rollout status statefulset kafka")
+    assert rack() == "zone-c"
+
+    spec = get("pods")["kafka-0"]["spec"]
+    assert (spec["serviceAccountName"], spec["priority"]) == ("streaming", 1000)
+    assert "num.partitions=7" in minikafka("container --print --config /extra/extra.properties")
