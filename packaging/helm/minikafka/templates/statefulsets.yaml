@@ -200,6 +200,10 @@ spec:
             preStop:
               exec:
                 command: [/usr/bin/minikafka, wait, safe-to-stop, --at, "9644", --accept-permanent,
+                  {{- /* The image of 0.3.0 lacks this flag, and its pod would stop without waiting. */}}
+                  {{- if not (regexMatch ":v?0[.]3([^0-9/][^/]*)?$" $image) }}
+                  --lease,
+                  {{- end }}
                   --timeout, {{ $values.shutdown.safeWaitSeconds }}s]
           {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
