@@ -1,6 +1,8 @@
 //! The first message of a Raft stream, and the reasons for refusing its sender.
 
-use minikafka_metadata::MAX_LEVEL;
+use std::sync::atomic::Ordering;
+
+use minikafka_metadata::{IDENTITY_LEVEL, MAX_LEVEL};
 use minikafka_model::{ControllerId, Founding, MetadataOffset};
 use minikafka_proto::raft::envelope::Body;
 use minikafka_proto::raft::{Envelope, Hello};
@@ -26,7 +28,7 @@ pub(crate) fn hello(ours: &Shared, to: ControllerId) -> Envelope {
         leads_receiver: picture.active && picture.quorum.voters.iter().any(|voter| voter.id == to),
         voters_offset: voters.map_or(0, |set| set.offset.0),
         voters: voters.map(|set| set.voters.encode()).unwrap_or_default(),
-        forced: ours.is_forced,
+        forced: ours.is_forced.load(Ordering::Acquire),
     };
     Envelope {
         founding: encode_founding(ours.identity.founding()),
@@ -65,6 +67,14 @@ pub(crate) fn check(
     let id = ControllerId(them);
     let claimant = if hello.leads_receiver { Claimant::Leader(id) } else { Claimant::Controller(id) };
     ours.check_founding(claimant, founding)?;
+    // An older release sends no founding. With other voters than ours, it can only be of a cluster without an id.
+    if hello.max_feature_level < IDENTITY_LEVEL.into()
+        && !ours.addresses.is_dynamic()
+        && !ours.addresses.voters().contains_key(&id)
+    {
+        ours.check_founding(Claimant::OlderRelease(id), Some(Founding::WITHOUT_ID))?;
+    }
+
     if let Err(reason) = check_not_duplicate(ours, id, hello) {
         ours.refusals.lock().record_duplicate(ours.clock.mono(), id, hello.endpoint.clone(), reason.clone());
         return Err(reason);
@@ -113,7 +123,7 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
 fn check_own_vote(ours: &Shared, hello: &Hello) -> Result<(), Superseded> {
     let picture = ours.picture.load();
     match (&picture.committed_voters, committed_voters(hello)) {
-        (Some(voters), Some(other)) if !ours.is_forced => {
+        (Some(voters), Some(other)) if !ours.is_forced.load(Ordering::Acquire) => {
             Membership { id: ours.id, directory: picture.directory, endpoint: &ours.endpoint, voters }
                 .check(&other)
         }

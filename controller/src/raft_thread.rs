@@ -156,6 +156,9 @@ impl RaftThread {
         if role(&old) != role(&new) {
             shared.turns.send_modify(|turn| *turn += 1);
         }
+        if new.caught_up && self.engine.raft().is_admitted() {
+            shared.is_forced.store(false, Ordering::Release);
+        }
         let end = shared.feed.end();
         shared.feed_end.send_if_modified(|known| std::mem::replace(known, end) != end);
         if new.stats.activations > old.stats.activations {

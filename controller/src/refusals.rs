@@ -29,6 +29,8 @@ struct DuplicateController {
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     pub(crate) claims: Claims,
+    /// The last claim that stopped the clients. They may still come here after the other cluster has moved on.
+    last_suspension: Option<Claim>,
     duplicates: BTreeMap<ControllerId, DuplicateController>,
 }
 
@@ -44,15 +46,28 @@ impl Refusals {
     }
 
     /// Lists the refused controllers and other foundings together with the duplicates among `brokers`.
-    pub(crate) fn list(&self, now: Mono, own: OwnQuorum, brokers: &[Duplicate]) -> Vec<RefusedNode> {
+    pub(crate) fn list(&mut self, now: Mono, own: OwnQuorum, brokers: &[Duplicate]) -> Vec<RefusedNode> {
         let controllers =
             self.duplicates.values().filter(|it| now.since(it.last_attempt) < DUPLICATE_LIFETIME);
         let controllers = controllers.map(|it| format!("A duplicate keeps trying to join: {}.", it.reason));
         let duplicates = brokers.iter().map(describe_duplicate).chain(controllers);
 
-        let claims =
-            self.claims.current(now, own.founding).into_iter().map(|claim| describe_claim(claim, own));
-        claims.chain(duplicates.map(|text| RefusedNode { reason: RefusalReason::Duplicate, text })).collect()
+        let claims = self.claims.current(now, own.founding);
+        let suspension =
+            claims.iter().copied().find(|claim| own.is_sole_voter && claim.suspends_sole_voter());
+        self.last_suspension = suspension.or(self.last_suspension);
+        let mut refused: Vec<_> = claims.into_iter().map(|claim| describe_claim(claim, own)).collect();
+        if let Some(claim) = self.last_suspension
+            && refused.is_empty()
+        {
+            let mismatch = describe_mismatch(claim.mismatch, own.id, claim.claimant);
+            let text =
+                format!("An older cluster has claimed the only controller since its start: {mismatch}.");
+            refused.push(RefusedNode { reason: RefusalReason::OtherFounding, text });
+        }
+
+        refused.extend(duplicates.map(|text| RefusedNode { reason: RefusalReason::Duplicate, text }));
+        refused
     }
 }
 
@@ -80,12 +95,13 @@ fn describe_claim(claim: Claim, own: OwnQuorum) -> RefusedNode {
 
 fn describe_duplicate(Duplicate { broker, addresses, is_superseded, .. }: &Duplicate) -> String {
     let outlook = if *is_superseded {
-        "It was replaced, and stays refused"
+        "It was replaced, and stays refused. If it has the right records and the other took the id by mistake, stop the \
+         other and use force-registration. Otherwise stop"
     } else {
-        "It would take that id at the next restart of the other"
+        "It would take that id at the next restart of the other. Stop"
     };
     format!(
-        "A duplicate at {addresses} keeps trying to register as broker {broker}. {outlook}. Stop it and keep it from \
+        "A duplicate at {addresses} keeps trying to register as broker {broker}. {outlook} it and keep it from \
          starting (\"Replacing a host\" in docs/operating/deploy.md)."
     )
 }

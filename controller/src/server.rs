@@ -350,7 +350,7 @@ fn share(
         id: settings.id,
         identity,
         incarnation: rand::random(),
-        is_forced,
+        is_forced: is_forced.into(),
         refusals: Mutex::default(),
         stop_leases: Mutex::default(),
         cluster: engine.cluster_id().clone(),

@@ -137,8 +137,8 @@ pub(crate) struct Shared {
     pub(crate) identity: Arc<ClusterIdentity>,
     /// Tells this process from earlier ones.
     pub(crate) incarnation: u32,
-    /// The operator lets it take its vote back from a successor.
-    pub(crate) is_forced: bool,
+    /// The operator lets it take its vote back from a successor. Cleared once it has.
+    pub(crate) is_forced: AtomicBool,
     pub(crate) refusals: Mutex<Refusals>,
     pub(crate) stop_leases: Mutex<StopLeases>,
     /// `host:port` at which the other controllers can reach this one.

@@ -2,9 +2,11 @@
 //!
 //! Checking first is not enough: two drains can each pass their check, and then meet the other's cordon.
 
+use minikafka_client::{ConfigChange, ConfigResource};
 use minikafka_command::reassignment::join;
 use minikafka_command::{Kind, Outcome, errln};
 use minikafka_model::BrokerId;
+use minikafka_model::config::keys;
 
 use super::mover::Mover;
 use super::snapshot::{Snapshot, is_cordoned};
@@ -32,7 +34,7 @@ impl Mover<'_> {
         let must_undo = failure.kind() == Kind::Refused && !self.has_moved.get();
         let mut left = Vec::new();
         for id in added {
-            if !must_undo || self.admin.uncordon_broker(id).await.is_err() {
+            if !must_undo || self.lift_cordon(snapshot, id).await.is_err() {
                 left.push(id);
             }
         }
@@ -43,6 +45,16 @@ impl Mover<'_> {
             );
         }
         Err(failure)
+    }
+
+    async fn lift_cordon(&self, snapshot: &Snapshot, id: BrokerId) -> Outcome {
+        self.admin.uncordon_broker(id).await?;
+        if self.is_cordoned(snapshot, id).await == Some(true) {
+            // The drain has replaced the empty value that overrode a cordon in the broker's file.
+            let empty = [(keys::CORDONED_LOG_DIRS.name().to_owned(), ConfigChange::Set(String::new()))];
+            self.admin.alter_configs(&ConfigResource::Broker(id), &empty, false).await?;
+        }
+        Ok(())
     }
 
     /// Only a broker itself describes its configs, so the others are asked about one that is down.

@@ -20,21 +20,22 @@ const MAX_FORMER_DIRECTORIES: usize = 64;
 impl Draft<'_> {
     /// Refuses a former directory, unless it is on the host of its successor.
     pub(crate) fn check_not_superseded(&self, it: &RegisterBroker) -> Result<(), Refusal> {
-        let Some((former, successor)) = self.former_directory(it).zip(self.image.broker(it.broker)) else {
-            return Ok(());
+        let Some(successor) = self.image.broker(it.broker) else { return Ok(()) };
+        let is_other_address = !is_same_address(&it.listeners, successor);
+        let is_superseded = match self.former_directory(it) {
+            Some(former) => former.was_duplicate || is_other_address,
+            None => is_other_address && self.image.identity_enabled() && was_copied(it, successor),
         };
-        let is_same_host = !former.was_duplicate && is_same_address(&it.listeners, successor);
-        if is_same_host || it.is_forced {
+        if !is_superseded || it.is_forced {
             return Ok(());
         }
 
         let text = format!(
-            "broker {} was replaced: the directory {} is superseded by that of the host at {}. Stop this node and \
+            "broker {} was replaced: its directory is superseded by that of the host at {}. Stop this node and \
              keep it from starting. To return to this directory, and give up the records that only the other has, stop \
              the other host, create the file force-registration in log.dirs here, and restart (\"Replacing a host\" in \
              docs/operating/deploy.md)",
             it.broker,
-            former.id,
             addresses(&successor.listeners)
         );
         Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, text))
@@ -73,6 +74,14 @@ impl Draft<'_> {
             self.put(Record::FormerDirectories { broker, directories });
         }
     }
+}
+
+/// Whether a copy of this directory has registered since it last ran. A directory that has moved remembers the
+/// latest registration.
+fn was_copied(it: &RegisterBroker, successor: &BrokerRegistration) -> bool {
+    it.log_dirs == successor.log_dirs
+        && it.incarnation != successor.incarnation
+        && it.history.is_some_and(|history| history.used.broker_epoch < successor.epoch)
 }
 
 /// Only the listeners that both have are compared, because one may have been added meanwhile.

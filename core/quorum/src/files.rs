@@ -14,6 +14,8 @@ pub const FORCE_RECOVERY_FILE: &str = "force-recovery";
 pub(crate) const LOG_DIR: &str = "__cluster_metadata-0";
 /// Damaged files are kept in directories with this prefix and a number. A broker ignores such names.
 const DAMAGED_PREFIX: &str = "metadata-damaged.";
+/// Has the last metadata that a leader's snapshot replaced although it lacked some of its topics.
+pub(crate) const REPLACED_DIR: &str = "metadata-replaced";
 /// The extension of a file that is being written. A starting broker removes `*.tmp` from a shared directory.
 pub(crate) const STAGED: &str = "new";
 

@@ -1,5 +1,6 @@
 """Hosts and disks that return after they were replaced or removed."""
 
+import shutil
 import urllib.request
 
 import pytest
@@ -30,7 +31,7 @@ def cordons(c):
     return [it["id"] for it in c.json("cluster info")["brokers"] if it["cordoned"]]
 
 
-@pytest.mark.parametrize("role", ["node", "controller"])
+@pytest.mark.parametrize("role", ["node", pytest.param("controller", marks=pytest.mark.slow)])
 def test_a_replaced_host_stays_out_until_the_operator_lets_it_in(c, role):
     first, _, old = (c.add(role, id, c.static(1, 2, 3)) for id in (1, 2, 3))
     c.add("broker", 9, c.static(1, 2, 3))
@@ -65,6 +66,32 @@ def test_a_replaced_host_stays_out_until_the_operator_lets_it_in(c, role):
     old.start()
     c.run("wait healthy")
     assert c.voters() == old_voters and not marker.exists()
+
+    # The file does not cover the next replacement of the same process.
+    if role == "controller":
+        old.pause()
+        unmount(successor)
+        successor.start()
+        eventually("the successor votes", lambda: c.voters() != old_voters, 90)
+        c.run("wait healthy")
+        successor.stop()
+        old.go_on()
+        assert "was replaced" in await_cause(first, "duplicate_node")["text"]
+
+
+def test_a_directory_moves_to_another_host_but_its_source_stays_out(c):
+    _, source = two_brokers(c)
+    source.stop()
+    shutil.copytree(source.data, c.data / "host-3")
+    moved = c.add("broker", 2, c.static(1), host=3)
+    moved.ready()
+    produce_all(c.bootstrap, "single", [b"new"])
+    moved.stop()
+    source.start()
+    await_log(source, SUPERSEDED)
+    moved.start()
+    moved.ready()
+    assert read_all(c.bootstrap, "single") == [(0, b"old"), (1, b"new")]
 
 
 def test_a_disk_that_is_mounted_again_returns_also_after_a_crash(c):

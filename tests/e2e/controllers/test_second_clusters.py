@@ -7,6 +7,7 @@ import pytest
 from clients import produce_all, read_all
 from cluster import eventually
 from deployment import Deployment, await_cause, await_log, mount, unmount
+from previous_release import PREVIOUS
 
 DYNAMIC = "features kraft.version=1"
 NO_SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 1 << 20}
@@ -97,11 +98,11 @@ def test_a_sole_voter_refuses_clients_for_as_long_as_the_older_cluster_claims_it
     assert "A second cluster" in c.run("wait healthy --timeout 5s", succeeds=False)
     assert "Clients are refused" in await_cause(first, "second_cluster")["text"]
 
-    # Without a leader, the claim is only a warning.
     third.kill()
     second.pause()
     first.ready()
     assert [it["NodeId"] for it in c.metadata(at=1)["Brokers"]] == [1]
+    assert "Warning" in await_cause(first, "nothing")["details"][0]
     with socket.create_connection(first.address(), 30) as connection:
         second.go_on()
         third.start()
@@ -226,6 +227,43 @@ def test_a_controller_that_a_restore_left_out_keeps_its_metadata(c):
         forgotten.start()
         forgotten.gone(30)
         assert "Two histories" in forgotten.log().splitlines()[-1] and segment.read_bytes() == before
+
+
+def test_metadata_that_a_snapshot_replaces_can_be_recovered():
+    with Deployment({"metadata.log.max.record.bytes.between.snapshots": 1}) as c:
+        *others, late = (c.add("controller", id, c.static(1, 2, 3)) for id in (1, 2, 3))
+        broker = c.add("broker", 9, c.static(1, 2, 3))
+        fill(c)
+        eventually("it has the topic", lambda: late.get("/v1/state")["controller"]["topics"], 30)
+        late.stop()
+        c.run("topic delete orders")
+        broker.stop()
+        late.start()
+        await_log(late, "installed the leader's snapshot")
+
+        for node in others:
+            node.kill()
+            unmount(node)
+        late.kill()
+        shutil.rmtree(late.data / "__cluster_metadata-0")
+        for name in ("quorum-state", "quorum-checkpoint"):
+            (late.data / name).unlink()
+        (late.data / "metadata-replaced").rename(late.data / "__cluster_metadata-0")
+        (late.data / "force-recovery").touch()
+        for node in (*others, late):
+            node.start()
+        await_log(late, "(1 topics)")
+
+
+@pytest.mark.slow
+def test_a_sole_voter_that_the_previous_release_claims_is_not_healthy(c):
+    if not PREVIOUS.binary.exists():
+        pytest.skip(PREVIOUS.why_missing)
+    node = c.add("node", 1, c.static(1))
+    old = c.add("controller", 2, c.static(1, 2, 3))
+    old.kill()
+    old.start(PREVIOUS.binary)
+    assert "older founding (no id yet)" in await_cause(node, "second_cluster")["text"]
 
 
 def test_a_named_copy_stays_apart_from_its_running_original(c):

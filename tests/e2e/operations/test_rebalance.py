@@ -247,15 +247,16 @@ def test_a_drain_warns_before_it_gives_up_a_rack(c: Cluster) -> None:
     assert warning in run(c, "cluster drain 4")
 
 
-@pytest.mark.parametrize("was_cordoned", [False, True])
+@pytest.mark.parametrize("cordon", [None, "*", ""], ids=["none", "cordoned", "overridden"])
 def test_a_drain_that_another_has_overtaken_leaves_the_cordon_as_it_was(
-    c: Cluster, was_cordoned: bool
+    c: Cluster, cordon: str | None
 ) -> None:
     c.create("orders", [[1, 2, 3]])
     # A move to a stopped broker holds the drain between its check and its plan.
     c.create("moving", [[3]])
-    if was_cordoned:
-        run(c, "configs set --broker 3 cordoned.log.dirs=*")
+    if cordon is not None:
+        restart(c.brokers[3], {"cordoned.log.dirs": "*"})
+        run(c, f"configs set --broker 3 cordoned.log.dirs={cordon}")
     c.brokers[2].stop()
     await_fenced(c, 2)
     assert reassign(c.brokers[1], "moving", [2]) == 0
@@ -267,4 +268,4 @@ def test_a_drain_that_another_has_overtaken_leaves_the_cordon_as_it_was(
             assert drain.wait(60) == REFUSED
         finally:
             drain.kill()
-    assert is_cordoned(c, 3) == was_cordoned
+    assert is_cordoned(c, 3) == bool(cordon)

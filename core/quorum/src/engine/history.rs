@@ -1,13 +1,16 @@
 //! Keeps the metadata of this controller apart from other histories: those of another founding, and those of a quorum
 //! that was restored without it.
 
-use minikafka_metadata::{Image, contradiction};
+use minikafka_metadata::{Image, contradiction, encode_snapshot};
 use minikafka_model::{Founding, MetadataOffset, seeded_bug};
 use minikafka_raft::{Message, RaftLog};
+use minikafka_storage::DiskOp;
 
 use super::Engine;
-use crate::error::QuorumError;
+use crate::error::{At, QuorumError};
+use crate::files::{self, REPLACED_DIR};
 use crate::seeded::SeededBug;
+use crate::snapshot::Snapshot;
 
 impl<R> Engine<R> {
     /// The founding that this controller belongs to. `None` while it is new.
@@ -53,16 +56,44 @@ impl<R> Engine<R> {
     }
 
     /// A snapshot replaces the whole log, and its term says little about the entries before its end.
-    pub(super) fn check_snapshot(&self, snapshot: &Image) -> Result<(), QuorumError> {
+    pub(super) fn check_snapshot(&mut self, snapshot: &Image) -> Result<(), QuorumError> {
         let mut committed = self.voter.committed.clone();
         if let Some(end) = self.voter.store.checkpoint.get().committed_end {
             committed.apply(end.min(self.log().end()), self.log(), |_, _| {})?;
         }
-        contradiction(&committed.image, snapshot).map_or(Ok(()), |evidence| {
+        if let Some(evidence) = contradiction(&committed.image, snapshot) {
             let text = format!(
                 "the leader's snapshot contradicts what this controller has committed: it {evidence}"
             );
-            Err(QuorumError::OtherHistory(text))
-        })
+            return Err(QuorumError::OtherHistory(text));
+        }
+
+        // Without the entries in between, a deleted topic looks like one that a restore has lost. On a full disk it
+        // was probably deleted to make space, and the copy must not hold that up.
+        let lacks_topic = committed.image.topics().keys().any(|id| snapshot.topic(*id).is_none());
+        if lacks_topic && !self.stats.disk_full {
+            self.keep_replaced(&committed.image)?;
+        }
+        Ok(())
+    }
+
+    /// Saves an image in the form from which a recovery can be forced.
+    fn keep_replaced(&mut self, image: &Image) -> Result<(), QuorumError> {
+        let Some((last, voters)) = image.position().zip(self.raft().committed_voters()) else {
+            return Ok(());
+        };
+        let disk = &*self.directory.disk;
+        let dir = self.directory.path(REPLACED_DIR);
+        disk.create_dir(&dir).at(DiskOp::CreateDir, &dir)?;
+        files::sync_dir(disk, &self.directory.config.directory)?;
+        Snapshot::new(last.offset.next(), last.term, voters, &encode_snapshot(image)).write(disk, &dir)?;
+
+        let text = format!(
+            "the leader's snapshot lacks topics that this controller had, so its metadata is kept in {}. Unless they \
+             were deleted on purpose, see \"Two histories\" in docs/operating/lost-quorum.md",
+            dir.display()
+        );
+        self.report("replaced-metadata-kept", text);
+        Ok(())
     }
 }
