@@ -111,9 +111,10 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
     let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
     if let Some(other) = other_process.filter(|_| addresses.is_dynamic()) {
         return Err(format!(
-            "controller {peer} is already connected from {:?}; stop that process, or choose another node.id. If \
-                 its host has died, that connection ends within a minute",
-            other.endpoint
+            "controller {peer} is already connected from {:?}, so the one at {:?} is refused; stop that second one, choose \
+             another node.id, or set minikafka.cluster.copy.name on a restored copy. If the first one's host has died, \
+             its connection ends within a minute",
+            other.endpoint, hello.endpoint
         ));
     }
     Ok(())

@@ -234,7 +234,7 @@ impl Target {
             let name = |name: Option<&str>| name.map_or("not set".to_owned(), |name| format!("{name:?}"));
             return Some(format!(
                 "minikafka.cluster.copy.name is {} on {}, and {} on the caller. Give all nodes of a restored copy the \
-                 same value, and only the copy's addresses",
+                 same value, and only the copy's addresses. Change nothing on the original",
                 name(found.copy_name.as_deref()),
                 peer(),
                 name(own.copy_name())

@@ -422,7 +422,8 @@ impl Store {
 pub(crate) fn restored_reason(end: Offset) -> String {
     format!(
         "the source of its repair was lost and may have committed records from offset {end} on; to write at \
-         those offsets again, set unclean.leader.election.enable=true on the topic"
+         those offsets again, set unclean.leader.election.enable=true on the topic. If its own files are damaged too, it \
+         also needs accept-data-loss"
     )
 }
 

@@ -162,7 +162,7 @@ impl Voter {
             raft.forbid_bootstrap();
         }
         let committed = Committed::new(&checkpoint.meta().cluster, &store.log)?;
-        let recovery = directory.recovery_requested()?.then(Recovery::default);
+        let recovery = Recovery::requested(directory, &store)?;
         Ok(Voter {
             store,
             raft,
@@ -447,6 +447,13 @@ impl<R> Engine<R> {
         let marker = || self.directory.path(FORCE_RECOVERY_FILE);
         if let Some(recovery) = &self.voter.recovery {
             let missing: Vec<_> = recovery.missing(&self.directory).iter().map(|id| id.0).collect();
+            if missing.is_empty() && recovery.has_nothing {
+                return Some(format!(
+                    "forced recovery has no metadata to keep here. Stop all controllers, delete {}, put back the \
+                     files of the one with the most metadata, and request the recovery there",
+                    marker().display()
+                ));
+            }
             return Some(format!(
                 "forced recovery waits until the voters {missing:?} run with an empty metadata log and \
                  without a {FORCE_RECOVERY_FILE} file; to cancel it, delete {} and restart",
@@ -654,7 +661,7 @@ impl<R> Engine<R> {
         let due = |recovery: &&mut Recovery| !stalled && recovery.next_probe <= now;
         let Some(recovery) = self.voter.recovery.as_mut().filter(due) else { return };
         recovery.next_probe = now.after(RETRY_BACKOFF);
-        if recovery.missing(&self.directory).is_empty() {
+        if recovery.missing(&self.directory).is_empty() && !recovery.has_nothing {
             return self.tasks.extend([Task::FinishRecovery, Task::Reopen]);
         }
         let config = &self.directory.config;

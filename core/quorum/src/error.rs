@@ -97,9 +97,9 @@ pub enum QuorumError {
     /// The leader has another history than this controller.
     #[error(
         "the quorum is broken: {0}. This controller's metadata is kept. That happens if a restore or a forced recovery \
-         left out a controller. If the leader's history is the right one, keep a copy of this controller's metadata \
-         directory, and start it with an empty one, but leave a broker's records in place (\"Two histories\" in \
-         docs/operating/lost-quorum.md)"
+         left out a controller. If the leader's history is the right one, set this metadata log aside and start it with an \
+         empty one: move only __cluster_metadata-0, quorum-state and quorum-checkpoint out of its directory (\"Two \
+         histories\" in docs/operating/lost-quorum.md)"
     )]
     OtherHistory(String),
     /// An entry cannot be read back from the log.

@@ -15,7 +15,7 @@ use minikafka_model::{
     BrokerEpoch, BrokerId, ControllerId, DirectoryId, Founding, MetadataOffset, Mono, ProducerId, Term,
     TopicPartition, WallMs,
 };
-use minikafka_raft::{HardState, LogEnd, Message, VoteRequest, VoterSet, VotersAt};
+use minikafka_raft::{HardState, LogEnd, Message, RaftLog, VoteRequest, VoterSet, VotersAt};
 
 use crate::committed::replay;
 use crate::directory::Directory;
@@ -31,9 +31,21 @@ pub(crate) struct Recovery {
     /// The voters that reported an empty log.
     empty: BTreeMap<ControllerId, DirectoryId>,
     pub(crate) next_probe: Mono,
+    /// The operator has chosen a controller that never had metadata. Finishing would found a second cluster.
+    pub(crate) has_nothing: bool,
 }
 
 impl Recovery {
+    /// The recovery that the operator has requested, if any.
+    pub(crate) fn requested(directory: &Directory, store: &Store) -> Result<Option<Recovery>, QuorumError> {
+        if !directory.recovery_requested()? {
+            return Ok(None);
+        }
+        let damaged = files::damaged_dirs(&*directory.disk, &directory.config.directory)?;
+        let has_nothing = store.log.end() == MetadataOffset::ZERO && damaged.is_empty();
+        Ok(Some(Recovery { has_nothing, ..Recovery::default() }))
+    }
+
     /// A pre-vote that changes nothing. The refusal tells the voter's directory and whether it has a log.
     pub(crate) fn probe(directory: DirectoryId) -> Message {
         let term = Term(0);

@@ -1,7 +1,7 @@
 //! Truncates a follower's log after a divergence (KIP-101, KIP-279) or OFFSET_OUT_OF_RANGE.
 
 use minikafka_model::{ErrorCode, Now, Offset, WallMs, seeded_bug};
-use minikafka_storage::{LogError, Truncated};
+use minikafka_storage::{Log, LogError, Truncated};
 
 use crate::damage::Severity;
 use crate::effect::Effect;
@@ -151,15 +151,23 @@ impl ReplicaState {
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
         let log_start = self.log.start_offset();
-        let truncated = if to < log_start {
-            self.log.truncate_fully_at(to, now)?
-        } else if self.log.truncation_loses_keys(to, self.high_watermark) {
-            // An unclean election discards committed records. The values that they superseded are current
-            // again, and only the leader still has them.
-            self.log.truncate_fully_at(log_start, now)?
-        } else {
-            self.log.truncate_to(to, now)?
+        let high_watermark = self.high_watermark;
+        let truncate = |log: &mut Log| {
+            if to < log_start {
+                log.truncate_fully_at(to, now)
+            } else if log.truncation_loses_keys(to, high_watermark) {
+                // An unclean election discards committed records. The values that they superseded are current
+                // again, and only the leader still has them.
+                log.truncate_fully_at(log_start, now)
+            } else {
+                log.truncate_to(to, now)
+            }
         };
+
+        // The operator may have accepted the loss on the wrong replica, and this one has the last copy.
+        let cuts_committed = to.max(log_start) < high_watermark;
+        let truncated =
+            if cuts_committed { self.log.keep_truncated(to, truncate)? } else { truncate(&mut self.log)? };
         schedule_cleanup(truncated, out);
         Ok(())
     }

@@ -1,5 +1,6 @@
 """Hosts and disks that return after they were replaced or removed."""
 
+import os
 import shutil
 import urllib.request
 
@@ -149,3 +150,24 @@ def test_a_removed_broker_returns_cordoned_unless_it_is_empty(c):
         c.run("wait healthy")
         assert cordons(c) == ([] if is_empty else [2])
         assert ("running, cordoned" in c.run("cluster info")) != is_empty
+
+
+def test_a_follower_keeps_the_committed_records_that_an_accepted_loss_cuts(c):
+    c.add("node", 1, c.static(1))
+    leader, follower = (c.add("broker", id, c.static(1)) for id in (2, 3))
+    for node in c.nodes:
+        node.ready()
+    c.create("pay", [[2, 3]])
+    for value in (b"first", b"the last copy", b"third"):
+        produce_all(c.bootstrap, "pay", [value])
+    follower.stop()
+    leader.stop()
+    os.truncate(leader.data / "pay-0" / "00000000000000000000.log", 100)
+    (leader.data / "pay-0" / "accept-data-loss").touch()
+    leader.start()
+    leader.ready()
+    follower.start()
+    c.run("wait healthy")
+    assert read_all(c.bootstrap, "pay") == [(0, b"first")]
+    [kept] = (follower.data / "pay-0").glob("*.torn")
+    assert b"the last copy" in kept.read_bytes()

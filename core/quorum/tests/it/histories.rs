@@ -83,3 +83,12 @@ fn a_forced_recovery_keeps_the_id_even_if_its_entry_is_lost() {
         assert_eq!(cluster.engines[&0].image().founding(), founding);
     }
 }
+
+#[test]
+fn a_recovery_on_an_empty_controller_founds_no_cluster() {
+    let mut cluster = Cluster::stopped(3, NO_SNAPSHOTS);
+    cluster.disks[1].put(&path(FORCE_RECOVERY_FILE), b"");
+    cluster.start_all();
+    assert!(!cluster.elects());
+    assert!(cluster.engines[&1].blocked().unwrap().contains("no metadata to keep"));
+}

@@ -1,4 +1,4 @@
-//! Keeps the bytes that recovery truncates, if there are batches among them.
+//! Keeps the bytes that recovery truncates, if there are batches among them, and committed records that a follower cuts.
 //!
 //! Above the recovery point a power loss can leave any page unwritten, so a bad batch ends the log. A flipped
 //! bit looks the same, and then the batches after it may be the only copy of acknowledged records.
@@ -10,9 +10,11 @@ use minikafka_model::Offset;
 use minikafka_model::batch::{BatchHeader, HEADER_BYTES};
 
 use super::recovery::TornTail;
+use super::{Log, Truncated};
 use crate::disk::OpenMode;
 use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
+use crate::segment::names::deleted;
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// The position of the magic byte in a batch.
@@ -25,7 +27,7 @@ pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>
     if torn.bytes > 0 && (torn.batches_follow || has_later_header(torn, segment)?) {
         torn.batches_follow = true;
         let path = unused_path(segment, torn.offset)?;
-        match best_effort(copy(torn, segment, &path))? {
+        match best_effort(copy(segment, torn.position, torn.bytes, &path))? {
             Some(()) => torn.kept.push(path),
             None => drop(segment.disk.remove_file(&path)),
         }
@@ -39,6 +41,48 @@ pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>
     }
     torn.kept.sort();
     Ok(())
+}
+
+impl Log {
+    /// Runs a truncation that removes the batches from `from` on, and saves those as `*.torn` files. Only one segment
+    /// is copied, and the later ones are renamed. What cannot be saved is dropped, because the log must follow its leader.
+    ///
+    /// # Errors
+    /// Those of `truncate`.
+    pub fn keep_truncated(
+        &mut self,
+        from: Offset,
+        truncate: impl FnOnce(&mut Log) -> Result<Truncated, LogError>,
+    ) -> Result<Truncated, LogError> {
+        let segments = Arc::clone(&self.segments);
+        let (earlier, later) = segments.split_at(segments.partition_point(|segment| segment.base <= from));
+        let copied = earlier.last().and_then(|segment| copy_from(segment, from));
+        // The next attempt makes its own copy.
+        let mut truncated = truncate(self).inspect_err(|error| {
+            if let Some(path) = &copied
+                && error.is_resource_exhaustion()
+            {
+                drop(self.disk.remove_file(path));
+            }
+        })?;
+
+        for segment in later.iter().filter(|segment| segment.size() > 0) {
+            let retired = deleted(&segment.path);
+            if unused_path(segment, segment.base).is_ok_and(|path| self.disk.rename(&retired, &path).is_ok())
+            {
+                truncated.removal.paths.retain(|path| *path != retired);
+            }
+        }
+        best_effort(self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir))?;
+        Ok(truncated)
+    }
+}
+
+fn copy_from(segment: &Segment, offset: Offset) -> Option<PathBuf> {
+    let (position, _) = segment.locate(offset).ok()??;
+    let path = unused_path(segment, offset).ok()?;
+    let copied = copy(segment, position, segment.size() - position, &path);
+    copied.inspect_err(|_| drop(segment.disk.remove_file(&path))).ok().map(|()| path)
 }
 
 /// Whether the bytes after the bad batch hold a plausible header. A record value may look like one, which
@@ -74,10 +118,10 @@ fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, LogError> {
     }
 }
 
-fn copy(torn: &TornTail, segment: &Segment, path: &Path) -> Result<(), LogError> {
+fn copy(segment: &Segment, position: u64, bytes: u64, path: &Path) -> Result<(), LogError> {
     let file = segment.disk.open(path, OpenMode::Create).at(DiskOp::Create, path)?;
-    for copied in (0..torn.bytes).step_by(CHUNK_BYTES) {
-        let chunk = segment.log.read_bytes_at(torn.position + copied, CHUNK_BYTES);
+    for copied in (0..bytes).step_by(CHUNK_BYTES) {
+        let chunk = segment.log.read_bytes_at(position + copied, CHUNK_BYTES);
         file.write_at(&chunk.at(DiskOp::Read, &segment.path)?, copied).at(DiskOp::Write, path)?;
     }
     file.sync().at(DiskOp::Write, path)
