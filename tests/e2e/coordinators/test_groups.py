@@ -71,7 +71,9 @@ def kafka_python(member):
     consumer = kafka.KafkaConsumer(member.topic, bootstrap_servers=servers, group_id=member.group, **KEYWORDS)
     with contextlib.closing(consumer):
         while not member.stopping.is_set():
-            member.values += [record.value for batch in consumer.poll(1000).values() for record in batch]
+            # If it looks for its coordinator at a killed broker, it leaves the next attempt to the caller.
+            with contextlib.suppress(kafka.errors.KafkaConnectionError):
+                member.values += [record.value for batch in consumer.poll(1000).values() for record in batch]
             member.assigned = len(consumer.assignment())
 
 

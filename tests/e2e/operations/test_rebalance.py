@@ -141,6 +141,8 @@ def test_a_broker_is_drained_removed_and_added_again_under_load(c: Cluster) -> N
         run(c, "wait healthy")
 
         restart(c.brokers[4], {})
+        assert is_cordoned(c, 4), "it has its old directory"
+        run(c, "configs unset --broker 4 cordoned.log.dirs")
         assert not is_cordoned(c, 4)
         run(c, "cluster balance --replication-factor 3")
         assert sorted(load(c).values()) == [12, 13, 13, 13]
