@@ -295,3 +295,30 @@ def test_a_named_copy_stays_apart_from_its_running_original(c):
             assert values(cluster) == [b"kept", value]
             addresses = {it["address"] for it in cluster.json("cluster info")["brokers"]}
             assert addresses == set(cluster.bootstrap.split(","))
+
+
+def test_a_restore_holds_if_the_nodes_that_are_newer_than_the_backup_are_emptied(c):
+    nodes = [c.add("node", id, c.static(1, 2, 3)) for id in (1, 2, 3)]
+    fill(c)
+    c.run(DYNAMIC)
+    for node in nodes:
+        node.kill()
+    copies = [shutil.copytree(node.data, node.data.with_suffix(".copy")) for node in nodes]
+    for node in nodes:
+        node.start()
+    c.run("wait healthy")
+    newer = [c.add("controller", id, c.servers(1, 2, 3)) for id in (4, 5)]
+    for node in newer:
+        c.run(f"quorum add {node.id} --timeout 60s")
+    c.run("topic delete orders")
+
+    for node in c.nodes:
+        node.kill()
+    for node, copy in zip(nodes, copies, strict=True):
+        mount(node, copy)
+    for node in newer:
+        unmount(node)
+    for node in c.nodes:
+        node.start()
+    c.run("wait healthy")
+    assert values(c) == [b"kept"] and sorted(c.voters()) == [1, 2, 3]

@@ -49,7 +49,7 @@ NODE_ROUTES = {
     "/": {"GET": 200},
     "/health/live": {"GET": 200},
     "/health/ready": {"GET": 200},
-    "/health/safe-to-stop": {"GET": 400},
+    "/health/safe-to-stop": {"GET": 400, "POST": 400},
     "/metrics": {"GET": 200},
     "/v1/state": {"GET": 200},
     "/v1/config": {"GET": 200},
