@@ -22,6 +22,9 @@ use crate::error::Error;
 use crate::metadata::{ClusterView, TopicView};
 use crate::record::Record;
 
+/// A leader recognizes the retry of only this many of a producer's latest batches.
+const DEDUPLICATED_BATCHES: usize = 5;
+
 /// Id and epoch of an idempotent producer.
 pub(crate) type Identity = (ProducerId, ProducerEpoch);
 
@@ -50,6 +53,8 @@ pub(super) struct Queue {
     /// The producer id and epoch of this partition's sequences.
     pub(super) identity: Option<Identity>,
     pub(super) next_sequence: Sequence,
+    /// The last [`DEDUPLICATED_BATCHES`] that got their sequences, oldest first.
+    latest: VecDeque<Order>,
     /// Whether a batch was stored under this identity. Until then the leader accepts any first sequence, so
     /// pipelined batches could be reordered.
     pub(super) established: bool,
@@ -481,6 +486,10 @@ fn begin(queue: &mut Queue, mut batch: Batch, broker: BrokerId, identity: Option
         batch.stamp = Some(ProducerStamp { id, epoch, sequence: queue.next_sequence });
         // The record count always fits an `i32`.
         queue.next_sequence = queue.next_sequence.plus(batch.count().cast_signed());
+        if queue.latest.len() == DEDUPLICATED_BATCHES {
+            queue.latest.pop_front();
+        }
+        queue.latest.push_back(batch.order);
     }
     batch.tries += 1;
     batch.tries_there = if batch.tried == Some(broker) { batch.tries_there + 1 } else { 1 };
@@ -522,6 +531,7 @@ fn raise_epoch(queue: &mut Queue, identity: &mut Option<Identity>) {
     }
     queue.identity = *identity;
     queue.next_sequence = Sequence(0);
+    queue.latest.clear();
     queue.established = false;
     queue.again.iter_mut().for_each(|batch| batch.stamp = None);
 }
@@ -556,7 +566,7 @@ fn next_of(
         };
     }
     let most = if rules.pipelines(queue.established) { rules.max_in_flight } else { 1 };
-    if queue.in_flight.len() >= most {
+    if queue.in_flight.len() >= most || queue.would_outrun_retry() {
         return None;
     }
     if !queue.full.is_empty() {
@@ -588,10 +598,21 @@ impl Queue {
             in_flight: Vec::new(),
             identity: None,
             next_sequence: Sequence(0),
+            latest: VecDeque::new(),
             established: false,
             usual_size: 0,
             raise_epoch: false,
         }
+    }
+
+    /// Whether one more batch would make the leader forget one that is still in flight. Counting those is not enough:
+    ///
+    /// 1. The old leader replicates a batch, but is slow to respond that it no longer leads.
+    /// 2. The new leader stores five more, one after the other.
+    /// 3. It refuses the retry as out of order, and the batch is stored again in the next epoch.
+    fn would_outrun_retry(&self) -> bool {
+        self.latest.len() == DEDUPLICATED_BATCHES
+            && self.in_flight.iter().any(|flight| flight.order <= self.latest[0])
     }
 
     /// Closes a batch to further records.

@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use minikafka_model::{ErrorCode, Offset};
+use minikafka_model::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, WallMs};
 use minikafka_wire::ApiKey;
 
+use super::accumulator::{Accumulator, Job};
+use super::completion::{BatchResponse, Done};
+use super::rules::Rules;
 use super::{Delivery, EnqueueError, GaveUp, Persisted, ProduceError, Producer, Record, Stored};
 use crate::Client;
+use crate::metadata::test_view;
 use crate::scripted::{Action, Scripted, TOPIC, eventually};
 
 async fn send(producer: &Producer, value: &str) -> Delivery {
@@ -562,4 +566,37 @@ mod accumulator {
         fixture.append();
         assert_eq!(sequences(&fixture.jobs()), [(0, 1)]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_at_the_old_leader_stays_among_the_last_five() {
+    let client = Scripted::start(1).await.client(&[("batch.size", "1")]);
+    let mut accumulator = Accumulator::new(Rules::of(client.config()));
+    accumulator.identity = Some((ProducerId(1), ProducerEpoch(0)));
+    let now = tokio::time::Instant::now();
+    for _ in 0..10 {
+        drop(accumulator.append(&Record::to("t").value("x"), PartitionIndex(0), WallMs(0), 100, || now));
+    }
+    let [old, new] = [(1, 0), (2, 1)].map(|leader| test_view(&[leader]));
+    let store = |accumulator: &mut Accumulator, job: Job| {
+        let stored = |batch| (batch, BatchResponse::Stored { base: None, append_time: None });
+        accumulator.complete(
+            Done { broker: job.broker, batches: job.batches.into_iter().map(stored).collect() },
+            &new,
+            now,
+        );
+    };
+
+    let first = accumulator.plan(&old, now, false).jobs.remove(0);
+    store(&mut accumulator, first);
+    let delayed = accumulator.plan(&old, now, false).jobs.remove(0);
+    let mut overtaking = 0;
+    while let Some(job) = accumulator.plan(&new, now, false).jobs.pop() {
+        store(&mut accumulator, job);
+        overtaking += 1;
+    }
+    assert_eq!(overtaking, 4);
+
+    store(&mut accumulator, delayed);
+    assert_eq!(accumulator.plan(&new, now, false).jobs.len(), 1);
 }
