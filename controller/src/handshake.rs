@@ -109,7 +109,9 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
 
     let addresses = &ours.addresses;
     let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
-    if let Some(other) = other_process.filter(|_| addresses.is_dynamic()) {
+    if let Some(other) = other_process
+        && addresses.is_dynamic()
+    {
         return Err(format!(
             "controller {peer} is already connected from {:?}, so the one at {:?} is refused; stop that second one, choose \
              another node.id, or set minikafka.cluster.copy.name on a restored copy. If the first one's host has died, \

@@ -6,7 +6,7 @@ use crate::view::ClusterView;
 
 impl ClusterView<'_> {
     /// A duplicate waits to take over, and a second cluster may take writes, so neither is healthy. Every controller
-    /// hears from every node of a second cluster, and one example says enough.
+    /// reports every node of a second cluster, so only the first is listed.
     pub(crate) fn refusal_problems(&self) -> Vec<Problem> {
         let problem = |cause, node: &RefusedNode| Problem { cause, node: None, text: node.text.clone() };
         let clusters =

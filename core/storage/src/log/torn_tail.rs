@@ -106,7 +106,7 @@ fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError
     Ok(false)
 }
 
-/// `OFFSET.N.torn`, where N counts the crashes that cut the log at this offset.
+/// `OFFSET.N.torn`, where N counts how often the log was cut at this offset.
 fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, LogError> {
     let mut number = 0_u64;
     loop {
