@@ -114,9 +114,10 @@ impl Replica {
 
 impl ReplicaState {
     /// Whether a follower must send the consumer to the leader. One that sends no leader epoch keeps fetching
-    /// from a former leader. If that has lost records, OFFSET_OUT_OF_RANGE would reset a valid position.
+    /// from a former leader. If that has lost records, OFFSET_OUT_OF_RANGE would reset a valid position, and
+    /// an empty response would tell the consumer that it has read the entire partition.
     fn would_mislead(&self, position: Offset) -> bool {
-        let may_lack_position = !self.in_isr && position > self.log.end_offset();
+        let may_lack_position = !self.in_isr && position >= self.high_watermark;
         seeded_bug!(self.config, LaggingFollowerResetsConsumer => let may_lack_position = false);
         seeded_bug!(self.config, OlderCopyServesAsFollower => return may_lack_position);
         self.is_older_copy || may_lack_position

@@ -294,6 +294,7 @@ def test_a_last_leader_with_outdated_logs_hands_over_even_after_another_crash(c,
         controller.go_on()
     start(intact)
     start(outdated)
+    wait("the intact broker leads", lambda: all(c.partition(name)["leader"] == 2 for name in topics))
     wait("both are in sync", are_in_sync)
     expected = [[(0, b"early"), (1, b"late")], [(0, b"late")], [(0, b"late")]]
     assert [read_all(c.bootstrap, name) for name in topics] == expected
