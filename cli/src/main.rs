@@ -19,6 +19,7 @@ mod permissions;
 mod rebalance;
 mod role;
 mod run;
+mod shell;
 mod suggestions;
 mod table;
 mod ui;

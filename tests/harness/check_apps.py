@@ -24,6 +24,14 @@ BREAKABLE_SINK = (
 )
 HTTP = ("--feed", "http://127.0.0.1:{free-port}/orders", "--output", "out")
 HANGS = (*TOPICS, "--timeout", "20s")
+SERVICE = (*HTTP[:2], "--topic", "orders:3", *SINK[2:])
+
+
+def values_in(table):
+    """A shell command that prints a table of the application's SQLite file."""
+    query = f"sqlite3.connect(sys.argv[1]).execute('SELECT value FROM {table}')"
+    return f'{sys.executable} -Sc "import sqlite3, sys; [*map(print, {query})]" "$MINIKAFKA_CHECK_DIR/state"'
+
 
 ROWS = ("{dir}/rows",)
 STATE = ("{dir}/state",)
@@ -71,6 +79,13 @@ MORE_CORRECT = [
     App("python/correct/offsets_in_file.py", arguments=STATE),
     App("python/correct/share.py"),
     App("python/correct/http_producer.py", HTTP, arguments=PORT),
+    App("python/correct/api_and_worker.py", SERVICE, arguments=PORT + ROWS),
+    App("python/correct/leased_outbox.py", (*HTTP, "--pending", values_in("outbox")), arguments=PORT + STATE),
+    App(
+        "python/correct/offsets_with_rows.py",
+        ("--input=in", "--results", values_in("rows"), "--guarantee=exactly-once"),
+        arguments=STATE,
+    ),
 ]
 MISTAKES = [
     App("python/mistakes/ignores_errors.py", TOPICS, "write-rejected", "delivery-error-ignored"),
@@ -132,6 +147,57 @@ MISTAKES = [
     App("python/mistakes/share_unchecked.py", TOPICS, "write-rejected", "settled-without-output"),
     App(
         "python/mistakes/http_responds_first.py", HTTP, "kill-before-write", "acknowledged-before-write", PORT
+    ),
+    App(
+        "python/mistakes/second_topic_unchecked.py",
+        (*TOPICS, "--output=audit"),
+        "write-rejected",
+        "delivery-error-ignored",
+    ),
+    App(
+        "python/mistakes/api_ignores_errors.py",
+        SERVICE,
+        "write-rejected",
+        "acknowledged-before-write",
+        PORT + ROWS,
+    ),
+    App(
+        "python/mistakes/flush_timeout.py", TOPICS, "kill-before-write", "commit-before-write", advice="flush"
+    ),
+    App("python/mistakes/flush_timeout.py", TOPICS, "outage", "commit-before-write", advice="flush"),
+    *(
+        App(
+            "python/mistakes/revoke_drops_buffer.py",
+            SINK,
+            "rebalance",
+            "dropped-in-rebalance",
+            (*ROWS, assignor),
+        )
+        for assignor in ["range", "cooperative-sticky"]
+    ),
+    App("python/mistakes/gives_up.py", TOPICS, "write-rejected", "delivery-error-ignored"),
+    App(
+        "python/mistakes/dead_letter_unchecked.py",
+        (*TOPICS, "--dead-letter=dead"),
+        "fallback-rejected",
+        "delivery-error-ignored",
+    ),
+    App(
+        "python/mistakes/http_never_aborts.py",
+        (*HTTP, "--timeout=20s"),
+        "write-rejected",
+        arguments=PORT,
+        advice="abort",
+        stuck=True,
+    ),
+    App(
+        "python/mistakes/never_reconnects.py",
+        (*BREAKABLE_SINK, "--dead-letter=dead", "--timeout=20s", "--outage=3s"),
+        "destination-failed",
+        "only-dead-letters",
+        ROWS,
+        stuck=True,
+        cured_by_restart=True,
     ),
 ]
 TOKEN_APPS = [

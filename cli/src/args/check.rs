@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args, ValueEnum};
-use minikafka_check::Scenario;
+use minikafka_check::{Acceptance, Scenario, Schedule};
 use minikafka_codec::Format;
 use minikafka_command::{Output, duration, key_and_value};
 use regex::Regex;
@@ -15,8 +15,9 @@ use super::values::topic_and_partitions;
 
 /// Run an application through aimed failures, and report the records that it loses or duplicates
 ///
-/// Each scenario starts a cluster and runs COMMAND with KAFKA_BOOTSTRAP_SERVERS set. Every input record carries a
-/// unique id, which the output must contain in its key, its value or a header.
+/// Each run starts a cluster, and COMMAND with KAFKA_BOOTSTRAP_SERVERS set. A baseline shows the topics, groups and
+/// transactional ids that the application uses, and each scenario aims its fault at each of them. Every input record
+/// carries a unique id, which the output must contain in its key, its value or a header.
 ///
 /// In COMMAND, --env, --feed and --config-template, {bootstrap} is replaced by the list of brokers, {first-broker} by
 /// one address, {dir} by an empty directory, and {free-port} by a port for the application to listen on.
@@ -52,7 +53,10 @@ pub(crate) struct Check {
     /// A shell command that prints the results from a file or database, one per line
     #[arg(long, value_name = "COMMAND")]
     pub(crate) results: Option<String>,
-    /// A shell command to run before each scenario, for example to empty the database
+    /// A shell command that prints the ids which an outbox has stored and is still to send; they do not count as lost
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) pending: Option<String>,
+    /// A shell command that prepares each run, for example to empty the database
     #[arg(long, value_name = "COMMAND")]
     pub(crate) setup: Option<String>,
     /// What the application promises
@@ -129,10 +133,19 @@ pub(crate) struct Check {
     /// Run only these scenarios after the baseline
     #[arg(long, value_name = "SCENARIO,..", value_delimiter = ',', value_parser = scenario(), help_heading = "Run")]
     pub(crate) only: Vec<Scenario>,
-    /// Seed of the input's batch sizes and of the moment of each fault [default: random]
+    /// Leave out these scenarios, unless --only names them
+    #[arg(long, value_name = "SCENARIO,..", value_delimiter = ',', value_parser = scenario(), hide_possible_values = true, help_heading = "Run")]
+    pub(crate) skip: Vec<Scenario>,
+    /// After the scenarios, draw combinations of their faults, targets and moments for this long
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = "Run")]
+    pub(crate) explore: Option<Duration>,
+    /// Run only these faults, one after the other, such as 'outage:topic=out:for=5s:with=kill,rebalance'
+    #[arg(long, value_name = "FAULT,..", help_heading = "Run")]
+    pub(crate) schedule: Option<Schedule>,
+    /// Seed of the input's timing, of the moment of each fault, and of --explore [default: random]
     #[arg(long, value_name = "N", help_heading = "Run")]
     pub(crate) seed: Option<u64>,
-    /// Scenarios to run at once [default: two per core, or 1 with a fixed port or commands that work outside $MINIKAFKA_CHECK_DIR]
+    /// Runs at once [default: two per core, or 1 with a fixed port or commands that work outside $MINIKAFKA_CHECK_DIR]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16), help_heading = "Run")]
     pub(crate) jobs: Option<u16>,
     /// How long to wait for each step of the application, such as its start or its commit
@@ -144,6 +157,12 @@ pub(crate) struct Check {
     /// Directory for the recordings and the application's output of scenarios that did not pass
     #[arg(long, value_name = "DIR", default_value = "minikafka-check", help_heading = "Report")]
     pub(crate) report_dir: PathBuf,
+    /// Do not fail for a known finding, named as MISTAKE, SCENARIO/MISTAKE or either with @TARGET; may be repeated
+    #[arg(long, value_name = "FINDING=REASON", help_heading = "Report")]
+    pub(crate) accept: Vec<Acceptance>,
+    /// Exit with 1 after a WARNING too
+    #[arg(long, help_heading = "Report")]
+    pub(crate) fail_on_warning: bool,
     /// Write the results to this file as JUnit XML
     #[arg(long, value_name = "FILE", help_heading = "Report")]
     pub(crate) junit: Option<PathBuf>,

@@ -1,5 +1,6 @@
 //! `minikafka check`: turns the flags into a run, prints its progress and report, and chooses the exit code.
 
+mod invocation;
 mod settings_file;
 
 use std::fs::File;
@@ -45,7 +46,7 @@ pub(crate) fn run(args: &Check) -> Outcome<u8> {
         return Err(Failure::of(Kind::Interrupted, "interrupted"));
     }
     Ok(match report.verdict {
-        Status::Held | Status::NotApplicable => 0,
+        Status::Held | Status::Accepted | Status::NotApplicable => 0,
         Status::Broken => BROKEN,
         Status::Inconclusive => INCONCLUSIVE,
     })
@@ -61,13 +62,14 @@ fn create_with_parents(path: &Path) -> io::Result<File> {
 fn check(options: &Options) -> Outcome<Report> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    let (total, mut done) = (options.scenarios.len() + 1, 0);
+    let total = 1 + options.scenarios.len() + options.schedule.iter().len() + options.explore.iter().len();
+    let mut done = 0;
     errln!(
         "checking {}: a baseline, then {} at a time",
         printable(&options.command.join(" ")),
         match options.jobs {
-            1 => "1 scenario".to_owned(),
-            jobs => format!("{jobs} scenarios"),
+            1 => "1 run".to_owned(),
+            jobs => format!("up to {jobs} runs"),
         }
     );
     let progress = |progress: Progress<'_>| match progress {
@@ -83,14 +85,31 @@ fn check(options: &Options) -> Outcome<Report> {
     })
 }
 
+/// The scenarios to run, and those that `--skip` takes out.
+fn scenarios(args: &Check) -> Outcome<(Vec<Scenario>, Vec<Scenario>)> {
+    if args.schedule.is_some() {
+        return Ok((Vec::new(), Vec::new()));
+    }
+    if !args.only.is_empty() {
+        return Ok((Scenario::ALL.into_iter().filter(|it| args.only.contains(it)).collect(), Vec::new()));
+    }
+    let flags = [
+        ("--oauth", args.oauth),
+        ("--break", args.repair.is_some()),
+        ("--bad-input", args.bad_input),
+        ("--dead-letter", !args.dead_letter.is_empty() || !args.topic.is_empty() || args.outputs.len() > 1),
+    ];
+    let enabled =
+        Scenario::ALL.into_iter().filter(|it| it.flag().is_none_or(|flag| flags.contains(&(flag, true))));
+    let (scenarios, skipped): (Vec<_>, _) = enabled.partition(|it| !args.skip.contains(it));
+    if scenarios.is_empty() {
+        return Err(Failure::usage("--skip leaves no scenario to run"));
+    }
+    Ok((scenarios, skipped))
+}
+
 fn options(args: &Check) -> Outcome<Options> {
-    let flags =
-        [("--oauth", args.oauth), ("--break", args.repair.is_some()), ("--bad-input", args.bad_input)];
-    let is_selected = |it: &Scenario| match args.only.is_empty() {
-        true => it.flag().is_none_or(|flag| flags.contains(&(flag, true))),
-        false => args.only.contains(it),
-    };
-    let scenarios: Vec<_> = Scenario::ALL.into_iter().filter(is_selected).collect();
+    let (scenarios, skipped) = scenarios(args)?;
     let commands = args.break_command.clone().zip(args.repair.clone());
     let mut options = Options {
         program: std::env::current_exe().map_err(Failure::usage)?,
@@ -112,6 +131,14 @@ fn options(args: &Check) -> Outcome<Options> {
         oauth: args.oauth,
         jobs: 1,
         scenarios,
+        skipped,
+        schedule: args.schedule.clone(),
+        // A settings file may ask for both.
+        explore: if args.schedule.is_some() { None } else { args.explore },
+        pending: args.pending.clone(),
+        accepted: args.accept.clone(),
+        fail_on_warning: args.fail_on_warning,
+        invocation: invocation::of(std::env::args_os().map(|word| word.to_string_lossy().into_owned())),
         seed: args.seed.unwrap_or_else(|| rand::random::<u32>().into()),
         timeout: args.timeout,
         report_dir: args.report_dir.clone(),
@@ -138,7 +165,11 @@ fn options(args: &Check) -> Outcome<Options> {
     };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let default_jobs = if options.shares_state() { 1 } else { MAX_DEFAULT_JOBS.min(2 * cores) };
-    options.jobs = args.jobs.map_or(default_jobs, usize::from).min(options.scenarios.len());
+    options.jobs = args.jobs.map_or(default_jobs, usize::from);
+    // One scenario has a run for each target, and they too must take turns at a fixed port.
+    if options.port.is_some() && options.scenarios.len() <= 1 {
+        options.jobs = 1;
+    }
     Ok(options)
 }
 

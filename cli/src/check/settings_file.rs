@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, Args, Command};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 use minikafka_codec::SchemaFile;
-use minikafka_command::{Failure, Outcome, read_text};
+use minikafka_command::{Failure, Outcome, errln, printable, read_text};
 use toml::{Table, Value};
 
 use crate::args::Check;
@@ -38,9 +38,25 @@ pub(crate) fn with_settings(mut words: Vec<OsString>) -> Outcome<Vec<OsString>> 
         if !is_given(argument.get_id().as_str()) {
             let at = if key == COMMAND { words.len() } else { 2 };
             words.splice(at..at, more.into_iter().map(OsString::from));
+        } else if key == "env" {
+            warn_of_dropped_variables(&path, &more, &given);
         }
     }
     Ok(words)
+}
+
+/// An application that has lost the address of its database fails much later, and for no visible reason.
+fn warn_of_dropped_variables(path: &Path, in_file: &[String], given: &ArgMatches) {
+    let is_given = |name: &str| {
+        given.get_many::<(String, String)>("env").into_iter().flatten().any(|(it, _)| it == name)
+    };
+    let names = in_file.iter().filter_map(|word| word.strip_prefix("--env=")?.split('=').next());
+    let dropped: Vec<_> = names.map(str::trim).filter(|name| !is_given(name)).collect();
+    if !dropped.is_empty() {
+        let problem =
+            format!("--env replaces the env table of {}, and drops {}", path.display(), dropped.join(", "));
+        errln!("warning: {}; repeat those that the application needs", printable(&problem));
+    }
 }
 
 fn read(path: &Path) -> Result<Table, String> {
@@ -80,6 +96,12 @@ fn to_words(argument: &Arg, value: &Value, directory: &Path) -> Result<Vec<Strin
             return [Ok("--".to_owned())].into_iter().chain(items.iter().map(text_of)).collect();
         }
         _ if key == COMMAND => return Err(r#"expected a list such as ["python", "app.py"]"#.to_owned()),
+        _ if key == "accept" && has_nested_table(value) => {
+            return Err(
+                r#"expected one table with quoted keys, such as accept."outage/acks-0" = "the reason""#
+                    .to_owned(),
+            );
+        }
         (ArgAction::SetTrue, Value::Boolean(is_set)) => {
             return Ok(Vec::from_iter(is_set.then(|| format!("--{key}"))));
         }
@@ -94,6 +116,14 @@ fn to_words(argument: &Arg, value: &Value, directory: &Path) -> Result<Vec<Strin
     };
     let values = values.into_iter().map(|it| if key == "schema" { schema_in(directory, &it) } else { it });
     values.map(|value| validate(argument, &value).map(|()| format!("--{key}={value}"))).collect()
+}
+
+fn has_nested_table(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(Value::is_table),
+        Value::Table(table) => table.values().any(Value::is_table),
+        _ => false,
+    }
 }
 
 fn schema_in(directory: &Path, text: &str) -> String {
@@ -142,6 +172,13 @@ mod tests {
             ("ordered = true\nfilter = false\njobs = 2", "", "--ordered --jobs=2 -f D/c.toml"),
             ("junit = 'j.xml'\n[env]\nA = '{dir}'", "", "--junit=D/j.xml --env=A={dir} -f D/c.toml"),
             ("schema = ['a.avsc', '7=b.proto']", "", "--schema=D/a.avsc --schema=7=D/b.proto -f"),
+            (
+                "skip = ['zombie']\naccept.'outage/acks-0' = 'a=b'",
+                "",
+                "--skip=zombie --accept=outage/acks-0=a=b",
+            ),
+            ("accept.acks-0 = ''", "", "D/c.toml: accept: \"acks-0\" needs a reason"),
+            ("[[accept]]\nmistake = 'acks-0'", "", "D/c.toml: accept: expected one table"),
             ("inptu = 'a'", "", "D/c.toml: unknown key \"inptu\"; use input,"),
             ("\ninput = a", "", "D/c.toml: line 2:"),
             ("drain = '3 days'", "", "D/c.toml: drain: the unit must be"),

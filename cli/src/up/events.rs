@@ -9,7 +9,7 @@ use std::time::Duration;
 use minikafka_cluster::{Error, HOST, Node, OAUTH_CLIENT_FILES, Shape, ui_address_file};
 use serde::Serialize;
 
-use super::shell::quoted;
+use crate::shell::quoted;
 
 /// Replaces standard output once the supervisor has detached.
 static LOG: OnceLock<File> = OnceLock::new();

@@ -2,7 +2,6 @@
 
 mod detach;
 mod events;
-mod shell;
 mod supervise;
 mod topics;
 mod web;

@@ -8,9 +8,9 @@ use minikafka_cluster::{Error, LaunchedCluster, Node, Role, Signal, StopSignals,
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
-use super::shell::quoted;
 use super::{detach, topics, web};
 use crate::args::Up;
+use crate::shell::quoted;
 
 /// A node that takes longer to shut down is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,8 +12,8 @@ use minikafka_client::{Offset, Producer, Record};
 use minikafka_request_rules::{LAB_CLIENT_ID, RecordIds};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::application::{FeedOutcome, feed};
 use crate::context::Context;
@@ -63,6 +63,8 @@ pub(crate) struct Feeder<'a> {
     pub(crate) last_refusal: RefCell<Option<String>>,
     /// Locked while a round is being fed.
     feeding: Mutex<()>,
+    /// Ends the feeds that wait for a response.
+    abandoned: Notify,
 }
 
 impl<'a> Feeder<'a> {
@@ -76,6 +78,7 @@ impl<'a> Feeder<'a> {
             unknown: Cell::default(),
             last_refusal: RefCell::default(),
             feeding: Mutex::default(),
+            abandoned: Notify::new(),
         }
     }
 
@@ -87,6 +90,13 @@ impl<'a> Feeder<'a> {
     pub(crate) async fn pause(&self) {
         self.flow.set(Flow::Paused);
         drop(self.feeding.lock().await);
+    }
+
+    /// Like [`Feeder::pause`], where a fault may keep the producer from responding.
+    pub(crate) async fn pause_within(&self, limit: Duration) {
+        while timeout(limit, self.pause()).await.is_err() {
+            self.abandoned.notify_waiters();
+        }
     }
 
     /// Feeds for as long as the trial lasts.
@@ -250,7 +260,12 @@ impl<'a> Feeder<'a> {
     async fn hand_over(&self, target: &str, input: &Input) -> Result<bool, Error> {
         let target = self.fill(target, input.number);
         let value = input.value.clone().unwrap_or_default();
-        let problem = match feed(&self.context.launcher, &target, value, &self.headers(input.number)).await? {
+        let headers = self.headers(input.number);
+        let outcome = tokio::select! {
+            outcome = feed(&self.context.launcher, &target, value, &headers) => outcome?,
+            () = self.abandoned.notified() => FeedOutcome::Unknown("got no response during the fault".to_owned()),
+        };
+        let problem = match outcome {
             FeedOutcome::Acknowledged => return Ok(true),
             FeedOutcome::Refused(problem) => problem,
             FeedOutcome::Unknown(problem) => {

@@ -12,12 +12,12 @@ fn escape(text: &str) -> String {
     escaped.collect()
 }
 
-fn test_case(guarantee: &str, scenario: &ScenarioReport) -> String {
+fn test_case(guarantee: &str, scenario: &ScenarioReport, status: Status) -> String {
     let details = scenario.details();
     let (message, text) = (escape(details.first().map_or("", |it| it)), escape(&details.join("\n")));
-    let body = match scenario.status {
-        Status::Held if scenario.warnings.is_empty() => String::new(),
-        Status::Held => format!("<system-out>{text}</system-out>"),
+    let body = match status {
+        Status::Held if scenario.warnings.is_empty() && scenario.accepted.is_empty() => String::new(),
+        Status::Held | Status::Accepted => format!("<system-out>{text}</system-out>"),
         Status::NotApplicable => format!("<skipped message=\"{message}\"/>"),
         Status::Inconclusive => format!("<error message=\"{message}\">{text}</error>"),
         Status::Broken => format!("<failure message=\"{message}\">{text}</failure>"),
@@ -38,10 +38,11 @@ impl Report {
             ..ScenarioReport::default()
         };
         let scenarios = || self.scenarios.iter().chain(self.interrupted.then_some(&interruption));
-        let count = |status| scenarios().filter(|it| it.status == status).count();
+        let status_of = |row: &ScenarioReport| row.effective_status(self.fail_on_warning);
+        let count = |status| scenarios().filter(|it| status_of(it) == status).count();
         let [failures, errors, skipped] =
             [Status::Broken, Status::Inconclusive, Status::NotApplicable].map(count);
-        let cases: String = scenarios().map(|it| test_case(self.guarantee, it)).collect();
+        let cases: String = scenarios().map(|it| test_case(self.guarantee, it, status_of(it))).collect();
         format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"minikafka check\" tests=\"{}\" \
              failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{}\">\n{cases}</testsuite>\n",

@@ -1,42 +1,56 @@
 //! Runs a user's application through aimed failures, and judges its output.
 //!
-//! The baseline runs twice without a fault. It shows how the application writes and commits, how fast it works, and
-//! which outputs it makes of each record. The scenarios aim at that, and are compared with it.
+//! The baseline runs twice without a fault. It shows the application's `targets` (its topics, groups and
+//! transactional ids), how fast it works, and which outputs it makes of each record. Every later run follows a
+//! `schedule` of faults at those targets, and is compared with the baseline. `aim` has the fixed schedules of the
+//! scenarios, and `explore` draws others.
 //!
-//! Each run is a `Trial` on a cluster of its own. Its `feeder`, `reader` and `supervisor` run beside the scenario's
-//! `script`, which breaks something at a moment that it learns from the lab's request rules. After healing, the trial
+//! Each run is a `Trial` on a cluster of its own. Its `feeder`, `reader` and `supervisor` run beside the `script` of
+//! each fault, which breaks something at a moment that it learns from the lab's request rules. After healing, the trial
 //! waits for the application to finish, and returns an `Observation`. `verdict` and `diagnosis` are pure functions
 //! of that, so their tests run on recorded ones.
 
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
+mod accepted;
+mod aim;
 mod application;
 mod context;
+mod coverage;
 mod diagnosis;
 mod error;
+mod explore;
 mod feeder;
+mod judge;
 mod junit;
 mod observation;
 mod options;
 mod pace;
+mod placement;
 mod profile;
 mod reader;
 mod records;
 mod report;
+mod report_text;
+mod routes;
 mod run;
 mod runner;
 mod scenario;
 mod scenario_cluster;
+mod schedule;
 mod script;
 mod supervisor;
+mod targets;
 mod trial;
 mod untested;
 mod verdict;
 
+pub use accepted::{Acceptance, InvalidAcceptance};
 pub use options::{
-    ConfigTemplate, DIRECTORY_VARIABLE, Destination, Formats, InvalidOptions, Options, Template,
+    ConfigTemplate, DIRECTORY_VARIABLE, Destination, Formats, InvalidOptions, Invocation, Options, Template,
 };
-pub use report::{Finding, Report, ScenarioReport, Status, Stuck, Untested};
+pub use report::{AcceptedFinding, Finding, Report, ScenarioReport, Status, Stuck, TargetReport, Untested};
 pub use run::{Progress, run, run_until};
 pub use scenario::Scenario;
+pub use schedule::{InvalidSchedule, Schedule};

@@ -1,6 +1,6 @@
 //! Everything that a trial has seen. Verdicts and diagnoses are functions of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use minikafka_request_rules::LoggedRequest;
 use serde::{Deserialize, Serialize};
 
 use crate::options::Options;
-use crate::profile::Profile;
+use crate::profile::{Profile, Tracking};
+use crate::routes::Routes;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -29,6 +30,15 @@ pub(crate) struct Observation {
     pub(crate) remark: Option<Remark>,
     /// Why the fault was not complete.
     pub(crate) missed: Option<String>,
+    /// The first record of each step of the schedule that has begun.
+    pub(crate) step_starts: Vec<u32>,
+    /// Whether a commit or an acknowledgement was ahead of the output during a fault. That alone is no mistake.
+    pub(crate) was_ahead: bool,
+    pub(crate) routes: Routes,
+    /// The records that the command of `--pending` listed after the application had stopped.
+    pub(crate) pending: BTreeSet<u32>,
+    /// Whether an inner topic got another partition, so that any key may have moved.
+    pub(crate) has_repartitioned: bool,
 }
 
 /// What moves records away from their usual partitions and offsets. Both are numbers of a round's first record.
@@ -57,6 +67,7 @@ pub(crate) enum Ending {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Stall {
+    pub(crate) symptom: Symptom,
     pub(crate) waiting: u32,
     pub(crate) partitions: Vec<i32>,
     pub(crate) duration: Duration,
@@ -67,6 +78,19 @@ pub(crate) struct Stall {
     /// Whether it had asked for no token since its last one expired.
     pub(crate) has_expired_token: bool,
     pub(crate) cured_by_restart: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Symptom {
+    /// It neither commits nor acknowledges.
+    #[default]
+    InputWaits,
+    /// Its group has stopped in this inner topic.
+    InnerTopicWaits(String),
+    /// It takes records, and none of them arrives.
+    OutputEnded,
+    /// It gives up on all records that it would deliver without a fault.
+    OnlyDeadLetters,
 }
 
 /// What a script has noticed that breaks no guarantee.
@@ -96,7 +120,37 @@ impl Observation {
         if self.layout.partition_added_at.is_some() {
             found.reordered.retain(|it| self.history.key(*it) != Some(options.partitions.unsigned_abs()));
         }
+        if self.has_repartitioned {
+            found.reordered.clear();
+        }
+
+        found.lost.retain(|number| !self.pending.contains(number));
+        if self.is_blocked_inside() {
+            found.lost.clear();
+        }
         found
+    }
+
+    /// Whether the missing records may wait in an inner topic or an outbox, behind a stage that never worked again.
+    fn is_blocked_inside(&self) -> bool {
+        self.stall.as_ref().is_some_and(|stall| {
+            let may_have_outbox =
+                self.profile.tracking == Tracking::Acknowledgements && stall.symptom == Symptom::OutputEnded;
+            !stall.cured_by_restart && (may_have_outbox || !self.routes.consumed.is_empty())
+        })
+    }
+
+    /// The index of the step during which the first damaged record was fed, or else of the last that began.
+    pub(crate) fn step_at_fault(&self, reference: &Reference, options: &Options) -> usize {
+        let found = self.compare(reference, options);
+        let duplicated = if options.exactly_once { found.duplicated.first() } else { None };
+        let number = found.lost.first().or(duplicated).unwrap_or(&u32::MAX);
+        self.step_starts.iter().rposition(|start| start <= number).unwrap_or(0)
+    }
+
+    /// See [`Routes::intermediate_topic`].
+    pub(crate) fn intermediate_topic(&self, options: &Options, number: u32) -> Option<&String> {
+        self.routes.intermediate_topic(&self.requests, options, number)
     }
 
     /// The index of the last instance that had started by then.

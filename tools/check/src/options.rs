@@ -8,7 +8,9 @@ use minikafka_codec::{Codec, Encoder, Format};
 use minikafka_request_rules::RecordIds;
 use regex::Regex;
 
+use crate::accepted::Acceptance;
 use crate::scenario::Scenario;
+use crate::schedule::Schedule;
 
 /// The environment variable with a directory that is empty at the start of each scenario.
 pub const DIRECTORY_VARIABLE: &str = "MINIKAFKA_CHECK_DIR";
@@ -19,7 +21,7 @@ pub(crate) const CONFIG_FILE: &str = "{config-file}";
 pub(crate) const PORT_VARIABLE: &str = "MINIKAFKA_CHECK_PORT";
 const ID_PLACEHOLDERS: [&str; 3] = ["{id}", "{uuid}", "{int32}"];
 const MAX_TEMPLATE_BYTES: usize = 100_000;
-const MAX_OUTAGE: Duration = Duration::from_secs(30 * 60);
+pub(crate) const MAX_OUTAGE: Duration = Duration::from_secs(30 * 60);
 
 /// The settings of a check.
 #[derive(Debug, Clone, Default)]
@@ -85,6 +87,35 @@ pub struct Options {
     pub config_template: Option<ConfigTemplate>,
     /// Where the user's commands run, if not in the current directory.
     pub working_directory: Option<PathBuf>,
+    /// A shell command that prints the ids which the application has stored and is still to send.
+    pub pending: Option<String>,
+    /// For how long to draw schedules after the scenarios.
+    pub explore: Option<Duration>,
+    /// A schedule to run after the baseline.
+    pub schedule: Option<Schedule>,
+    /// The scenarios that the user has taken out of `scenarios`.
+    pub skipped: Vec<Scenario>,
+    /// The findings that do not fail the check.
+    pub accepted: Vec<Acceptance>,
+    pub fail_on_warning: bool,
+    pub invocation: Invocation,
+}
+
+/// The command line of the check, quoted for a shell, without the flags that choose its runs.
+#[derive(Debug, Clone, Default)]
+pub struct Invocation {
+    /// From the program's name to the last flag.
+    pub flags: String,
+    /// From `--` on, if the command line names the application.
+    pub application: String,
+}
+
+impl Invocation {
+    /// The command that runs one schedule again.
+    pub(crate) fn repeat(&self, schedule: &Schedule, seed: u64) -> String {
+        let Self { flags, application } = self;
+        format!("{flags} --seed {seed} --schedule '{schedule}' {application}").trim().to_owned()
+    }
 }
 
 /// How the filled template becomes bytes, and how the output becomes text.
@@ -160,11 +191,8 @@ fn has_id(text: &str) -> bool {
 impl Options {
     /// Checks the options before anything is started.
     pub fn validate(&self) -> Result<(), InvalidOptions> {
-        let others = self.other_topics.iter().map(|(name, _)| name);
         let mut seen = BTreeSet::new();
-        for name in
-            self.input_topic().into_iter().chain(&self.outputs).chain(&self.dead_letters).chain(others)
-        {
+        for (name, _) in self.topics() {
             let is_legal = |it: char| it.is_ascii_alphanumeric() || matches!(it, '.' | '_' | '-');
             if !(1..=249).contains(&name.len())
                 || !name.chars().all(is_legal)
@@ -177,6 +205,7 @@ impl Options {
             }
         }
         let key = &self.template.key;
+        let faults = || self.scenarios.iter().copied().chain(self.schedule.iter().flat_map(Schedule::faults));
         if !self.record_texts().any(has_id) {
             Err(InvalidOptions::NoId)
         } else if self.record_texts().map(str::len).sum::<usize>() > MAX_TEMPLATE_BYTES {
@@ -185,9 +214,9 @@ impl Options {
             Err(InvalidOptions::ConstantKey)
         } else if self.ordered && has_id(key) {
             Err(InvalidOptions::UniqueKeys)
-        } else if !self.oauth && self.scenarios.contains(&Scenario::TokenExpired) {
+        } else if !self.oauth && faults().any(|it| it == Scenario::TokenExpired) {
             Err(InvalidOptions::NoOAuth)
-        } else if let Some(scenario) = self.scenarios.iter().find(|it| it.flag() == Some("--break"))
+        } else if let Some(scenario) = faults().find(|it| it.flag() == Some("--break"))
             && self.destination.is_none()
         {
             Err(InvalidOptions::NoDestination(scenario.name()))
@@ -238,12 +267,29 @@ impl Options {
         };
         let breaking = self.destination.iter().map(|it| &it.break_command);
         self.port.is_some()
-            || self.results.iter().chain(&self.setup).chain(breaking).any(|it| !is_private(it))
+            || self
+                .results
+                .iter()
+                .chain(&self.setup)
+                .chain(&self.pending)
+                .chain(breaking)
+                .any(|it| !is_private(it))
             || self.feed.as_deref().is_some_and(|it| !is_addressed(it))
     }
 
     pub(crate) fn input_topic(&self) -> Option<&String> {
         self.feed.is_none().then_some(&self.input)
+    }
+
+    /// The topics that the check creates, with their numbers of partitions.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = (&String, i32)> {
+        let named = self.input_topic().into_iter().chain(&self.outputs).chain(&self.dead_letters);
+        let others = self.other_topics.iter().map(|(name, partitions)| (name, *partitions));
+        named.map(|name| (name, self.partitions)).chain(others)
+    }
+
+    pub(crate) fn creates(&self, topic: &str) -> bool {
+        self.topics().any(|(name, _)| name == topic)
     }
 
     /// Whether the check reads this topic.

@@ -1,6 +1,6 @@
 //! How the application writes and commits, as the brokers saw it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::Options;
 use crate::pace::Pace;
+use crate::targets::Targets;
 
 /// Requests that are closer together belong to one commit.
 const SAME_COMMIT_MS: u64 = 20;
@@ -46,20 +47,14 @@ pub(crate) struct Profile {
     pub(crate) idempotent: bool,
     /// Whether all of them are in transactions.
     pub(crate) transactional: bool,
-    /// The groups that commit offsets of the input.
-    pub(crate) groups: BTreeSet<String>,
-    /// Whether it commits them with OffsetCommit, outside transactions.
+    /// Whether it commits offsets of the input with OffsetCommit, outside transactions.
     pub(crate) plain_commits: bool,
-    pub(crate) commits: usize,
-    /// The longest time between two commits.
+    /// The longest time between two commits of a group.
     pub(crate) commit_interval: Duration,
-    /// Whether a share consumer sends its acknowledgements with its fetches.
-    pub(crate) acknowledges_in_fetches: bool,
     /// The longest of its session timeouts, transaction timeouts and record locks.
     pub(crate) longest_timeout: Duration,
     pub(crate) max_poll_interval: Option<Duration>,
-    /// Whether it joins a group, instead of assigning partitions itself.
-    pub(crate) is_member: bool,
+    pub(crate) targets: Targets,
 }
 
 pub(crate) fn is(request: &LoggedRequest, api: ApiKey) -> bool {
@@ -76,30 +71,19 @@ pub(crate) fn is_write(request: &LoggedRequest, options: &Options) -> bool {
     is(request, ApiKey::Produce) && request.topics.iter().any(|it| options.outputs.contains(it))
 }
 
-/// The topic that a record was last written to, if that succeeded and the check does not read it. The record may
-/// still arrive from there, as from a retry topic.
-pub(crate) fn intermediate_topic<'a>(
-    requests: &'a [LoggedRequest],
-    options: &Options,
-    number: u32,
-) -> Option<&'a String> {
-    let last = requests.iter().filter(|it| it.records.contains(&number)).max_by_key(|it| it.time_ms)?;
-    let is_read = |topic| options.is_destination(topic);
-    let topic = last
-        .topics
-        .first()
-        .filter(|_| last.executed && last.error.is_none() && !last.topics.iter().any(is_read))?;
-    (!is_side_output(requests, options, topic)).then_some(topic)
-}
-
-/// Whether a topic got a record after the output had it, before any write had failed, as an audit topic does.
-fn is_side_output(requests: &[LoggedRequest], options: &Options, topic: &String) -> bool {
-    let writes = || requests.iter().filter(|it| !it.records.is_empty());
-    writes().filter(|it| it.topics.contains(topic)).min_by_key(|it| it.time_ms).is_some_and(|first| {
-        let earlier = || writes().filter(|it| it.time_ms <= first.time_ms && is_write(it, options));
-        earlier().all(|it| it.executed && it.error.is_none())
-            && earlier().any(|it| it.records.contains(&first.records[0]))
-    })
+/// The times at which each group has committed offsets of these topics.
+pub(crate) fn commit_times(requests: &[LoggedRequest], is_meant: impl Fn(&String) -> bool) -> Vec<Vec<u64>> {
+    let mut by_group = BTreeMap::<_, Vec<u64>>::new();
+    for request in requests.iter().filter(|it| it.error.is_none()) {
+        if request.commits.iter().any(|it| is_meant(&it.topic)) {
+            by_group.entry(&request.group).or_default().push(request.time_ms);
+        }
+    }
+    for times in by_group.values_mut() {
+        times.sort_unstable();
+        times.dedup_by(|later, earlier| *later - *earlier < SAME_COMMIT_MS);
+    }
+    by_group.into_values().collect()
 }
 
 fn timeout_of(request: &LoggedRequest) -> Option<Duration> {
@@ -162,19 +146,20 @@ pub(crate) fn describe_requests(requests: &[LoggedRequest]) -> String {
 }
 
 impl Profile {
-    /// Reads everything but `pace` and `is_member`, which requests do not show.
-    pub(crate) fn of(requests: &[LoggedRequest], options: &Options) -> Self {
+    /// Reads everything but `pace`. `working_ms` is the Unix time at which the warm-up ended.
+    pub(crate) fn of(requests: &[LoggedRequest], options: &Options, working_ms: u64) -> Self {
         let writes = || requests.iter().filter(|it| is_write(it, options));
         let commits = || requests.iter().filter(|it| is_commit(it, options) && it.error.is_none());
-        let mut times: Vec<u64> = commits().map(|it| it.time_ms).collect();
-        times.sort_unstable();
-        times.dedup_by(|later, earlier| *later - *earlier < SAME_COMMIT_MS);
+        let targets = Targets::of(requests, options, working_ms);
+        let times = commit_times(requests, |topic| targets.groups_of(topic).next().is_some());
+        let intervals = times.iter().flat_map(|times| times.windows(2)).map(|pair| pair[1] - pair[0]);
+
         let uses = |api| commits().any(|it| is(it, api));
         let tracking = if options.feed.is_some() {
             Tracking::Acknowledgements
         } else if uses(ApiKey::ShareFetch) || uses(ApiKey::ShareAcknowledge) {
             Tracking::ShareGroup
-        } else if times.is_empty() {
+        } else if commits().next().is_none() {
             Tracking::Output
         } else {
             Tracking::Offsets
@@ -190,35 +175,16 @@ impl Profile {
             acks: writes().filter_map(|it| it.acks).collect(),
             idempotent: writes().all(|it| it.idempotent),
             transactional: writes().next().is_some() && writes().all(|it| it.transactional_id.is_some()),
-            groups: commits().filter_map(|it| it.group.clone()).collect(),
             plain_commits: uses(ApiKey::OffsetCommit),
-            commits: times.len(),
-            commit_interval: Duration::from_millis(
-                times.windows(2).map(|it| it[1] - it[0]).max().unwrap_or(0),
-            ),
-            acknowledges_in_fetches: uses(ApiKey::ShareFetch),
+            commit_interval: Duration::from_millis(intervals.max().unwrap_or(0)),
             longest_timeout: requests.iter().filter_map(timeout_of).max().unwrap_or_default(),
             max_poll_interval: requests
                 .iter()
                 .filter_map(|it| it.rebalance_timeout_ms)
                 .max()
                 .map(Duration::from_millis),
-            is_member: false,
+            targets,
         }
-    }
-
-    /// The request that makes its offsets count.
-    pub(crate) fn commit_api(&self) -> ApiKey {
-        match self.tracking {
-            Tracking::ShareGroup if self.acknowledges_in_fetches => ApiKey::ShareFetch,
-            Tracking::ShareGroup => ApiKey::ShareAcknowledge,
-            _ if self.plain_commits => ApiKey::OffsetCommit,
-            _ => ApiKey::EndTxn,
-        }
-    }
-
-    pub(crate) fn has_commits(&self) -> bool {
-        matches!(self.tracking, Tracking::Offsets | Tracking::ShareGroup)
     }
 
     /// How long a healthy instance may pause while so many records wait: for a session or a transaction to time

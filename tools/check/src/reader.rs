@@ -1,6 +1,7 @@
 //! Reads the application's output, from its topics and with the command of `--results`.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use minikafka_history::Checksums;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::context::Context;
+use crate::context::{Context, POLL_INTERVAL};
 use crate::error::Error;
 
 const MIN_RESULTS_INTERVAL: Duration = Duration::from_millis(150);
@@ -25,6 +26,8 @@ pub(crate) const MALFORMED: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff{\
 
 pub(crate) struct Reader<'a> {
     context: &'a Context<'a>,
+    /// A partition that a fault has added to an output.
+    pub(crate) added_partition: RefCell<Option<(String, i32)>>,
     ended_partitions: Cell<usize>,
     /// The output records and result lines without an id.
     anonymous_records: Cell<u32>,
@@ -40,6 +43,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn new(context: &'a Context<'a>) -> Self {
         Self {
             context,
+            added_partition: RefCell::default(),
             ended_partitions: Cell::default(),
             anonymous_records: Cell::default(),
             anonymous_lines: Cell::default(),
@@ -55,19 +59,35 @@ impl<'a> Reader<'a> {
         self.anonymous_records.get().saturating_add(lines)
     }
 
-    fn partitions(&self) -> impl Iterator<Item = (&String, i32)> {
+    fn first_partitions(&self) -> impl Iterator<Item = (String, i32)> {
         let options = self.context.options;
         let topics = options.outputs.iter().chain(&options.dead_letters);
-        topics.flat_map(|topic| (0..options.partitions).map(move |index| (topic, index)))
+        topics.flat_map(|topic| (0..options.partitions).map(move |index| (topic.clone(), index)))
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = (String, i32)> {
+        self.first_partitions().chain(self.added_partition.borrow().clone())
     }
 
     /// Reads the output topics as `read_committed`, for as long as the trial lasts.
     pub(crate) async fn read_topics(&self) -> Result<Infallible, Error> {
+        let read_added = async {
+            while self.added_partition.borrow().is_none() {
+                sleep(POLL_INTERVAL).await;
+            }
+            let added = self.added_partition.borrow().clone();
+            self.read(added.into_iter()).await
+        };
+        tokio::select! {
+            result = self.read(self.first_partitions()) => result,
+            result = read_added => result,
+        }
+    }
+
+    async fn read(&self, partitions: impl Iterator<Item = (String, i32)>) -> Result<Infallible, Error> {
         let consumer = self.context.cluster.client.consumer();
-        let mut consumer = self
-            .partitions()
-            .fold(consumer, |it, (topic, index)| it.assign(topic, index, Start::Earliest))
-            .start();
+        let mut consumer =
+            partitions.fold(consumer, |it, (topic, index)| it.assign(&topic, index, Start::Earliest)).start();
         loop {
             match consumer.next().await.ok_or(minikafka_client::Error::Closed)? {
                 Ok(record) if record.key.as_deref() == Some(END.as_bytes()) => {
@@ -144,6 +164,16 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// The records that the command of `--pending` lists now.
+    pub(crate) async fn read_pending(&self) -> Result<BTreeSet<u32>, Error> {
+        let Context { options, launcher, ids, .. } = self.context;
+        let mut pending = BTreeSet::new();
+        if let Some(script) = &options.pending {
+            launcher.run_shell("--pending", script, |line| pending.extend(ids.find([line]))).await?;
+        }
+        Ok(pending)
+    }
+
     /// The command may fail for now, because the destination is broken or does not exist yet.
     pub(crate) async fn try_read_results(&self) -> Result<(), Error> {
         match self.read_results().await {
@@ -168,7 +198,7 @@ impl<'a> Reader<'a> {
         let mut deliveries = Vec::new();
         for (topic, index) in self.partitions() {
             deliveries.push(
-                producer.send(Record::to(&**topic).partition(index).key(END)).await.map_err(Error::input)?,
+                producer.send(Record::to(&*topic).partition(index).key(END)).await.map_err(Error::input)?,
             );
         }
         futures::future::try_join_all(deliveries).await.map(drop).map_err(Error::input)

@@ -1,9 +1,15 @@
-//! The result of a check, and its form for a terminal.
+//! The result of a check.
 
+use std::cmp::Reverse;
 use std::fmt;
 use std::path::PathBuf;
 
 use serde::Serialize;
+
+/// The names of the rows that are no scenarios.
+pub(crate) const BASELINE: &str = "baseline";
+pub(crate) const EXPLORE: &str = "explore";
+pub(crate) const SCHEDULE: &str = "schedule";
 
 /// The result of a scenario or of the entire check, best first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -13,6 +19,8 @@ pub enum Status {
     NotApplicable,
     /// The guarantee held.
     Held,
+    /// It was broken only by findings that the user has accepted. The entire check has then held.
+    Accepted,
     /// The baseline failed, input stayed uncommitted, or a fault missed.
     #[default]
     Inconclusive,
@@ -20,11 +28,18 @@ pub enum Status {
     Broken,
 }
 
+impl Status {
+    pub(crate) fn passes(self) -> bool {
+        self <= Self::Accepted
+    }
+}
+
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::NotApplicable => "not applicable",
             Self::Held => "held",
+            Self::Accepted => "accepted",
             Self::Inconclusive => "INCONCLUSIVE",
             Self::Broken => "BROKEN",
         })
@@ -42,6 +57,26 @@ pub struct Finding {
     pub remedy: &'static str,
     /// The possible fixes, if the evidence does not prove one.
     pub candidates: &'static [&'static str],
+}
+
+/// A finding or warning that `--accept` has set aside.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AcceptedFinding {
+    #[serde(flatten)]
+    pub finding: Finding,
+    /// The entry that matched, and its reason.
+    pub entry: String,
+    pub reason: String,
+}
+
+/// Something that the application uses, and the faults that were aimed at it and hit.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TargetReport {
+    /// `topic`, `group` or `transactional-id`.
+    pub kind: &'static str,
+    /// `*` if it differs from run to run.
+    pub name: String,
+    pub faults: Vec<&'static str>,
 }
 
 /// An application that has stopped advancing on a healthy cluster, while input waits.
@@ -64,10 +99,10 @@ pub struct Untested {
     pub flag: &'static str,
 }
 
-/// The result of one scenario.
+/// The result of one run, or of a scenario, which has that of its worst run.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct ScenarioReport {
-    /// The scenario's name, or `baseline`.
+    /// The scenario's name, or `baseline`, `explore` or `schedule`.
     pub name: &'static str,
     /// What happened to the application.
     pub summary: &'static str,
@@ -113,6 +148,15 @@ pub struct ScenarioReport {
     pub output_at_fault: Vec<String>,
     /// The feeds of a producer that timed out or broke off. Their records may be in the output or not.
     pub unknown: u32,
+    /// The records that lack output, and that the command of `--pending` lists.
+    pub pending: usize,
+    pub accepted: Vec<AcceptedFinding>,
+    /// The faults of the run, as a value for `--schedule`.
+    pub schedule: Option<String>,
+    /// If the run did not pass: the command that repeats it.
+    pub repeat: Option<String>,
+    /// All runs of a scenario.
+    pub runs: Vec<ScenarioReport>,
 }
 
 /// The result of a check.
@@ -135,122 +179,31 @@ pub struct Report {
     /// Whether a signal ended the check. It then has only the scenarios that had finished.
     pub interrupted: bool,
     pub untested: Vec<Untested>,
+    pub targets: Vec<TargetReport>,
+    /// The entries of `--accept` whose findings did not occur.
+    pub no_longer_found: Vec<String>,
+    /// Whether a warning makes the verdict `broken`.
+    pub fail_on_warning: bool,
 }
 
 pub(crate) fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-impl Finding {
-    fn lines(&self) -> Vec<String> {
-        let Self { mistake, evidence, remedy, candidates } = self;
-        let advice = match candidates {
-            [] => format!("fix: {remedy} [{mistake}]"),
-            _ => format!("possible fixes [{mistake}]:"),
-        };
-        [evidence.clone(), advice].into_iter().chain(candidates.iter().map(|it| format!("- {it}"))).collect()
-    }
-}
-
 impl ScenarioReport {
-    /// The result as the table shows it.
-    pub fn result(&self) -> String {
-        match self.status {
-            Status::Broken if self.stuck.is_some() && self.findings.len() == 1 => "STUCK".to_owned(),
-            Status::Held if !self.warnings.is_empty() => "held, WARNING".to_owned(),
-            status => status.to_string(),
-        }
+    pub(crate) fn needs_attention(&self) -> bool {
+        !self.status.passes() || !self.warnings.is_empty()
     }
 
-    /// The evidence and the remedies, or the reason why there are none.
-    pub(crate) fn details(&self) -> Vec<String> {
-        let mut lines: Vec<String> = self.reason.iter().chain(&self.activity).cloned().collect();
-        lines.extend(self.findings.iter().chain(&self.warnings).flat_map(Finding::lines));
-        if let Some(stuck) = &self.stuck {
-            lines.push("its last requests, apart from fetches and heartbeats that succeeded:".to_owned());
-            lines.extend(stuck.last_requests.iter().map(|it| format!("  {it}")));
-        }
-        lines.extend(
-            self.output_at_fault.first().map(|_| "its output from the time of the fault:".to_owned()),
-        );
-        lines.extend(self.output_at_fault.iter().chain(&self.output_tail).map(|line| format!("| {line}")));
-        lines.extend(
-            self.recording.iter().map(|path| format!("replay: minikafka ui --replay {}", path.display())),
-        );
-        lines.extend(self.log.iter().map(|path| format!("output: {}", path.display())));
-        lines
-    }
-
-    fn row(&self) -> String {
-        let Self { name, records, lost, duplicated, reordered, restarts, .. } = self;
-        let result = self.result();
-        let stall = seconds(self.longest_stall_ms);
-        match &self.reason {
-            Some(reason) if self.status == Status::NotApplicable => format!("{name:<22}{result}: {reason}"),
-            _ if *records == 0 => format!("{name:<22}{result}"),
-            _ => format!(
-                "{name:<22}{result:<14}{records:>9}{lost:>6}{duplicated:>12}{reordered:>11}{stall:>6.1} s{restarts:>10}"
-            ),
-        }
-    }
-}
-
-impl Report {
-    fn summary(&self) -> String {
-        let scenarios = self.scenarios.get(1..).unwrap_or_default();
-        let count =
-            |is_meant: &dyn Fn(&ScenarioReport) -> bool| scenarios.iter().filter(|it| is_meant(it)).count();
-        let applicable = count(&|it| it.status != Status::NotApplicable);
-        let stuck = count(&|it| it.stuck.is_some());
-        let broken = count(&|it| it.result() == Status::Broken.to_string());
-        let warned = count(&|it| !it.warnings.is_empty());
-        let guarantee = format!("{}{}", self.guarantee, if self.ordered { " in order" } else { "" });
-        let of_all = format!("of {applicable} {}", if applicable == 1 { "scenario" } else { "scenarios" });
-        match self.verdict {
-            Status::Broken if broken == 0 => format!("the application was STUCK in {stuck} {of_all}"),
-            Status::Broken if stuck == 0 => format!("{guarantee} was BROKEN in {broken} {of_all}"),
-            Status::Broken => {
-                format!("{guarantee} was BROKEN in {broken} {of_all}, and the application STUCK in {stuck}")
-            }
-            _ if self.interrupted => "INCONCLUSIVE: the check was interrupted".to_owned(),
-            _ if self.scenarios.first().is_none_or(|it| it.status != Status::Held) => {
-                "INCONCLUSIVE: the baseline failed".to_owned()
-            }
-            _ if applicable == 0 => "INCONCLUSIVE: no scenario was applicable".to_owned(),
-            Status::Inconclusive => format!(
-                "INCONCLUSIVE: {} {of_all} had no verdict",
-                count(&|it| it.status == Status::Inconclusive)
-            ),
-            _ if warned > 0 => {
-                format!("{guarantee} held in {applicable} {of_all}, with a WARNING in {warned}")
-            }
-            _ => format!("{guarantee} held in {applicable} {of_all}"),
-        }
-    }
-}
-
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "SCENARIO              RESULT          RECORDS  LOST  DUPLICATED  REORDERED   STALL  RESTARTS"
-        )?;
-        self.scenarios.iter().try_for_each(|it| writeln!(f, "{}", it.row()))?;
-        for it in self.scenarios.iter().filter(|it| it.status >= Status::Held && !it.details().is_empty()) {
-            writeln!(f, "\n{}: {}", it.name, it.summary)?;
-            it.details().iter().try_for_each(|line| writeln!(f, "  {line}"))?;
-        }
-        if self.scenarios.iter().any(|it| it.lost > 0) {
-            writeln!(
-                f,
-                "\nMissing output had {} s to arrive. If the application retries later, raise --drain.",
-                seconds(self.drain_ms)
-            )?;
-        }
-        if self.verdict == Status::Held && !self.untested.is_empty() {
-            writeln!(f, "\nNot tested:")?;
-            self.untested.iter().try_for_each(|it| writeln!(f, "  {} ({})", it.risk, it.flag))?;
-        }
-        writeln!(f, "\n{} ({:.0} s, --seed {})", self.summary(), seconds(self.duration_ms), self.seed)
+    /// A row that shows the first of its worst runs, and the warnings and accepted findings of all.
+    pub(crate) fn of_runs(runs: Vec<Self>) -> Option<Self> {
+        let worst = runs.iter().min_by_key(|run| Reverse((run.status, !run.warnings.is_empty())))?.clone();
+        Some(Self {
+            duration_ms: runs.iter().map(|run| run.duration_ms).sum(),
+            warnings: runs.iter().flat_map(|run| run.warnings.clone()).collect(),
+            accepted: runs.iter().flat_map(|run| run.accepted.clone()).collect(),
+            runs,
+            ..worst
+        })
     }
 }

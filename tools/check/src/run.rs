@@ -1,28 +1,27 @@
-//! Runs the baseline and then the scenarios, and collects their reports.
+//! The order of a check: the baseline, then the scenarios or a given schedule, then the exploration.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::pin::pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use futures::{StreamExt, stream};
-use minikafka_history::Reference;
+use futures::future::join_all;
+use tokio::sync::Semaphore;
 
-use crate::diagnosis::Evidence;
+use crate::accepted::no_longer_found;
+use crate::aim::Aim;
 use crate::error::Error;
-use crate::observation::{Layout, Observation, Remark};
+use crate::explore::Explorer;
+use crate::judge::{Judge, Row};
 use crate::options::Options;
-use crate::profile::{Profile, Tracking};
-use crate::report::{Report, ScenarioReport, Status};
-use crate::runner::{Runner, Traces, evidence_files};
+use crate::profile::Profile;
+use crate::report::{BASELINE, EXPLORE, Report, SCHEDULE, ScenarioReport, Status};
+use crate::runner::remove_evidence;
 use crate::scenario::Scenario;
-use crate::script::check_applicable;
-use crate::trial::{Plan, Purpose};
+use crate::schedule::{Schedule, Step};
 use crate::untested::untested;
-use crate::verdict::{learn, overall};
-
-const BASELINE: &str = "baseline";
-const RESET_STATE: &str = "keep the application's state in {dir}, or reset it with --setup";
+use crate::verdict::overall;
 
 /// News from a running check.
 #[derive(Debug, Clone, Copy)]
@@ -54,77 +53,74 @@ pub async fn run_until(
     interrupt: impl Future<Output = ()>,
 ) -> Report {
     let started = Instant::now();
-    // The evidence of an earlier run would pass for that of this one.
-    for name in options.scenarios.iter().map(|it| it.name()).chain([BASELINE]) {
-        evidence_files(options, name).iter().for_each(|path| drop(std::fs::remove_file(path)));
+    let mut names = vec![BASELINE];
+    names.extend(options.scenarios.iter().map(|it| it.name()));
+    names.extend(options.schedule.as_ref().map(|_| SCHEDULE));
+    names.extend(options.explore.map(|_| EXPLORE));
+    for name in &names {
+        remove_evidence(options, name);
     }
+
     let on_progress = RefCell::new(on_progress);
+    let notify = |scenario: &str, text: &str| on_progress.borrow_mut()(Progress::Notice { scenario, text });
     let check = Check {
         options,
-        runner: Runner::new(options),
+        judge: Judge::new(options, &notify),
         on_progress: &|progress| on_progress.borrow_mut()(progress),
-        reference: RefCell::default(),
-        extending: tokio::sync::Mutex::default(),
-        reports: RefCell::default(),
-        remarks: RefCell::default(),
+        jobs: Semaphore::new(options.jobs.max(1)),
+        rows: RefCell::default(),
     };
-    let (profile, interrupted) = match Box::pin(check.run(interrupt)).await {
-        Ok(profile) => (profile, false),
-        Err(Interrupted) => (None, true),
-    };
-    let mut scenarios = check.reports.take();
-    scenarios.sort_by_key(|report| options.scenarios.iter().position(|it| it.name() == report.name));
-    let verdict = overall(scenarios.get(1..).unwrap_or_default());
-    let untested =
-        profile.map(|it| untested(options, &it, &check.remarks.take(), &check.reference.take(), &scenarios));
-    Report {
-        verdict: if interrupted { verdict.max(Status::Inconclusive) } else { verdict },
+    let outcome = Box::pin(check.run(interrupt)).await;
+
+    let mut scenarios = check.rows.take();
+    scenarios.sort_by_key(|row| names.iter().position(|name| *name == row.name));
+    let mut report = Report {
+        verdict: overall(&scenarios, options.fail_on_warning),
         guarantee: if options.exactly_once { "exactly-once" } else { "at-least-once" },
         ordered: options.ordered,
         seed: options.seed,
         duration_ms: started.elapsed().as_millis() as u64,
-        scenarios,
         drain_ms: options.drain.as_millis() as u64,
-        interrupted,
-        untested: untested.unwrap_or_default(),
+        fail_on_warning: options.fail_on_warning,
+        no_longer_found: no_longer_found(options, &scenarios),
+        scenarios,
+        ..Report::default()
+    };
+    match outcome {
+        Ok(Some(profile)) => {
+            let coverage = check.judge.coverage.take();
+            let aim = Aim { options, profile: &profile };
+            report.targets = coverage.reports(&profile.targets, options);
+            report.untested = untested(aim, &coverage, &check.judge.reference.take(), &report.scenarios);
+        }
+        Ok(None) => {}
+        Err(Interrupted) => {
+            report.interrupted = true;
+            report.verdict = report.verdict.max(Status::Inconclusive);
+        }
     }
+    report
 }
 
 struct Interrupted;
 
 struct Check<'a> {
     options: &'a Options,
-    runner: Runner<'a>,
+    judge: Judge<'a>,
     on_progress: &'a dyn Fn(Progress<'_>),
-    /// For the default [`Layout`].
-    reference: RefCell<Reference>,
-    /// Locked while a scenario adds runs to the reference, which may spare the next one its own.
-    extending: tokio::sync::Mutex<()>,
-    reports: RefCell<Vec<ScenarioReport>>,
-    remarks: RefCell<Vec<Remark>>,
-}
-
-/// A row of the report in the making.
-struct Row {
-    started: Instant,
-    report: ScenarioReport,
-    traces: Traces,
-}
-
-impl Row {
-    fn new(name: &'static str, summary: &'static str) -> Self {
-        let report = ScenarioReport { name, summary, ..ScenarioReport::default() };
-        Self { started: Instant::now(), report, traces: Traces::default() }
-    }
+    /// One permit for each cluster that may run.
+    jobs: Semaphore,
+    rows: RefCell<Vec<ScenarioReport>>,
 }
 
 impl Check<'_> {
     /// Returns the profile if the baseline has passed.
     async fn run(&self, interrupt: impl Future<Output = ()>) -> Result<Option<Profile>, Interrupted> {
+        let options = self.options;
         let mut interrupt = pin!(interrupt);
         let mut row = Row::new(BASELINE, "The application runs twice without faults");
         let profile = tokio::select! {
-            result = Box::pin(self.baseline(&mut row)) => Ok(result.inspect_err(|error| row.report.end_with(error)).ok()),
+            profile = Box::pin(self.judge.baseline(&mut row)) => Ok(profile),
             () = &mut interrupt => {
                 // Whoever gives up on a baseline needs the application's output.
                 row.report.end_with(&Error::Inconclusive("interrupted".to_owned()));
@@ -132,159 +128,118 @@ impl Check<'_> {
                 Err(Interrupted)
             }
         };
-        self.finish(row, None);
+        self.add_row(row.finish(options, None));
         let Some(profile) = profile? else { return Ok(None) };
+
+        let aim = Aim { options, profile: &profile };
+        let faults = async {
+            self.scenarios(aim).await;
+            if let Some(schedule) = &options.schedule {
+                self.given_schedule(schedule, aim).await;
+            }
+            if let Some(duration) = options.explore {
+                self.explore(duration, aim).await;
+            }
+        };
         tokio::select! {
-            () = self.scenarios(&profile) => Ok(Some(profile)),
+            () = Box::pin(faults) => Ok(Some(profile)),
             () = interrupt => Err(Interrupted),
         }
     }
 
-    async fn scenarios(&self, profile: &Profile) {
+    async fn scenarios(&self, aim: Aim<'_>) {
+        use Scenario as S;
         let mut scenarios = self.options.scenarios.clone();
         // The long ones start first, so that none runs alone at the end.
         if self.options.jobs > 1 {
             scenarios.sort_by_key(|it| {
-                Reverse(matches!(it, Scenario::Backlog | Scenario::Outage | Scenario::ClusterOutage))
+                Reverse(matches!(
+                    it,
+                    S::KillBeforeWrite | S::Rebalance | S::Backlog | S::Outage | S::ClusterOutage
+                ))
             });
         }
-        stream::iter(scenarios)
-            .for_each_concurrent(self.options.jobs, |it| Box::pin(self.scenario(it, profile)))
-            .await;
+        join_all(scenarios.into_iter().map(|scenario| self.scenario(scenario, aim))).await;
     }
 
-    async fn trial(
-        &self,
-        row: &mut Row,
-        purpose: Purpose,
-        profile: &Profile,
-        reference: &Reference,
-    ) -> Result<Observation, Error> {
-        let scenario = row.report.name;
-        let notify = |text: &str| (self.on_progress)(Progress::Notice { scenario, text });
-        self.runner
-            .run(&Plan { purpose, profile, reference }, &notify, &mut row.report, &mut row.traces)
-            .await
-    }
-
-    async fn baseline(&self, row: &mut Row) -> Result<Profile, Error> {
-        let options = self.options;
-        let mut reference = Reference::default();
-        let first = self.trial(row, Purpose::Baseline, &Profile::default(), &reference).await?;
-        learn(&mut reference, &first, options)?;
-        let again = Purpose::Reference(first.judged.clone(), Layout::default());
-        let mut second = self.trial(row, again.clone(), &first.profile, &reference).await;
-        let overlaps = |it: &Observation| it.judged.start < first.judged.end;
-        // An application that drops the ids which it has seen needs new ones in every run.
-        let has_dropped_all =
-            second.as_ref().map_or_else(|error| matches!(error, Error::NoOutput(_)), |it| !overlaps(it));
-        if has_dropped_all && !reference.totals_vary() && self.runner.shared_ids.take().is_some() {
-            second = self.trial(row, again, &first.profile, &reference).await;
-        }
-        let second = second?;
-        learn(&mut reference, &second, options)?;
-        if reference.first_confirmed().is_none() {
-            return Err(Error::Inconclusive(format!(
-                "the second run skipped all records of the first; {RESET_STATE}"
-            )));
-        }
-        self.reference.replace(reference);
-        let mut profile = first.profile;
-        profile.pace.peak = profile.pace.peak.max(second.profile.pace.peak);
-        let unused = options.outputs.iter().find(|it| !profile.written.contains(*it));
-        let remarks = [
-            unused.map(|topic| format!("nothing was written to {topic}, so no fault is aimed at it")),
-            (profile.tracking == Tracking::Output).then(|| {
-                "the application commits no offsets, so it is judged by its output alone".to_owned()
-            }),
-        ];
-        row.report.status = Status::Held;
-        row.report.reason = remarks.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
-        Ok(profile)
-    }
-
-    async fn scenario(&self, scenario: Scenario, profile: &Profile) {
-        let mut row = Row::new(scenario.name(), scenario.summary());
-        let known = self.reference.borrow().clone();
-        let observed = async {
-            check_applicable(scenario, profile)?;
-            self.trial(&mut row, Purpose::Scenario(scenario), profile, &known).await
+    async fn scenario(&self, scenario: Scenario, aim: Aim<'_>) {
+        let runs = match aim.steps(scenario) {
+            Ok(steps) => {
+                Ok(join_all(steps.into_iter().map(|step| self.runs_at_target(step, aim))).await.concat())
+            }
+            Err(error) => Err(error),
         };
-        let observation = match observed.await {
-            Ok(observation) => observation,
-            Err(error) => {
-                row.report.end_with(&error);
-                return self.finish(row, None);
+        self.add_runs(Row::new(scenario.name(), scenario.summary()), runs);
+    }
+
+    /// A scenario's first run at one target, and its follow-ups for as long as they hold.
+    async fn runs_at_target(&self, first: Step, aim: Aim<'_>) -> Vec<ScenarioReport> {
+        let _job = self.jobs.acquire().await.expect("it is never closed");
+        let scenario = first.fault;
+        let mut steps = VecDeque::from([first]);
+        let mut runs = Vec::new();
+        while let Some(step) = steps.pop_front() {
+            let row = Row::new(scenario.name(), scenario.summary());
+            let (report, observation) =
+                Box::pin(self.judge.run(row, &step.clone().into(), aim.profile)).await;
+            match observation {
+                Some(observation) if report.status == Status::Held => {
+                    steps.extend(aim.follow_ups(&step, &observation));
+                }
+                _ => steps.clear(),
+            }
+            runs.push(report);
+        }
+        runs
+    }
+
+    async fn given_schedule(&self, schedule: &Schedule, aim: Aim<'_>) {
+        let row = || Row::new(SCHEDULE, "The faults of --schedule");
+        let runs = match aim.resolve(schedule) {
+            Ok(schedule) => Ok(vec![Box::pin(self.judge.run(row(), &schedule, aim.profile)).await.0]),
+            Err(error) => Err(error),
+        };
+        self.add_runs(row(), runs);
+    }
+
+    /// Starts schedules until the time is up, or one has failed.
+    async fn explore(&self, duration: Duration, aim: Aim<'_>) {
+        let row = || Row::new(EXPLORE, "Combinations of faults, drawn from the seed");
+        let deadline = Instant::now() + duration;
+        let explorer = RefCell::new(Explorer::new(aim));
+        let runs = RefCell::new(Vec::<ScenarioReport>::new());
+
+        let job = async || {
+            loop {
+                let Some(schedule) = explorer.borrow_mut().next() else { return };
+                let (report, _) = Box::pin(self.judge.run(row(), &schedule, aim.profile)).await;
+                let text = &format!("{schedule}: {}", report.result());
+                (self.on_progress)(Progress::Notice { scenario: EXPLORE, text });
+
+                runs.borrow_mut().push(report);
+                if Instant::now() >= deadline || runs.borrow().iter().any(|run| run.status == Status::Broken)
+                {
+                    return;
+                }
             }
         };
-        self.remarks.borrow_mut().extend(observation.remark);
-        let mut without_fault = Row::new(scenario.name(), "");
-        let extended = self.reference_for(&mut without_fault, scenario, &observation, profile).await;
-        // Without a reference, only a stuck application and its order can be judged.
-        let reference = extended.as_ref().cloned().unwrap_or_default();
-        row.report.evaluate(&Evidence {
-            options: self.options,
-            scenario,
-            observation: &observation,
-            reference: &reference,
-        });
-        if let Some(error) = extended.err().filter(|_| row.report.status != Status::Broken) {
-            row.report.end_with(&error);
-            row.traces = without_fault.traces;
-        }
-        self.finish(row, Some((&observation, reference)));
+        join_all((0..self.options.jobs.max(1)).map(|_| job())).await;
+        self.add_runs(row(), Ok(runs.take()));
     }
 
-    /// Runs the scenario's input twice without its fault, if the verdict depends on that.
-    async fn reference_for(
-        &self,
-        row: &mut Row,
-        scenario: Scenario,
-        observation: &Observation,
-        profile: &Profile,
-    ) -> Result<Reference, Error> {
-        let options = self.options;
-        let sufficient = || {
-            let reference = &*self.reference.borrow();
-            (!Evidence { options, scenario, observation, reference }.needs_longer_reference())
-                .then(|| reference.clone())
-        };
-        if let Some(reference) = sufficient() {
-            return Ok(reference);
+    fn add_runs(&self, mut empty: Row, runs: Result<Vec<ScenarioReport>, Error>) {
+        let no_run = Error::NotApplicable("none of the chosen faults can be combined for this application");
+        match runs.and_then(|runs| ScenarioReport::of_runs(runs).ok_or(no_run)) {
+            Ok(row) => self.add_row(row),
+            Err(error) => {
+                empty.report.end_with(&error);
+                self.add_row(empty.report);
+            }
         }
-        let _extending = self.extending.lock().await;
-        if let Some(reference) = sufficient() {
-            return Ok(reference);
-        }
-        (self.on_progress)(Progress::Notice {
-            scenario: scenario.name(),
-            text: "running the same input without the fault",
-        });
-        let is_shared = observation.layout == Layout::default();
-        let mut reference = if is_shared { self.reference.borrow().clone() } else { Reference::default() };
-        let mut profile = profile.clone();
-        profile.pace.peak = profile.pace.peak.max(observation.profile.pace.peak);
-        for _ in 0..2 {
-            let purpose = Purpose::Reference(observation.judged.clone(), observation.layout);
-            let run = self.trial(row, purpose, &profile, &reference).await?;
-            learn(&mut reference, &run, options)?;
-        }
-        if self.runner.shared_ids.get().is_none() && reference.totals_vary() {
-            return Err(Error::Inconclusive(format!(
-                "the number of outputs varies, and each run needs other ids; {RESET_STATE}"
-            )));
-        }
-        if is_shared {
-            self.reference.replace(reference.clone());
-        }
-        Ok(reference)
     }
 
-    fn finish(&self, row: Row, history: Option<(&Observation, Reference)>) {
-        let Row { started, mut report, traces } = row;
-        traces.attach(&mut report, self.options, history);
-        report.duration_ms = started.elapsed().as_millis() as u64;
-        (self.on_progress)(Progress::Finished(&report));
-        self.reports.borrow_mut().push(report);
+    fn add_row(&self, row: ScenarioReport) {
+        (self.on_progress)(Progress::Finished(&row));
+        self.rows.borrow_mut().push(row);
     }
 }

@@ -13,8 +13,9 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::observation::Observation;
 use crate::options::Options;
+use crate::placement::Placement;
 use crate::profile::describe_requests;
-use crate::report::{ScenarioReport, Status};
+use crate::report::{BASELINE, ScenarioReport, Status};
 use crate::scenario_cluster::ScenarioCluster;
 use crate::trial::{Plan, Trial};
 
@@ -36,8 +37,24 @@ pub(crate) struct Traces {
     lab: Option<Arc<Lab>>,
 }
 
-pub(crate) fn evidence_files(options: &Options, name: &str) -> [PathBuf; 3] {
-    ["jsonl", "log", "history.json"].map(|extension| options.report_dir.join(format!("{name}.{extension}")))
+/// The names of the files for each run of a row that does not pass: `outage.log`, then `outage-2.log` and so on.
+fn evidence_files(options: &Options, row: &str) -> impl Iterator<Item = [PathBuf; 3]> {
+    let names = std::iter::once(row.to_owned()).chain((2_u32..).map(move |number| format!("{row}-{number}")));
+    names.map(|name| {
+        ["jsonl", "log", "history.json"]
+            .map(|extension| options.report_dir.join(format!("{name}.{extension}")))
+    })
+}
+
+fn is_taken(files: &[PathBuf; 3]) -> bool {
+    files.iter().any(|path| path.exists())
+}
+
+/// The evidence of an earlier check would pass for that of this one.
+pub(crate) fn remove_evidence(options: &Options, row: &str) {
+    for path in evidence_files(options, row).take_while(is_taken).flatten() {
+        let _ = std::fs::remove_file(path);
+    }
 }
 
 impl<'a> Runner<'a> {
@@ -71,12 +88,13 @@ impl<'a> Runner<'a> {
         traces: &mut Traces,
     ) -> Result<Observation, Error> {
         let options = self.options;
-        let scenario = plan.purpose.scenario();
+        let scenario = plan.purpose.first_fault();
         *traces = Traces::default();
         let directory = tempfile::Builder::new().prefix("minikafka-check-").tempdir()?;
-        let cluster = ScenarioCluster::start(options, scenario, directory.path()).await?;
+        let placement = Placement::new(plan.purpose.steps(), &plan.profile.targets, options);
+        let cluster = ScenarioCluster::start(options, scenario, placement, directory.path()).await?;
         if plan.purpose.layout().partition_added_at.is_some() {
-            cluster.add_input_partition(options).await?;
+            cluster.add_partition(&options.input, options.partitions).await?;
         }
         let launcher = Launcher {
             options,
@@ -91,7 +109,7 @@ impl<'a> Runner<'a> {
         let context = Context::new(&cluster, launcher, &self.codec, ids);
         let trial = Trial::new(&context, plan, notify);
         let seed = options.seed.wrapping_add(scenario.map_or(0, |it| it as u64 + 1));
-        let result = Box::pin(trial.run(seed, scenario.map(|it| trial.perform(it)))).await;
+        let result = Box::pin(trial.run(seed, async |step| trial.perform(step).await)).await;
         let starts = trial.supervisor.instances.borrow().len() as u32;
         report.restarts = starts.saturating_sub(1);
         report.crashes = trial.supervisor.crashes.get();
@@ -115,18 +133,21 @@ impl Traces {
         options: &Options,
         history: Option<(&Observation, Reference)>,
     ) {
-        let Some(lab) = self.lab.filter(|_| report.status > Status::Held || !report.warnings.is_empty())
-        else {
+        let Some(lab) = self.lab.filter(|_| report.needs_attention()) else {
             return;
         };
         if report.status == Status::Inconclusive {
             report.activity = Some(lab.requests(describe_requests));
             report.output_tail = self.log.tail();
+        } else if report.name == BASELINE {
+            report.output_tail = self.log.tail();
         } else if report.stuck.is_some() || !report.warnings.is_empty() {
             report.output_at_fault = self.log.at_fault();
         }
         report.findings.iter().for_each(|it| lab.note(&it.evidence));
-        let [recording_file, log_file, history_file] = evidence_files(options, report.name);
+        let [recording_file, log_file, history_file] = evidence_files(options, report.name)
+            .find(|files| !is_taken(files))
+            .expect("the names are endless");
         let save = || {
             std::fs::create_dir_all(&options.report_dir)?;
             if let Some((observation, reference)) = history {

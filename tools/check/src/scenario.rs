@@ -1,4 +1,4 @@
-//! The names of the scenarios. `script` has their steps.
+//! The names of the faults, each of which has a scenario. `script` performs them.
 
 /// A failure that the application is run through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,11 +29,12 @@ pub enum Scenario {
     KillWhileBlocked,
     Tombstone,
     MalformedInput,
+    FallbackRejected,
 }
 
 impl Scenario {
     /// All scenarios, in the order of a report.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::WriteRejected,
         Self::WriteRetried,
         Self::ResponseLost,
@@ -60,7 +61,17 @@ impl Scenario {
         Self::KillWhileBlocked,
         Self::Tombstone,
         Self::MalformedInput,
+        Self::FallbackRejected,
     ];
+
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.name() == name)
+    }
+
+    /// For an error message.
+    pub(crate) fn names() -> String {
+        Self::ALL.map(Self::name).join(", ")
+    }
 
     /// The name for `--only`.
     pub const fn name(self) -> &'static str {
@@ -91,6 +102,7 @@ impl Scenario {
             Self::KillWhileBlocked => "kill-while-blocked",
             Self::Tombstone => "tombstone",
             Self::MalformedInput => "malformed-input",
+            Self::FallbackRejected => "fallback-rejected",
         }
     }
 
@@ -100,6 +112,7 @@ impl Scenario {
             Self::TokenExpired => Some("--oauth"),
             Self::DestinationFailed | Self::KillWhileBlocked => Some("--break"),
             Self::Tombstone | Self::MalformedInput => Some("--bad-input"),
+            Self::FallbackRejected => Some("--dead-letter"),
             _ => None,
         }
     }
@@ -118,8 +131,8 @@ impl Scenario {
             Self::LeaderKilled => "The output's leader is killed while it is ahead of its followers",
             Self::RollingRestart => "The brokers restart one by one",
             Self::CoordinatorMoved => "The coordinators move while a commit is in flight",
-            Self::CommitFailed => "An offset commit fails",
-            Self::Rebalance => "The group rebalances in the middle of a batch",
+            Self::CommitFailed => "A commit of offsets or of a transaction fails",
+            Self::Rebalance => "The group rebalances in the middle of a batch, and between commits",
             Self::KillBeforeWrite => "The application is killed before its write has finished",
             Self::KillBeforeCommit => "The application is killed after its write, before its commit",
             Self::Zombie => "A paused instance returns after another one has taken over",
@@ -129,7 +142,7 @@ impl Scenario {
             Self::Backlog => "The application is killed at a commit during a deep backlog",
             Self::Sigterm => "The application gets SIGTERM while it works",
             Self::WriteHeld => "One write is held while later ones finish, and the application is killed",
-            Self::Outage => "Every write fails for the time of --outage, while the input flows",
+            Self::Outage => "Every write to a topic fails for the time of --outage, while the input flows",
             Self::ClusterOutage => "All brokers are down for the time of --outage",
             Self::PartitionsAdded => "The input gets another partition, with records, during a deployment",
             Self::BrokerDownAtStart => "The application starts while a broker is down",
@@ -137,6 +150,7 @@ impl Scenario {
             Self::KillWhileBlocked => "The application is killed while its destination fails",
             Self::Tombstone => "An input record has no value",
             Self::MalformedInput => "An input record cannot be parsed",
+            Self::FallbackRejected => "A write fails, and so does the one to the dead-letter or retry topic",
         }
     }
 }

@@ -1,31 +1,28 @@
-//! The cluster of one scenario, with its lab and its topics.
-//!
-//! Broker 1 leads the outputs. The input and the coordinators' topics are on brokers 2 and 3 only. A fault of
-//! the output therefore leaves the application able to read and commit, which is when it loses records.
+//! The cluster of one run, with its lab and its topics.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_client::{Admin, BrokerId, Client, ClientBuilder, MorePartitions, NewTopic, TransactionFilter};
+use minikafka_client::{
+    Admin, BrokerId, Client, ClientBuilder, MorePartitions, OffsetSpec, TransactionFilter,
+};
 use minikafka_cluster::{
     Cluster, FAST_TIMERS, Launch, LaunchedCluster, Ports, Security, Shape, TokenEndpoint,
 };
 use minikafka_explain::{ClientActivity, ClientList};
+use minikafka_history::GroupOffsets;
 use minikafka_lab_engine::Lab;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_request_rules::LAB_CLIENT_ID;
 
 use crate::application::OAuth;
+use crate::context::wait_within;
 use crate::error::Error;
 use crate::options::Options;
+use crate::placement::{FOLLOWERS, Placement};
 use crate::scenario::Scenario;
 
-pub(crate) const OUTPUT_LEADER: i32 = 1;
-pub(crate) const BROKERS: [i32; 3] = [1, 2, 3];
-pub(crate) const FOLLOWERS: [i32; 2] = [2, 3];
-pub(crate) const MIN_ISR: &str = "min.insync.replicas";
-pub(crate) const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// How much of its quota a client may use at once, with `quota.window.num=2`.
 pub(crate) const QUOTA_BURST: Duration = Duration::from_secs(1);
 const SHAPE: Shape = Shape { brokers: 3, controllers: 1, combined: false };
@@ -52,12 +49,14 @@ pub(crate) struct ScenarioCluster {
     pub(crate) client: Client,
     pub(crate) admin: Admin,
     cluster: LaunchedCluster,
+    placement: Placement,
 }
 
 impl ScenarioCluster {
     pub(crate) async fn start(
         options: &Options,
         scenario: Option<Scenario>,
+        placement: Placement,
         directory: &Path,
     ) -> Result<Self, Error> {
         let mut launch = Launch::new(options.program.clone(), SHAPE, directory.join("cluster"));
@@ -71,8 +70,8 @@ impl ScenarioCluster {
         cluster.start_all().await?;
         let client = builder(&cluster)?.build()?;
         let lab = Lab::of_cluster(&cluster, as_admin(&cluster)?);
-        let this = Self { lab, admin: client.admin(), client, cluster };
-        for (name, result) in this.admin.create_topics(&topics(options), false).await? {
+        let this = Self { lab, admin: client.admin(), client, cluster, placement };
+        for (name, result) in this.admin.create_topics(&this.placement.topics(options), false).await? {
             result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
         }
         this.lab.wait_until_healthy().await?;
@@ -103,9 +102,48 @@ impl ScenarioCluster {
         FOLLOWERS.map(after)
     }
 
-    pub(crate) async fn add_input_partition(&self, options: &Options) -> Result<(), Error> {
-        let assignment = Some(vec![FOLLOWERS.map(BrokerId).into()]);
-        let more = MorePartitions { topic: options.input.clone(), total: options.partitions + 1, assignment };
+    /// Gives topics that the application has created itself the replicas of the [`Placement`].
+    pub(crate) async fn place(&self, topics: &[String], limit: Duration) -> Result<(), Error> {
+        let mut moves = Vec::new();
+        for topic in self.admin.describe_topics(topics).await? {
+            for index in topic.partitions.into_keys() {
+                moves.push(((topic.name.clone(), index), Some(self.replicas(&topic.name, index.0))));
+            }
+        }
+        for ((topic, _), result) in self.admin.alter_reassignments(&moves).await? {
+            result.map_err(|error| Error::Inconclusive(format!("cannot move topic {topic}: {error}")))?;
+        }
+
+        let have_moved = async || self.admin.list_reassignments(None).await.is_ok_and(|it| it.is_empty());
+        if !wait_within(limit, have_moved).await {
+            return Err(Error::Inconclusive(format!(
+                "the check could not move {} to other brokers; let it create them with --topic",
+                topics.join(", ")
+            )));
+        }
+        Ok(self.lab.wait_until_healthy().await?)
+    }
+
+    fn replicas(&self, topic: &str, partition: i32) -> Vec<BrokerId> {
+        self.placement.replicas(topic, partition).into_iter().map(BrokerId).collect()
+    }
+
+    pub(crate) async fn end_offsets(&self, topic: &str) -> Result<GroupOffsets, Error> {
+        let described = self.admin.describe_topics(&[topic.to_owned()]).await?;
+        let indexes = described.iter().flat_map(|it| it.partitions.keys());
+        let partitions: Vec<_> =
+            indexes.map(|index| (topic.to_owned(), index.0, OffsetSpec::Latest)).collect();
+
+        let mut ends = GroupOffsets::new();
+        for ((_, index), found) in self.admin.list_offsets(&partitions).await {
+            ends.extend(found?.offset.map(|offset| (index, offset)));
+        }
+        Ok(ends)
+    }
+
+    pub(crate) async fn add_partition(&self, topic: &str, index: i32) -> Result<(), Error> {
+        let assignment = Some(vec![self.replicas(topic, index)]);
+        let more = MorePartitions { topic: topic.to_owned(), total: index + 1, assignment };
         for (_, result) in self.admin.create_partitions(&[more], false).await? {
             result.map_err(Error::input)?;
         }
@@ -173,28 +211,4 @@ fn builder(cluster: &Cluster) -> Result<ClientBuilder, Error> {
         .set("isolation.level", "read_committed")?
         .set("linger.ms", "1")?
         .set("default.api.timeout.ms", "30000")?)
-}
-
-fn topics(options: &Options) -> Vec<NewTopic> {
-    let [two, three] = FOLLOWERS;
-    let topic = |name: &str, partitions: i32, leader: Option<i32>| {
-        (0..partitions).fold(NewTopic::new(name), |topic, index| {
-            let followers = if index % 2 == 0 { [two, three] } else { [three, two] };
-            topic.assign(index, leader.into_iter().chain(followers))
-        })
-    };
-    let internal = [OFFSETS_TOPIC, TRANSACTION_TOPIC]
-        .map(|name| topic(name, 1, None).config("cleanup.policy", "compact"));
-    let outputs = options
-        .outputs
-        .iter()
-        .map(|name| topic(name, options.partitions, Some(OUTPUT_LEADER)).config(MIN_ISR, "2"));
-    let others =
-        options.dead_letters.iter().chain(options.input_topic()).map(|name| (name, options.partitions));
-    let others = others.chain(options.other_topics.iter().map(|(name, partitions)| (name, *partitions)));
-    internal
-        .into_iter()
-        .chain(outputs)
-        .chain(others.map(|(name, partitions)| topic(name, partitions, None)))
-        .collect()
 }

@@ -25,6 +25,10 @@ pub(crate) struct Supervised {
     pub(crate) process: Option<ProcessTree>,
     /// A paused instance.
     pub(crate) zombie: Option<ProcessTree>,
+    /// An instance that has got SIGTERM, and cannot stop before the fault ends.
+    pub(crate) stopping: Option<ProcessTree>,
+    /// Whether an exit must wait for [`Supervisor::resume`], because a restart needs the coordinators.
+    pub(crate) is_suspended: bool,
 }
 
 pub(crate) struct Supervisor<'a> {
@@ -67,6 +71,19 @@ impl<'a> Supervisor<'a> {
         self.start(supervised)
     }
 
+    /// Starts the application on the healed cluster, if a fault has ended it.
+    pub(crate) async fn resume(&self) -> Result<(), Error> {
+        let supervised = &mut *self.lock().await;
+        supervised.is_suspended = false;
+        if let Some(mut process) = supervised.stopping.take() {
+            process.ends_within(LONG_STOP).await;
+        }
+        if supervised.process.is_none() {
+            self.restart(supervised).await?;
+        }
+        Ok(())
+    }
+
     /// Hands over the running instance, which the caller ends in this way.
     pub(crate) fn end(&self, supervised: &mut Supervised, ending: Ending) -> Option<ProcessTree> {
         let mut process = supervised.process.take()?;
@@ -98,7 +115,8 @@ impl<'a> Supervisor<'a> {
         loop {
             sleep(POLL_INTERVAL).await;
             let supervised = &mut *self.lock().await;
-            if supervised.process.as_mut().and_then(ProcessTree::status).is_some() {
+            if !supervised.is_suspended && supervised.process.as_mut().and_then(ProcessTree::status).is_some()
+            {
                 // Its last lines are still in the pipes, and belong before the note of its exit.
                 sleep(POLL_INTERVAL).await;
                 tokio::task::yield_now().await;

@@ -2,26 +2,29 @@
 
 use minikafka_history::Reference;
 
+use crate::aim::Aim;
+use crate::coverage::Coverage;
 use crate::observation::Remark;
-use crate::options::{FIRST_BROKER, Options};
-use crate::profile::Profile;
+use crate::options::FIRST_BROKER;
 use crate::report::{ScenarioReport, Status, Untested};
 use crate::scenario::Scenario;
-use crate::script::check_applicable;
 
 pub(crate) fn untested(
-    options: &Options,
-    profile: &Profile,
-    remarks: &[Remark],
+    aim: Aim<'_>,
+    coverage: &Coverage,
     reference: &Reference,
     reports: &[ScenarioReport],
 ) -> Vec<Untested> {
-    let is_left_out =
-        |it: Scenario| !options.scenarios.contains(&it) && check_applicable(it, profile).is_ok();
+    let Aim { options, profile } = aim;
+    let is_left_out = |it: Scenario| {
+        !options.scenarios.contains(&it) && !options.skipped.contains(&it) && aim.steps(it).is_ok()
+    };
+    let skipped: Vec<_> = options.skipped.iter().map(|it| it.name()).collect();
+    let has_pending = reports.iter().flat_map(|it| &it.runs).any(|it| it.pending > 0);
     let left_out = Scenario::ALL.into_iter().filter(|it| it.flag().is_none() && is_left_out(*it)).count();
     let has_outage =
         [Scenario::Outage, Scenario::ClusterOutage].iter().any(|it| options.scenarios.contains(it));
-    let backlog = remarks.iter().find_map(|remark| match remark {
+    let backlog = coverage.remarks.iter().find_map(|remark| match remark {
         Remark::Backlog { records, was_finished: true } => {
             Some(format!("a commit during a backlog: it finished {records} records first"))
         }
@@ -34,7 +37,12 @@ pub(crate) fn untested(
             .any(|it| it.name == Scenario::PartitionsAdded.name() && it.status == Status::NotApplicable);
     let when = |applies: bool, risk: &str| applies.then(|| risk.to_owned());
     let risks = [
-        (when(left_out > 0, &format!("{left_out} of the default scenarios")), "leave out --only"),
+        (
+            when(left_out > 0, &format!("{left_out} of the default scenarios")),
+            if options.schedule.is_some() { "leave out --schedule" } else { "leave out --only" },
+        ),
+        (when(!skipped.is_empty(), &skipped.join(", ")), "leave out --skip"),
+        (when(has_pending, "whether the records that are still pending get sent"), "--drain"),
         (
             when(is_left_out(Scenario::DestinationFailed), "a database or service that fails"),
             "--break and --repair",
@@ -66,6 +74,22 @@ pub(crate) fn untested(
         (when(!options.exactly_once, "duplicates"), "--guarantee exactly-once"),
         (when(!options.ordered, "the order of each key"), "--ordered"),
         (when(is_left_out(Scenario::TokenExpired), "tokens that expire"), "--oauth"),
+        (when(options.explore.is_none(), "combinations of faults"), "--explore"),
     ];
-    risks.into_iter().filter_map(|(risk, flag)| Some(Untested { risk: risk?, flag })).collect()
+
+    let mut untested = coverage.untested(&profile.targets, options);
+    untested.extend(reports.iter().flat_map(targets_left_out));
+    untested.extend(risks.into_iter().filter_map(|(risk, flag)| Some(Untested { risk: risk?, flag })));
+    untested
+}
+
+/// The row of a scenario that has held at one target does not show that it could not reach another.
+fn targets_left_out(row: &ScenarioReport) -> Vec<Untested> {
+    if row.status == Status::NotApplicable || Scenario::named(row.name).is_none() {
+        return Vec::new();
+    }
+    let missed = row.runs.iter().filter(|run| run.status == Status::NotApplicable);
+    let risks =
+        missed.filter_map(|run| Some(format!("{}: {}", run.schedule.as_ref()?, run.reason.as_ref()?)));
+    risks.map(|risk| Untested { risk, flag: "a test of your own" }).collect()
 }

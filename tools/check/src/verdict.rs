@@ -6,16 +6,22 @@ use crate::diagnosis::Evidence;
 use crate::error::Error;
 use crate::observation::{Layout, Observation};
 use crate::options::Options;
-use crate::profile::{Tracking, intermediate_topic};
+use crate::profile::Tracking;
 use crate::report::{Finding, ScenarioReport, Status};
 
 /// How many lost records are diagnosed, in search of one whose evidence proves its cause.
 const DIAGNOSED_RECORDS: usize = 30;
 
-/// The worst result of the scenarios after the baseline. If none was applicable, nothing has been shown.
-pub(crate) fn overall(scenarios: &[ScenarioReport]) -> Status {
-    let worst = scenarios.iter().map(|it| it.status).max();
-    worst.filter(|it| *it != Status::NotApplicable).unwrap_or(Status::Inconclusive)
+/// The worst result of the rows, of which the baseline is the first. If no other was applicable, nothing has been shown.
+pub(crate) fn overall(rows: &[ScenarioReport], fail_on_warning: bool) -> Status {
+    if rows.first().is_some_and(|baseline| baseline.status == Status::Broken) {
+        return Status::Broken;
+    }
+    match rows.iter().skip(1).map(|row| row.effective_status(fail_on_warning)).max() {
+        None | Some(Status::NotApplicable) => Status::Inconclusive,
+        Some(Status::Accepted) => Status::Held,
+        Some(worst) => worst,
+    }
 }
 
 /// Adds a run without faults to the reference, unless the application cannot be judged by it.
@@ -23,14 +29,16 @@ pub(crate) fn learn(reference: &mut Reference, run: &Observation, options: &Opti
     let found = run.compare(reference, options);
     let records = || run.history.acknowledged_in(run.judged.clone());
     let lacking: Vec<u32> = records().filter(|(_, it)| it.total() == 0).map(|(number, _)| number).collect();
-    let problem = if !found.uncommitted.is_empty() && run.profile.tracking != Tracking::Output {
+    let problem = if let Some(stall) = &run.stall {
+        format!("even without a fault, {}", stall.describe(options))
+    } else if !found.uncommitted.is_empty() && run.profile.tracking != Tracking::Output {
         unfinished(&found, options)
     } else if records().next().is_none() && options.feed.is_some() {
         "nothing was acknowledged; check --feed and --acknowledged".to_owned()
     } else if let Some(topic) = lacking
         .iter()
         .take(DIAGNOSED_RECORDS)
-        .find_map(|it| intermediate_topic(&run.requests, options, *it))
+        .find_map(|it| run.intermediate_topic(options, *it))
         .filter(|_| !options.filter)
     {
         stranded(topic, options)
@@ -45,6 +53,10 @@ pub(crate) fn learn(reference: &mut Reference, run: &Observation, options: &Opti
         )
     } else if records().all(|(_, it)| it.copies() == 0) {
         format!("no record reaches an output; the input is {} (--template)", options.template.value)
+    } else if records().all(|(it, _)| run.pending.contains(&it)) {
+        "the command of --pending lists all records although they have output, which would hide every loss; it must \
+         print only those that are still to be sent"
+            .to_owned()
     } else if let Some(number) = found.reordered.first().filter(|_| options.ordered) {
         format!("record {number} is out of its key's order even without a fault")
     } else if let Err(Disagreement { number, earlier, later }) =
@@ -143,6 +155,10 @@ impl Evidence<'_> {
 }
 
 impl ScenarioReport {
+    pub(crate) fn effective_status(&self, fail_on_warning: bool) -> Status {
+        if fail_on_warning && !self.warnings.is_empty() { Status::Broken } else { self.status }
+    }
+
     pub(crate) fn end_with(&mut self, error: &Error) {
         self.reason = Some(error.to_string());
         self.status = match error {
@@ -154,23 +170,27 @@ impl ScenarioReport {
     pub(crate) fn evaluate(&mut self, evidence: &Evidence<'_>) {
         let Evidence { options, scenario, observation, reference } = evidence;
         let mut found = observation.compare(reference, options);
-        let has_other_topics = observation
-            .requests
-            .iter()
-            .any(|it| it.acks.is_some() && !it.topics.iter().any(|it| options.is_destination(it)));
-        let topic_of = |number: &u32| {
-            has_other_topics.then(|| intermediate_topic(&observation.requests, options, *number))?
-        };
+        let is_known = |topic| options.is_destination(topic) || observation.routes.usual.contains(topic);
+        let has_other_topics =
+            observation.requests.iter().any(|it| it.acks.is_some() && !it.topics.iter().all(is_known));
+        let topic_of =
+            |number: &u32| has_other_topics.then(|| observation.intermediate_topic(options, *number))?;
         let elsewhere = found.lost.iter().find_map(topic_of);
         found.lost.retain(|number| topic_of(number).is_none());
         [self.lost, self.duplicated, self.reordered, self.aborted, self.uncommitted] =
             [&found.lost, &found.duplicated, &found.reordered, &found.aborted, &found.uncommitted]
                 .map(Vec::len);
+        let records = observation.history.acknowledged_in(observation.judged.clone());
+        let pending = records.filter(|(number, _)| observation.pending.contains(number));
+        self.pending = pending
+            .filter(|(number, found)| reference.expected(*number).is_some_and(|it| !found.fulfil(it)))
+            .count();
+
         self.findings = evidence.findings(&found);
         self.warnings.extend(evidence.needs_broker().into_iter().chain(evidence.diverted()));
         match &observation.stall {
             Some(stall) if scenario.has_bad_input() => self.warnings.push(evidence.halted(stall)),
-            stall => self.stuck = stall.as_ref().map(|it| evidence.stuck_details(it)),
+            stall => self.stuck = stall.as_ref().map(|it| it.details(observation)),
         }
         if !self.findings.is_empty() {
             self.status = Status::Broken;

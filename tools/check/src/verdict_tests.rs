@@ -10,10 +10,10 @@ use minikafka_request_rules::{Commit, LoggedRequest, RuleAction};
 use minikafka_wire::ApiKey;
 
 use super::*;
+use crate::aim::Aim;
 use crate::profile::Profile;
 use crate::report::Report;
 use crate::scenario::Scenario;
-use crate::script::check_applicable;
 
 const BOTH: &[u32] = &[0, 1];
 /// The name of the destination that `--results` reads.
@@ -147,7 +147,7 @@ impl Case {
             history,
             judged: 0..2,
             position: GroupOffsets::from([(0, Offset(self.committed))]),
-            profile: Profile { tracking: Tracking::Offsets, ..Profile::of(&self.requests, &self.options) },
+            profile: Profile { tracking: Tracking::Offsets, ..Profile::of(&self.requests, &self.options, 0) },
             requests: self.requests.clone(),
             ..Observation::default()
         }
@@ -513,7 +513,7 @@ fn a_producer_answers_only_for_what_it_has_acknowledged() {
 #[test]
 fn an_application_may_pause_for_its_own_timeouts_and_batches() {
     let minutes = |it: u64| Duration::from_secs(60 * it);
-    let pause = |requests: &[LoggedRequest]| Profile::of(requests, &options()).longest_pause(1);
+    let pause = |requests: &[LoggedRequest]| Profile::of(requests, &options(), 0).longest_pause(1);
     assert!(pause(&[commit(1)]) < Duration::from_secs(5));
     assert!(
         pause(&[LoggedRequest { timeout_ms: Some(600_000), ..request(ApiKey::InitProducerId) }])
@@ -540,8 +540,12 @@ fn a_scenario_is_skipped_only_if_its_trigger_cannot_occur() {
         (&[write(BOTH)], false, "coordinator-moved commit-failed rebalance kill-before-commit zombie"),
         (&[write(BOTH), share_fetch], true, "rebalance zombie aborted-input"),
     ] {
-        let profile = Profile { is_member, ..Profile::of(requests, &options()) };
-        let skipped = Scenario::ALL.into_iter().filter(|it| check_applicable(*it, &profile).is_err());
+        let options = &options();
+        let mut profile = Profile::of(requests, options, 0);
+        profile.targets.groups.values_mut().for_each(|group| group.has_members = is_member);
+        let options = &Options { results: Some("cat rows".to_owned()), ..options.clone() };
+        let aim = Aim { options, profile: &profile };
+        let skipped = Scenario::ALL.into_iter().filter(|it| it.flag().is_none() && aim.steps(*it).is_err());
         assert_eq!(skipped.map(Scenario::name).collect::<Vec<_>>().join(" "), expected, "{profile:?}");
     }
 }
@@ -559,7 +563,7 @@ fn the_verdict_is_the_worst_applicable_result() {
     ] {
         let scenarios: Vec<_> =
             results.iter().map(|&status| ScenarioReport { status, ..Default::default() }).collect();
-        let verdict = overall(&scenarios[1..]);
+        let verdict = overall(&scenarios, false);
         assert_eq!(verdict, expected, "{results:?}");
         let report = Report { verdict, guarantee: "at-least-once", scenarios, ..Report::default() };
         assert!(report.to_string().contains(summary), "{summary}: {report}");

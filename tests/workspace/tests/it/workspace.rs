@@ -79,6 +79,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "lab-engine",
             "history",
             "codec",
+            "command",
         ],
     ),
     ("command", &["model", "explain", "security", "wire", "storage", "node", "client", "cluster", "codec"]),

@@ -3,22 +3,19 @@
 use minikafka_model::Offset;
 use minikafka_request_rules::LoggedRequest;
 
-use super::{Evidence, finding, unproven};
+use super::advice::{
+    ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, FINISH_ON_REVOKE,
+    FINISH_ON_SIGTERM, KEEP_IN_OUTBOX, LATE_OUTBOX, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK,
+    SET_ACKS_ALL,
+};
+use super::{Evidence, finding, has_succeeded, unproven};
 use crate::observation::Ending;
-use crate::profile::{Tracking, is_commit};
+use crate::profile::{Tracking, is_commit, is_write};
 use crate::report::Finding;
 use crate::scenario::Scenario;
 
 /// A commit this shortly before an exit belongs to the exit.
 const EXIT_MS: u64 = 3000;
-
-const COMMIT_AFTER_WRITE: &str = "commit an offset only after the writes of all records before it have succeeded, \
-    and turn off automatic commits or store offsets by hand";
-const CHECK_RESULTS: &str = "check delivery results before committing, timeouts included";
-const SEEK_BACK: &str =
-    "after a failed write, seek back or exit: the next commit covers the failed record too";
-const COMMIT_BY_HAND: &str = "turn off automatic commits, or store each offset after its write";
-const SET_ACKS_ALL: &str = "set acks=all, and check delivery results before committing";
 
 /// The first successful commit beyond a record.
 struct Commit<'a> {
@@ -40,10 +37,6 @@ struct Loss<'a> {
     writes: Vec<&'a LoggedRequest>,
 }
 
-fn has_succeeded(request: &LoggedRequest) -> bool {
-    request.executed && request.error.is_none()
-}
-
 fn ended_ms(request: &LoggedRequest) -> u64 {
     request.time_ms + request.took_ms
 }
@@ -61,7 +54,9 @@ impl Evidence<'_> {
         }
         let specific = loss
             .unreadable_writes()
+            .or_else(|| self.lost_in_later_stage(number, &loss.fate(), loss.writes.last().copied()))
             .or_else(|| loss.without_offsets())
+            .or_else(|| loss.left_in_outbox())
             .or_else(|| loss.skipped_after_restart())
             .or_else(|| loss.aborted())
             .or_else(|| loss.committed_on_exit())
@@ -95,15 +90,14 @@ impl Evidence<'_> {
             history.outputs(number).zip(self.reference.expected(number)).expect("it was compared");
         let lacking: Vec<&str> = found.shortfalls(expected).collect();
         let is_partial = lacking.iter().any(|it| history.is_in(number, it));
-        let record = match (self.record(number), lacking.first()) {
-            (record, _) if is_partial => format!("a part of {record}"),
-            (record, Some(&"")) if found.total() > 0 => format!("{record} for the results"),
-            (record, Some(topic)) if found.total() > 0 => format!("{record} for {topic}"),
-            (record, _) => record,
-        };
+
         // A topic that gets the record anyway is no way out after a failure.
         let is_way_out = |topic| self.options.dead_letters.contains(topic) && found.total() == found.copies();
-        let lacks_it = |topic| is_way_out(topic) || lacking.contains(&String::as_str(topic));
+        let lacks_it = |topic| {
+            is_way_out(topic)
+                || lacking.contains(&String::as_str(topic))
+                || self.has_missed_stage(number, topic)
+        };
         let mut writes = self.writes(number);
         writes.retain(|it| it.topics.iter().any(lacks_it));
         if is_partial {
@@ -112,6 +106,18 @@ impl Evidence<'_> {
                 |it: &LoggedRequest| it.acks != Some(-1) && self.scenario == Scenario::LeaderKilled;
             writes.retain(|it| !has_succeeded(it) || may_be_gone(it));
         }
+
+        let other_topic = writes
+            .last()
+            .filter(|write| !is_write(write, self.options))
+            .and_then(|write| write.topics.first());
+        let record = match (self.record(number), other_topic, lacking.first()) {
+            (record, Some(topic), _) => format!("{record} for {topic}"),
+            (record, ..) if is_partial => format!("a part of {record}"),
+            (record, _, Some(&"")) if found.total() > 0 => format!("{record} for the results"),
+            (record, _, Some(topic)) if found.total() > 0 => format!("{record} for {topic}"),
+            (record, ..) => record,
+        };
         let commit = self.commit_beyond(partition, offset);
         let passed = match (self.profile().tracking, &commit) {
             (Tracking::Acknowledgements, _) => "the application acknowledged it".to_owned(),
@@ -151,6 +157,12 @@ impl Loss<'_> {
 
     fn end_of_committer(&self) -> Option<(Ending, u64)> {
         self.evidence.observation.instances.get(self.committer()?)?.end
+    }
+
+    /// Whether a fault killed the instance that committed the record. The kill of a stuck one came long after.
+    fn was_killed(&self) -> bool {
+        matches!(self.end_of_committer(), Some((Ending::Killed, _)))
+            && self.evidence.observation.stall.is_none()
     }
 
     fn fate(&self) -> String {
@@ -196,7 +208,7 @@ impl Loss<'_> {
             self.writes.is_empty() && !(0..=self.number).filter(is_earlier).any(|it| history.is_output(it));
         (self.partition == options.partitions && was_skipped).then(|| {
             let evidence = format!("the application began to read the added partition after {}", self.record);
-            finding("reset-to-latest", evidence, "set auto.offset.reset=earliest (in KafkaJS, fromBeginning)")
+            finding("reset-to-latest", evidence, RESET_TO_EARLIEST)
         })
     }
 
@@ -241,10 +253,16 @@ impl Loss<'_> {
         let observation = self.evidence.observation;
         Some(match observation.profile.tracking {
             Tracking::Offsets => return None,
-            Tracking::Acknowledgements => finding(
+            // The brokers cannot see an outbox.
+            Tracking::Acknowledgements if self.evidence.options.pending.is_none() => unproven(
                 "acknowledged-before-write",
                 self.summary(),
-                "acknowledge a record only when its write has succeeded with acks=all, or it is stored for a retry",
+                &[ACKNOWLEDGE_AFTER_WRITE, KEEP_IN_OUTBOX, LATE_OUTBOX],
+            ),
+            Tracking::Acknowledgements => finding(
+                "acknowledged-before-write",
+                format!("{}; --pending does not list it", self.summary()),
+                "store each record before acknowledging it, and keep it until its write has succeeded with acks=all",
             ),
             Tracking::ShareGroup => unproven(
                 "settled-without-output",
@@ -268,6 +286,34 @@ impl Loss<'_> {
                 self.summary(),
                 "check each write's result, and retry or go back after a failure",
             ),
+        })
+    }
+
+    /// A consumer has an outbox if one instance writes a record that an earlier one has committed.
+    fn left_in_outbox(&self) -> Option<Finding> {
+        let Evidence { options, observation, .. } = self.evidence;
+        let next_start_ms = observation.instances.get(self.committer()? + 1)?.started_ms;
+        let (earlier, later): (Vec<_>, Vec<_>) = observation
+            .requests
+            .iter()
+            .filter(|it| has_succeeded(it))
+            .partition(|it| it.time_ms < next_start_ms);
+
+        // The offsets of a transaction may have been aborted.
+        let commits = earlier.iter().filter(|it| it.transactional_id.is_none()).flat_map(|it| &it.commits);
+        let committed = commits
+            .filter(|it| it.topic == options.input)
+            .map(|it| (it.partition, Offset(it.offset)))
+            .collect();
+        let mut written_later = later.iter().flat_map(|it| &it.records);
+        let has_outbox = written_later.any(|number| observation.history.is_committed(*number, &committed));
+
+        (has_outbox && options.pending.is_none()).then(|| {
+            unproven(
+                "commit-before-write",
+                self.summary(),
+                &[COMMIT_AFTER_WRITE, KEEP_IN_OUTBOX, LATE_OUTBOX],
+            )
         })
     }
 
@@ -317,7 +363,7 @@ impl Loss<'_> {
             (Ending::Terminated, signal_ms) if signal_ms <= committed_ms => Some(finding(
                 "commit-on-exit",
                 format!("{} after SIGTERM", self.summary()),
-                "on SIGTERM, finish and flush all work and check the results, before committing or closing the consumer",
+                FINISH_ON_SIGTERM,
             )),
             (Ending::Exited, exit_ms) if had_failed && exit_ms < committed_ms + EXIT_MS => Some(finding(
                 "commit-on-exit",
@@ -333,6 +379,11 @@ impl Loss<'_> {
         let (first, last) = self.writes.first().zip(self.writes.last())?;
         let is_early = self.commit.as_ref().is_some_and(|it| it.request.time_ms < ended_ms(first));
         Some(match &last.error {
+            Some(_) if self.was_killed() => unproven(
+                "commit-before-write",
+                format!("{}; the application was killed before a retry had succeeded", self.summary()),
+                &[COMMIT_AFTER_WRITE, CHECK_RESULTS, LATE_OUTBOX],
+            ),
             Some(_) if is_early => unproven(
                 "delivery-error-ignored",
                 format!("{passed} before {}", self.fate()),
@@ -382,14 +433,15 @@ impl Loss<'_> {
                 format!("{evidence}, although only another record was bad"),
                 &["catch the error for each record, and not around a batch or a worker", COMMIT_BY_HAND],
             ),
-            Scenario::DestinationFailed => unproven(
+            Scenario::DestinationFailed if !self.was_killed() => unproven(
                 "destination-error-ignored",
                 format!("{evidence}: it came while the destination failed"),
-                &[
-                    "retry a failed write until it succeeds, or exit, instead of logging it",
-                    SEEK_BACK,
-                    COMMIT_BY_HAND,
-                ],
+                &[RETRY_OR_EXIT, SEEK_BACK, COMMIT_BY_HAND],
+            ),
+            Scenario::Rebalance if !self.was_killed() => unproven(
+                "dropped-in-rebalance",
+                format!("{evidence}: it came during a rebalance"),
+                &[FINISH_ON_REVOKE, COMMIT_BY_HAND],
             ),
             // A broker does not read the writes that follow a failed one on its connection.
             _ if profile.acks.contains(&0) => unproven(

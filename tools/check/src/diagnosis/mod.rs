@@ -3,8 +3,10 @@
 //! A finding has a remedy alone only if that fixes every application which leaves this evidence. Otherwise it has
 //! candidates.
 
+mod advice;
 mod lost;
 mod repeats;
+mod stages;
 mod startup;
 mod stuck;
 
@@ -20,6 +22,7 @@ pub(crate) use startup::Startup;
 
 pub(crate) struct Evidence<'a> {
     pub(crate) options: &'a Options,
+    /// Of several faults, the one during which the damage began.
     pub(crate) scenario: Scenario,
     pub(crate) observation: &'a Observation,
     pub(crate) reference: &'a Reference,
@@ -31,6 +34,10 @@ fn finding(mistake: &'static str, evidence: String, remedy: &'static str) -> Fin
 
 fn unproven(mistake: &'static str, evidence: String, candidates: &'static [&'static str]) -> Finding {
     Finding { mistake, evidence, remedy: "the evidence fits several causes; see the candidates", candidates }
+}
+
+fn has_succeeded(request: &LoggedRequest) -> bool {
+    request.executed && request.error.is_none()
 }
 
 impl Evidence<'_> {

@@ -23,11 +23,16 @@ impl Evidence<'_> {
             Some(usual @ 2..) => format!("{twice} instead of {usual}"),
             _ => twice,
         };
+        let has_stages = !self.observation.routes.consumed.is_empty();
         if profile.written.is_empty() {
             let remedy = "make the write idempotent, for example with an upsert by id";
             finding(
                 "results-not-idempotent",
-                format!("{twice}: it was read again before its offset was committed"),
+                if has_stages {
+                    twice
+                } else {
+                    format!("{twice}: it was read again before its offset was committed")
+                },
                 remedy,
             )
         } else if lost_response && !profile.idempotent {
@@ -38,7 +43,14 @@ impl Evidence<'_> {
                 evidence,
                 "set enable.idempotence=true, and use transactions for exactly-once",
             )
-        } else if matches!(profile.tracking, Tracking::Acknowledgements | Tracking::ShareGroup) {
+        } else if has_stages && profile.transactional {
+            let candidates = &[
+                "let every stage write and commit in one transaction",
+                "read each inner topic with isolation.level=read_committed",
+            ];
+            unproven("processed-twice", twice, candidates)
+        } else if !has_stages && matches!(profile.tracking, Tracking::Acknowledgements | Tracking::ShareGroup)
+        {
             let candidates = &[
                 "set enable.idempotence=true, and leave retries to the client",
                 "promise at-least-once, and let the readers drop repeated ids",

@@ -3,7 +3,8 @@
 use minikafka_request_rules::LoggedRequest;
 
 use super::{Evidence, finding, unproven};
-use crate::observation::{Remark, Stall};
+use crate::observation::{Observation, Remark, Stall, Symptom};
+use crate::options::Options;
 use crate::profile::evictions;
 use crate::report::{Finding, Stuck, seconds};
 use crate::scenario::Scenario;
@@ -13,37 +14,94 @@ const LAST_REQUESTS: usize = 6;
 const EXIT_ON_ERROR: &str =
     "exit when the consumer's thread or task ends with an error, so that the process is restarted";
 
-impl Evidence<'_> {
-    fn describe(&self, stall: &Stall) -> String {
-        let Stall { waiting, crashes, .. } = stall;
-        let partitions: Vec<_> =
-            stall.partitions.iter().map(|it| format!("{}-{it}", self.options.input)).collect();
-        let input = match &partitions[..] {
-            [] => format!("none of {waiting} new records was acknowledged"),
-            _ => format!("{waiting} records waited in {}", partitions.join(", ")),
+impl Stall {
+    pub(crate) fn describe(&self, options: &Options) -> String {
+        let Stall { waiting, crashes, .. } = self;
+        let waited_in = |topic: &str| {
+            let partitions: Vec<_> = self.partitions.iter().map(|index| format!("{topic}-{index}")).collect();
+            format!("{waiting} records waited in {}", partitions.join(", "))
+        };
+        let input = match &self.symptom {
+            Symptom::InputWaits if self.partitions.is_empty() => {
+                format!("none of {waiting} new records was acknowledged")
+            }
+            Symptom::InputWaits => waited_in(&options.input),
+            Symptom::InnerTopicWaits(topic) => waited_in(topic),
+            Symptom::OutputEnded => format!("its output ended: none of the last {waiting} records arrived"),
+            Symptom::OnlyDeadLetters => {
+                "it went on making dead letters of records that the baseline delivered".to_owned()
+            }
         };
         if *crashes >= MAX_FAILED_STARTS {
             return format!(
                 "{input}, and the application exited {crashes} times; a restart does not cure it"
             );
         }
-        let cure = if stall.cured_by_restart { "cures" } else { "does not cure" };
+        let cure = if self.cured_by_restart { "cures" } else { "does not cure" };
         format!(
             "{input}, and nothing advanced for {} s on a healthy cluster; a restart {cure} it",
-            stall.duration.as_secs()
+            self.duration.as_secs()
         )
     }
 
-    fn requests_until(&self, stall: &Stall) -> Vec<LoggedRequest> {
+    fn earlier_requests(&self, run: &Observation) -> Vec<LoggedRequest> {
         let mut requests: Vec<_> =
-            self.observation.requests.iter().filter(|it| it.time_ms <= stall.until_ms).cloned().collect();
+            run.requests.iter().filter(|it| it.time_ms <= self.until_ms).cloned().collect();
         requests.sort_by_key(|it| it.time_ms);
         requests
     }
 
+    pub(crate) fn details(&self, run: &Observation) -> Stuck {
+        let describe = |request: &LoggedRequest| {
+            let subject =
+                request.group.as_ref().or(request.topics.first()).or(request.transactional_id.as_ref());
+            let outcome =
+                request.error.as_deref().unwrap_or(if request.executed { "ok" } else { "discarded" });
+            format!(
+                "{:.1} s before: {}{} at broker {}: {outcome}{}",
+                seconds(self.until_ms - request.time_ms),
+                request.api,
+                subject.map(|it| format!(" {it}")).unwrap_or_default(),
+                request.broker,
+                if request.fault.is_some() { " (the fault)" } else { "" }
+            )
+        };
+        let requests = self.earlier_requests(run);
+        Stuck {
+            waiting: self.waiting,
+            stalled_ms: self.duration.as_millis() as u64,
+            cured_by_restart: self.cured_by_restart,
+            last_requests: requests[requests.len().saturating_sub(LAST_REQUESTS)..]
+                .iter()
+                .map(describe)
+                .collect(),
+        }
+    }
+
+    /// For an application that goes on taking its input.
+    pub(crate) fn without_output(&self, options: &Options) -> Finding {
+        let evidence = self.describe(options);
+        if self.symptom == Symptom::OnlyDeadLetters {
+            let candidates = &[
+                "roll back or reconnect after a failed write, because the connection fails all later ones",
+                "make dead letters only of bad records, and retry or exit when the destination fails",
+            ];
+            return unproven("only-dead-letters", evidence, candidates);
+        }
+        let candidates = &[
+            "look in its output for what stopped or paused the writer at that moment",
+            "exit when the thread or task that writes ends with an error, so that the process is restarted",
+            "raise --timeout if it waits longer by design, as for a lease or a batch",
+        ];
+        unproven("output-ended", evidence, candidates)
+    }
+}
+
+impl Evidence<'_> {
     pub(crate) fn stuck(&self, stall: &Stall) -> Finding {
-        let evidence = self.describe(stall);
-        let evictions = evictions(&self.requests_until(stall)).max(evictions(&self.observation.requests));
+        let evidence = stall.describe(self.options);
+        let evictions =
+            evictions(&stall.earlier_requests(self.observation)).max(evictions(&self.observation.requests));
         if stall.has_expired_token {
             finding(
                 "token-not-refreshed",
@@ -67,15 +125,20 @@ impl Evidence<'_> {
                     "remove locks and half-written files at the start",
                 ],
             )
-        } else if self.profile().transactional {
+        } else if !self.profile().targets.transactional_ids.is_empty()
+            && stall.symptom != Symptom::OnlyDeadLetters
+        {
             unproven(
                 "stuck",
                 evidence,
                 &[
+                    "abort the transaction after a failed write or commit, and exit if the error is fatal",
                     EXIT_ON_ERROR,
                     "let a watchdog end the process when a transaction hangs, as librdkafka's can despite timeouts",
                 ],
             )
+        } else if matches!(stall.symptom, Symptom::OutputEnded | Symptom::OnlyDeadLetters) {
+            stall.without_output(self.options)
         } else {
             unproven(
                 "stuck",
@@ -89,38 +152,11 @@ impl Evidence<'_> {
         }
     }
 
-    pub(crate) fn stuck_details(&self, stall: &Stall) -> Stuck {
-        let describe = |request: &LoggedRequest| {
-            let subject =
-                request.group.as_ref().or(request.topics.first()).or(request.transactional_id.as_ref());
-            let outcome =
-                request.error.as_deref().unwrap_or(if request.executed { "ok" } else { "discarded" });
-            format!(
-                "{:.1} s before: {}{} at broker {}: {outcome}{}",
-                seconds(stall.until_ms - request.time_ms),
-                request.api,
-                subject.map(|it| format!(" {it}")).unwrap_or_default(),
-                request.broker,
-                if request.fault.is_some() { " (the fault)" } else { "" }
-            )
-        };
-        let requests = self.requests_until(stall);
-        Stuck {
-            waiting: stall.waiting,
-            stalled_ms: stall.duration.as_millis() as u64,
-            cured_by_restart: stall.cured_by_restart,
-            last_requests: requests[requests.len().saturating_sub(LAST_REQUESTS)..]
-                .iter()
-                .map(describe)
-                .collect(),
-        }
-    }
-
     /// Stopping at a bad record loses nothing, and may be what its authors want.
     pub(crate) fn halted(&self, stall: &Stall) -> Finding {
         let remedy =
             "to go on instead, catch the error for each record, and send that record to a dead-letter topic";
-        finding("halts-on-bad-input", self.describe(stall), remedy)
+        finding("halts-on-bad-input", stall.describe(self.options), remedy)
     }
 
     pub(crate) fn needs_broker(&self) -> Option<Finding> {

@@ -5,44 +5,49 @@ use std::time::Duration;
 use minikafka_client::{ConfigChange, ConfigResource};
 use minikafka_lab::{Action, ActionKind, RollingRestart};
 use minikafka_request_rules::LoggedRequest;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::{REACTION, RULE_DURATION_MS};
 use crate::context::wait_within;
 use crate::error::Error;
 use crate::observation::Remark;
 use crate::options::FIRST_BROKER;
-use crate::scenario_cluster::{BROKERS, FOLLOWERS, MIN_ISR, OUTPUT_LEADER};
+use crate::placement::{BROKERS, FOLLOWERS, MIN_ISR, OUTPUT_LEADER};
+use crate::schedule::Step;
 use crate::supervisor::LONG_STOP;
 use crate::trial::Trial;
 
 const TOO_FEW_REPLICAS: Duration = Duration::from_secs(7);
 
 impl Trial<'_> {
-    pub(super) async fn too_few_replicas(&self) -> Result<(), Error> {
+    pub(super) async fn too_few_replicas(&self, step: &Step, topic: &str) -> Result<(), Error> {
         let set_minimum = async |minimum: &str| {
             let change = [(MIN_ISR.to_owned(), ConfigChange::Set(minimum.to_owned()))];
-            for topic in &self.profile.written {
-                self.cluster
-                    .admin
-                    .alter_configs(&ConfigResource::Topic(topic.clone()), &change, false)
-                    .await?;
-            }
+            self.cluster
+                .admin
+                .alter_configs(&ConfigResource::Topic(topic.to_owned()), &change, false)
+                .await?;
             Ok::<_, Error>(())
         };
         // Stopping two brokers would also stop the commits, and hide the mistakes.
+        let since = self.context.now_ms();
         set_minimum("3").await?;
         self.cluster.lab.act(ActionKind::Stop.on(FOLLOWERS[1])).await?;
         self.feeder.resume();
         let is_rejected =
             |it: &LoggedRequest| it.error.as_ref().is_some_and(|it| it.starts_with("NOT_ENOUGH_REPLICAS"));
-        self.wait_for("a write fails with NOT_ENOUGH_REPLICAS", async || self.has_request(0, is_rejected))
+        let fail_writes = async {
+            self.wait_for("a write fails with NOT_ENOUGH_REPLICAS", async || {
+                self.has_request(since, is_rejected)
+            })
             .await?;
-        sleep(TOO_FEW_REPLICAS).await;
-        set_minimum("2").await
+            self.let_fault_last(step, TOO_FEW_REPLICAS).await
+        };
+        let failed = fail_writes.await;
+        set_minimum("2").await.and(failed)
     }
 
-    pub(super) async fn leader_killed(&self) -> Result<(), Error> {
+    pub(super) async fn leader_killed(&self, step: &Step, topic: &str) -> Result<(), Error> {
         let lab = &self.cluster.lab;
         for follower in FOLLOWERS {
             let cut = Action {
@@ -55,7 +60,7 @@ impl Trial<'_> {
         self.feeder.resume();
         let outputs = async || {
             let rows = lab.view().await.partitions.into_values();
-            rows.filter(|row| self.profile.written.contains(&row.state.topic)).collect::<Vec<_>>()
+            rows.filter(|row| row.state.topic == topic).collect::<Vec<_>>()
         };
         self.wait_for("the output's leader is ahead of its followers", async || {
             outputs()
@@ -65,7 +70,7 @@ impl Trial<'_> {
         })
         .await?;
         // Writes with acks=1 get their responses, and the log of them dies with the broker.
-        sleep(REACTION / 2).await;
+        self.let_fault_last(step, REACTION / 2).await?;
         lab.collect_requests().await;
         lab.act(ActionKind::Kill.on(OUTPUT_LEADER)).await?;
         self.wait_for("the output gets a new leader", async || {
@@ -79,9 +84,8 @@ impl Trial<'_> {
         Ok(self.cluster.lab.rolling_restart(RollingRestart { nodes: BROKERS.into() }).await?)
     }
 
-    pub(super) async fn cluster_outage(&self) -> Result<(), Error> {
-        // A restart of the application needs the coordinators.
-        let _supervised = self.supervisor.lock().await;
+    pub(super) async fn cluster_outage(&self, step: &Step) -> Result<(), Error> {
+        self.supervisor.lock().await.is_suspended = true;
         if self.options.feed.is_some() {
             self.feeder.resume();
         } else {
@@ -89,8 +93,12 @@ impl Trial<'_> {
         }
         self.cluster.lab.collect_requests().await;
         self.cluster.lab.act_together(BROKERS.map(|id| ActionKind::Kill.on(id)).into()).await?;
-        sleep(self.options.outage).await;
-        self.heal().await
+        if self.options.feed.is_some() {
+            return self.let_fault_last(step, self.options.outage).await;
+        }
+        // Without brokers a consumer can promise nothing, and the check cannot read its last output.
+        sleep(step.duration.unwrap_or(self.options.outage)).await;
+        self.interrupt(step).await
     }
 
     pub(super) async fn broker_down_at_start(&self) -> Result<(), Error> {
@@ -121,13 +129,13 @@ impl Trial<'_> {
         Ok(())
     }
 
-    pub(super) async fn token_expired(&self) -> Result<(), Error> {
+    pub(super) async fn token_expired(&self, step: &Step) -> Result<(), Error> {
         let endpoint = self.cluster.token_endpoint().ok_or(Error::NotApplicable("it needs --oauth"))?;
         endpoint.set_down(true);
         let expiry = endpoint.last_expiry().ok_or(Error::NotApplicable("the application got no token"))?;
         self.feeder.resume();
-        sleep_until((expiry + 2 * REACTION).into()).await;
-        self.context.note("all tokens have expired, and the token endpoint is back");
+        self.let_fault_last(step, Instant::from(expiry + 2 * REACTION) - Instant::now()).await?;
+        self.context.note("the token endpoint is back");
         endpoint.set_down(false);
         Ok(())
     }

@@ -1,31 +1,32 @@
 //! Failures of a destination outside Kafka, which the user's commands cause and end.
 
-use std::time::Duration;
-
 use tokio::time::{sleep, timeout};
 
 use super::REACTION;
 use crate::application::Repair;
 use crate::error::Error;
-use crate::observation::Ending;
+use crate::schedule::Step;
 use crate::trial::Trial;
 
 impl Trial<'_> {
-    pub(super) async fn destination_failed(&self) -> Result<(), Error> {
-        let repair = self.fail_destination(self.options.outage).await?;
-        self.repair(repair).await
+    pub(super) async fn destination_failed(&self, step: &Step) -> Result<(), Error> {
+        self.while_destination_fails(Box::pin(self.let_fault_last(step, self.options.outage))).await
     }
 
-    pub(super) async fn kill_while_blocked(&self) -> Result<(), Error> {
-        let repair = self.fail_destination(self.profile.commit_wait()).await?;
-        let supervised = &mut *self.supervisor.lock().await;
-        self.supervisor.end(supervised, Ending::Killed);
-        let repaired = self.repair(repair).await;
-        self.supervisor.restart(supervised).await.and(repaired)
+    pub(super) async fn kill_while_blocked(&self, step: &Step) -> Result<(), Error> {
+        self.while_destination_fails(async {
+            sleep(step.duration.unwrap_or_else(|| self.profile.commit_wait())).await;
+            self.kill().await;
+            Ok(())
+        })
+        .await
     }
 
-    /// Breaks the destination, and feeds the application for so long after its first batch.
-    async fn fail_destination(&self, duration: Duration) -> Result<Repair, Error> {
+    /// Breaks the destination, runs `script` after the application's first batch, and repairs it.
+    pub(super) async fn while_destination_fails(
+        &self,
+        script: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
         let destination =
             self.options.destination.as_ref().ok_or(Error::NotApplicable("it needs --break"))?;
         self.context.note("breaking the destination");
@@ -34,17 +35,20 @@ impl Trial<'_> {
         sleep(REACTION / 2).await;
         let first = self.context.next_number();
         self.feeder.resume();
-        sleep(self.profile.pace.batch_time + duration).await;
+        sleep(self.profile.pace.batch_time).await;
+        let result = script.await;
+
         // Results that cannot be read show the failure too.
         let _ = timeout(REACTION, self.reader.read_results()).await;
-        if self.has_usual_output(first..first + self.options.keys()) {
-            self.repair(repair).await?;
+        let has_arrived = self.has_usual_output(first..first + self.options.keys());
+        self.repair(repair).await?;
+        if has_arrived {
             return Err(Error::Inconclusive(
                 "output still arrived after the command of --break; it must make the writes fail or hang"
                     .to_owned(),
             ));
         }
-        Ok(repair)
+        result
     }
 
     /// While the destination is broken, nothing can be judged.

@@ -1,9 +1,13 @@
-//! Changes of the input.
+//! Changes of the topics that the application reads.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use minikafka_client::Offset;
+use minikafka_request_rules::Rule;
+use minikafka_wire::ApiKey;
 
+use super::{hold, on_topic};
 use crate::context::wait_within;
 use crate::error::Error;
 use crate::observation::Layout;
@@ -16,16 +20,16 @@ const DISCOVERY: Duration = Duration::from_secs(10);
 impl Trial<'_> {
     /// A running client notices a partition only after `metadata.max.age.ms`, five minutes. A restart has the same
     /// effect at once: the partition has records, and the group has no offset for it.
-    pub(super) async fn partitions_added(&self) -> Result<(), Error> {
+    pub(super) async fn input_partition_added(&self) -> Result<(), Error> {
         let first = self.context.next_number();
         let mut supervised = self.supervisor.lock().await;
         self.supervisor.stop(&mut supervised, LONG_STOP).await;
-        self.cluster.add_input_partition(self.options).await?;
+        self.cluster.add_partition(&self.options.input, self.options.partitions).await?;
         self.feeder.layout.update(|it| Layout { partition_added_at: Some(first), ..it });
         let fed = self.feeder.burst(2 * self.options.keys()).await;
         self.supervisor.restart(&mut supervised).await.and(fed)?;
         drop(supervised);
-        if self.profile.is_member {
+        if self.profile.targets.groups_of(&self.options.input).any(|(_, group)| group.has_members) {
             return Ok(());
         }
         self.feeder.resume();
@@ -35,6 +39,24 @@ impl Trial<'_> {
         let unread =
             Error::NotApplicable("the application assigns fixed partitions, and never reads an added one");
         wait_within(limit, is_read).await.then_some(()).ok_or(unread)
+    }
+
+    /// The application writes this topic itself, so its consumer must look for its start only after that.
+    pub(super) async fn inner_partition_added(&self, topic: &String) -> Result<(), Error> {
+        self.supervisor.stop(&mut *self.supervisor.lock().await, LONG_STOP).await;
+        let index = self.cluster.end_offsets(topic).await?.len() as i32;
+        self.cluster.add_partition(topic, index).await?;
+        self.has_repartitioned.set(true);
+        if self.options.is_destination(topic) {
+            self.reader.added_partition.replace(Some((topic.clone(), index)));
+        }
+
+        self.add_rule(Rule { partition: Some(index), ..on_topic(topic, hold(ApiKey::ListOffsets)) }).await?;
+        self.supervisor.resume().await?;
+        self.feeder.resume();
+        let has_records = async || self.ends_of(topic).get(&index) > Some(&Offset::ZERO);
+        let unused = Error::NotApplicable("the application wrote nothing to the added partition");
+        wait_within(DISCOVERY + 2 * self.start_time.get(), has_records).await.then_some(()).ok_or(unused)
     }
 
     /// The bad record has good ones before and after it in its batch.

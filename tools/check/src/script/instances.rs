@@ -4,53 +4,76 @@ use std::time::Duration;
 
 use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
 use minikafka_wire::ApiKey;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{HEARTBEAT_WAIT, REACTION, RULE_DURATION_MS, hold};
+use super::{HEARTBEAT_WAIT, REACTION, RULE_DURATION_MS, hold, selector};
 use crate::application::ProcessTree;
 use crate::context::wait_within;
 use crate::error::Error;
 use crate::feeder::Flow;
 use crate::observation::Ending;
 use crate::profile::{is, is_write};
+use crate::schedule::Step;
 use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS, SHORT_STOP};
+use crate::targets::Target;
 use crate::trial::Trial;
 
-/// How long a write stays held after SIGTERM.
-const HELD_AFTER_SIGTERM: Duration = Duration::from_secs(3);
 /// The times from a burst of input to SIGTERM: one for a queue that empties fast, one for a buffer that fills late.
 const SIGTERM_DELAYS: [Duration; 2] = [Duration::from_millis(30), Duration::from_millis(350)];
 const MAX_BURST: u32 = 300;
 
 impl Trial<'_> {
-    pub(super) async fn kill_before_write(&self) -> Result<(), Error> {
-        let before = self.context.records().ends();
-        let writes = self.on_writes(&hold(ApiKey::Produce));
-        if !writes.is_empty() {
-            self.hit("a write", writes).await?;
-        } else if self.profile.has_commits() {
+    /// A correct application promises nothing now, and is killed all the same.
+    pub(super) async fn kill_before_write(&self, step: &Step) -> Result<(), Error> {
+        let duration = step.duration.unwrap_or_else(|| self.profile.commit_wait());
+        match &step.target {
+            Some(Target::Topic(topic)) => Box::pin(self.hold_until_ahead(topic, duration)).await?,
             // A write to a database cannot be held, but the response to the commit before it can.
-            wait_within(self.profile.commit_wait(), async || self.behind(&before).is_empty()).await;
-            let delay = Rule::new(self.profile.commit_api(), RuleAction::Delay);
-            self.hit("a commit", vec![Rule { delay_ms: Some(RULE_DURATION_MS), ..delay }]).await?;
-        } else {
-            self.feeder.flow.set(Flow::Fast);
+            Some(group) => {
+                let source = self.source_of(group);
+                let before = self.ends_of(source);
+                wait_within(self.profile.commit_wait(), async || self.behind(source, &before).is_empty())
+                    .await;
+                let delay =
+                    Rule { delay_ms: Some(RULE_DURATION_MS), ..self.rule_at(group, RuleAction::Delay) };
+                self.hit("a commit", vec![delay]).await?;
+                wait_within(duration, async || self.has_passed(source, &before)).await;
+            }
+            None => {
+                let before = self.context.records().ends();
+                self.feeder.flow.set(Flow::Fast);
+                wait_within(duration, async || self.has_passed(&self.options.input, &before)).await;
+            }
         }
-        // A correct application does not commit now, and is killed all the same.
-        wait_within(self.profile.commit_wait(), async || self.has_passed(&before)).await;
         self.feeder.resume();
-        self.kill().await
+        self.kill().await;
+        Ok(())
     }
 
-    pub(super) async fn kill_before_commit(&self) -> Result<(), Error> {
-        let (since, first) = (self.context.now_ms(), self.context.next_number());
-        self.hit("a commit", vec![hold(self.profile.commit_api())]).await?;
+    async fn hold_until_ahead(&self, topic: &str, duration: Duration) -> Result<(), Error> {
+        self.hit_write(topic, hold(ApiKey::Produce)).await?;
+        let started = Instant::now();
+        self.is_ahead_before(started + duration).await;
+
+        // An outbox is ahead from the start. Its relay may give up on the write later, where the check cannot see it.
+        let commit_wait = self.profile.commit_wait();
+        if duration > commit_wait && started.elapsed() < commit_wait {
+            sleep_until(started + duration).await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn kill_before_commit(&self, target: &Target) -> Result<(), Error> {
+        let since = self.context.now_ms();
+        let first = self.context.next_number();
+        self.hold_commit(target).await?;
         let has_written = || {
             self.has_request(since, |it| is_write(it, self.options))
                 || self.context.records().has_output_from(first)
         };
         wait_within(2 * REACTION, async || has_written()).await;
-        self.kill().await
+        self.kill().await;
+        Ok(())
     }
 
     pub(super) async fn sigterm(&self) -> Result<(), Error> {
@@ -74,28 +97,24 @@ impl Trial<'_> {
             self.wait_for_output(self.context.next_number()).await?;
             self.idle().await;
         }
-        if self.profile.written.is_empty() { Ok(()) } else { self.sigterm_during_write().await }
+        Ok(())
     }
 
-    async fn sigterm_during_write(&self) -> Result<(), Error> {
-        self.hit("a write", self.on_writes(&hold(ApiKey::Produce))).await?;
-        let supervised = &mut *self.supervisor.lock().await;
-        if let Some(mut process) = self.supervisor.end(supervised, Ending::Terminated) {
-            process.terminate();
-            if !process.ends_within(HELD_AFTER_SIGTERM).await {
-                self.cluster.lab.clear_rules(None).await?;
-                process.ends_within(LONG_STOP).await;
-            }
-        }
-        self.restart_without_held_requests(supervised).await
+    pub(super) async fn sigterm_during_write(&self, topic: &str) -> Result<(), Error> {
+        self.hit_write(topic, hold(ApiKey::Produce)).await?;
+        self.terminate().await;
+        Ok(())
     }
 
-    pub(super) async fn zombie(&self) -> Result<(), Error> {
-        let (lab, mut rules) = (&self.cluster.lab, self.on_writes(&hold(ApiKey::Produce)));
-        // An application that writes is paused with a write in flight, and not in a periodic commit.
-        rules.extend((rules.is_empty() && self.profile.plain_commits).then(|| hold(ApiKey::OffsetCommit)));
-        rules.extend([ApiKey::AddOffsetsToTxn, ApiKey::TxnOffsetCommit].map(hold));
+    pub(super) async fn zombie(&self, target: &Target) -> Result<(), Error> {
+        let lab = &self.cluster.lab;
+        let of_group = |api| Rule { group: selector(target.name()), ..hold(api) };
+        let mut rules = self.hold_batch(target);
+        rules.extend([ApiKey::AddOffsetsToTxn, ApiKey::TxnOffsetCommit].map(of_group));
         self.hit("a batch", rules).await?;
+
+        // The paused instance would never respond to a feed.
+        self.feeder.pause_within(REACTION).await;
         {
             let supervised = &mut *self.supervisor.lock().await;
             supervised.zombie = self.supervisor.end(supervised, Ending::Paused).inspect(ProcessTree::pause);
@@ -104,10 +123,13 @@ impl Trial<'_> {
             self.context.launcher.prepare()?;
             self.supervisor.restart(supervised).await?;
         }
-        let taken_over = self.context.records().ends();
+        self.feeder.resume();
+
+        let source = self.source_of(target);
+        let taken_over = self.ends_of(source);
         let crashes = self.supervisor.crashes.get();
         let fails = || self.supervisor.crashes.get() >= crashes + MAX_FAILED_STARTS;
-        let has_committed = || self.behind(&taken_over).is_empty();
+        let has_committed = || self.behind(source, &taken_over).is_empty();
         let waited = self.wait_for("a second instance takes over", async || fails() || has_committed()).await;
         // Neither is restarted now, because it is unknown which members belong to which.
         let supervised = &mut *self.supervisor.lock().await;

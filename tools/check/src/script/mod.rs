@@ -1,4 +1,5 @@
-//! The steps of each scenario. Each waits for proof that its fault has hit, and the trial heals afterwards.
+//! Performs each fault at its target. A script waits for proof that its fault has hit. The trial then heals the cluster,
+//! and starts the application again if the script has ended it.
 
 mod backlog;
 mod brokers;
@@ -6,6 +7,8 @@ mod commits;
 mod destination;
 mod input;
 mod instances;
+mod interruption;
+mod rebalance;
 mod writes;
 
 use std::time::Duration;
@@ -13,63 +16,20 @@ use std::time::Duration;
 use futures::FutureExt;
 use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
 use minikafka_wire::ApiKey;
-use tokio::time::sleep;
 
 use crate::error::Error;
-use crate::observation::Ending;
-use crate::profile::{Profile, Tracking};
 use crate::reader::MALFORMED;
 use crate::scenario::Scenario;
-use crate::supervisor::Supervised;
+use crate::schedule::Step;
+use crate::targets::{ANY, Group, Target};
 use crate::trial::Trial;
 
-/// Longer than any wait, so that a rule ends only when its scenario clears it.
+/// Longer than any wait, so that a rule ends only when its script or the healing clears it.
 const RULE_DURATION_MS: u64 = 3_600_000;
 /// Longer than the clients' default `heartbeat.interval.ms` of three seconds.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(4);
 /// How long the application gets to finish a step that a fault has just allowed.
 const REACTION: Duration = Duration::from_secs(1);
-
-/// Fails if the baseline shows that the scenario's trigger cannot occur.
-pub(crate) fn check_applicable(scenario: Scenario, profile: &Profile) -> Result<(), Error> {
-    use Scenario as S;
-    let gets_responses = profile.acks.iter().any(|acks| *acks != 0);
-    Err(Error::NotApplicable(match scenario {
-        S::WriteRejected
-        | S::WriteRetried
-        | S::TooFewReplicas
-        | S::LeaderKilled
-        | S::Throttled
-        | S::WriteHeld
-        | S::Outage
-            if profile.written.is_empty() =>
-        {
-            "the application writes to no output topic"
-        }
-        S::AbortedInput | S::Backlog | S::PartitionsAdded | S::Tombstone | S::MalformedInput
-            if profile.tracking == Tracking::Acknowledgements =>
-        {
-            "the application reads no input topic"
-        }
-        S::CoordinatorMoved | S::CommitFailed | S::KillBeforeCommit | S::Rebalance | S::Zombie
-            if !profile.has_commits() =>
-        {
-            "the application commits no offsets"
-        }
-        S::ResponseLost if !gets_responses && !profile.has_commits() => "no write or commit gets a response",
-        S::WriteRetried if !gets_responses => "writes with acks=0 are never retried",
-        S::TooFewReplicas if !profile.acks.contains(&-1) => "only writes with acks=all need in-sync replicas",
-        S::Rebalance | S::Zombie if profile.tracking == Tracking::ShareGroup => {
-            "a share consumer owns no partition"
-        }
-        S::AbortedInput if profile.tracking == Tracking::ShareGroup => {
-            "isolation is a setting of the share group"
-        }
-        S::Rebalance if !profile.is_member => "the application joins no group",
-        S::Zombie if !profile.is_member && !profile.transactional => "the application joins no group",
-        _ => return Ok(()),
-    }))
-}
 
 fn once(rule: Rule) -> Rule {
     Rule { count: Some(1), ..rule }
@@ -79,76 +39,129 @@ fn hold(api: ApiKey) -> Rule {
     Rule::new(api, RuleAction::Hold)
 }
 
+fn on_topic(topic: &str, rule: Rule) -> Rule {
+    Rule { topic: Some(topic.to_owned()), ..rule }
+}
+
+fn selector(name: &str) -> Option<String> {
+    (name != ANY).then(|| name.to_owned())
+}
+
 impl Trial<'_> {
-    pub(crate) async fn perform(&self, scenario: Scenario) -> Result<(), Error> {
-        self.context.note(scenario.summary());
-        let steps = match scenario {
-            Scenario::WriteRejected => self.write_rejected().boxed_local(),
-            Scenario::WriteRetried => self.write_retried().boxed_local(),
-            Scenario::ResponseLost => self.response_lost().boxed_local(),
-            Scenario::TooFewReplicas => self.too_few_replicas().boxed_local(),
-            Scenario::LeaderKilled => self.leader_killed().boxed_local(),
-            Scenario::RollingRestart => self.rolling_restart().boxed_local(),
-            Scenario::CoordinatorMoved => self.coordinator_moved().boxed_local(),
-            Scenario::CommitFailed => self.commit_failed().boxed_local(),
-            Scenario::Rebalance => self.rebalance().boxed_local(),
-            Scenario::KillBeforeWrite => self.kill_before_write().boxed_local(),
-            Scenario::KillBeforeCommit => self.kill_before_commit().boxed_local(),
-            Scenario::Zombie => self.zombie().boxed_local(),
-            Scenario::AbortedInput => self.feeder.feed_aborted().boxed_local(),
-            Scenario::Throttled => self.throttled().boxed_local(),
-            Scenario::TokenExpired => self.token_expired().boxed_local(),
-            Scenario::Backlog => self.backlog().boxed_local(),
-            Scenario::Sigterm => self.sigterm().boxed_local(),
-            Scenario::WriteHeld => self.write_held().boxed_local(),
-            Scenario::Outage => self.outage().boxed_local(),
-            Scenario::ClusterOutage => self.cluster_outage().boxed_local(),
-            Scenario::PartitionsAdded => self.partitions_added().boxed_local(),
-            Scenario::BrokerDownAtStart => self.broker_down_at_start().boxed_local(),
-            Scenario::DestinationFailed => self.destination_failed().boxed_local(),
-            Scenario::KillWhileBlocked => self.kill_while_blocked().boxed_local(),
-            Scenario::Tombstone => self.bad_input(None).boxed_local(),
-            Scenario::MalformedInput => self.bad_input(Some(MALFORMED.into())).boxed_local(),
+    pub(crate) async fn perform(&self, step: &Step) -> Result<(), Error> {
+        use Scenario as S;
+        self.context.note(&format!("{} ({step})", step.fault.summary()));
+        let target = || step.target.as_ref().expect("`Aim` gives this fault a target");
+        let name = || target().name();
+
+        let script = match step.fault {
+            S::WriteRejected => self.write_rejected(step, name()).boxed_local(),
+            S::WriteRetried => self.write_retried(step, name()).boxed_local(),
+            S::ResponseLost => self.response_lost(target()).boxed_local(),
+            S::TooFewReplicas => self.too_few_replicas(step, name()).boxed_local(),
+            S::LeaderKilled => self.leader_killed(step, name()).boxed_local(),
+            S::RollingRestart => self.rolling_restart().boxed_local(),
+            S::CoordinatorMoved => self.coordinator_moved(target()).boxed_local(),
+            S::CommitFailed => self.commit_failed(target()).boxed_local(),
+            S::Rebalance => self.rebalance(step, target()).boxed_local(),
+            S::KillBeforeWrite => self.kill_before_write(step).boxed_local(),
+            S::KillBeforeCommit => self.kill_before_commit(target()).boxed_local(),
+            S::Zombie => self.zombie(target()).boxed_local(),
+            S::AbortedInput => self.feeder.feed_aborted().boxed_local(),
+            S::Throttled => self.throttled(step, name()).boxed_local(),
+            S::TokenExpired => self.token_expired(step).boxed_local(),
+            S::Backlog => self.backlog(name()).boxed_local(),
+            S::Sigterm if step.target.is_some() => self.sigterm_during_write(name()).boxed_local(),
+            S::Sigterm => self.sigterm().boxed_local(),
+            S::WriteHeld => self.write_held(step, name()).boxed_local(),
+            S::Outage => self.outage(step, name()).boxed_local(),
+            S::ClusterOutage => self.cluster_outage(step).boxed_local(),
+            S::PartitionsAdded if *name() == self.options.input => self.input_partition_added().boxed_local(),
+            S::PartitionsAdded => self.inner_partition_added(name()).boxed_local(),
+            S::BrokerDownAtStart => self.broker_down_at_start().boxed_local(),
+            S::DestinationFailed => self.destination_failed(step).boxed_local(),
+            S::KillWhileBlocked => self.kill_while_blocked(step).boxed_local(),
+            S::Tombstone => self.bad_input(None).boxed_local(),
+            S::MalformedInput => self.bad_input(Some(MALFORMED.into())).boxed_local(),
+            S::FallbackRejected => self.fallback_rejected(step).boxed_local(),
         };
-        steps.await
+        script.await
     }
 
-    /// The rule for each output that the application writes to.
-    fn on_writes(&self, rule: &Rule) -> Vec<Rule> {
-        self.profile.written.iter().map(|topic| Rule { topic: Some(topic.clone()), ..rule.clone() }).collect()
+    fn group(&self, target: &Target) -> &Group {
+        &self.profile.targets.groups[target.name()]
+    }
+
+    /// The topic in which to watch a group's progress.
+    fn source_of(&self, target: &Target) -> &String {
+        let topics = &self.group(target).topics;
+        topics.get(&self.options.input).or(topics.first()).unwrap_or(&self.options.input)
+    }
+
+    /// A rule for the writes to a topic, or for the commits of a group or of a transactional id.
+    fn rule_at(&self, target: &Target, action: RuleAction) -> Rule {
+        let end_transaction =
+            |id| Rule { transactional_id: selector(id), ..Rule::new(ApiKey::EndTxn, action) };
+        match target {
+            Target::Topic(name) => on_topic(name, Rule::new(ApiKey::Produce, action)),
+            Target::TransactionalId(id) => end_transaction(id),
+            Target::Group(name) => {
+                let group = self.group(target);
+                match (group.commit_api(), &Vec::from_iter(&group.transactional_ids)[..]) {
+                    (Some(ApiKey::EndTxn), [id]) => end_transaction(id),
+                    (Some(ApiKey::EndTxn), _) => end_transaction(ANY),
+                    (api, _) => Rule {
+                        group: selector(name),
+                        ..Rule::new(api.unwrap_or(ApiKey::OffsetCommit), action)
+                    },
+                }
+            }
+        }
+    }
+
+    /// Rules that stop a group's consumer in the middle of a batch. The brokers cannot tell which writes are its own.
+    fn hold_batch(&self, target: &Target) -> Vec<Rule> {
+        let group = self.group(target);
+        let written = self.profile.targets.written.keys().filter(|topic| !group.topics.contains(*topic));
+        let mut rules: Vec<_> = written.map(|topic| on_topic(topic, hold(ApiKey::Produce))).collect();
+
+        // A write in flight is better than a periodic commit, but a sink may write to none of these topics.
+        let may_be_sink =
+            rules.is_empty() || (self.options.results.is_some() && self.profile.written.is_empty());
+        if may_be_sink && !group.topics.is_empty() {
+            rules.push(self.rule_at(target, RuleAction::Hold));
+        }
+        rules
+    }
+
+    /// Returns the rule's id.
+    async fn add_rule(&self, rule: Rule) -> Result<u64, Error> {
+        let rule = Rule { for_ms: Some(RULE_DURATION_MS), ..rule };
+        Ok(self.retry(async || self.cluster.lab.add_rule(rule.clone()).await).await?.id)
+    }
+
+    fn has_hit(&self, id: u64) -> bool {
+        self.cluster.lab.known_rules().iter().any(|it| it.id == id && it.hits > 0)
     }
 
     /// Adds rules, lets the input flow, and waits until one of them has hit.
     async fn hit(&self, request: &str, rules: Vec<Rule>) -> Result<(), Error> {
-        let (lab, mut ids) = (&self.cluster.lab, Vec::new());
+        let mut ids = Vec::new();
         for rule in rules {
-            let rule = Rule { for_ms: Some(RULE_DURATION_MS), ..rule };
-            ids.push(self.retry(async || lab.add_rule(rule.clone()).await).await?.id);
+            ids.push(self.add_rule(rule).await?);
         }
         self.feeder.resume();
-        let has_hit = async || lab.known_rules().iter().any(|it| ids.contains(&it.id) && it.hits > 0);
-        self.wait_for(&format!("the fault hits {request}"), has_hit).await
+        self.wait_for(&format!("the fault hits {request}"), async || ids.iter().any(|id| self.has_hit(*id)))
+            .await
+    }
+
+    async fn hit_write(&self, topic: &str, rule: Rule) -> Result<(), Error> {
+        self.hit(&format!("a write to {topic}"), vec![on_topic(topic, rule)]).await
     }
 
     fn has_request(&self, since_ms: u64, matches: impl Fn(&LoggedRequest) -> bool) -> bool {
         self.cluster
             .lab
             .requests(|requests| requests.iter().any(|it| it.time_ms + it.took_ms >= since_ms && matches(it)))
-    }
-
-    /// Kills the application together with its held requests, and starts it again.
-    async fn kill(&self) -> Result<(), Error> {
-        let supervised = &mut *self.supervisor.lock().await;
-        self.supervisor.end(supervised, Ending::Killed);
-        self.restart_without_held_requests(supervised).await
-    }
-
-    /// Starts the next instance, after the last has gone without the responses to its held requests.
-    async fn restart_without_held_requests(&self, supervised: &mut Supervised) -> Result<(), Error> {
-        self.cluster.lab.disarm_rules(true).await;
-        // The rules go only when the brokers have read the last requests of the dead connections.
-        sleep(REACTION / 4).await;
-        self.cluster.lab.clear_rules(None).await?;
-        self.supervisor.restart(supervised).await
     }
 }

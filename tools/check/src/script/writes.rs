@@ -1,4 +1,4 @@
-//! Faults of the writes to the output.
+//! Faults of the writes to a topic.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -6,15 +6,21 @@ use std::time::Duration;
 use minikafka_client::{ErrorCode, NewTopic, QuotaEntity, Record};
 use minikafka_request_rules::{Rule, RuleAction};
 use minikafka_wire::ApiKey;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::{REACTION, hold, once};
+use super::{REACTION, hold, on_topic, once};
+use crate::context::wait_within;
 use crate::error::Error;
-use crate::scenario_cluster::{OUTPUT_LEADER, QUOTA_BURST};
+use crate::placement::OUTPUT_LEADER;
+use crate::scenario_cluster::QUOTA_BURST;
+use crate::schedule::Step;
+use crate::targets::Target;
 use crate::trial::Trial;
 
 /// How long a failing write stays in flight, so that later ones overtake it.
 const OVERTAKING_MS: u64 = 1000;
+/// Longer than the clients' default `auto.commit.interval.ms` of five seconds.
+const AUTO_COMMIT_WAIT: Duration = Duration::from_secs(6);
 const QUOTA_KEY: &str = "producer_byte_rate";
 /// In bytes per second. The write that uses it up must fit the default `max.message.bytes`.
 const QUOTA: u32 = 100_000;
@@ -23,88 +29,112 @@ const THROTTLE_TIME: Duration = Duration::from_secs(7);
 const MIN_THROTTLE_TIME: Duration = Duration::from_secs(5);
 const NEIGHBOUR_TOPIC: &str = "minikafka-check-neighbour";
 
+fn reject() -> Rule {
+    Rule::error(ApiKey::Produce, ErrorCode::InvalidRecord)
+}
+
 impl Trial<'_> {
-    pub(super) async fn write_rejected(&self) -> Result<(), Error> {
-        let rule = once(Rule::error(ApiKey::Produce, ErrorCode::InvalidRecord));
-        self.hit("a write", self.on_writes(&rule)).await?;
-        // The baseline has written to each of them, but an output may get only rare records.
-        let is_due = |rule: &Rule| {
-            let history = &self.context.records().history;
-            rule.topic
-                .iter()
-                .any(|topic| (0..self.options.keys()).any(|key| history.partition_of(key, topic).is_some()))
-        };
-        let have_hit =
-            async || self.cluster.lab.known_rules().iter().all(|it| it.hits > 0 || !is_due(&it.rule));
-        self.wait_for("the fault hits a write to each output", have_hit).await
+    /// Rejects one write, or all of them for the step's time.
+    pub(super) async fn write_rejected(&self, step: &Step, topic: &str) -> Result<(), Error> {
+        if let Some(duration) = step.duration {
+            self.hit_write(topic, reject()).await?;
+            return self.let_fault_last(step, duration).await;
+        }
+        self.hit_write(topic, once(reject())).await?;
+        let is_ahead = self.is_ahead_before(Instant::now() + self.profile.commit_wait()).await;
+        // The record is in a retry topic, whose consumer has not shown its commits in the baseline.
+        if !is_ahead && !self.missing_since_fault().is_empty() {
+            self.is_ahead_before(Instant::now() + AUTO_COMMIT_WAIT).await;
+        }
+        self.interrupt(step).await
     }
 
-    pub(super) async fn write_retried(&self) -> Result<(), Error> {
+    /// Fails the target, or else the destination, until the application turns to a topic that fails too.
+    pub(super) async fn fallback_rejected(&self, step: &Step) -> Result<(), Error> {
+        let fallback = step.fallback.as_ref().expect("`Aim` gives this fault a fallback");
+        // The error comes late, so that a commit which does not wait for it comes first.
+        let id =
+            self.add_rule(on_topic(fallback, Rule { delay_ms: Some(OVERTAKING_MS), ..reject() })).await?;
+        let fail_fallback = async {
+            if !wait_within(self.options.outage + self.profile.pace.batch_time, async || self.has_hit(id))
+                .await
+            {
+                return Err(Error::NotApplicable("the application turned to no other topic within --outage"));
+            }
+            self.let_fault_last(step, self.profile.commit_wait()).await
+        };
+        match step.topic() {
+            Some(topic) => {
+                self.hit_write(topic, reject()).await?;
+                fail_fallback.await
+            }
+            None => self.while_destination_fails(Box::pin(fail_fallback)).await,
+        }
+    }
+
+    pub(super) async fn write_retried(&self, step: &Step, topic: &str) -> Result<(), Error> {
         let rule = Rule {
             delay_ms: Some(OVERTAKING_MS),
             ..Rule::error(ApiKey::Produce, ErrorCode::NotEnoughReplicas)
         };
-        self.hit("a write", self.on_writes(&once(rule))).await?;
-        sleep(Duration::from_millis(OVERTAKING_MS)).await;
-        Ok(())
+        self.hit_write(topic, once(rule)).await?;
+        self.let_fault_last(step, Duration::from_millis(OVERTAKING_MS)).await
     }
 
-    pub(super) async fn response_lost(&self) -> Result<(), Error> {
-        let lose = |api| once(Rule::new(api, RuleAction::LoseResponse));
-        if self.profile.acks.iter().any(|acks| *acks != 0) {
-            self.hit("a write", self.on_writes(&lose(ApiKey::Produce))).await?;
-        }
-        if self.profile.has_commits() {
-            self.hit("a commit", vec![lose(self.profile.commit_api())]).await?;
-        }
-        Ok(())
+    pub(super) async fn response_lost(&self, target: &Target) -> Result<(), Error> {
+        self.hit(
+            &format!("a request for {target}"),
+            vec![once(self.rule_at(target, RuleAction::LoseResponse))],
+        )
+        .await
     }
 
-    pub(super) async fn outage(&self) -> Result<(), Error> {
-        let rule = Rule::error(ApiKey::Produce, ErrorCode::NotLeaderOrFollower);
-        self.hit("a write", self.on_writes(&rule)).await?;
-        sleep(self.options.outage).await;
-        Ok(())
+    pub(super) async fn outage(&self, step: &Step, topic: &str) -> Result<(), Error> {
+        self.hit_write(topic, Rule::error(ApiKey::Produce, ErrorCode::NotLeaderOrFollower)).await?;
+        self.let_fault_last(step, self.options.outage).await
     }
 
-    /// A held write blocks its connection, so its partition gets another leader than the rest of the output.
-    pub(super) async fn write_held(&self) -> Result<(), Error> {
-        let no_output = Error::NotApplicable("the application writes to no output topic");
-        let (topic, partition) = self.partition_to_hold().ok_or(no_output)?;
-        self.retry(async || self.cluster.lab.move_leader(&topic, partition).await).await?;
+    /// A held write blocks its connection, so its partition gets another leader than the rest of the topic.
+    pub(super) async fn write_held(&self, step: &Step, topic: &str) -> Result<(), Error> {
+        let partition = self.partition_to_hold(topic).await?;
+        self.retry(async || self.cluster.lab.move_leader(topic, partition).await).await?;
         // The application must know the new leader first.
         self.feeder.burst(1).await?;
         self.idle().await;
-        let rule = Rule { topic: Some(topic), partition: Some(partition), ..once(hold(ApiKey::Produce)) };
-        self.hit("a write", vec![rule]).await?;
-        sleep(self.profile.commit_wait() + self.profile.pace.time_for(self.options.keys())).await;
-        self.kill().await
+
+        self.hit_write(topic, Rule { partition: Some(partition), ..once(hold(ApiKey::Produce)) }).await?;
+        let usual = self.profile.commit_wait() + self.profile.pace.time_for(self.options.keys());
+        sleep(step.duration.unwrap_or(usual)).await;
+        self.kill().await;
+        Ok(())
     }
 
-    /// Prefers an output partition that gets only the first of the two keys of an input partition.
-    fn partition_to_hold(&self) -> Option<(String, i32)> {
+    /// Prefers a partition that gets only the first of the two keys of an input partition. Of a topic that the check
+    /// does not read, it takes the fullest.
+    async fn partition_to_hold(&self, topic: &str) -> Result<i32, Error> {
+        let ends = self.cluster.end_offsets(topic).await?;
+        let fullest = ends.into_iter().max_by_key(|(_, end)| *end).map_or(0, |(index, _)| index);
+
         let history = &self.context.records().history;
         let keys = self.options.keys();
-        let targets = self.profile.written.iter().flat_map(|topic| {
-            (0..keys).filter_map(move |key| {
-                let partition = history.partition_of(key, topic)?;
-                let has_both = history.partition_of((key + keys / 2) % keys, topic) == Some(partition);
-                Some((has_both, key, topic, partition))
-            })
+        let choices = (0..keys).filter_map(|key| {
+            let partition = history.partition_of(key, topic)?;
+            let has_both = history.partition_of((key + keys / 2) % keys, topic) == Some(partition);
+            Some((has_both, key, partition))
         });
-        targets.min().map(|(.., topic, partition)| (topic.clone(), partition))
+        Ok(choices.min().map_or(fullest, |(.., partition)| partition))
     }
 
     /// A quota that only the application used would give throttle times that depend on the size of its writes.
-    pub(super) async fn throttled(&self) -> Result<(), Error> {
+    pub(super) async fn throttled(&self, step: &Step, topic: &str) -> Result<(), Error> {
         let (admin, all_users) = (&self.cluster.admin, QuotaEntity::user(None));
-        let topic = NewTopic::new(NEIGHBOUR_TOPIC).assign(0, [OUTPUT_LEADER]);
-        for (name, result) in admin.create_topics(&[topic], false).await? {
+        let neighbour = NewTopic::new(NEIGHBOUR_TOPIC).assign(0, [OUTPUT_LEADER]);
+        for (name, result) in admin.create_topics(&[neighbour], false).await? {
             result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
         }
         admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, Some(QUOTA.into()))], false).await?;
         // The quota recovers within seconds, so an application that writes seldom must be ready.
-        self.hit("a write", self.on_writes(&hold(ApiKey::Produce))).await?;
+        self.hit_write(topic, hold(ApiKey::Produce)).await?;
         let mut throttle_time = Duration::ZERO;
         let is_throttled = async || {
             throttle_time = self.cluster.throttle_time().await;
@@ -115,7 +145,7 @@ impl Trial<'_> {
             Err(error) = self.use_up_quota() => return Err(error),
         }
         self.context.note(&format!("the application is throttled for {} ms", throttle_time.as_millis()));
-        sleep(throttle_time).await;
+        self.let_fault_last(step, throttle_time).await?;
         // Without the quota, the backlog does not prolong the scenario.
         admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, None)], false).await?;
         Ok(())

@@ -3,56 +3,75 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use minikafka_explain::ClientActivity;
 use minikafka_history::{GroupOffsets, Outputs};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::promises::TRACED_RECORDS;
 use super::{Purpose, Trial};
 use crate::context::{POLL_INTERVAL, wait_while_advancing, wait_within};
 use crate::error::Error;
-use crate::observation::{Ending, Observation, Stall};
-use crate::pace::Pace;
-use crate::profile::{Profile, Tracking, evictions, intermediate_topic};
+use crate::observation::{Ending, Stall, Symptom};
+use crate::profile::{Tracking, evictions};
 use crate::scenario::Scenario;
-use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS, SHORT_STOP};
+use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS};
 
 /// The rounds of input after a fault that the application must finish too.
 const ROUNDS_AFTER_FAULT: u32 = 2;
 /// How long the output of a run without faults must stay the same, beyond the batch time.
 const QUIET: Duration = Duration::from_secs(1);
-const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-/// How many missing records are looked for in other topics.
-const TRACED_RECORDS: usize = 50;
 
 impl Trial<'_> {
     /// Returns the records to judge, from `first` on.
     pub(super) async fn drain(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
-        match self.profile.tracking {
-            Tracking::Acknowledgements => Box::pin(self.drain_producer(first)).await,
-            _ => Box::pin(self.drain_consumer(first)).await,
+        let healed = self.context.next_number();
+        let is_producer = self.profile.tracking == Tracking::Acknowledgements;
+        let (judged, mut stall) = if is_producer {
+            Box::pin(self.drain_producer(first)).await?
+        } else {
+            Box::pin(self.drain_consumer(first)).await?
+        };
+
+        match &mut stall {
+            None => stall = Box::pin(self.watch_output(healed, &judged)).await?,
+            Some(stall) if stall.cured_by_restart => {
+                stall.cured_by_restart = self.find_halt(healed, &judged).await.is_none();
+            }
+            Some(_) => {}
         }
+        self.wait_for_missing(&judged).await;
+        if is_producer {
+            Box::pin(self.restart_for_missing(&judged)).await?;
+        }
+        Ok((judged, stall))
     }
 
     async fn drain_consumer(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
+        let input = &self.options.input;
+        let healed = self.context.next_number();
         self.feeder.burst(ROUNDS_AFTER_FAULT * self.options.keys()).await?;
         let judged = first..self.context.next_number();
         let ends = self.context.records().ends();
         self.feeder.resume();
-        let limit = self.options.timeout.max(self.profile.longest_pause(self.lag(&ends)));
+        let limit = self.options.timeout.max(self.profile.longest_pause(self.lag(input, &ends)));
         let crashes = self.supervisor.crashes.get();
-        let has_bad_input = self.plan.purpose.scenario().is_some_and(Scenario::has_bad_input);
+        let has_bad_input = self.plan.purpose.first_fault().is_some_and(Scenario::has_bad_input);
         let crash_loop = async {
             while self.supervisor.crashes.get() < crashes + MAX_FAILED_STARTS {
                 sleep(POLL_INTERVAL).await;
             }
         };
         let is_stuck = tokio::select! {
-            is_stuck = self.is_stuck(&ends, judged.end, limit) => is_stuck,
+            is_stuck = self.is_stuck(&ends, healed..judged.end, limit) => is_stuck,
             () = crash_loop, if has_bad_input => true,
         };
         let mut stall = is_stuck.then(|| Stall {
-            waiting: self.lag(&ends),
-            partitions: self.behind(&ends).into_keys().collect(),
+            symptom: if self.makes_only_dead_letters(healed) {
+                Symptom::OnlyDeadLetters
+            } else {
+                Symptom::InputWaits
+            },
+            waiting: self.lag(input, &ends),
+            partitions: self.behind(input, &ends).into_keys().collect(),
             ..self.stall(limit, crashes)
         });
         if let Some(stall) = stall.as_mut().filter(|it| it.crashes < MAX_FAILED_STARTS) {
@@ -60,7 +79,6 @@ impl Trial<'_> {
             stall.cured_by_restart =
                 self.wait_until_processed(&ends, judged.end, limit + self.start_time.get()).await;
         }
-        self.wait_for_missing(&judged).await;
         Ok((judged, stall))
     }
 
@@ -77,17 +95,20 @@ impl Trial<'_> {
         self.feeder.pause().await;
         let judged = first..self.context.next_number();
         self.feeder.resume();
-        self.wait_for_missing(&judged).await;
-        // It may have an outbox that it sends at its start.
-        if !self.missing(&judged).is_empty() {
-            let mut supervised = self.supervisor.lock().await;
-            self.supervisor.stop(&mut supervised, LONG_STOP).await;
-            self.supervisor.restart(&mut supervised).await?;
-            drop(supervised);
-            self.acknowledges_within(limit).await;
-            self.wait_for_missing(&judged).await;
-        }
         Ok((judged, stall))
+    }
+
+    /// A producer may have an outbox that it sends at its start.
+    async fn restart_for_missing(&self, judged: &Range<u32>) -> Result<(), Error> {
+        let pending = self.reader.read_pending().await.unwrap_or_default();
+        if self.missing(judged).iter().all(|number| pending.contains(number)) {
+            return Ok(());
+        }
+        self.supervisor.stop(&mut *self.supervisor.lock().await, LONG_STOP).await;
+        self.supervisor.resume().await?;
+        self.acknowledges_within(self.options.timeout.max(self.profile.longest_pause(0))).await;
+        self.wait_for_missing(judged).await;
+        Ok(())
     }
 
     /// Whether a producer acknowledges a new record. A feed that hangs since the fault gets its time first.
@@ -106,14 +127,10 @@ impl Trial<'_> {
         acknowledges
     }
 
-    fn lag(&self, ends: &GroupOffsets) -> u32 {
-        self.behind(ends).iter().map(|(index, offset)| (ends[index].0 - offset.0) as u32).sum()
-    }
-
     /// Returns false once neither the position nor the output below `end` has advanced for `limit`.
     pub(super) async fn wait_until_processed(&self, ends: &GroupOffsets, end: u32, limit: Duration) -> bool {
         let unfinished = || {
-            let behind = self.behind(ends);
+            let behind = self.behind(&self.options.input, ends);
             // An application that starts again from the beginning advances too.
             let replayed = (self.tracking.get() == Tracking::Output).then(|| self.replayed(end));
             (!behind.is_empty()).then(|| (behind, self.context.records().seen_before(end), replayed))
@@ -122,7 +139,7 @@ impl Trial<'_> {
     }
 
     /// The outputs below `end`, up to a few replays, so that a loop does not count as progress for ever.
-    fn replayed(&self, end: u32) -> u32 {
+    pub(super) fn replayed(&self, end: u32) -> u32 {
         let most =
             |number| 2 * MAX_FAILED_STARTS * self.plan.reference.expected(number).map_or(1, |it| it.total());
         self.context
@@ -134,22 +151,27 @@ impl Trial<'_> {
     }
 
     /// An application that goes on writing and only fails to commit is not stuck, unless it is in a loop.
-    async fn is_stuck(&self, ends: &GroupOffsets, end: u32, limit: Duration) -> bool {
-        if self.wait_until_processed(ends, end, limit).await {
+    async fn is_stuck(&self, ends: &GroupOffsets, after_fault: Range<u32>, limit: Duration) -> bool {
+        if self.wait_until_processed(ends, after_fault.end, limit).await {
             return false;
         }
-        let stopped_at = self.behind(ends);
+        let stopped_at = self.behind(&self.options.input, ends);
         let is_silent = |index: &i32| self.context.records().is_silent(*index, Instant::now() - limit);
-        let is_proven = || stopped_at.keys().any(is_silent) || self.cluster.lab.requests(evictions) >= 2;
-        wait_within(limit, async || is_proven() || self.behind(ends) != stopped_at).await;
-        if self.behind(ends) == stopped_at {
+        let is_proven = || {
+            stopped_at.keys().any(is_silent)
+                || self.cluster.lab.requests(evictions) >= 2
+                || self.makes_only_dead_letters(after_fault.start)
+        };
+        wait_within(limit, async || is_proven() || self.behind(&self.options.input, ends) != stopped_at)
+            .await;
+        if self.behind(&self.options.input, ends) == stopped_at {
             is_proven()
         } else {
-            Box::pin(self.is_stuck(ends, end, limit)).await
+            Box::pin(self.is_stuck(ends, after_fault, limit)).await
         }
     }
 
-    fn stall(&self, duration: Duration, earlier_crashes: u32) -> Stall {
+    pub(super) fn stall(&self, duration: Duration, earlier_crashes: u32) -> Stall {
         let expiry = self.cluster.token_endpoint().and_then(|it| it.last_expiry());
         Stall {
             duration,
@@ -160,7 +182,7 @@ impl Trial<'_> {
         }
     }
 
-    async fn restart_stuck(&self, waited: Duration) -> Result<(), Error> {
+    pub(super) async fn restart_stuck(&self, waited: Duration) -> Result<(), Error> {
         (self.notify)(&format!("nothing has advanced for {} s; trying a restart", waited.as_secs()));
         let supervised = &mut *self.supervisor.lock().await;
         self.supervisor.end(supervised, Ending::Killed);
@@ -170,15 +192,25 @@ impl Trial<'_> {
     /// The records that the application is done with, and that lack output.
     pub(crate) fn missing(&self, numbers: &Range<u32>) -> Vec<u32> {
         let position = self.position();
+        let mut missing = self.incomplete(numbers);
+        missing.retain(|number| self.context.records().history.is_committed(*number, &position));
+        missing
+    }
+
+    /// The records that lack some of their output.
+    pub(crate) fn incomplete(&self, numbers: &Range<u32>) -> Vec<u32> {
         let history = &self.context.records().history;
-        let done = history
-            .acknowledged_in(numbers.clone())
-            .filter(|(number, _)| history.is_committed(*number, &position));
-        let missing = done.filter(|(number, outputs)| match self.plan.reference.expected(*number) {
+        let records = history.acknowledged_in(numbers.clone());
+        let incomplete = records.filter(|(number, outputs)| match self.plan.reference.expected(*number) {
             Some(expected) => !outputs.fulfil(expected),
             None => outputs.total() == 0 && !self.options.filter,
         });
-        missing.map(|(number, _)| number).collect()
+        incomplete.map(|(number, _)| number).collect()
+    }
+
+    /// Where the expected output is learnt only afterwards, anything may be missing.
+    pub(super) fn is_unknown(&self, judged: &Range<u32>) -> bool {
+        self.plan.purpose.first_fault().is_some() && self.plan.reference.expected(judged.end - 1).is_none()
     }
 
     /// Whether these records have output, and all that they would have without a fault.
@@ -192,16 +224,13 @@ impl Trial<'_> {
 
     /// Waits until no output is missing, or none of it has arrived for the time of `--drain`.
     pub(super) async fn wait_for_missing(&self, judged: &Range<u32>) {
-        // Where the expected output is learnt only afterwards, anything may be missing.
-        let is_unknown =
-            self.plan.purpose.scenario().is_some() && self.plan.reference.expected(judged.end - 1).is_none();
+        let is_unknown = self.is_unknown(judged);
         let unfinished = || {
             let missing = self.missing(judged).len();
             (missing > 0 || is_unknown).then(|| (missing, self.context.records().seen_before(judged.end)))
         };
         wait_while_advancing(self.options.drain, unfinished).await;
-        let is_on_its_way =
-            |number| self.cluster.lab.requests(|it| intermediate_topic(it, self.options, number).is_some());
+        let is_on_its_way = |number| self.is_on_its_way(number);
         let have_arrived = async || !self.missing(judged).into_iter().take(TRACED_RECORDS).any(is_on_its_way);
         wait_within(self.options.timeout, have_arrived).await;
     }
@@ -219,70 +248,5 @@ impl Trial<'_> {
         }
         let outputs = || Some(self.context.records().outputs_of(judged.clone()));
         let _ = timeout(quiet + self.options.timeout, wait_while_advancing(quiet, outputs)).await;
-    }
-
-    /// Stops the application gracefully, and adds all that it wrote and committed.
-    pub(super) async fn finish(&self, observation: Observation) -> Result<Observation, Error> {
-        self.feeder.pause().await;
-        let mut supervised = self.supervisor.lock().await;
-        let profile = self.final_profile().await?;
-        let instances = self.supervisor.instances.borrow().clone();
-        // What it commits while it stops gets no time to arrive, and is the subject of a scenario of its own.
-        let position = self.position();
-        let grace = if self.missing(&observation.judged).is_empty() { SHORT_STOP } else { LONG_STOP };
-        self.supervisor.stop(&mut supervised, grace).await;
-        if matches!(self.plan.purpose, Purpose::Baseline) {
-            self.confirm_stop().await?;
-        }
-        self.cluster.abort_transactions(false).await?;
-        self.cluster.lab.collect_requests().await;
-        self.reader.mark_ends().await?;
-        self.wait_for("the check reads the output to its end", async || {
-            // The last requests of the application may have opened another transaction.
-            self.reader.has_reached_ends()
-                || self.cluster.abort_transactions(false).await.is_ok_and(|()| self.reader.has_reached_ends())
-        })
-        .await?;
-        self.reader.read_results().await?;
-        let records = self.context.records();
-        Ok(Observation {
-            history: records.history.clone(),
-            layout: self.feeder.layout.get(),
-            fed_ms: records.fed_ms.clone(),
-            position,
-            profile,
-            requests: self.cluster.lab.requests(<[_]>::to_vec),
-            instances,
-            ..observation
-        })
-    }
-
-    async fn final_profile(&self) -> Result<Profile, Error> {
-        let pace = {
-            let meter = &self.context.records().meter;
-            Pace { batch_time: meter.longest_stall(Instant::now()), ..meter.pace }
-        };
-        let mut profile = Profile { tracking: self.tracking.get(), pace, ..self.observed_profile() };
-        for group in &profile.groups {
-            profile.is_member |= !self.cluster.admin.describe_group(group).await?.members.is_empty();
-        }
-        Ok(profile)
-    }
-
-    /// If the application outlives its command, no kill would hit it.
-    async fn confirm_stop(&self) -> Result<(), Error> {
-        let options = self.options;
-        let is_application = |it: &ClientActivity| {
-            it.consumes_from.contains(&options.input)
-                || it.produces_to.iter().any(|it| options.is_destination(it))
-        };
-        let is_gone =
-            async || !self.cluster.clients().await.iter().any(|it| it.connections > 0 && is_application(it));
-        let reason = "the application is still connected after its command was killed, so no kill can be tested; run it \
-            in the foreground, and a container directly with `docker run` or `podman run`";
-        wait_within(DISCONNECT_TIMEOUT, is_gone)
-            .await
-            .then_some(())
-            .ok_or_else(|| Error::Inconclusive(reason.to_owned()))
     }
 }

@@ -1,7 +1,12 @@
-//! One run of the application on one cluster: warm-up, the scenario's fault, healing, and the drain.
+//! One run of the application on one cluster: warm-up, each fault of the schedule with its healing, and
+//! the drain.
 
+mod baseline;
 mod drain;
+mod finish;
+mod halt;
 mod position;
+mod promises;
 mod warm_up;
 
 use std::cell::{Cell, RefCell};
@@ -9,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use minikafka_history::{GroupOffsets, Reference};
+use minikafka_history::Reference;
 use minikafka_lab_engine::Error as LabError;
 use tokio::time::{Instant, sleep};
 
@@ -23,17 +28,15 @@ use crate::profile::{Profile, Tracking};
 use crate::reader::Reader;
 use crate::scenario::Scenario;
 use crate::scenario_cluster::ScenarioCluster;
+use crate::schedule::{Schedule, Step};
 use crate::supervisor::Supervisor;
+use position::Consumed;
+use promises::FaultStart;
 
-/// The baseline feeds so many records, or for so long, but at least so many rounds.
-const BASELINE_RECORDS: u32 = 900;
-const BASELINE_TIME: Duration = Duration::from_secs(3);
-const BASELINE_ROUNDS: u32 = 4;
-/// How long the baseline waits for a commit. Kafka Connect commits once a minute, and clients every five seconds.
-const FIRST_COMMIT_IN_GROUP: Duration = Duration::from_secs(65);
-const FIRST_COMMIT_WITHOUT_GROUP: Duration = Duration::from_secs(7);
 /// How long the application may rest, beyond its batch time, before it counts as done with its input.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most records that a busy application gets just before a fault.
+const MAX_WORK_AT_FAULT: u32 = 60;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Purpose {
@@ -41,12 +44,16 @@ pub(crate) enum Purpose {
     Baseline,
     /// Shows again what it makes of these records without a fault.
     Reference(Range<u32>, Layout),
-    Scenario(Scenario),
+    Faults(Schedule),
 }
 
 impl Purpose {
-    pub(crate) fn scenario(&self) -> Option<Scenario> {
-        if let Self::Scenario(scenario) = self { Some(*scenario) } else { None }
+    pub(crate) fn steps(&self) -> &[Step] {
+        if let Self::Faults(schedule) = self { &schedule.steps } else { &[] }
+    }
+
+    pub(crate) fn first_fault(&self) -> Option<Scenario> {
+        self.steps().first().map(|step| step.fault)
     }
 
     pub(crate) fn layout(&self) -> Layout {
@@ -74,8 +81,15 @@ pub(crate) struct Trial<'a> {
     pub(crate) start_time: Cell<Duration>,
     plan: &'a Plan<'a>,
     tracking: Cell<Tracking>,
-    /// The highest offsets that each group has had. A commit that is retried late can move them back.
-    committed: RefCell<BTreeMap<String, GroupOffsets>>,
+    /// By topic.
+    consumed: RefCell<BTreeMap<String, Consumed>>,
+    /// The Unix time at which the warm-up ended.
+    working_ms: Cell<u64>,
+    fault_start: RefCell<FaultStart>,
+    /// For [`Observation::was_ahead`].
+    was_ahead: Cell<bool>,
+    /// For [`Observation::has_repartitioned`].
+    pub(crate) has_repartitioned: Cell<bool>,
     /// Tells the user what a long wait is for.
     notify: &'a dyn Fn(&str),
 }
@@ -94,16 +108,20 @@ impl<'a> Trial<'a> {
             start_time: Cell::default(),
             plan,
             tracking: Cell::new(plan.profile.tracking),
-            committed: RefCell::default(),
+            consumed: RefCell::default(),
+            working_ms: Cell::default(),
+            fault_start: RefCell::default(),
+            was_ahead: Cell::default(),
+            has_repartitioned: Cell::default(),
             notify,
         }
     }
 
-    /// Runs `fault`, if there is one, on the warm application.
+    /// Calls `perform` for each step of the schedule, if there is one, on the warm application.
     pub(crate) async fn run(
         &self,
         seed: u64,
-        fault: Option<impl Future<Output = Result<(), Error>>>,
+        perform: impl AsyncFn(&Step) -> Result<(), Error>,
     ) -> Result<Observation, Error> {
         self.cluster.lab.record(self.context.ids).await;
         self.context.launcher.prepare()?;
@@ -115,9 +133,10 @@ impl<'a> Trial<'a> {
         self.supervisor.start(&mut *self.supervisor.lock().await)?;
         let steps = async {
             let earliest = self.warm_up().await?;
-            let observation = match fault {
-                Some(fault) => Box::pin(self.with_fault(seed, fault)).await?,
-                None => Box::pin(self.without_fault(earliest)).await?,
+            self.working_ms.set(self.context.now_ms());
+            let observation = match self.plan.purpose {
+                Purpose::Faults(_) => Box::pin(self.with_faults(seed, perform)).await?,
+                _ => Box::pin(self.without_fault(earliest)).await?,
             };
             Box::pin(self.finish(observation)).await
         };
@@ -128,6 +147,7 @@ impl<'a> Trial<'a> {
             Err(error) = Box::pin(self.reader.poll_results()) => Err(error),
             Err(error) = Box::pin(self.supervisor.run()) => Err(error),
             never = Box::pin(self.follow_position()) => match never {},
+            never = Box::pin(self.follow_ends()) => match never {},
         }
     }
 
@@ -138,93 +158,113 @@ impl<'a> Trial<'a> {
         match self.plan.purpose {
             Purpose::Baseline => measured,
             Purpose::Reference(..) => Pace { peak: known.peak.max(measured.peak), ..known },
-            Purpose::Scenario(_) => known,
+            Purpose::Faults(_) => known,
         }
     }
 
     /// The profile of this run so far.
     fn observed_profile(&self) -> Profile {
-        self.cluster.lab.requests(|it| Profile::of(it, self.options))
+        self.cluster.lab.requests(|it| Profile::of(it, self.options, self.working_ms.get()))
     }
 
-    async fn without_fault(&self, earliest: u32) -> Result<Observation, Error> {
-        let context = self.context;
-        let round = self.options.keys();
-        self.feeder.flow.set(Flow::Fast);
-        let (first, least) = match &self.plan.purpose {
-            Purpose::Reference(records, _) => (earliest.max(records.start), records.end),
-            _ => {
-                let first = context.next_number();
-                wait_within(BASELINE_TIME, async || context.next_number() >= first + BASELINE_RECORDS).await;
-                self.wait_for_output(first).await?;
-                (first, first + BASELINE_ROUNDS * round)
-            }
-        };
-        self.wait_while_working("the application works off its input", || context.next_number() >= least)
-            .await?;
-        self.feeder.pause().await;
-        let judged = first..context.next_number();
-        let ends = context.records().ends();
-        self.feeder.resume();
-        if matches!(self.plan.purpose, Purpose::Baseline) {
-            self.learn_tracking().await;
-        }
-        if self.wait_until_processed(&ends, judged.end, self.options.timeout).await {
-            self.wait_for_missing(&judged).await;
-            self.wait_until_quiet(&judged).await;
-        }
-        Ok(Observation { judged, ..Observation::default() })
-    }
-
-    async fn learn_tracking(&self) {
-        if self.options.feed.is_none() {
-            let has_commit = async || self.observed_profile().commits > 0;
-            let uses_group = async || self.cluster.clients().await.iter().any(|it| !it.groups.is_empty());
-            if !wait_within(FIRST_COMMIT_WITHOUT_GROUP, &has_commit).await && uses_group().await {
-                let limit = FIRST_COMMIT_IN_GROUP.min(self.options.timeout);
-                (self.notify)(&format!(
-                    "the application has a group, but no commit yet; after {limit:?} (--timeout) it is judged by its output alone"
-                ));
-                wait_within(limit.saturating_sub(FIRST_COMMIT_WITHOUT_GROUP), &has_commit).await;
-            }
-            // The time between two commits tells the other scenarios how long to wait for one.
-            wait_within(self.options.timeout, async || self.observed_profile().commits != 1).await;
-        }
-        self.tracking.set(self.observed_profile().tracking);
-    }
-
-    async fn with_fault(
+    async fn with_faults(
         &self,
         seed: u64,
-        fault: impl Future<Output = Result<(), Error>>,
+        perform: impl AsyncFn(&Step) -> Result<(), Error>,
     ) -> Result<Observation, Error> {
+        Box::pin(self.prepare_own_topics()).await?;
         let first = self.context.next_number().max(self.plan.reference.first_confirmed().unwrap_or(0));
         self.wait_for_output(first + (seed % 2) as u32 * self.options.keys()).await?;
         self.idle().await;
         self.wait_for_stragglers(first).await;
         self.context.records_mut().meter.pace.batch_time = Duration::ZERO;
         self.context.launcher.log.mark_fault();
-        // The rest of a fault also misses an application that its first part has stopped for good.
-        let missed = match fault.await {
-            Err(Error::Inconclusive(reason)) => Some(reason),
-            other => other.map(|()| None)?,
-        };
-        self.heal().await?;
+
+        let mut step_starts = Vec::new();
+        let mut missed = None;
+        for step in self.plan.purpose.steps() {
+            let result = async {
+                if !step_starts.is_empty() {
+                    self.feeder.resume();
+                    self.wait_for_output(self.context.next_number()).await?;
+                }
+                step_starts.push(self.context.next_number());
+                self.wait_for_moment(step).await?;
+                perform(step).await
+            };
+            match Box::pin(result).await {
+                // A fault also misses an application that an earlier one has stopped for good.
+                Err(Error::Inconclusive(reason)) => missed = Some(reason),
+                // The earlier steps are still judged.
+                Err(Error::NotApplicable(reason)) if step_starts.len() > 1 => {
+                    missed = Some(reason.to_owned());
+                }
+                other => other?,
+            }
+            self.heal().await?;
+            self.supervisor.resume().await?;
+            if missed.is_some() {
+                break;
+            }
+        }
+
         let (judged, stall) = self.drain(first).await?;
-        Ok(Observation { judged, stall, missed, remark: self.remark.get(), ..Observation::default() })
+        Ok(Observation {
+            judged,
+            stall,
+            missed,
+            step_starts,
+            remark: self.remark.get(),
+            was_ahead: self.was_ahead.get(),
+            has_repartitioned: self.has_repartitioned.get(),
+            ..Observation::default()
+        })
+    }
+
+    /// Gives the topics that the application has created what the check's own have: their brokers, and offsets.
+    async fn prepare_own_topics(&self) -> Result<(), Error> {
+        let targets = &self.profile.targets;
+        let own: Vec<_> = targets.written.keys().filter(|it| !self.options.creates(it)).cloned().collect();
+        if own.is_empty() {
+            return Ok(());
+        }
+        if self.plan.purpose.steps().iter().any(|step| step.topic().is_some()) {
+            self.cluster.place(&own, self.options.timeout).await?;
+        }
+        let has_offsets = |topic: &String| self.position_in(topic).len() >= self.ends_of(topic).len().max(1);
+        wait_within(self.profile.commit_wait(), async || targets.inner_topics().all(has_offsets)).await;
+        Ok(())
+    }
+
+    /// Leaves the feeder paused, and the application idle or busy, as the step says.
+    async fn wait_for_moment(&self, step: &Step) -> Result<(), Error> {
+        let first = self.context.next_number();
+        if let Some(after) = step.after {
+            self.feeder.resume();
+            sleep(after).await;
+            self.feeder.burst(self.pace().window(self.options.keys()).min(MAX_WORK_AT_FAULT)).await?;
+        } else if self.feeder.flow.get() != Flow::Paused {
+            self.idle().await;
+        }
+        self.mark_fault_start(first).await;
+        Ok(())
     }
 
     /// A slow worker may still have a record of the warm-up. It is not judged, so the fault must not hit it.
     async fn wait_for_stragglers(&self, first: u32) {
         let unfinished = || {
             let history = &self.context.records().history;
-            Some(history.acknowledged_in(0..first).filter(|(_, it)| it.total() == 0).count())
-                .filter(|it| *it > 0)
+            let mut count = history.acknowledged_in(0..first).filter(|(_, it)| it.total() == 0).count();
+            // An inner topic that is named as an output has each record long before the last stage is done with it.
+            if self.profile.targets.inner_topics().next().is_some() {
+                count += self.incomplete(&(0..u32::MAX)).len();
+            }
+            (count > 0).then_some(count)
         };
         wait_while_advancing(IDLE_TIMEOUT + self.pace().batch_time, unfinished).await;
     }
 
-    pub(crate) async fn heal(&self) -> Result<(), Error> {
+    async fn heal(&self) -> Result<(), Error> {
         self.context.note("healing the cluster");
         self.retry(async || self.cluster.lab.heal(true).await).await.map(drop)
     }

@@ -1,78 +1,129 @@
-//! Follows how far the application has come in its input.
+//! Follows how far the application has come in its input, and in the topics that it writes for itself.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
 use minikafka_client::Offset;
 use minikafka_history::GroupOffsets;
+use minikafka_request_rules::LoggedRequest;
+use minikafka_wire::ApiKey;
 use tokio::time::sleep;
 
 use super::Trial;
 use crate::context::POLL_INTERVAL;
 use crate::error::Error;
-use crate::profile::{Tracking, is_commit};
+use crate::profile::{Tracking, is};
+use crate::routes::Routes;
+use crate::targets::ANY;
+
+/// What the check last read about a topic whose offsets the application commits.
+#[derive(Default)]
+pub(super) struct Consumed {
+    /// The highest offsets that each group has had. A commit that is retried late can move them back.
+    committed: BTreeMap<String, GroupOffsets>,
+    /// `None` for the input, whose ends the feeder knows.
+    ends: Option<GroupOffsets>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Subscription {
+    topic: String,
+    group: String,
+    is_share_group: bool,
+}
 
 impl Trial<'_> {
     /// A long-running application has offsets. Without them, `auto.offset.reset` would decide after a crash.
     pub(super) async fn store_first_offsets(&self) -> Result<(), Error> {
         let admin = &self.cluster.admin;
-        let partitions = || (0..self.options.partitions).map(|index| (self.options.input.clone(), index));
-        for group in &self.profile.groups {
-            if self.profile.tracking == Tracking::ShareGroup {
-                admin
-                    .alter_share_group_offsets(group, &partitions().map(|it| (it, Offset::ZERO)).collect())
-                    .await?;
-            } else {
-                admin
-                    .alter_group_offsets(group, &partitions().map(|it| (it, Offset::ZERO.into())).collect())
-                    .await?;
+        for (topic, count) in self.options.topics() {
+            let partitions = || (0..count).map(|index| (topic.clone(), index));
+            for (name, group) in self.profile.targets.groups_of(topic).filter(|(name, _)| *name != ANY) {
+                if group.is_share_group() {
+                    admin
+                        .alter_share_group_offsets(name, &partitions().map(|it| (it, Offset::ZERO)).collect())
+                        .await?;
+                } else {
+                    admin
+                        .alter_group_offsets(
+                            name,
+                            &partitions().map(|it| (it, Offset::ZERO.into())).collect(),
+                        )
+                        .await?;
+                }
             }
         }
         Ok(())
     }
 
-    /// The groups whose offsets count: those of the baseline, and any that the latest instance has used.
-    pub(crate) fn groups(&self) -> BTreeSet<String> {
+    /// Whose offsets count: the groups of the baseline, any that the latest instance has used, or else a topic's last.
+    fn subscriptions(&self, requests: &[LoggedRequest]) -> BTreeSet<Subscription> {
         let started_ms = self.supervisor.instances.borrow().last().map_or(0, |it| it.started_ms);
-        self.cluster.lab.requests(|requests| {
-            let known = requests
-                .iter()
-                .filter_map(|it| it.group.as_ref())
-                .filter(|it| self.profile.groups.contains(*it));
-            let commits = || requests.iter().filter(|it| is_commit(it, self.options));
-            let current = commits().filter(|it| it.time_ms >= started_ms).filter_map(|it| it.group.as_ref());
-            let mut groups: BTreeSet<&String> = known.chain(current).collect();
-            if groups.is_empty() {
-                groups.extend(commits().filter_map(|it| it.group.as_ref()).next_back());
+        let mut seen = BTreeSet::new();
+        let mut current = BTreeMap::new();
+        for request in requests.iter().rev() {
+            let Some(group) = &request.group else { continue };
+            seen.insert(group);
+            for topic in request.commits.iter().map(|it| &it.topic) {
+                let groups: &mut BTreeMap<_, _> = current.entry(topic).or_default();
+                if request.time_ms >= started_ms || groups.is_empty() {
+                    groups.entry(group).or_insert_with(|| {
+                        is(request, ApiKey::ShareFetch) || is(request, ApiKey::ShareAcknowledge)
+                    });
+                }
             }
-            groups.into_iter().cloned().collect()
-        })
+        }
+        for (name, group) in self.profile.targets.groups.iter().filter(|(name, _)| seen.contains(name)) {
+            for topic in &group.topics {
+                current.entry(topic).or_default().insert(name, group.is_share_group());
+            }
+        }
+
+        let mut subscriptions = BTreeSet::new();
+        for (topic, groups) in current {
+            for (group, is_share_group) in groups {
+                subscriptions.insert(Subscription {
+                    topic: topic.clone(),
+                    group: group.clone(),
+                    is_share_group,
+                });
+            }
+        }
+        subscriptions
     }
 
     pub(crate) async fn read_offsets(&self) -> Result<(), Error> {
         let admin = &self.cluster.admin;
-        let groups = self.groups();
-        for group in &groups {
-            let offsets: Vec<_> = if self.tracking.get() == Tracking::ShareGroup {
+        let subscriptions = self.cluster.lab.requests(|requests| self.subscriptions(requests));
+        for Subscription { topic, group, is_share_group } in &subscriptions {
+            let offsets: Vec<_> = if *is_share_group {
                 let offsets = admin.share_group_offsets(group).await?.into_iter();
                 offsets.filter_map(|(partition, it)| Some((partition, it.start_offset?))).collect()
             } else {
-                admin
-                    .group_offsets(group)
-                    .await?
-                    .into_iter()
-                    .map(|(partition, it)| (partition, it.offset))
-                    .collect()
+                let offsets = admin.group_offsets(group).await?.into_iter();
+                offsets.map(|(partition, it)| (partition, it.offset)).collect()
             };
-            let committed = &mut *self.committed.borrow_mut();
+
+            let consumed = &mut *self.consumed.borrow_mut();
+            let committed = &mut consumed.entry(topic.clone()).or_default().committed;
+            committed
+                .retain(|name, _| subscriptions.iter().any(|it| it.topic == *topic && it.group == *name));
             let highest = committed.entry(group.clone()).or_default();
-            for ((_, index), offset) in
-                offsets.into_iter().filter(|((topic, _), _)| *topic == self.options.input)
-            {
+            for ((_, index), offset) in offsets.into_iter().filter(|((name, _), _)| name == topic) {
                 highest.entry(index).and_modify(|it| *it = offset.max(*it)).or_insert(offset);
             }
         }
-        self.committed.borrow_mut().retain(|group, _| groups.contains(group));
+        Ok(())
+    }
+
+    pub(crate) async fn read_ends(&self) -> Result<(), Error> {
+        let mut topics: BTreeSet<String> = self.consumed.borrow().keys().cloned().collect();
+        topics.extend(self.profile.targets.inner_topics().cloned());
+        topics.remove(&self.options.input);
+        for topic in topics {
+            let ends = self.cluster.end_offsets(&topic).await?;
+            self.consumed.borrow_mut().entry(topic).or_default().ends = Some(ends);
+        }
         Ok(())
     }
 
@@ -86,31 +137,76 @@ impl Trial<'_> {
         }
     }
 
-    /// The offsets below which the application is done with its input. Of several groups, the slowest counts.
+    /// Runs beside [`Trial::follow_position`], which a leader that is down must not delay.
+    pub(super) async fn follow_ends(&self) -> Infallible {
+        loop {
+            sleep(2 * POLL_INTERVAL).await;
+            let _ = self.read_ends().await;
+        }
+    }
+
+    /// The offsets below which the application is done with its input.
     pub(crate) fn position(&self) -> GroupOffsets {
+        self.position_in(&self.options.input)
+    }
+
+    /// Of several groups, the slowest counts.
+    pub(crate) fn position_in(&self, topic: &str) -> GroupOffsets {
         let lower = |one: GroupOffsets, other: GroupOffsets| {
             one.into_iter()
                 .filter_map(|(index, offset)| Some((index, offset.min(*other.get(&index)?))))
                 .collect()
         };
+        let is_input = topic == self.options.input;
         match self.tracking.get() {
-            Tracking::Offsets | Tracking::ShareGroup => {
-                self.committed.borrow().values().cloned().reduce(lower).unwrap_or_default()
+            Tracking::Output if is_input => self.context.records().output_position(),
+            Tracking::Acknowledgements if is_input => self.context.records().ends(),
+            _ => {
+                let consumed = self.consumed.borrow();
+                consumed
+                    .get(topic)
+                    .and_then(|it| it.committed.values().cloned().reduce(lower))
+                    .unwrap_or_default()
             }
-            Tracking::Output => self.context.records().output_position(),
-            Tracking::Acknowledgements => self.context.records().ends(),
         }
     }
 
+    pub(crate) fn ends_of(&self, topic: &str) -> GroupOffsets {
+        if topic == self.options.input {
+            return self.context.records().ends();
+        }
+        self.consumed.borrow().get(topic).and_then(|it| it.ends.clone()).unwrap_or_default()
+    }
+
     /// The position of each partition that has not reached its end.
-    pub(crate) fn behind(&self, ends: &GroupOffsets) -> GroupOffsets {
-        let position = self.position();
+    pub(crate) fn behind(&self, topic: &str, ends: &GroupOffsets) -> GroupOffsets {
+        // Not every consumer commits the marker that ends a transaction.
+        let ends_with_marker = self.profile.targets.written.get(topic).is_some_and(|it| it.is_transactional);
+        let allowed_lag = i64::from(ends_with_marker);
+
+        let position = self.position_in(topic);
         let reached = ends.keys().map(|index| (*index, position.get(index).copied().unwrap_or(Offset::ZERO)));
-        reached.filter(|(index, offset)| *offset < ends[index]).collect()
+        reached.filter(|(index, offset)| ends[index].0 - offset.0 > allowed_lag).collect()
+    }
+
+    pub(crate) fn lag(&self, topic: &str, ends: &GroupOffsets) -> u32 {
+        self.behind(topic, ends).iter().map(|(index, offset)| (ends[index].0 - offset.0) as u32).sum()
     }
 
     /// Whether any partition's position is beyond these offsets.
-    pub(crate) fn has_passed(&self, offsets: &GroupOffsets) -> bool {
-        self.position().iter().any(|(index, offset)| offsets.get(index) < Some(offset))
+    pub(crate) fn has_passed(&self, topic: &str, offsets: &GroupOffsets) -> bool {
+        self.position_in(topic).iter().any(|(index, offset)| offsets.get(index) < Some(offset))
+    }
+
+    pub(crate) fn routes(&self) -> Routes {
+        let usual: BTreeSet<_> = self.profile.targets.written.keys().cloned().collect();
+        let mut consumed = BTreeMap::new();
+        for (topic, Consumed { committed, ends }) in &*self.consumed.borrow() {
+            let is_read_to_end = ends.as_ref().is_some_and(|ends| self.behind(topic, ends).is_empty());
+            if usual.contains(topic) || is_read_to_end {
+                consumed.insert(topic.clone(), committed.keys().cloned().collect());
+            }
+        }
+        Routes { usual, consumed }
     }
 }

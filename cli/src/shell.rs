@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// Quotes a path if a shell would split or expand it.
-pub(super) fn quoted(path: &Path) -> String {
+pub(crate) fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     if text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) {
         return text.into_owned();

@@ -1,0 +1,179 @@
+//! Known findings that do not fail a check.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::options::Options;
+use crate::report::{AcceptedFinding, Finding, ScenarioReport, Status};
+use crate::scenario::Scenario;
+use crate::schedule::Step;
+
+/// A value of `--accept`: `[SCENARIO/]MISTAKE[@TARGET]=REASON`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acceptance {
+    scenario: Option<Scenario>,
+    mistake: String,
+    /// The name of a topic, a group or a transactional id.
+    target: Option<String>,
+    reason: String,
+}
+
+/// Why a text is no [`Acceptance`].
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidAcceptance {
+    #[error("{0:?} needs a reason, as in 'leader-killed/acks-1=metrics may be lost'")]
+    NoReason(String),
+    #[error("{0:?} is no scenario; use one of {names}", names = Scenario::names())]
+    Scenario(String),
+    #[error(
+        "{0:?} names no mistake; write [SCENARIO/]MISTAKE[@TARGET], with the name that the report has in brackets"
+    )]
+    Mistake(String),
+}
+
+impl FromStr for Acceptance {
+    type Err = InvalidAcceptance;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (key, reason) = text.split_once('=').unwrap_or((text, ""));
+        let key = key.trim();
+        let (finding, target) = match key.split_once('@') {
+            Some((finding, target)) => (finding, Some(target.to_owned())),
+            None => (key, None),
+        };
+        let (scenario, mistake) = match finding.split_once('/') {
+            Some((name, mistake)) => {
+                let unknown = || InvalidAcceptance::Scenario(name.to_owned());
+                (Some(Scenario::named(name).ok_or_else(unknown)?), mistake)
+            }
+            None => (None, finding),
+        };
+
+        let is_name = mistake.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-');
+        if mistake.is_empty() || !is_name || Scenario::named(mistake).is_some() {
+            return Err(InvalidAcceptance::Mistake(key.to_owned()));
+        }
+        if reason.trim().is_empty() {
+            return Err(InvalidAcceptance::NoReason(key.to_owned()));
+        }
+        Ok(Self { scenario, mistake: mistake.to_owned(), target, reason: reason.trim().to_owned() })
+    }
+}
+
+/// Without the reason.
+impl fmt::Display for Acceptance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(scenario) = self.scenario {
+            write!(f, "{}/", scenario.name())?;
+        }
+        f.write_str(&self.mistake)?;
+        if let Some(target) = &self.target {
+            write!(f, "@{target}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Acceptance {
+    fn covers(&self, finding: &Finding, row: &str, step: &Step) -> bool {
+        let is_scenario = |scenario: Scenario| scenario == step.fault || scenario.name() == row;
+        let is_target = |name: &String| {
+            step.target.as_ref().is_some_and(|it| it.name() == name) || step.fallback.as_ref() == Some(name)
+        };
+        self.mistake == finding.mistake
+            && self.scenario.is_none_or(is_scenario)
+            && self.target.as_ref().is_none_or(is_target)
+    }
+}
+
+impl ScenarioReport {
+    /// Sets aside the findings and warnings of this run that the user knows.
+    pub(crate) fn accept(&mut self, acceptances: &[Acceptance], step: &Step) {
+        for findings in [&mut self.findings, &mut self.warnings] {
+            for finding in std::mem::take(findings) {
+                match acceptances.iter().find(|it| it.covers(&finding, self.name, step)) {
+                    Some(known) => {
+                        self.accepted.push(AcceptedFinding {
+                            finding,
+                            entry: known.to_string(),
+                            reason: known.reason.clone(),
+                        });
+                    }
+                    None => findings.push(finding),
+                }
+            }
+        }
+        if self.status == Status::Broken && self.findings.is_empty() {
+            self.status = Status::Accepted;
+        }
+    }
+}
+
+/// The entries that accepted nothing, although the scenarios which would show their findings ran to their ends.
+pub(crate) fn no_longer_found(options: &Options, rows: &[ScenarioReport]) -> Vec<String> {
+    let has_passed =
+        |scenario: Scenario| rows.iter().any(|row| row.name == scenario.name() && row.status.passes());
+    let mut usual = Scenario::ALL
+        .iter()
+        .filter(|it| it.flag().is_none() && !options.skipped.contains(it))
+        .chain(&options.scenarios);
+    let all_have_passed = usual.all(|scenario| has_passed(*scenario));
+
+    let tested = options.accepted.iter().filter(|it| it.scenario.map_or(all_have_passed, has_passed));
+    let is_used = |entry: &String| rows.iter().flat_map(|row| &row.accepted).any(|it| it.entry == *entry);
+    tested.map(Acceptance::to_string).filter(|entry| !is_used(entry)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outage_of_audit(mistakes: &[&'static str], entry: &str) -> (Status, Vec<String>) {
+        let finding = |mistake| Finding { mistake, evidence: String::new(), remedy: "", candidates: &[] };
+        let mut row = ScenarioReport {
+            name: "outage",
+            status: if mistakes.is_empty() { Status::Held } else { Status::Broken },
+            findings: mistakes.iter().copied().map(finding).collect(),
+            ..ScenarioReport::default()
+        };
+        let options =
+            Options { accepted: vec![format!("{entry}=known").parse().unwrap()], ..Options::default() };
+        row.accept(&options.accepted, &"outage:topic=audit".parse().unwrap());
+        (row.status, no_longer_found(&options, &[row]))
+    }
+
+    #[test]
+    fn only_the_named_finding_is_accepted() {
+        for (mistakes, entry, status) in [
+            (&["acks-0"][..], "acks-0", Status::Accepted),
+            (&["acks-0"], "outage/acks-0@audit", Status::Accepted),
+            (&["acks-0"], "acks-0@out", Status::Broken),
+            (&["acks-0"], "zombie/acks-0", Status::Broken),
+            (&["acks-0"], "outage/acks-1", Status::Broken),
+            (&["acks-0", "stuck"], "acks-0", Status::Broken),
+        ] {
+            assert_eq!(outage_of_audit(mistakes, entry), (status, Vec::new()), "{entry}");
+        }
+    }
+
+    #[test]
+    fn an_entry_is_outdated_only_if_its_scenario_has_run() {
+        assert_eq!(outage_of_audit(&[], "outage/acks-0").1, ["outage/acks-0"]);
+        assert!(outage_of_audit(&[], "zombie/acks-0").1.is_empty());
+        assert!(outage_of_audit(&[], "acks-0").1.is_empty());
+    }
+
+    #[test]
+    fn an_entry_needs_a_mistake_and_a_reason() {
+        for (text, problem) in [
+            ("acks-0", "needs a reason"),
+            ("acks-0= ", "needs a reason"),
+            ("outage=why", "names no mistake"),
+            ("outage:acks-0=why", "names no mistake"),
+            ("quake/acks-0=why", "is no scenario"),
+        ] {
+            let error = text.parse::<Acceptance>().unwrap_err().to_string();
+            assert!(error.contains(problem), "{text}: {error}");
+        }
+    }
+}

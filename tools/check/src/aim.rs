@@ -1,0 +1,244 @@
+//! Aims each fault at the targets that the baseline has shown, and has the fixed schedules of the scenarios.
+//!
+//! A run has one target. If two outputs failed together, the checked write would end the application, and its restart
+//! would repair the unchecked one.
+
+use std::time::Duration;
+
+use crate::error::Error;
+use crate::observation::Observation;
+use crate::options::Options;
+use crate::profile::{Profile, Tracking};
+use crate::scenario::Scenario;
+use crate::schedule::{Interruption, Schedule, Step};
+use crate::targets::{Group, Target, Targets, Writes};
+
+/// The longest of the timeouts that applications usually give `flush`.
+const LONGEST_FLUSH: Duration = Duration::from_secs(30);
+const WHILE_WORKING: Duration = Duration::from_millis(300);
+
+const NO_WRITES: &str = "the application writes to no topic";
+const NO_COMMITS: &str = "the application commits no offsets";
+const NO_MEMBERS: &str = "the application joins no group";
+const NO_INPUT: &str = "with --feed, the check itself writes to no topic";
+
+#[derive(Clone, Copy)]
+pub(crate) struct Aim<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) profile: &'a Profile,
+}
+
+impl Aim<'_> {
+    fn targets(&self) -> &Targets {
+        &self.profile.targets
+    }
+
+    fn topics(&self, is_meant: impl Fn(&Writes) -> bool) -> Vec<Option<Target>> {
+        let topics = self.targets().written.iter().filter(|(_, writes)| is_meant(writes));
+        topics.map(|(name, _)| Some(Target::Topic(name.clone()))).collect()
+    }
+
+    fn groups(&self, is_meant: impl Fn(&Group) -> bool) -> Vec<Option<Target>> {
+        let groups = self.targets().groups.iter().filter(|(_, group)| is_meant(group));
+        groups.map(|(name, _)| Some(Target::Group(name.clone()))).collect()
+    }
+
+    fn transactional_ids(&self, is_meant: impl Fn(&String) -> bool) -> Vec<Option<Target>> {
+        let ids = self.targets().transactional_ids.iter().filter(|id| is_meant(id));
+        ids.map(|id| Some(Target::TransactionalId(id.clone()))).collect()
+    }
+
+    fn committing_groups(&self) -> Vec<Option<Target>> {
+        self.groups(|group| !group.topics.is_empty())
+    }
+
+    /// A transaction that carries offsets is hit through its group.
+    fn committers(&self) -> Vec<Option<Target>> {
+        let has_group =
+            |id: &String| self.targets().groups.values().any(|it| it.transactional_ids.contains(id));
+        [self.committing_groups(), self.transactional_ids(|id| !has_group(id))].concat()
+    }
+
+    /// The fault at each of its targets. Fails with the reason if it has none.
+    pub(crate) fn steps(&self, fault: Scenario) -> Result<Vec<Step>, Error> {
+        if fault == Scenario::FallbackRejected {
+            return self.fallback_steps();
+        }
+        let targets = self.targets_of(fault);
+        if targets.is_empty() {
+            return Err(Error::NotApplicable(self.why_not(fault)));
+        }
+        Ok(targets.into_iter().map(|target| Step::new(fault, target)).collect())
+    }
+
+    fn targets_of(&self, fault: Scenario) -> Vec<Option<Target>> {
+        use Scenario as S;
+        let all_topics = self.topics(|_| true);
+        let gets_responses = |writes: &Writes| writes.acks.iter().any(|acks| *acks != 0);
+        let input = Vec::from_iter(self.options.input_topic().map(|name| Some(Target::Topic(name.clone()))));
+
+        match fault {
+            S::WriteRejected | S::LeaderKilled | S::Throttled | S::WriteHeld | S::Outage => all_topics,
+            S::WriteRetried => self.topics(gets_responses),
+            S::TooFewReplicas => self.topics(|writes| writes.acks.contains(&-1)),
+            S::ResponseLost => [self.topics(gets_responses), self.committers()].concat(),
+            S::CoordinatorMoved | S::KillBeforeCommit => self.committers(),
+            S::CommitFailed => [self.committing_groups(), self.transactional_ids(|_| true)].concat(),
+            S::Rebalance => self.groups(|group| group.has_members && !group.is_share_group()),
+            S::Zombie => self.groups(|group| {
+                let can_be_replaced = group.has_members || self.profile.transactional;
+                can_be_replaced && !group.topics.is_empty() && !group.is_share_group()
+            }),
+            S::KillBeforeWrite if self.options.results.is_none() => all_topics,
+            S::KillBeforeWrite if self.committing_groups().is_empty() => [all_topics, vec![None]].concat(),
+            S::KillBeforeWrite => [all_topics, self.committing_groups()].concat(),
+            S::Sigterm => [vec![None], all_topics].concat(),
+            S::Backlog => [input, self.inner_topics(|_, _| true)].concat(),
+            S::PartitionsAdded => {
+                // An application that creates a topic may rely on its number of partitions, as Kafka Streams does.
+                let may_grow =
+                    |topic: &String, group: &Group| self.options.creates(topic) && group.has_members;
+                [input, self.inner_topics(may_grow)].concat()
+            }
+            S::AbortedInput if self.profile.tracking == Tracking::ShareGroup => Vec::new(),
+            S::AbortedInput | S::Tombstone | S::MalformedInput => input,
+            S::FallbackRejected if self.options.destination.is_some() => [all_topics, vec![None]].concat(),
+            S::FallbackRejected => all_topics,
+            S::RollingRestart
+            | S::ClusterOutage
+            | S::BrokerDownAtStart
+            | S::TokenExpired
+            | S::DestinationFailed
+            | S::KillWhileBlocked => vec![None],
+        }
+    }
+
+    fn inner_topics(&self, is_meant: impl Fn(&String, &Group) -> bool) -> Vec<Option<Target>> {
+        let targets = self.targets();
+        let topics = targets
+            .inner_topics()
+            .filter(|topic| targets.groups_of(topic).all(|(_, it)| is_meant(topic, it)));
+        topics.map(|name| Some(Target::Topic(name.clone()))).collect()
+    }
+
+    fn why_not(&self, fault: Scenario) -> &'static str {
+        use Scenario as S;
+        let targets = self.targets();
+        match fault {
+            S::ResponseLost => "no write or commit gets a response",
+            S::CoordinatorMoved | S::CommitFailed | S::KillBeforeCommit => NO_COMMITS,
+            S::Rebalance | S::Zombie if targets.has_share_group() => "a share consumer owns no partition",
+            S::Zombie if targets.groups.values().any(|group| group.has_members) => NO_COMMITS,
+            S::Rebalance | S::Zombie => NO_MEMBERS,
+            S::Backlog | S::PartitionsAdded if targets.read.is_empty() => "the application reads no topic",
+            S::Backlog | S::PartitionsAdded if targets.inner_topics().next().is_none() => NO_COMMITS,
+            S::PartitionsAdded => {
+                "the application subscribes to no topic that the check has created (--topic)"
+            }
+            S::AbortedInput if self.options.feed.is_none() => "isolation is a setting of the share group",
+            S::AbortedInput | S::Tombstone | S::MalformedInput => NO_INPUT,
+            S::WriteRetried if !targets.written.is_empty() => "writes with acks=0 are never retried",
+            S::TooFewReplicas if !targets.written.is_empty() => {
+                "only writes with acks=all need in-sync replicas"
+            }
+            _ if !targets.written_once.is_empty() => "the application writes to topics only at its start",
+            _ => NO_WRITES,
+        }
+    }
+
+    /// Any named topic that gets no record without a fault may get the failed ones of any output.
+    fn fallback_steps(&self) -> Result<Vec<Step>, Error> {
+        let others = self.options.other_topics.iter().map(|(name, _)| name).chain(&self.options.outputs);
+        let unused = others.filter(|topic| !self.targets().written.contains_key(*topic));
+        let fallbacks: Vec<_> = self.options.dead_letters.iter().chain(unused).collect();
+        if fallbacks.is_empty() {
+            return Err(Error::NotApplicable("no --dead-letter or --topic is kept for failures"));
+        }
+        if !self.may_reject_for_long() {
+            return Err(Error::NotApplicable("a share group gives up on a record that keeps failing"));
+        }
+
+        let mut steps = Vec::new();
+        for target in self.targets_of(Scenario::FallbackRejected) {
+            let step = Step::new(Scenario::FallbackRejected, target);
+            let others = fallbacks.iter().filter(|topic| step.topic() != Some(topic));
+            steps.extend(others.map(|topic| Step { fallback: Some((*topic).clone()), ..step.clone() }));
+        }
+        if steps.is_empty() {
+            return Err(Error::NotApplicable("without --break, no write of the application can fail first"));
+        }
+        Ok(steps)
+    }
+
+    /// A share group archives a record after `share.delivery.count.limit` attempts, whatever its consumer does.
+    pub(crate) fn may_reject_for_long(&self) -> bool {
+        !self.targets().has_share_group()
+    }
+
+    /// The further runs of a scenario at the same target, after this one has passed.
+    pub(crate) fn follow_ups(&self, step: &Step, passed: &Observation) -> Vec<Step> {
+        use Scenario as S;
+        let mut steps = Vec::new();
+        if step.interruption.is_some() {
+            return steps;
+        }
+        // The kill has a run of its own, because its restart would cure an application that is stuck.
+        if passed.was_ahead && step.fault.interruptions().contains(&Interruption::Kill) {
+            steps.push(step.with(Interruption::Kill));
+        }
+        if step.duration.is_some() || step.after.is_some() {
+            return steps;
+        }
+
+        let commit_wait = self.profile.commit_wait();
+        let rejection = Step::new(S::WriteRejected, step.target.clone());
+        match step.fault {
+            S::KillBeforeWrite if step.topic().is_some() => {
+                steps.push(step.lasting((LONGEST_FLUSH + commit_wait).max(self.options.outage)));
+            }
+            S::Rebalance => steps.push(Step { after: Some(WHILE_WORKING), ..step.clone() }),
+            // A loop that retries may give up after some attempts, or when it is told to stop.
+            S::WriteRejected if self.has_retried_in_place(passed) && self.may_reject_for_long() => {
+                steps.push(rejection.lasting(self.options.outage));
+                steps.push(rejection.lasting(commit_wait).with(Interruption::Sigterm));
+            }
+            // Whoever reads a retry topic meets the failure too.
+            S::FallbackRejected if step.topic().is_some() => {
+                steps.push(rejection.lasting(self.options.outage));
+            }
+            S::KillWhileBlocked => {
+                steps.push(
+                    Step::new(S::DestinationFailed, None).lasting(commit_wait).with(Interruption::Sigterm),
+                );
+            }
+            _ => {}
+        }
+        steps
+    }
+
+    /// Whether the application has got over a fault without a restart, and without another topic.
+    fn has_retried_in_place(&self, run: &Observation) -> bool {
+        let is_usual = |topic| self.targets().written.contains_key(topic);
+        run.instances.len() == 1 && run.profile.targets.written.keys().all(is_usual)
+    }
+
+    /// Checks a schedule of the user's. A fault with only one possible target need not name it.
+    pub(crate) fn resolve(&self, schedule: &Schedule) -> Result<Schedule, Error> {
+        let mut schedule = schedule.clone();
+        for step in &mut schedule.steps {
+            let possible = self.steps(step.fault)?;
+            if let [only] = &possible[..] {
+                step.target = step.target.take().or_else(|| only.target.clone());
+                step.fallback = step.fallback.take().or_else(|| only.fallback.clone());
+            }
+            if !possible.iter().any(|it| it.target == step.target && it.fallback == step.fallback) {
+                let choices: Vec<_> = possible.iter().map(Step::to_string).collect();
+                return Err(Error::Inconclusive(format!(
+                    "{step} names no target that the baseline has shown; use {}",
+                    choices.join(" or ")
+                )));
+            }
+        }
+        Ok(schedule)
+    }
+}

@@ -1,0 +1,126 @@
+//! Which faults have reached each topic, group and transactional id.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::observation::{Observation, Remark};
+use crate::options::Options;
+use crate::report::{TargetReport, Untested};
+use crate::scenario::Scenario;
+use crate::schedule::{Schedule, Step};
+use crate::targets::{Target, Targets};
+
+#[derive(Default)]
+pub(crate) struct Coverage {
+    hits: BTreeMap<Target, BTreeSet<&'static str>>,
+    /// The topics that the application has written in any run with faults.
+    written: BTreeSet<String>,
+    pub(crate) remarks: Vec<Remark>,
+}
+
+/// A fault of what a group reads reaches the group too, and one of a group the transactions that carry its offsets.
+fn reached_by(step: &Step, targets: &Targets) -> Vec<Target> {
+    use Scenario as S;
+    let mut reached = Vec::from_iter(step.target.clone());
+    reached.extend(step.fallback.clone().map(Target::Topic));
+    match (&step.target, step.fault) {
+        (
+            Some(Target::Topic(topic)),
+            S::Backlog | S::PartitionsAdded | S::AbortedInput | S::Tombstone | S::MalformedInput,
+        ) => {
+            reached.extend(targets.groups_of(topic).map(|(name, _)| Target::Group(name.clone())));
+        }
+        (Some(Target::Group(name)), _) => {
+            if let [only] = Vec::from_iter(&targets.groups[name].transactional_ids)[..] {
+                reached.push(Target::TransactionalId(only.clone()));
+            }
+        }
+        _ => {}
+    }
+    reached
+}
+
+impl Coverage {
+    pub(crate) fn add(&mut self, schedule: &Schedule, run: &Observation, targets: &Targets) {
+        self.remarks.extend(run.remark);
+        self.written.extend(run.profile.targets.written.keys().cloned());
+
+        let mut complete = run.step_starts.len();
+        if run.missed.is_some() {
+            complete -= 1;
+        }
+        for step in &schedule.steps[..complete] {
+            for target in reached_by(step, targets) {
+                self.hits.entry(target).or_default().insert(step.fault.name());
+            }
+        }
+    }
+
+    fn all_targets(&self, targets: &Targets, options: &Options) -> BTreeSet<Target> {
+        let used =
+            targets.written.keys().chain(&targets.written_once).chain(&targets.read).chain(&self.written);
+        let topics = used.chain(options.topics().map(|(name, _)| name)).cloned().map(Target::Topic);
+        let groups = targets.groups.keys().cloned().map(Target::Group);
+        let transactional_ids = targets.transactional_ids.iter().cloned().map(Target::TransactionalId);
+        topics.chain(groups).chain(transactional_ids).collect()
+    }
+
+    pub(crate) fn reports(&self, targets: &Targets, options: &Options) -> Vec<TargetReport> {
+        let report = |target: Target| {
+            let has_hit = |fault: &&str| self.hits.get(&target).is_some_and(|hits| hits.contains(fault));
+            let faults = Scenario::ALL.into_iter().map(Scenario::name).filter(has_hit).collect();
+            TargetReport { kind: target.kind(), name: target.name().clone(), faults }
+        };
+        self.all_targets(targets, options).into_iter().map(report).collect()
+    }
+
+    /// The targets that no fault has reached, and the topics in which no loss would show.
+    pub(crate) fn untested(&self, targets: &Targets, options: &Options) -> Vec<Untested> {
+        let mut untested = Vec::new();
+        for target in self.all_targets(targets, options).into_iter().filter(|it| !self.hits.contains_key(it))
+        {
+            let (why, flag) = self.why_not_hit(&target, targets, options);
+            untested.push(Untested { risk: format!("{target}, {why}"), flag });
+        }
+        for topic in targets.written.keys() {
+            if !options.is_destination(topic) && !targets.read.contains(topic) {
+                untested.push(Untested {
+                    risk: format!("losses in topic {topic}, which the check does not read"),
+                    flag: "--output",
+                });
+            }
+        }
+        untested
+    }
+
+    /// With what would test it.
+    fn why_not_hit(
+        &self,
+        target: &Target,
+        targets: &Targets,
+        options: &Options,
+    ) -> (&'static str, &'static str) {
+        const OWN_TEST: &str = "a test of your own";
+        let left_out = ("which no fault has reached", "run its scenarios");
+        match target {
+            Target::Topic(name) if targets.written.contains_key(name) || *name == options.input => left_out,
+            Target::Topic(name) if targets.written_once.contains(name) => {
+                ("which it writes only at its start, or only in one run", OWN_TEST)
+            }
+            Target::Topic(name) if self.written.contains(name) => {
+                let flag =
+                    if options.creates(name) { "fallback-rejected" } else { "--dead-letter or --topic" };
+                ("which it writes only after a failure", flag)
+            }
+            Target::Topic(name) if targets.read.contains(name) => {
+                ("which it reads, and nothing writes", "--input")
+            }
+            Target::Topic(_) => ("which it has never written", "a --template that leads there"),
+            Target::Group(name)
+                if targets.groups[name].topics.is_empty() && !targets.groups[name].has_members =>
+            {
+                ("which it does not use while it works", OWN_TEST)
+            }
+            Target::Group(_) | Target::TransactionalId(_) => left_out,
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Follows a lost record through the topics that the application writes for itself, to blame the right stage.
+
+use minikafka_request_rules::LoggedRequest;
+use minikafka_wire::ApiKey;
+
+use super::advice::{
+    ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, FINISH_ON_REVOKE,
+    FINISH_ON_SIGTERM, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK, SET_ACKS_ALL,
+};
+use super::{Evidence, has_succeeded, unproven};
+use crate::placement::OUTPUT_LEADER;
+use crate::profile::is;
+use crate::report::Finding;
+use crate::scenario::Scenario;
+
+impl Evidence<'_> {
+    /// Whether a consumer could read what a request has written.
+    fn is_stored(&self, write: &LoggedRequest) -> bool {
+        let died_with_leader = self.scenario == Scenario::LeaderKilled
+            && write.broker == OUTPUT_LEADER
+            && write.acks != Some(-1);
+        has_succeeded(write)
+            && !died_with_leader
+            && (write.transactional_id.is_none() || self.was_committed(write))
+    }
+
+    fn was_committed(&self, write: &LoggedRequest) -> bool {
+        let requests = self.observation.requests.iter().filter(|it| has_succeeded(it));
+        let later = requests
+            .filter(|it| it.transactional_id == write.transactional_id && it.time_ms >= write.time_ms);
+        let ends = later.filter(|it| is(it, ApiKey::EndTxn) || is(it, ApiKey::InitProducerId));
+        ends.min_by_key(|it| it.time_ms).is_some_and(|end| is(end, ApiKey::EndTxn) && !end.aborts)
+    }
+
+    /// Whether the record never got into this inner topic or retry topic.
+    pub(super) fn has_missed_stage(&self, number: u32, topic: &String) -> bool {
+        let routes = &self.observation.routes;
+        let is_retry_topic = self.scenario == Scenario::FallbackRejected && !routes.usual.contains(topic);
+        let is_read_again =
+            routes.consumed.contains_key(topic) || self.profile().targets.read.contains(topic);
+        (is_read_again || is_retry_topic)
+            && !self.writes(number).iter().any(|write| write.topics.contains(topic) && self.is_stored(write))
+    }
+
+    /// `None` if the first stage has lost the record. The brokers' logs do not show which stage made a write, nor a
+    /// record's offset in an inner topic, so no fix is proven.
+    pub(super) fn lost_in_later_stage(
+        &self,
+        number: u32,
+        fate: &str,
+        last_write: Option<&LoggedRequest>,
+    ) -> Option<Finding> {
+        let consumed = &self.observation.routes.consumed;
+        let stored = self.writes(number).into_iter().rev().filter(|write| self.is_stored(write));
+        let mut reached = stored.flat_map(|write| &write.topics);
+        let Some(topic) =
+            reached.find(|it| consumed.contains_key(*it) || self.profile().targets.read.contains(*it))
+        else {
+            return self.lost_without_trace(fate);
+        };
+        let Some(groups) = consumed.get(topic) else {
+            let evidence =
+                format!("{fate}; it had reached {topic}, which the application reads without commits");
+            let candidates = &["use a group.id and commit after each write", RETRY_OR_EXIT];
+            return Some(unproven("position-not-stored", evidence, candidates));
+        };
+
+        let groups = Vec::from_iter(groups.iter().map(String::as_str)).join(" and ");
+        let evidence = format!("{fate}; it had reached {topic}, where group {groups} committed past it");
+        let was_rejected = last_write.is_some_and(|write| write.error.is_some());
+        let (mistake, candidates): (_, &[&str]) = match self.scenario {
+            _ if was_rejected => ("delivery-error-ignored", &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND]),
+            Scenario::DestinationFailed => {
+                ("destination-error-ignored", &[RETRY_OR_EXIT, SEEK_BACK, COMMIT_BY_HAND])
+            }
+            Scenario::PartitionsAdded => ("reset-to-latest", &[RESET_TO_EARLIEST, FINISH_ON_SIGTERM]),
+            Scenario::Rebalance => ("dropped-in-rebalance", &[FINISH_ON_REVOKE, COMMIT_BY_HAND]),
+            Scenario::Sigterm => ("commit-on-exit", &[FINISH_ON_SIGTERM, COMMIT_AFTER_WRITE]),
+            _ => ("commit-before-write", &[COMMIT_AFTER_WRITE, SEEK_BACK]),
+        };
+        Some(unproven(mistake, evidence, candidates))
+    }
+
+    /// An inner topic may carry only the key of a row.
+    fn lost_without_trace(&self, fate: &str) -> Option<Finding> {
+        let requests = &self.observation.requests;
+        let has_ids =
+            |topic: &String| requests.iter().any(|it| !it.records.is_empty() && it.topics.contains(topic));
+        let mut inner =
+            self.observation.routes.consumed.keys().filter(|it| self.observation.routes.usual.contains(*it));
+        let topic = inner.find(|topic| !has_ids(topic))?;
+        Some(unproven(
+            "output-missing",
+            format!(
+                "{fate}; the records of {topic} have no id, so the stage before or after it may have lost it"
+            ),
+            &[ACKNOWLEDGE_AFTER_WRITE, SET_ACKS_ALL, COMMIT_AFTER_WRITE, RETRY_OR_EXIT],
+        ))
+    }
+}

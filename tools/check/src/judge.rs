@@ -1,0 +1,259 @@
+//! Runs the baseline or one schedule to its verdict, and keeps the reference that all of them are compared with.
+
+use std::cell::RefCell;
+use std::time::Instant;
+
+use minikafka_history::Reference;
+
+use crate::coverage::Coverage;
+use crate::diagnosis::Evidence;
+use crate::error::Error;
+use crate::observation::{Layout, Observation};
+use crate::options::Options;
+use crate::profile::{Profile, Tracking};
+use crate::report::{EXPLORE, ScenarioReport, Status};
+use crate::runner::{Runner, Traces};
+use crate::scenario::Scenario;
+use crate::schedule::{Schedule, Step};
+use crate::trial::{Plan, Purpose};
+use crate::verdict::learn;
+
+const RESET_STATE: &str = "keep the application's state in {dir}, or reset it with --setup";
+
+pub(crate) struct Judge<'a> {
+    options: &'a Options,
+    runner: Runner<'a>,
+    /// Gets the name of a row, and what its run is waiting for.
+    notify: &'a dyn Fn(&str, &str),
+    /// For the default [`Layout`].
+    pub(crate) reference: RefCell<Reference>,
+    /// Locked while a run adds to the reference, which may spare the next one its own.
+    extending: tokio::sync::Mutex<()>,
+    pub(crate) coverage: RefCell<Coverage>,
+}
+
+/// The report of a run in the making.
+pub(crate) struct Row {
+    started: Instant,
+    pub(crate) report: ScenarioReport,
+    pub(crate) traces: Traces,
+}
+
+impl Row {
+    pub(crate) fn new(name: &'static str, summary: &'static str) -> Self {
+        let report = ScenarioReport { name, summary, ..ScenarioReport::default() };
+        Self { started: Instant::now(), report, traces: Traces::default() }
+    }
+
+    pub(crate) fn finish(
+        self,
+        options: &Options,
+        history: Option<(&Observation, Reference)>,
+    ) -> ScenarioReport {
+        let Self { started, mut report, traces } = self;
+        traces.attach(&mut report, options, history);
+        report.duration_ms = started.elapsed().as_millis() as u64;
+        report
+    }
+}
+
+impl<'a> Judge<'a> {
+    pub(crate) fn new(options: &'a Options, notify: &'a dyn Fn(&str, &str)) -> Self {
+        Self {
+            options,
+            runner: Runner::new(options),
+            notify,
+            reference: RefCell::default(),
+            extending: tokio::sync::Mutex::default(),
+            coverage: RefCell::default(),
+        }
+    }
+
+    async fn trial(
+        &self,
+        row: &mut Row,
+        purpose: Purpose,
+        profile: &Profile,
+        reference: &Reference,
+    ) -> Result<Observation, Error> {
+        let scenario = row.report.name;
+        let notify = |text: &str| (self.notify)(scenario, text);
+        self.runner
+            .run(&Plan { purpose, profile, reference }, &notify, &mut row.report, &mut row.traces)
+            .await
+    }
+
+    /// Returns the profile if the baseline has passed.
+    pub(crate) async fn baseline(&self, row: &mut Row) -> Option<Profile> {
+        match self.run_twice(row).await {
+            Ok(profile) => return Some(profile),
+            Err(_) if row.report.stuck.is_some() => row.report.status = Status::Broken,
+            Err(error) => row.report.end_with(&error),
+        }
+        None
+    }
+
+    fn learn_baseline(
+        &self,
+        row: &mut Row,
+        reference: &mut Reference,
+        run: &Observation,
+    ) -> Result<(), Error> {
+        if let Some(stall) = &run.stall {
+            row.report.findings.push(stall.without_output(self.options));
+            row.report.stuck = Some(stall.details(run));
+        }
+        learn(reference, run, self.options)
+    }
+
+    async fn run_twice(&self, row: &mut Row) -> Result<Profile, Error> {
+        let options = self.options;
+        let mut reference = Reference::default();
+        let first = self.trial(row, Purpose::Baseline, &Profile::default(), &reference).await?;
+        self.learn_baseline(row, &mut reference, &first)?;
+
+        let again = Purpose::Reference(first.judged.clone(), Layout::default());
+        let mut second = self.trial(row, again.clone(), &first.profile, &reference).await;
+        let overlaps = |it: &Observation| it.judged.start < first.judged.end;
+        // An application that drops the ids which it has seen needs new ones in every run.
+        let has_dropped_all =
+            second.as_ref().map_or_else(|error| matches!(error, Error::NoOutput(_)), |it| !overlaps(it));
+        if has_dropped_all && !reference.totals_vary() && self.runner.shared_ids.take().is_some() {
+            second = self.trial(row, again, &first.profile, &reference).await;
+        }
+        let second = second?;
+        self.learn_baseline(row, &mut reference, &second)?;
+        if reference.first_confirmed().is_none() {
+            return Err(Error::Inconclusive(format!(
+                "the second run skipped all records of the first; {RESET_STATE}"
+            )));
+        }
+        self.reference.replace(reference);
+
+        let mut profile = first.profile;
+        profile.targets.keep_stable_names(&second.profile.targets, options);
+        profile.pace.peak = profile.pace.peak.max(second.profile.pace.peak);
+        let unused = options.outputs.iter().find(|it| !profile.written.contains(*it));
+        let remarks = [
+            unused.map(|topic| format!("nothing was written to {topic}, so no fault is aimed at it")),
+            (profile.tracking == Tracking::Output).then(|| {
+                "the application commits no offsets, so it is judged by its output alone".to_owned()
+            }),
+        ];
+        row.report.status = Status::Held;
+        row.report.reason = remarks.into_iter().flatten().reduce(|all, next| format!("{all}; {next}"));
+        Ok(profile)
+    }
+
+    /// Returns the observation too, if the run came to its end.
+    pub(crate) async fn run(
+        &self,
+        mut row: Row,
+        schedule: &Schedule,
+        profile: &Profile,
+    ) -> (ScenarioReport, Option<Observation>) {
+        let options = self.options;
+        let known = self.reference.borrow().clone();
+        let observed = self.trial(&mut row, Purpose::Faults(schedule.clone()), profile, &known).await;
+
+        let mut history = None;
+        match &observed {
+            Ok(observation) => {
+                self.coverage.borrow_mut().add(schedule, observation, &profile.targets);
+                let step = &schedule.steps[observation.step_at_fault(&known, options)];
+                history = Some((observation, self.evaluate(&mut row, step, observation, profile).await));
+            }
+            Err(error) => row.report.end_with(error),
+        }
+
+        row.report.schedule = Some(schedule.to_string());
+        if row.report.needs_attention() {
+            row.report.repeat = Some(options.invocation.repeat(schedule, options.seed));
+        }
+        (row.finish(options, history), observed.ok())
+    }
+
+    /// Returns the reference that the verdict rests on.
+    async fn evaluate(
+        &self,
+        row: &mut Row,
+        step: &Step,
+        observation: &Observation,
+        profile: &Profile,
+    ) -> Reference {
+        let options = self.options;
+        let mut without_fault = Row::new(row.report.name, "");
+        let extended = self.reference_for(&mut without_fault, step.fault, observation, profile).await;
+
+        // Without a reference, only a stuck application and its order can be judged.
+        let reference = extended.as_ref().cloned().unwrap_or_default();
+        let report = &mut row.report;
+        report.evaluate(&Evidence { options, scenario: step.fault, observation, reference: &reference });
+        if let Err(error) = extended
+            && report.status != Status::Broken
+        {
+            report.end_with(&error);
+            row.traces = without_fault.traces;
+        }
+        report.accept(&options.accepted, step);
+
+        // Chance may draw a fault at a moment at which it cannot hit.
+        let has_only_missed = report.status == Status::Inconclusive && report.reason == observation.missed;
+        if has_only_missed && (report.name == EXPLORE || is_seldom_written(step, observation, profile)) {
+            report.status = Status::NotApplicable;
+        }
+        reference
+    }
+
+    /// Runs the scenario's input twice without its fault, if the verdict depends on that.
+    async fn reference_for(
+        &self,
+        row: &mut Row,
+        scenario: Scenario,
+        observation: &Observation,
+        profile: &Profile,
+    ) -> Result<Reference, Error> {
+        let options = self.options;
+        let sufficient = || {
+            let reference = &*self.reference.borrow();
+            (!Evidence { options, scenario, observation, reference }.needs_longer_reference())
+                .then(|| reference.clone())
+        };
+        if let Some(reference) = sufficient() {
+            return Ok(reference);
+        }
+        let _extending = self.extending.lock().await;
+        if let Some(reference) = sufficient() {
+            return Ok(reference);
+        }
+        (self.notify)(row.report.name, "running the same input without the fault");
+        let is_shared = observation.layout == Layout::default();
+        let mut reference = if is_shared { self.reference.borrow().clone() } else { Reference::default() };
+        let mut profile = profile.clone();
+        profile.pace.peak = profile.pace.peak.max(observation.profile.pace.peak);
+        for _ in 0..2 {
+            let purpose = Purpose::Reference(observation.judged.clone(), observation.layout);
+            let run = self.trial(row, purpose, &profile, &reference).await?;
+            learn(&mut reference, &run, options)?;
+        }
+        if self.runner.shared_ids.get().is_none() && reference.totals_vary() {
+            return Err(Error::Inconclusive(format!(
+                "the number of outputs varies, and each run needs other ids; {RESET_STATE}"
+            )));
+        }
+        if is_shared {
+            self.reference.replace(reference.clone());
+        }
+        Ok(reference)
+    }
+}
+
+/// Whether the application has done all its work since the fault began without a write to the step's topic.
+fn is_seldom_written(step: &Step, run: &Observation, profile: &Profile) -> bool {
+    let Some(topic) = step.topic().filter(|topic| profile.targets.written.contains_key(*topic)) else {
+        return false;
+    };
+    let first = run.step_starts.last().copied().unwrap_or(0);
+    let began_ms = run.fed_ms.range(first..).next().map_or(0, |(_, time)| *time);
+    !run.requests.iter().any(|it| it.acks.is_some() && it.time_ms >= began_ms && it.topics.contains(topic))
+}

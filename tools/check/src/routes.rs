@@ -1,0 +1,55 @@
+//! Tells whether a missing record may still arrive from a topic that the check does not read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_request_rules::LoggedRequest;
+use serde::{Deserialize, Serialize};
+
+use crate::options::Options;
+use crate::profile::is_write;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Routes {
+    /// The topics that the application writes without a fault too.
+    pub(crate) usual: BTreeSet<String>,
+    /// Its inner topics, and the retry topics that it has read to their ends, each with its groups.
+    pub(crate) consumed: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Routes {
+    /// The topic in which a record waits after its last write, such as a retry topic.
+    pub(crate) fn intermediate_topic<'a>(
+        &self,
+        requests: &'a [LoggedRequest],
+        options: &Options,
+        number: u32,
+    ) -> Option<&'a String> {
+        let is_unusual = |topic: &&String| !self.usual.contains(*topic) && !options.is_destination(topic);
+        let writes = requests.iter().filter(|it| it.records.contains(&number));
+        let (last, topic) = writes
+            .filter_map(|write| Some((write, write.topics.iter().find(is_unusual)?)))
+            .max_by_key(|(write, _)| write.time_ms)?;
+
+        // The application has taken it from there if it has tried the write again, and that has failed.
+        let was_tried_again = requests.iter().any(|it| {
+            it.time_ms > last.time_ms
+                && it.error.is_some()
+                && it.records.contains(&number)
+                && is_write(it, options)
+        });
+        let is_stored = last.executed && last.error.is_none();
+        let has_left = was_tried_again || self.consumed.contains_key(topic);
+        (is_stored && !has_left && !is_side_output(requests, options, topic)).then_some(topic)
+    }
+}
+
+/// Whether a topic got a record after the output had it, before any write had failed, as an audit topic does.
+fn is_side_output(requests: &[LoggedRequest], options: &Options, topic: &String) -> bool {
+    let writes = || requests.iter().filter(|it| !it.records.is_empty());
+    writes().filter(|it| it.topics.contains(topic)).min_by_key(|it| it.time_ms).is_some_and(|first| {
+        let earlier = || writes().filter(|it| it.time_ms <= first.time_ms && is_write(it, options));
+        earlier().all(|it| it.executed && it.error.is_none())
+            && earlier().any(|it| it.records.contains(&first.records[0]))
+    })
+}

@@ -1,0 +1,144 @@
+//! Rebalances of a group: in the middle of a batch, between commits, and during another fault.
+
+use futures::StreamExt;
+use minikafka_client::GroupDescription;
+use minikafka_lab::GroupAction;
+use minikafka_request_rules::{LAB_CLIENT_ID, LoggedRequest};
+use minikafka_wire::ApiKey;
+use tokio::time::sleep;
+
+use super::{HEARTBEAT_WAIT, REACTION};
+use crate::context::wait_within;
+use crate::error::Error;
+use crate::feeder::Flow;
+use crate::profile::is;
+use crate::schedule::Step;
+use crate::targets::{ANY, Target};
+use crate::trial::Trial;
+
+/// The input during each rebalance between commits. A member notices it only with its next heartbeat, so whether it
+/// has unwritten records then is a matter of chance. A slow flow fills a buffer, and a fast one a queue.
+const FLOWS: [Flow; 3] = [Flow::Steady, Flow::Steady, Flow::Fast];
+const COOPERATIVE: &str = "cooperative-sticky";
+
+impl Trial<'_> {
+    pub(super) async fn rebalance(&self, step: &Step, target: &Target) -> Result<(), Error> {
+        let rules = self.hold_batch(target);
+        if step.after.is_some() || rules.is_empty() {
+            Box::pin(self.rebalance_between_commits(target)).await?;
+            return self.interrupt(step).await;
+        }
+
+        self.hit("a batch", rules).await?;
+        self.revoke(&self.wait_for_members(target).await?).await?;
+        self.let_fault_last(step, REACTION / 2).await?;
+        if step.interruption.is_none() {
+            self.cluster.lab.clear_rules(None).await?;
+            self.wait_until_stable(target).await?;
+        }
+        Ok(())
+    }
+
+    /// A sink that writes in batches has just emptied its buffer whenever it commits.
+    async fn rebalance_between_commits(&self, target: &Target) -> Result<(), Error> {
+        for flow in FLOWS {
+            self.feeder.flow.set(flow);
+            self.revoke(&self.wait_for_members(target).await?).await?;
+            self.feeder.resume();
+            self.wait_until_stable(target).await?;
+            self.wait_for_output(self.context.next_number()).await?;
+        }
+        Ok(())
+    }
+
+    /// The fault may have made the application exit, so there need be no member.
+    pub(super) async fn rebalance_all(&self) -> Result<(), Error> {
+        self.revoke(&self.groups_with_members(|_| true).await?).await?;
+        sleep(REACTION).await;
+        Ok(())
+    }
+
+    async fn groups_with_members(
+        &self,
+        is_meant: impl Fn(&String) -> bool,
+    ) -> Result<Vec<GroupDescription>, Error> {
+        let mut groups = Vec::new();
+        for listed in self.cluster.admin.list_groups().await?.iter().filter(|it| is_meant(&it.id)) {
+            groups.push(self.cluster.admin.describe_group(&listed.id).await?);
+        }
+        groups.retain(|group| !group.members.is_empty() && !group.is_share_group);
+        Ok(groups)
+    }
+
+    async fn groups_at(&self, target: &Target) -> Result<Vec<GroupDescription>, Error> {
+        let is_renamed = |id: &String| target.name() == ANY && !self.profile.targets.groups.contains_key(id);
+        self.groups_with_members(|id| id == target.name() || is_renamed(id)).await
+    }
+
+    async fn wait_for_members(&self, target: &Target) -> Result<Vec<GroupDescription>, Error> {
+        let mut groups = Vec::new();
+        self.wait_for(&format!("{target} has a member to rebalance"), async || {
+            groups = self.groups_at(target).await.unwrap_or_default();
+            !groups.is_empty()
+        })
+        .await?;
+        Ok(groups)
+    }
+
+    async fn wait_until_stable(&self, target: &Target) -> Result<(), Error> {
+        let is_stable = async || {
+            self.groups_at(target).await.is_ok_and(|groups| groups.iter().all(|it| it.state == "Stable"))
+        };
+        self.wait_for("the rebalance ends", is_stable).await
+    }
+
+    /// Takes partitions away from the members, and gives them time to notice.
+    async fn revoke(&self, groups: &[GroupDescription]) -> Result<(), Error> {
+        let since = self.context.now_ms();
+        for group in groups {
+            self.context.note(&format!("rebalancing group {}", group.id));
+            let has_partitions = group.members.iter().any(|member| !member.assignment.is_empty());
+            if group.assignor == COOPERATIVE && has_partitions {
+                Box::pin(self.join_briefly(group)).await?;
+            } else {
+                self.force_rebalance(&group.id).await?;
+            }
+        }
+        let has_noticed =
+            |it: &LoggedRequest| it.group.is_some() && (it.error.is_some() || is(it, ApiKey::JoinGroup));
+        wait_within(HEARTBEAT_WAIT, async || self.has_request(since, has_noticed)).await;
+        Ok(())
+    }
+
+    /// A group whose last member has just exited refuses, and rebalances with the next one anyway.
+    async fn force_rebalance(&self, group: &str) -> Result<(), Error> {
+        self.wait_for(&format!("group {group} rebalances"), async || {
+            self.cluster.lab.act_on_group(GroupAction::Rebalance { group: group.to_owned() }).await.is_ok()
+        })
+        .await
+    }
+
+    /// A cooperative member keeps its partitions unless another one needs them. The check's member commits nothing.
+    async fn join_briefly(&self, group: &GroupDescription) -> Result<(), Error> {
+        let client =
+            self.cluster.client_builder()?.set("group.id", &group.id)?.set("enable.auto.commit", "false")?;
+        let client =
+            client.set("partition.assignment.strategy", COOPERATIVE)?.set("heartbeat.interval.ms", "200")?;
+        let client = client.build()?;
+        let topics = group.members.iter().flat_map(|member| &member.assignment).map(|(topic, _)| topic);
+        let mut consumer = client.group_consumer().subscribe(topics)?;
+
+        let has_handed_over = async || {
+            self.cluster.admin.describe_group(&group.id).await.is_ok_and(|now| {
+                now.members.iter().any(|it| it.client_id == LAB_CLIENT_ID && !it.assignment.is_empty())
+            })
+        };
+        tokio::select! {
+            _ = wait_within(2 * HEARTBEAT_WAIT, has_handed_over) => {}
+            () = consumer.by_ref().for_each(async |_| {}) => {}
+        }
+        // Without a member id yet, or with one that the supervisor has expired, there is nothing to leave.
+        let _ = consumer.close().await;
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! The topics, groups and transactional ids that an application uses, as the brokers saw them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use minikafka_request_rules::LoggedRequest;
+use minikafka_wire::ApiKey;
+use serde::{Deserialize, Serialize};
+
+use crate::options::Options;
+
+/// Stands for the groups or transactional ids whose names differ from run to run.
+pub(crate) const ANY: &str = "*";
+/// More transactional ids are a pool, of which a run may use any.
+const MAX_TRANSACTIONAL_IDS: usize = 3;
+
+/// What a fault is aimed at.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Target {
+    Topic(String),
+    Group(String),
+    TransactionalId(String),
+}
+
+impl Target {
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Topic(_) => "topic",
+            Self::Group(_) => "group",
+            Self::TransactionalId(_) => "transactional-id",
+        }
+    }
+
+    pub(crate) fn name(&self) -> &String {
+        let (Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name)) = self;
+        name
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind(), self.name())
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Targets {
+    /// The topics that it writes to while it works.
+    pub(crate) written: BTreeMap<String, Writes>,
+    /// Those that no fault can hit: it writes them only at its start, or their names change.
+    pub(crate) written_once: BTreeSet<String>,
+    pub(crate) read: BTreeSet<String>,
+    pub(crate) groups: BTreeMap<String, Group>,
+    pub(crate) transactional_ids: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Writes {
+    pub(crate) acks: BTreeSet<i16>,
+    pub(crate) is_transactional: bool,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Group {
+    /// The topics whose offsets it commits: the input, and those that the application writes itself.
+    pub(crate) topics: BTreeSet<String>,
+    /// The names of the requests with which it does so.
+    commit_apis: BTreeSet<String>,
+    /// The transactions that carry its offsets.
+    pub(crate) transactional_ids: BTreeSet<String>,
+    /// Whether the application joins it, instead of assigning partitions itself.
+    pub(crate) has_members: bool,
+}
+
+impl Group {
+    /// The request that makes its offsets count, if it commits any.
+    pub(crate) fn commit_api(&self) -> Option<ApiKey> {
+        let apis =
+            [ApiKey::ShareFetch, ApiKey::ShareAcknowledge, ApiKey::OffsetCommit, ApiKey::TxnOffsetCommit];
+        match apis.into_iter().find(|api| self.commit_apis.contains(api.name()))? {
+            ApiKey::TxnOffsetCommit => Some(ApiKey::EndTxn),
+            api => Some(api),
+        }
+    }
+
+    pub(crate) fn is_share_group(&self) -> bool {
+        matches!(self.commit_api(), Some(ApiKey::ShareFetch | ApiKey::ShareAcknowledge))
+    }
+}
+
+impl Targets {
+    /// `working_ms` is the Unix time at which the warm-up ended. The log does not show which groups still have
+    /// members, nor a topic that is read without commits.
+    pub(crate) fn of(requests: &[LoggedRequest], options: &Options, working_ms: u64) -> Self {
+        let mut targets = Self::default();
+        let successful = || requests.iter().filter(|it| it.error.is_none());
+
+        for request in successful() {
+            let Some(acks) = request.acks else { continue };
+            if request.time_ms < working_ms {
+                targets.written_once.extend(request.topics.iter().cloned());
+                continue;
+            }
+            targets.transactional_ids.extend(request.transactional_id.clone());
+            for topic in &request.topics {
+                let writes = targets.written.entry(topic.clone()).or_default();
+                writes.acks.insert(acks);
+                writes.is_transactional |= request.transactional_id.is_some();
+            }
+        }
+        targets.written_once.retain(|topic| !targets.written.contains_key(topic));
+
+        for request in successful() {
+            let Some(name) = &request.group else { continue };
+            let group = targets.groups.entry(name.clone()).or_default();
+            for topic in request.commits.iter().map(|it| &it.topic) {
+                targets.read.insert(topic.clone());
+                if *topic == options.input || targets.written.contains_key(topic) {
+                    group.topics.insert(topic.clone());
+                    group.commit_apis.insert(request.api.clone());
+                    group.transactional_ids.extend(request.transactional_id.clone());
+                }
+            }
+        }
+        targets
+    }
+
+    /// Gives up the names that a second run has not used again, because no rule could select them.
+    pub(crate) fn keep_stable_names(&mut self, second: &Self, options: &Options) {
+        let is_stable = |topic: &String| {
+            options.creates(topic)
+                || second.written.contains_key(topic)
+                || second.written_once.contains(topic)
+        };
+        self.written_once
+            .extend(self.written.extract_if(.., |topic, _| !is_stable(topic)).map(|(topic, _)| topic));
+        for group in self.groups.values_mut() {
+            group.topics.retain(|topic| is_stable(topic));
+        }
+
+        let renamed = self.groups.extract_if(.., |name, _| !second.groups.contains_key(name));
+        if let Some(group) = renamed.map(|(_, group)| group).max_by_key(|group| group.topics.len()) {
+            self.groups.insert(ANY.to_owned(), group);
+        }
+
+        let ids = &self.transactional_ids;
+        if ids.len() > MAX_TRANSACTIONAL_IDS || !ids.is_subset(&second.transactional_ids) {
+            let of_groups = self.groups.values_mut().map(|group| &mut group.transactional_ids);
+            for ids in of_groups.chain([&mut self.transactional_ids]).filter(|ids| !ids.is_empty()) {
+                *ids = BTreeSet::from([ANY.to_owned()]);
+            }
+        }
+    }
+
+    /// The groups that commit offsets of a topic.
+    pub(crate) fn groups_of(&self, topic: &str) -> impl Iterator<Item = (&String, &Group)> {
+        self.groups.iter().filter(move |(_, group)| group.topics.contains(topic))
+    }
+
+    /// The topics between two stages of the application: it writes them, and one of its groups reads them.
+    pub(crate) fn inner_topics(&self) -> impl Iterator<Item = &String> {
+        self.written.keys().filter(|topic| self.groups_of(topic).next().is_some())
+    }
+
+    pub(crate) fn has_share_group(&self) -> bool {
+        self.groups.values().any(Group::is_share_group)
+    }
+}

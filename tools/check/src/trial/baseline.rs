@@ -1,0 +1,99 @@
+//! A run without faults.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Purpose, Trial};
+use crate::context::wait_within;
+use crate::error::Error;
+use crate::feeder::Flow;
+use crate::observation::Observation;
+use crate::profile::commit_times;
+
+/// The baseline feeds so many records, or for so long, but at least so many rounds.
+const BASELINE_RECORDS: u32 = 900;
+const BASELINE_TIME: Duration = Duration::from_secs(3);
+const BASELINE_ROUNDS: u32 = 4;
+/// How long the baseline waits for a commit. Kafka Connect commits once a minute, and clients every five seconds.
+const FIRST_COMMIT_IN_GROUP: Duration = Duration::from_secs(65);
+const FIRST_COMMIT_WITHOUT_GROUP: Duration = Duration::from_secs(7);
+
+impl Trial<'_> {
+    pub(super) async fn without_fault(&self, earliest: u32) -> Result<Observation, Error> {
+        let judged = Box::pin(self.feed_and_wait(earliest)).await;
+
+        // Records that lack output look filtered, unless all output has ended at one moment.
+        let mut stall = None;
+        if let Some(last) = self.delivered().pop() {
+            self.feeder.resume();
+            stall = Box::pin(self.watch_output(last + 1, &(0..0))).await?;
+        }
+        let judged = if stall.is_some() { earliest..self.context.next_number() } else { judged? };
+        Ok(Observation { judged, stall, ..Observation::default() })
+    }
+
+    /// Returns the records to judge.
+    async fn feed_and_wait(&self, earliest: u32) -> Result<Range<u32>, Error> {
+        let context = self.context;
+        let round = self.options.keys();
+        self.feeder.flow.set(Flow::Fast);
+        let (first, least) = match &self.plan.purpose {
+            Purpose::Reference(records, _) => (earliest.max(records.start), records.end),
+            _ => {
+                let first = context.next_number();
+                wait_within(BASELINE_TIME, async || context.next_number() >= first + BASELINE_RECORDS).await;
+                self.wait_for_output(first).await?;
+                (first, first + BASELINE_ROUNDS * round)
+            }
+        };
+        self.wait_while_working("the application works off its input", || context.next_number() >= least)
+            .await?;
+        self.feeder.pause().await;
+        let judged = first..context.next_number();
+        let ends = context.records().ends();
+        self.feeder.resume();
+        if matches!(self.plan.purpose, Purpose::Baseline) {
+            self.learn_tracking().await;
+        }
+        if self.wait_until_processed(&ends, judged.end, self.options.timeout).await {
+            self.wait_for_missing(&judged).await;
+            self.wait_until_quiet(&judged).await;
+        }
+        Ok(judged)
+    }
+
+    async fn learn_tracking(&self) {
+        let clients = self.cluster.clients().await;
+        let read: BTreeSet<_> = clients.iter().flat_map(|it| &it.consumes_from).collect();
+        let written = clients.iter().flat_map(|it| &it.produces_to);
+        let mut topics: BTreeSet<_> = written.filter(|topic| read.contains(topic)).collect();
+        topics.extend(self.options.input_topic());
+
+        let commits_of = |topic: &&String| {
+            let times = self.cluster.lab.requests(|requests| commit_times(requests, |name| name == *topic));
+            times.iter().map(Vec::len).max().unwrap_or(0)
+        };
+        let commits = || topics.iter().map(commits_of);
+        wait_within(FIRST_COMMIT_WITHOUT_GROUP, async || commits().all(|count| count > 0)).await;
+
+        // Without an input topic, the commits of any inner one will do.
+        let has_commit = async || match self.options.input_topic() {
+            Some(input) => commits_of(&input) > 0,
+            None => topics.is_empty() || commits().any(|count| count > 0),
+        };
+        if !has_commit().await && self.cluster.clients().await.iter().any(|it| !it.groups.is_empty()) {
+            let limit = FIRST_COMMIT_IN_GROUP.min(self.options.timeout);
+            (self.notify)(&format!(
+                "the application has a group, but no commit yet; after {limit:?} (--timeout) it is judged by its output alone"
+            ));
+            wait_within(limit.saturating_sub(FIRST_COMMIT_WITHOUT_GROUP), &has_commit).await;
+        }
+
+        // The time between two commits tells the scenarios how long to wait for one.
+        let targets = self.observed_profile().targets;
+        let busy: Vec<_> = targets.inner_topics().chain(self.options.input_topic()).collect();
+        wait_within(self.options.timeout, async || busy.iter().all(|topic| commits_of(topic) != 1)).await;
+        self.tracking.set(self.observed_profile().tracking);
+    }
+}

@@ -1,0 +1,95 @@
+//! Ends a trial, and collects its observation.
+
+use std::time::Duration;
+
+use minikafka_explain::ClientActivity;
+use tokio::time::Instant;
+
+use super::{Purpose, Trial};
+use crate::context::wait_within;
+use crate::error::Error;
+use crate::observation::Observation;
+use crate::pace::Pace;
+use crate::profile::Profile;
+use crate::supervisor::{LONG_STOP, SHORT_STOP};
+
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl Trial<'_> {
+    /// Stops the application gracefully, and adds all that it wrote and committed.
+    pub(super) async fn finish(&self, observation: Observation) -> Result<Observation, Error> {
+        self.feeder.pause().await;
+        let mut supervised = self.supervisor.lock().await;
+        let profile = self.final_profile().await?;
+        let instances = self.supervisor.instances.borrow().clone();
+        // What it commits while it stops gets no time to arrive, and is the subject of a scenario of its own.
+        let position = self.position();
+        let routes = self.routes();
+        let grace = if self.missing(&observation.judged).is_empty() { SHORT_STOP } else { LONG_STOP };
+        self.supervisor.stop(&mut supervised, grace).await;
+        if matches!(self.plan.purpose, Purpose::Baseline) {
+            self.confirm_stop().await?;
+        }
+        self.cluster.abort_transactions(false).await?;
+        self.cluster.lab.collect_requests().await;
+        self.reader.mark_ends().await?;
+        self.wait_for("the check reads the output to its end", async || {
+            // The last requests of the application may have opened another transaction.
+            self.reader.has_reached_ends()
+                || self.cluster.abort_transactions(false).await.is_ok_and(|()| self.reader.has_reached_ends())
+        })
+        .await?;
+        self.reader.read_results().await?;
+        let pending = self.reader.read_pending().await?;
+
+        let records = self.context.records();
+        Ok(Observation {
+            history: records.history.clone(),
+            layout: self.feeder.layout.get(),
+            fed_ms: records.fed_ms.clone(),
+            position,
+            profile,
+            requests: self.cluster.lab.requests(<[_]>::to_vec),
+            instances,
+            routes,
+            pending,
+            ..observation
+        })
+    }
+
+    async fn final_profile(&self) -> Result<Profile, Error> {
+        let pace = {
+            let meter = &self.context.records().meter;
+            Pace { batch_time: meter.longest_stall(Instant::now()), ..meter.pace }
+        };
+        let mut profile = Profile { tracking: self.tracking.get(), pace, ..self.observed_profile() };
+        profile.targets.read.extend(self.profile.targets.read.iter().cloned());
+        if matches!(self.plan.purpose, Purpose::Baseline) {
+            for (name, group) in &mut profile.targets.groups {
+                group.has_members = !self.cluster.admin.describe_group(name).await?.members.is_empty();
+            }
+            profile
+                .targets
+                .read
+                .extend(self.cluster.clients().await.into_iter().flat_map(|it| it.consumes_from));
+        }
+        Ok(profile)
+    }
+
+    /// If the application outlives its command, no kill would hit it.
+    async fn confirm_stop(&self) -> Result<(), Error> {
+        let options = self.options;
+        let is_application = |it: &ClientActivity| {
+            it.consumes_from.contains(&options.input)
+                || it.produces_to.iter().any(|it| options.is_destination(it))
+        };
+        let is_gone =
+            async || !self.cluster.clients().await.iter().any(|it| it.connections > 0 && is_application(it));
+        let reason = "the application is still connected after its command was killed, so no kill can be tested; run it \
+            in the foreground, and a container directly with `docker run` or `podman run`";
+        wait_within(DISCONNECT_TIMEOUT, is_gone)
+            .await
+            .then_some(())
+            .ok_or_else(|| Error::Inconclusive(reason.to_owned()))
+    }
+}

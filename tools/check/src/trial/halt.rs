@@ -1,0 +1,100 @@
+//! Finds an application that still takes its input, but no longer delivers it.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use minikafka_history::Outputs;
+
+use super::Trial;
+use crate::context::wait_while_advancing;
+use crate::error::Error;
+use crate::observation::{Stall, Symptom};
+
+/// A filter is suspected when it has dropped so many times more records in a row than ever before.
+const SUSPICIOUS_GAP: u32 = 10;
+
+impl Trial<'_> {
+    /// Waits until the later stages have finished the judged records, and one from `first` on is delivered.
+    /// Otherwise it tries a restart.
+    pub(super) async fn watch_output(&self, first: u32, judged: &Range<u32>) -> Result<Option<Stall>, Error> {
+        let Some(stall) = self.find_halt(first, judged).await else { return Ok(None) };
+        self.restart_stuck(stall.duration).await?;
+        let cured_by_restart = self.find_halt(first, judged).await.is_none();
+        Ok(Some(Stall { cured_by_restart, ..stall }))
+    }
+
+    pub(super) async fn find_halt(&self, first: u32, judged: &Range<u32>) -> Option<Stall> {
+        let limit = self.options.timeout.max(self.profile.longest_pause(self.missing(judged).len() as u32));
+        let crashes = self.supervisor.crashes.get();
+
+        // Their order is unknown, so each pass may take the records through only one more of them.
+        let inner_topics: Vec<_> = self.profile.targets.inner_topics().collect();
+        for topic in inner_topics.repeat(inner_topics.len()) {
+            if let Some(stall) = self.find_stall_in(topic, judged, limit).await {
+                return Some(stall);
+            }
+        }
+
+        let unfinished = || self.owes_output(first).then(|| self.replayed(first));
+        if wait_while_advancing(limit, unfinished).await {
+            return None;
+        }
+        let symptom =
+            if self.makes_only_dead_letters(first) { Symptom::OnlyDeadLetters } else { Symptom::OutputEnded };
+        let waiting = self.context.records().history.acknowledged_in(first..u32::MAX).count() as u32;
+        Some(Stall { symptom, waiting, ..self.stall(limit, crashes) })
+    }
+
+    /// A missing record is not lost while a group has yet to commit it.
+    async fn find_stall_in(&self, topic: &str, judged: &Range<u32>, limit: Duration) -> Option<Stall> {
+        let crashes = self.supervisor.crashes.get();
+        let _ = self.read_ends().await;
+        let ends = self.ends_of(topic);
+        let unfinished = || {
+            let behind = self.behind(topic, &ends);
+            let missing = self.missing(judged).len();
+            let may_lack_output = missing > 0 || self.is_unknown(judged);
+            (may_lack_output && !behind.is_empty()).then_some((behind, missing))
+        };
+        if wait_while_advancing(limit, unfinished).await {
+            return None;
+        }
+        Some(Stall {
+            symptom: Symptom::InnerTopicWaits(topic.to_owned()),
+            waiting: self.lag(topic, &ends),
+            partitions: self.behind(topic, &ends).into_keys().collect(),
+            ..self.stall(limit, crashes)
+        })
+    }
+
+    /// The records that have all their output, and no more dead letters than without a fault.
+    pub(super) fn delivered(&self) -> Vec<u32> {
+        let dead_letters = |outputs: &Outputs| outputs.total() - outputs.copies();
+        let history = &self.context.records().history;
+        let delivered = history.acknowledged_in(0..u32::MAX).filter(|(number, found)| {
+            let is_usual = |usual| found.fulfil(usual) && dead_letters(found) <= dead_letters(usual);
+            found.copies() > 0 && self.plan.reference.expected(*number).is_none_or(is_usual)
+        });
+        delivered.map(|(number, _)| number).collect()
+    }
+
+    /// Whether no record from `first` on is delivered, although one should be.
+    fn owes_output(&self, first: u32) -> bool {
+        let delivered = self.delivered();
+        let Some(last) = delivered.last().filter(|last| **last < first) else { return false };
+
+        let longest_gap = delivered.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(u32::MAX);
+        let is_due = |number: u32| match self.plan.reference.expected(number) {
+            Some(usual) => usual.copies() > 0,
+            None if self.options.filter => (number - last) / SUSPICIOUS_GAP > longest_gap,
+            None => true,
+        };
+        self.context.records().history.acknowledged_in(first..u32::MAX).any(|(number, _)| is_due(number))
+    }
+
+    pub(super) fn makes_only_dead_letters(&self, first: u32) -> bool {
+        let history = &self.context.records().history;
+        self.owes_output(first)
+            && history.acknowledged_in(first..u32::MAX).any(|(_, it)| it.total() > it.copies())
+    }
+}
