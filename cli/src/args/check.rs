@@ -140,7 +140,7 @@ pub(crate) struct Check {
     #[arg(long, value_name = "TIME", value_parser = duration, help_heading = "Run")]
     pub(crate) explore: Option<Duration>,
     /// Run only these faults, one after the other, such as 'outage:topic=out:for=5s:with=kill,rebalance'
-    #[arg(long, value_name = "FAULT,..", help_heading = "Run")]
+    #[arg(long, value_name = "FAULT,..", conflicts_with_all = ["only", "explore"], help_heading = "Run")]
     pub(crate) schedule: Option<Schedule>,
     /// Seed of the input's timing, of the moment of each fault, and of --explore [default: random]
     #[arg(long, value_name = "N", help_heading = "Run")]

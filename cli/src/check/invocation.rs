@@ -1,26 +1,37 @@
-//! Turns the check's own command line into the one that repeats a run. Reports end up in CI logs, so it has no secrets.
+//! Turns the check's own command line into the one that repeats a run.
+//!
+//! Reports end up in CI logs, so a shell variable stands for whatever looks like a secret.
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use minikafka_check::Invocation;
+use regex::Regex;
 
 use crate::shell::quoted;
 
-/// The repeat has its own values for these.
-const REPLACED: [&str; 5] = ["--only", "--skip", "--explore", "--schedule", "--seed"];
-const SECRET_NAMES: [&str; 6] = ["PASS", "SECRET", "TOKEN", "CREDENTIAL", "_KEY", "JAAS"];
+/// The repeat chooses its own run, and must not overwrite the report that names it.
+const REPLACED: [&str; 6] = ["--junit", "--only", "--skip", "--explore", "--schedule", "--seed"];
+/// The names of variables and headers whose values are secret.
+static SECRET_NAME: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(
+        "(?i)password|pass$|secret|token$|credential|(api|access|private).?key|jaas|authorization|cookie",
+    )
+    .expect("it is valid")
+});
+static URL_PASSWORD: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"://[^/\s:@]*:([^/\s$]+)@").expect("it is valid"));
 
 pub(super) fn of(words: impl IntoIterator<Item = String>) -> Invocation {
     let mut words = words.into_iter();
     let mut flags = Vec::new();
     while let Some(word) = words.next().filter(|word| word != "--") {
-        let (flag, attached) =
-            word.split_once('=').map_or((&*word, None), |(flag, value)| (flag, Some(value)));
+        let (flag, attached) = split_flag(&word);
         let mut value = || attached.map(str::to_owned).or_else(|| words.next()).unwrap_or_default();
         match flag {
             _ if REPLACED.contains(&flag) => drop(value()),
-            "--env" => flags.push(format!("--env {}", variable(&value()))),
-            "--schema-registry" => flags.push(format!("{flag} {}", registry(&value()))),
+            "--env" | "--header" | "-H" => flags.push(format!("{flag} {}", setting(&value()))),
+            _ if attached.is_some() => flags.push(format!("{}={}", quote(flag), quote(&value()))),
             _ => flags.push(quote(&word)),
         }
     }
@@ -31,34 +42,36 @@ pub(super) fn of(words: impl IntoIterator<Item = String>) -> Invocation {
     Invocation { flags: flags.join(" "), application }
 }
 
+/// Separates a value that is in the same word as its flag.
+fn split_flag(word: &str) -> (&str, Option<&str>) {
+    match (word.strip_prefix("-H"), word.split_once('=')) {
+        (Some(header), _) if !header.is_empty() => ("-H", Some(header.trim_start_matches('='))),
+        (_, Some((flag, value))) if flag.starts_with("--") => (flag, Some(value)),
+        _ => (word, None),
+    }
+}
+
+/// The shell complains if the variable is not set.
+fn from_shell(name: &str) -> String {
+    format!("\"${{{}?}}\"", name.replace(|it: char| !it.is_ascii_alphanumeric(), "_"))
+}
+
 fn quote(word: &str) -> String {
-    match word.split_once('=') {
-        _ if word.is_empty() => "''".to_owned(),
-        Some((flag, value)) if flag.starts_with("--") => {
-            format!("{}={}", quote(flag), quoted(Path::new(value)))
+    match URL_PASSWORD.captures(word).and_then(|url| url.get(1)) {
+        Some(password) => {
+            [quote(&word[..password.start()]), from_shell("PASSWORD"), quote(&word[password.end()..])]
+                .concat()
         }
-        _ => quoted(Path::new(word)),
+        None if word.is_empty() => "''".to_owned(),
+        None => quoted(Path::new(word)),
     }
 }
 
-fn has_password(url: &str) -> bool {
-    let user = url.split_once("://").and_then(|(_, rest)| rest.split_once('@'));
-    user.is_some_and(|(user, _)| user.contains(':'))
-}
-
-/// A secret comes from the shell's variable of the same name. The shell complains if that is not set.
-fn variable(setting: &str) -> String {
-    let (name, value) = setting.split_once('=').unwrap_or_default();
-    let is_secret = has_password(value) || SECRET_NAMES.iter().any(|it| name.to_uppercase().contains(it));
-    if !is_secret {
-        return quote(setting);
+fn setting(text: &str) -> String {
+    match text.split_once('=') {
+        Some((name, _)) if SECRET_NAME.is_match(name) => format!("{}={}", quote(name), from_shell(name)),
+        _ => quote(text),
     }
-    let in_shell = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
-    format!("{}=\"${{{in_shell}?}}\"", quote(name))
-}
-
-fn registry(url: &str) -> String {
-    if url.contains('@') { r#""${MINIKAFKA_SCHEMA_REGISTRY?}""#.to_owned() } else { quote(url) }
 }
 
 #[cfg(test)]
@@ -75,10 +88,10 @@ mod tests {
                 r#"mk --env 'A={dir}' --env PGPASSWORD="${PGPASSWORD?}""#,
                 "",
             ),
-            ("mk|--env|DB=pg://me:x@db", r#"mk --env DB="${DB?}""#, ""),
+            ("mk|--results|psql pg://me:x@db", r#"mk --results 'psql pg://me:'"${PASSWORD?}"'@db'"#, ""),
             (
-                "mk|--schema-registry=http://me:x@r",
-                r#"mk --schema-registry "${MINIKAFKA_SCHEMA_REGISTRY?}""#,
+                "mk|-HX-Api-Key=x|--env=PARTITION_KEY=id",
+                r#"mk -H X-Api-Key="${X_Api_Key?}" --env 'PARTITION_KEY=id'"#,
                 "",
             ),
         ] {

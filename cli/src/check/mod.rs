@@ -133,8 +133,7 @@ fn options(args: &Check) -> Outcome<Options> {
         scenarios,
         skipped,
         schedule: args.schedule.clone(),
-        // A settings file may ask for both.
-        explore: if args.schedule.is_some() { None } else { args.explore },
+        explore: args.explore,
         pending: args.pending.clone(),
         accepted: args.accept.clone(),
         fail_on_warning: args.fail_on_warning,
@@ -164,12 +163,14 @@ fn options(args: &Check) -> Outcome<Options> {
             .map(Path::to_owned),
     };
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let default_jobs = if options.shares_state() { 1 } else { MAX_DEFAULT_JOBS.min(2 * cores) };
-    options.jobs = args.jobs.map_or(default_jobs, usize::from);
-    // One scenario has a run for each target, and they too must take turns at a fixed port.
-    if options.port.is_some() && options.scenarios.len() <= 1 {
-        options.jobs = 1;
-    }
+    // An application with a fixed port of its own can take one scenario without `--jobs 1`.
+    let has_one_scenario = options.scenarios.len() <= 1 && options.explore.is_none();
+    options.jobs = match args.jobs {
+        _ if has_one_scenario && options.shares_state() => 1,
+        Some(jobs) => jobs.into(),
+        None if has_one_scenario || options.shares_state() => 1,
+        None => MAX_DEFAULT_JOBS.min(2 * cores),
+    };
     Ok(options)
 }
 

@@ -35,11 +35,21 @@ pub(crate) fn with_settings(mut words: Vec<OsString>) -> Outcome<Vec<OsString>> 
         let directory = path.parent().unwrap_or(&path);
         let more =
             to_words(argument, &value, directory).map_err(|problem| invalid(format!("{key}: {problem}")))?;
-        if !is_given(argument.get_id().as_str()) {
+        let is_replaced = match &*key {
+            "only" | "explore" if is_given("schedule") => true,
+            "schedule" if is_given("only") || is_given("explore") => true,
+            _ => is_given(argument.get_id().as_str()),
+        };
+        if !is_replaced {
             let at = if key == COMMAND { words.len() } else { 2 };
             words.splice(at..at, more.into_iter().map(OsString::from));
         } else if key == "env" {
             warn_of_dropped_variables(&path, &more, &given);
+        } else if key == "accept" {
+            errln!(
+                "warning: --accept replaces the accept table of {}",
+                printable(&path.display().to_string())
+            );
         }
     }
     Ok(words)
@@ -109,7 +119,10 @@ fn to_words(argument: &Arg, value: &Value, directory: &Path) -> Result<Vec<Strin
         (ArgAction::Append, Value::Array(items)) => items.iter().map(text_of).collect::<Result<_, _>>()?,
         (ArgAction::Append, Value::Table(table)) => table
             .iter()
-            .map(|(name, it)| text_of(it).map(|text| format!("{name}={text}")))
+            .map(|(name, it)| match text_of(it) {
+                Ok(text) => Ok(format!("{name}={text}")),
+                Err(problem) => Err(format!("{name}: {problem}; a flag must stand above the line [{key}]")),
+            })
             .collect::<Result<_, _>>()?,
         _ if PATHS.contains(&key) => vec![directory.join(text_of(value)?).display().to_string()],
         _ => vec![text_of(value)?],
@@ -179,6 +192,8 @@ mod tests {
             ),
             ("accept.acks-0 = ''", "", "D/c.toml: accept: \"acks-0\" needs a reason"),
             ("[[accept]]\nmistake = 'acks-0'", "", "D/c.toml: accept: expected one table"),
+            ("schedule = 'outage'", "--only zombie", "-f D/c.toml --only zombie"),
+            ("explore = '5m'", "--schedule zombie", "-f D/c.toml --schedule zombie"),
             ("inptu = 'a'", "", "D/c.toml: unknown key \"inptu\"; use input,"),
             ("\ninput = a", "", "D/c.toml: line 2:"),
             ("drain = '3 days'", "", "D/c.toml: drain: the unit must be"),

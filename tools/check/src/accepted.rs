@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::diagnosis::MISTAKES;
 use crate::options::Options;
 use crate::report::{AcceptedFinding, Finding, ScenarioReport, Status};
 use crate::scenario::Scenario;
@@ -49,8 +50,7 @@ impl FromStr for Acceptance {
             None => (None, finding),
         };
 
-        let is_name = mistake.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-');
-        if mistake.is_empty() || !is_name || Scenario::named(mistake).is_some() {
+        if !MISTAKES.contains(&mistake) {
             return Err(InvalidAcceptance::Mistake(key.to_owned()));
         }
         if reason.trim().is_empty() {
@@ -88,10 +88,13 @@ impl Acceptance {
 
 impl ScenarioReport {
     /// Sets aside the findings and warnings of this run that the user knows.
-    pub(crate) fn accept(&mut self, acceptances: &[Acceptance], step: &Step) {
+    pub(crate) fn accept(&mut self, acceptances: &[Acceptance], steps: &[Step]) {
         for findings in [&mut self.findings, &mut self.warnings] {
             for finding in std::mem::take(findings) {
-                match acceptances.iter().find(|it| it.covers(&finding, self.name, step)) {
+                match acceptances
+                    .iter()
+                    .find(|it| steps.iter().any(|step| it.covers(&finding, self.name, step)))
+                {
                     Some(known) => {
                         self.accepted.push(AcceptedFinding {
                             finding,
@@ -103,21 +106,23 @@ impl ScenarioReport {
                 }
             }
         }
-        if self.status == Status::Broken && self.findings.is_empty() {
-            self.status = Status::Accepted;
-        }
     }
 }
 
 /// The entries that accepted nothing, although the scenarios which would show their findings ran to their ends.
 pub(crate) fn no_longer_found(options: &Options, rows: &[ScenarioReport]) -> Vec<String> {
-    let has_passed =
-        |scenario: Scenario| rows.iter().any(|row| row.name == scenario.name() && row.status.passes());
+    let has_hit = |run: &ScenarioReport| matches!(run.status, Status::Held | Status::Accepted);
+    let has_passed = |scenario: Scenario| {
+        rows.iter()
+            .any(|row| row.name == scenario.name() && row.status.passes() && row.runs.iter().all(has_hit))
+    };
+    let has_run =
+        |scenario: &Scenario| rows.iter().any(|row| row.name == scenario.name() && row.status.passes());
     let mut usual = Scenario::ALL
         .iter()
         .filter(|it| it.flag().is_none() && !options.skipped.contains(it))
         .chain(&options.scenarios);
-    let all_have_passed = usual.all(|scenario| has_passed(*scenario));
+    let all_have_passed = usual.all(has_run);
 
     let tested = options.accepted.iter().filter(|it| it.scenario.map_or(all_have_passed, has_passed));
     let is_used = |entry: &String| rows.iter().flat_map(|row| &row.accepted).any(|it| it.entry == *entry);
@@ -128,7 +133,8 @@ pub(crate) fn no_longer_found(options: &Options, rows: &[ScenarioReport]) -> Vec
 mod tests {
     use super::*;
 
-    fn outage_of_audit(mistakes: &[&'static str], entry: &str) -> (Status, Vec<String>) {
+    /// Returns how many findings are left, and the outdated entries.
+    fn outage_of_audit(mistakes: &[&'static str], entry: &str) -> (usize, Vec<String>) {
         let finding = |mistake| Finding { mistake, evidence: String::new(), remedy: "", candidates: &[] };
         let mut row = ScenarioReport {
             name: "outage",
@@ -138,21 +144,21 @@ mod tests {
         };
         let options =
             Options { accepted: vec![format!("{entry}=known").parse().unwrap()], ..Options::default() };
-        row.accept(&options.accepted, &"outage:topic=audit".parse().unwrap());
-        (row.status, no_longer_found(&options, &[row]))
+        row.accept(&options.accepted, &["outage:topic=audit".parse().unwrap(), "sigterm".parse().unwrap()]);
+        (row.findings.len(), no_longer_found(&options, &[row]))
     }
 
     #[test]
     fn only_the_named_finding_is_accepted() {
-        for (mistakes, entry, status) in [
-            (&["acks-0"][..], "acks-0", Status::Accepted),
-            (&["acks-0"], "outage/acks-0@audit", Status::Accepted),
-            (&["acks-0"], "acks-0@out", Status::Broken),
-            (&["acks-0"], "zombie/acks-0", Status::Broken),
-            (&["acks-0"], "outage/acks-1", Status::Broken),
-            (&["acks-0", "stuck"], "acks-0", Status::Broken),
+        for (mistakes, entry, left) in [
+            (&["acks-0"][..], "acks-0", 0),
+            (&["acks-0"], "outage/acks-0@audit", 0),
+            (&["acks-0"], "acks-0@out", 1),
+            (&["acks-0"], "zombie/acks-0", 1),
+            (&["acks-0"], "outage/acks-1", 1),
+            (&["acks-0", "stuck"], "acks-0", 1),
         ] {
-            assert_eq!(outage_of_audit(mistakes, entry), (status, Vec::new()), "{entry}");
+            assert_eq!(outage_of_audit(mistakes, entry), (left, Vec::new()), "{entry}");
         }
     }
 

@@ -213,6 +213,11 @@ impl Aim<'_> {
             }
             _ => {}
         }
+        let is_skipped = |scenario| self.options.skipped.contains(&scenario);
+        steps.retain(|it| !is_skipped(it.fault));
+        if is_skipped(S::Sigterm) {
+            steps.retain(|it| it.interruption != Some(Interruption::Sigterm));
+        }
         steps
     }
 
@@ -226,6 +231,9 @@ impl Aim<'_> {
     pub(crate) fn resolve(&self, schedule: &Schedule) -> Result<Schedule, Error> {
         let mut schedule = schedule.clone();
         for step in &mut schedule.steps {
+            if step.interruption == Some(Interruption::Rebalance) {
+                self.steps(Scenario::Rebalance)?;
+            }
             let possible = self.steps(step.fault)?;
             if let [only] = &possible[..] {
                 step.target = step.target.take().or_else(|| only.target.clone());
@@ -242,3 +250,7 @@ impl Aim<'_> {
         Ok(schedule)
     }
 }
+
+#[cfg(test)]
+#[path = "aim_tests.rs"]
+mod tests;

@@ -44,11 +44,7 @@ impl Coverage {
         self.remarks.extend(run.remark);
         self.written.extend(run.profile.targets.written.keys().cloned());
 
-        let mut complete = run.step_starts.len();
-        if run.missed.is_some() {
-            complete -= 1;
-        }
-        for step in &schedule.steps[..complete] {
+        for (step, _) in schedule.steps.iter().zip(&run.steps).filter(|(_, begun)| begun.has_hit) {
             for target in reached_by(step, targets) {
                 self.hits.entry(target).or_default().insert(step.fault.name());
             }
@@ -100,8 +96,12 @@ impl Coverage {
         options: &Options,
     ) -> (&'static str, &'static str) {
         const OWN_TEST: &str = "a test of your own";
-        let left_out = ("which no fault has reached", "run its scenarios");
+        let left_out = ("which no fault has reached", "run all scenarios");
+        let has_tried_all_topics = options.scenarios.contains(&Scenario::WriteRejected);
         match target {
+            Target::Topic(name) if targets.written.contains_key(name) && has_tried_all_topics => {
+                ("which it writes too seldom for a fault to hit", "a --template that leads there")
+            }
             Target::Topic(name) if targets.written.contains_key(name) || *name == options.input => left_out,
             Target::Topic(name) if targets.written_once.contains(name) => {
                 ("which it writes only at its start, or only in one run", OWN_TEST)
@@ -112,13 +112,11 @@ impl Coverage {
                 ("which it writes only after a failure", flag)
             }
             Target::Topic(name) if targets.read.contains(name) => {
-                ("which it reads, and nothing writes", "--input")
+                ("which it reads, but which got no record", "a --template that leads there")
             }
             Target::Topic(_) => ("which it has never written", "a --template that leads there"),
-            Target::Group(name)
-                if targets.groups[name].topics.is_empty() && !targets.groups[name].has_members =>
-            {
-                ("which it does not use while it works", OWN_TEST)
+            Target::Group(name) if targets.groups[name].topics.is_empty() => {
+                ("which commits nothing without a fault", OWN_TEST)
             }
             Target::Group(_) | Target::TransactionalId(_) => left_out,
         }

@@ -24,9 +24,11 @@ pub(crate) struct Explorer<'a> {
 }
 
 impl<'a> Explorer<'a> {
-    pub(crate) fn new(aim: Aim<'a>) -> Self {
+    /// `known_losses` are the scenarios' steps that lose records by an accepted mistake, in any combination too.
+    pub(crate) fn new(aim: Aim<'a>, known_losses: &[Step]) -> Self {
         let faults = aim.options.scenarios.iter().filter(|fault| !fault.runs_alone());
-        let choices = faults.flat_map(|fault| aim.steps(*fault).unwrap_or_default()).collect();
+        let mut choices: Vec<_> = faults.flat_map(|fault| aim.steps(*fault).unwrap_or_default()).collect();
+        choices.retain(|step| !known_losses.contains(step));
         Self { aim, choices, rng: StdRng::seed_from_u64(aim.options.seed) }
     }
 

@@ -131,6 +131,8 @@ impl<'a> Judge<'a> {
         self.reference.replace(reference);
 
         let mut profile = first.profile;
+        let acknowledged = first.history.acknowledged_in(first.judged.clone()).count();
+        profile.acknowledges_all = options.feed.is_some() && acknowledged == first.judged.len();
         profile.targets.keep_stable_names(&second.profile.targets, options);
         profile.pace.peak = profile.pace.peak.max(second.profile.pace.peak);
         let unused = options.outputs.iter().find(|it| !profile.written.contains(*it));
@@ -160,8 +162,7 @@ impl<'a> Judge<'a> {
         match &observed {
             Ok(observation) => {
                 self.coverage.borrow_mut().add(schedule, observation, &profile.targets);
-                let step = &schedule.steps[observation.step_at_fault(&known, options)];
-                history = Some((observation, self.evaluate(&mut row, step, observation, profile).await));
+                history = Some((observation, self.evaluate(&mut row, schedule, observation, profile).await));
             }
             Err(error) => row.report.end_with(error),
         }
@@ -177,25 +178,26 @@ impl<'a> Judge<'a> {
     async fn evaluate(
         &self,
         row: &mut Row,
-        step: &Step,
+        schedule: &Schedule,
         observation: &Observation,
         profile: &Profile,
     ) -> Reference {
         let options = self.options;
+        let step = &schedule.steps[observation.steps.len().saturating_sub(1)];
         let mut without_fault = Row::new(row.report.name, "");
         let extended = self.reference_for(&mut without_fault, step.fault, observation, profile).await;
 
         // Without a reference, only a stuck application and its order can be judged.
         let reference = extended.as_ref().cloned().unwrap_or_default();
         let report = &mut row.report;
-        report.evaluate(&Evidence { options, scenario: step.fault, observation, reference: &reference });
+        let evidence = Evidence { options, scenario: step.fault, observation, reference: &reference };
+        report.evaluate(&evidence, &schedule.steps);
         if let Err(error) = extended
             && report.status != Status::Broken
         {
             report.end_with(&error);
             row.traces = without_fault.traces;
         }
-        report.accept(&options.accepted, step);
 
         // Chance may draw a fault at a moment at which it cannot hit.
         let has_only_missed = report.status == Status::Inconclusive && report.reason == observation.missed;
@@ -253,7 +255,7 @@ fn is_seldom_written(step: &Step, run: &Observation, profile: &Profile) -> bool 
     let Some(topic) = step.topic().filter(|topic| profile.targets.written.contains_key(*topic)) else {
         return false;
     };
-    let first = run.step_starts.last().copied().unwrap_or(0);
+    let first = run.steps.last().map_or(0, |step| step.first_record);
     let began_ms = run.fed_ms.range(first..).next().map_or(0, |(_, time)| *time);
     !run.requests.iter().any(|it| it.acks.is_some() && it.time_ms >= began_ms && it.topics.contains(topic))
 }

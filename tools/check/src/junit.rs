@@ -16,7 +16,7 @@ fn test_case(guarantee: &str, scenario: &ScenarioReport, status: Status) -> Stri
     let details = scenario.details();
     let (message, text) = (escape(details.first().map_or("", |it| it)), escape(&details.join("\n")));
     let body = match status {
-        Status::Held if scenario.warnings.is_empty() && scenario.accepted.is_empty() => String::new(),
+        Status::Held if details.is_empty() => String::new(),
         Status::Held | Status::Accepted => format!("<system-out>{text}</system-out>"),
         Status::NotApplicable => format!("<skipped message=\"{message}\"/>"),
         Status::Inconclusive => format!("<error message=\"{message}\">{text}</error>"),

@@ -42,6 +42,8 @@ mod schedule;
 mod script;
 mod supervisor;
 mod targets;
+#[cfg(test)]
+mod test_requests;
 mod trial;
 mod untested;
 mod verdict;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::options::Options;
 use crate::profile::{Profile, Tracking};
 use crate::routes::Routes;
+use crate::scenario::Scenario;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,15 +31,27 @@ pub(crate) struct Observation {
     pub(crate) remark: Option<Remark>,
     /// Why the fault was not complete.
     pub(crate) missed: Option<String>,
-    /// The first record of each step of the schedule that has begun.
-    pub(crate) step_starts: Vec<u32>,
+    /// The steps of the schedule that have begun.
+    pub(crate) steps: Vec<BegunStep>,
     /// Whether a commit or an acknowledgement was ahead of the output during a fault. That alone is no mistake.
     pub(crate) was_ahead: bool,
     pub(crate) routes: Routes,
     /// The records that the command of `--pending` listed after the application had stopped.
     pub(crate) pending: BTreeSet<u32>,
+    pub(crate) pending_lines: u32,
+    /// The records that the command of `--results` has printed at any time.
+    pub(crate) ever_in_results: BTreeSet<u32>,
+    /// Whether a producer refused some of its feeds for all of `--drain` on the healed cluster.
+    pub(crate) keeps_refusing: bool,
     /// Whether an inner topic got another partition, so that any key may have moved.
     pub(crate) has_repartitioned: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BegunStep {
+    pub(crate) fault: Scenario,
+    pub(crate) first_record: u32,
+    pub(crate) has_hit: bool,
 }
 
 /// What moves records away from their usual partitions and offsets. Both are numbers of a round's first record.
@@ -140,12 +153,9 @@ impl Observation {
         })
     }
 
-    /// The index of the step during which the first damaged record was fed, or else of the last that began.
-    pub(crate) fn step_at_fault(&self, reference: &Reference, options: &Options) -> usize {
-        let found = self.compare(reference, options);
-        let duplicated = if options.exactly_once { found.duplicated.first() } else { None };
-        let number = found.lost.first().or(duplicated).unwrap_or(&u32::MAX);
-        self.step_starts.iter().rposition(|start| start <= number).unwrap_or(0)
+    /// The step during which a record was fed.
+    pub(crate) fn step_of(&self, number: u32) -> Option<&BegunStep> {
+        self.steps.iter().rfind(|step| step.first_record <= number).or(self.steps.first())
     }
 
     /// See [`Routes::intermediate_topic`].

@@ -55,6 +55,8 @@ pub(crate) struct Profile {
     pub(crate) longest_timeout: Duration,
     pub(crate) max_poll_interval: Option<Duration>,
     pub(crate) targets: Targets,
+    /// Whether it is a producer that has acknowledged every record of the baseline.
+    pub(crate) acknowledges_all: bool,
 }
 
 pub(crate) fn is(request: &LoggedRequest, api: ApiKey) -> bool {
@@ -146,7 +148,8 @@ pub(crate) fn describe_requests(requests: &[LoggedRequest]) -> String {
 }
 
 impl Profile {
-    /// Reads everything but `pace`. `working_ms` is the Unix time at which the warm-up ended.
+    /// Reads everything but `pace` and `acknowledges_all`.
+    /// `working_ms` is the Unix time at which the warm-up ended.
     pub(crate) fn of(requests: &[LoggedRequest], options: &Options, working_ms: u64) -> Self {
         let writes = || requests.iter().filter(|it| is_write(it, options));
         let commits = || requests.iter().filter(|it| is_commit(it, options) && it.error.is_none());
@@ -184,6 +187,7 @@ impl Profile {
                 .max()
                 .map(Duration::from_millis),
             targets,
+            acknowledges_all: false,
         }
     }
 

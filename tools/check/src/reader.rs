@@ -28,6 +28,9 @@ pub(crate) struct Reader<'a> {
     context: &'a Context<'a>,
     /// A partition that a fault has added to an output.
     pub(crate) added_partition: RefCell<Option<(String, i32)>>,
+    /// The lines that the command of `--pending` last printed.
+    pub(crate) pending_lines: Cell<u32>,
+    pub(crate) ever_in_results: RefCell<BTreeSet<u32>>,
     ended_partitions: Cell<usize>,
     /// The output records and result lines without an id.
     anonymous_records: Cell<u32>,
@@ -44,6 +47,8 @@ impl<'a> Reader<'a> {
         Self {
             context,
             added_partition: RefCell::default(),
+            pending_lines: Cell::default(),
+            ever_in_results: RefCell::default(),
             ended_partitions: Cell::default(),
             anonymous_records: Cell::default(),
             anonymous_lines: Cell::default(),
@@ -159,6 +164,7 @@ impl<'a> Reader<'a> {
         records.history.clear("");
         for (number, checksum) in results {
             records.history.output_of(number, "", 0, Checksums { key: 0, key_and_value: checksum });
+            self.ever_in_results.borrow_mut().insert(number);
             records.see(number);
         }
         Ok(())
@@ -169,7 +175,14 @@ impl<'a> Reader<'a> {
         let Context { options, launcher, ids, .. } = self.context;
         let mut pending = BTreeSet::new();
         if let Some(script) = &options.pending {
-            launcher.run_shell("--pending", script, |line| pending.extend(ids.find([line]))).await?;
+            self.pending_lines.set(0);
+            let on_line = |line: &[u8]| {
+                pending.extend(ids.find([line]));
+                if !line.trim_ascii().is_empty() {
+                    self.pending_lines.update(|count| count.saturating_add(1));
+                }
+            };
+            launcher.run_shell("--pending", script, on_line).await?;
         }
         Ok(pending)
     }

@@ -20,7 +20,7 @@ fn evaluate(application: &str, scenario: Scenario) -> ScenarioReport {
         ..Options::default()
     };
     let mut report = ScenarioReport::default();
-    report.evaluate(&Evidence { options, scenario, observation, reference });
+    report.evaluate(&Evidence { options, scenario, observation, reference }, &[]);
     report
 }
 

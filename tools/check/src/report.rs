@@ -191,6 +191,11 @@ pub(crate) fn seconds(ms: u64) -> f64 {
 }
 
 impl ScenarioReport {
+    /// An accepted loss or stall would recur in a harsher run, under any name, and hide every other.
+    pub(crate) fn allows_follow_ups(&self) -> bool {
+        matches!(self.status, Status::Held | Status::Accepted) && self.lost == 0 && self.stuck.is_none()
+    }
+
     pub(crate) fn needs_attention(&self) -> bool {
         !self.status.passes() || !self.warnings.is_empty()
     }

@@ -36,7 +36,11 @@ impl ScenarioReport {
 
     /// The evidence and the remedies of each run, worst first, or the reason why there are none.
     pub(crate) fn details(&self) -> Vec<String> {
-        let mut runs: Vec<_> = self.runs.iter().filter(|run| run.status != Status::NotApplicable).collect();
+        let mut runs: Vec<_> = self
+            .runs
+            .iter()
+            .filter(|run| run.status != Status::NotApplicable || run.needs_attention())
+            .collect();
         if runs.is_empty() {
             return self.details_of_run();
         }
@@ -53,7 +57,11 @@ impl ScenarioReport {
             lines.extend([finding.evidence.clone(), format!("accepted [{}]: {reason}", finding.mistake)]);
         }
         if self.pending > 0 {
-            lines.push(format!("{} records have no output yet, and --pending lists them", self.pending));
+            lines.push(format!(
+                "after {}, --pending lists {} records without output",
+                self.schedule.as_deref().unwrap_or(self.name),
+                self.pending
+            ));
         }
         if let Some(stuck) = &self.stuck {
             lines.push("its last requests, apart from fetches and heartbeats that succeeded:".to_owned());
@@ -117,8 +125,8 @@ impl Report {
                 count(&|it| it.status == Status::Inconclusive)
             ),
             _ => {
-                let mut parts = vec![format!("{guarantee} held in {} {of_all}", applicable - accepted)];
-                parts.extend((accepted > 0).then(|| format!("with accepted findings in {accepted}")));
+                let mut parts = vec![format!("{guarantee} held in {applicable} {of_all}")];
+                parts.extend((accepted > 0).then(|| format!("apart from accepted findings in {accepted}")));
                 parts.extend((warned > 0).then(|| format!("with a WARNING in {warned}")));
                 parts.join(", ")
             }

@@ -18,7 +18,8 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// The topic in which a record waits after its last write, such as a retry topic.
+    /// The topic in which a record waits, such as a retry topic. Only a commit takes it out of there, and a retry that
+    /// has failed does not.
     pub(crate) fn intermediate_topic<'a>(
         &self,
         requests: &'a [LoggedRequest],
@@ -31,15 +32,8 @@ impl Routes {
             .filter_map(|write| Some((write, write.topics.iter().find(is_unusual)?)))
             .max_by_key(|(write, _)| write.time_ms)?;
 
-        // The application has taken it from there if it has tried the write again, and that has failed.
-        let was_tried_again = requests.iter().any(|it| {
-            it.time_ms > last.time_ms
-                && it.error.is_some()
-                && it.records.contains(&number)
-                && is_write(it, options)
-        });
         let is_stored = last.executed && last.error.is_none();
-        let has_left = was_tried_again || self.consumed.contains_key(topic);
+        let has_left = self.consumed.contains_key(topic);
         (is_stored && !has_left && !is_side_output(requests, options, topic)).then_some(topic)
     }
 }

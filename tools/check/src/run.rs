@@ -69,6 +69,7 @@ pub async fn run_until(
         on_progress: &|progress| on_progress.borrow_mut()(progress),
         jobs: Semaphore::new(options.jobs.max(1)),
         rows: RefCell::default(),
+        known_losses: RefCell::default(),
     };
     let outcome = Box::pin(check.run(interrupt)).await;
 
@@ -111,6 +112,8 @@ struct Check<'a> {
     /// One permit for each cluster that may run.
     jobs: Semaphore,
     rows: RefCell<Vec<ScenarioReport>>,
+    /// See [`Explorer::new`].
+    known_losses: RefCell<Vec<Step>>,
 }
 
 impl Check<'_> {
@@ -172,21 +175,28 @@ impl Check<'_> {
         self.add_runs(Row::new(scenario.name(), scenario.summary()), runs);
     }
 
-    /// A scenario's first run at one target, and its follow-ups for as long as they hold.
+    /// A scenario's first run at one target, and its follow-ups for as long as they pass.
     async fn runs_at_target(&self, first: Step, aim: Aim<'_>) -> Vec<ScenarioReport> {
         let _job = self.jobs.acquire().await.expect("it is never closed");
         let scenario = first.fault;
-        let mut steps = VecDeque::from([first]);
+        let mut steps = VecDeque::from([first.clone()]);
         let mut runs = Vec::new();
         while let Some(step) = steps.pop_front() {
             let row = Row::new(scenario.name(), scenario.summary());
             let (report, observation) =
                 Box::pin(self.judge.run(row, &step.clone().into(), aim.profile)).await;
             match observation {
-                Some(observation) if report.status == Status::Held => {
+                Some(observation) if report.allows_follow_ups() => {
                     steps.extend(aim.follow_ups(&step, &observation));
                 }
                 _ => steps.clear(),
+            }
+            if report.status == Status::Accepted && !report.allows_follow_ups() {
+                self.known_losses.borrow_mut().push(first.clone());
+            }
+            if let Some(next) = steps.front() {
+                let text = &format!("{}, going on with {next}", report.result());
+                (self.on_progress)(Progress::Notice { scenario: scenario.name(), text });
             }
             runs.push(report);
         }
@@ -206,7 +216,7 @@ impl Check<'_> {
     async fn explore(&self, duration: Duration, aim: Aim<'_>) {
         let row = || Row::new(EXPLORE, "Combinations of faults, drawn from the seed");
         let deadline = Instant::now() + duration;
-        let explorer = RefCell::new(Explorer::new(aim));
+        let explorer = RefCell::new(Explorer::new(aim, &self.known_losses.borrow()));
         let runs = RefCell::new(Vec::<ScenarioReport>::new());
 
         let job = async || {

@@ -1,7 +1,9 @@
 //! The names of the faults, each of which has a scenario. `script` performs them.
 
+use serde::{Deserialize, Serialize};
+
 /// A failure that the application is run through.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scenario {
     WriteRejected,
     WriteRetried,

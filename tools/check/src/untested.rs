@@ -20,6 +20,8 @@ pub(crate) fn untested(
         !options.scenarios.contains(&it) && !options.skipped.contains(&it) && aim.steps(it).is_ok()
     };
     let skipped: Vec<_> = options.skipped.iter().map(|it| it.name()).collect();
+    let mut runs = reports.iter().flat_map(|it| &it.runs);
+    let has_ended_early = runs.any(|run| run.status == Status::Accepted && !run.allows_follow_ups());
     let has_pending = reports.iter().flat_map(|it| &it.runs).any(|it| it.pending > 0);
     let left_out = Scenario::ALL.into_iter().filter(|it| it.flag().is_none() && is_left_out(*it)).count();
     let has_outage =
@@ -42,6 +44,7 @@ pub(crate) fn untested(
             if options.schedule.is_some() { "leave out --schedule" } else { "leave out --only" },
         ),
         (when(!skipped.is_empty(), &skipped.join(", ")), "leave out --skip"),
+        (when(has_ended_early, "other losses where an accepted one occurs"), "leave out --accept"),
         (when(has_pending, "whether the records that are still pending get sent"), "--drain"),
         (
             when(is_left_out(Scenario::DestinationFailed), "a database or service that fails"),

@@ -8,6 +8,7 @@ use crate::observation::{Layout, Observation};
 use crate::options::Options;
 use crate::profile::Tracking;
 use crate::report::{Finding, ScenarioReport, Status};
+use crate::schedule::Step;
 
 /// How many lost records are diagnosed, in search of one whose evidence proves its cause.
 const DIAGNOSED_RECORDS: usize = 30;
@@ -53,7 +54,7 @@ pub(crate) fn learn(reference: &mut Reference, run: &Observation, options: &Opti
         )
     } else if records().all(|(_, it)| it.copies() == 0) {
         format!("no record reaches an output; the input is {} (--template)", options.template.value)
-    } else if records().all(|(it, _)| run.pending.contains(&it)) {
+    } else if records().filter(|(_, it)| it.copies() > 0).all(|(it, _)| run.pending.contains(&it)) {
         "the command of --pending lists all records although they have output, which would hide every loss; it must \
          print only those that are still to be sent"
             .to_owned()
@@ -101,28 +102,46 @@ impl Evidence<'_> {
         let is_proven =
             has_same_input && suspects(&found, self.options).any(|it| self.reference.is_confirmed(*it));
         let has_unknown = !found.unknown.is_empty() && self.observation.stall.is_none();
-        !is_proven && (has_unknown || suspects(&found, self.options).next().is_some())
+        // A proven loss may be an accepted one, and the verdict then depends on the later steps.
+        let may_hide_more = self.observation.steps.len() > 1
+            && !self.options.accepted.is_empty()
+            && suspects(&found, self.options).any(|it| !self.reference.is_confirmed(*it));
+        (!is_proven || may_hide_more) && (has_unknown || suspects(&found, self.options).next().is_some())
+    }
+
+    fn when_fed(&self, number: u32) -> Self {
+        Self { scenario: self.observation.step_of(number).map_or(self.scenario, |step| step.fault), ..*self }
+    }
+
+    /// One finding for each step of the schedule, so that an accepted loss hides none that another fault has caused.
+    fn losses(&self, found: &PipelineReport) -> Vec<Finding> {
+        let step_of = |number: &u32| self.observation.step_of(*number);
+        let mut findings = Vec::new();
+        for lost in found.lost.chunk_by(|one, next| step_of(one) == step_of(next)) {
+            let confirmed = lost.iter().filter(|number| self.reference.is_confirmed(**number));
+            let diagnosed = confirmed.take(DIAGNOSED_RECORDS).filter_map(|it| self.when_fed(*it).lost(*it));
+            findings.extend(diagnosed.min_by_key(|it| !it.candidates.is_empty()));
+        }
+        findings.dedup_by_key(|finding| finding.mistake);
+        findings
     }
 
     fn findings(&self, found: &PipelineReport) -> Vec<Finding> {
         let options = self.options;
         let is_confirmed = |number: &&u32| self.reference.is_confirmed(**number);
-        let lost =
-            found.lost.iter().filter(is_confirmed).take(DIAGNOSED_RECORDS).filter_map(|it| self.lost(*it));
         let stall = self.observation.stall.as_ref().filter(|_| !self.scenario.has_bad_input());
         let findings = [
-            lost.min_by_key(|it| !it.candidates.is_empty()),
             found
                 .duplicated
                 .iter()
                 .find(is_confirmed)
                 .filter(|_| options.exactly_once)
-                .map(|it| self.duplicated(*it)),
+                .map(|it| self.when_fed(*it).duplicated(*it)),
             found.aborted.first().filter(|_| options.exactly_once).map(|it| self.aborted(*it)),
             found.reordered.first().filter(|_| options.ordered).map(|it| self.reordered(*it)),
             stall.map(|it| self.stuck(it)),
         ];
-        findings.into_iter().flatten().collect()
+        self.losses(found).into_iter().chain(findings.into_iter().flatten()).collect()
     }
 
     /// A record before the judged ones whose write a rule has hit, and that has no output.
@@ -130,6 +149,15 @@ impl Evidence<'_> {
         let Observation { history, judged, requests, .. } = self.observation;
         let mut hit = requests.iter().filter(|it| it.fault.is_some()).flat_map(|it| &it.records).copied();
         hit.find(|it| *it < judged.start && history.position(*it).is_some() && !history.is_output(*it))
+    }
+
+    /// Why a run with only accepted findings is no pass.
+    fn unfinished_run(&self, found: &PipelineReport) -> Option<String> {
+        match self.observation.stall {
+            Some(_) => None,
+            None if found.uncommitted.is_empty() => self.observation.missed.clone(),
+            None => Some(unfinished(found, self.options)),
+        }
     }
 
     /// Why a run without findings is no pass.
@@ -167,7 +195,7 @@ impl ScenarioReport {
         };
     }
 
-    pub(crate) fn evaluate(&mut self, evidence: &Evidence<'_>) {
+    pub(crate) fn evaluate(&mut self, evidence: &Evidence<'_>, steps: &[Step]) {
         let Evidence { options, scenario, observation, reference } = evidence;
         let mut found = observation.compare(reference, options);
         let is_known = |topic| options.is_destination(topic) || observation.routes.usual.contains(topic);
@@ -187,19 +215,26 @@ impl ScenarioReport {
             .count();
 
         self.findings = evidence.findings(&found);
-        self.warnings.extend(evidence.needs_broker().into_iter().chain(evidence.diverted()));
+        self.warnings.extend(
+            evidence.needs_broker().into_iter().chain(evidence.diverted()).chain(evidence.keeps_refusing()),
+        );
         match &observation.stall {
             Some(stall) if scenario.has_bad_input() => self.warnings.push(evidence.halted(stall)),
             stall => self.stuck = stall.as_ref().map(|it| it.details(observation)),
         }
-        if !self.findings.is_empty() {
-            self.status = Status::Broken;
-        } else if let Some(reason) =
-            elsewhere.map(|topic| stranded(topic, options)).or_else(|| evidence.doubt(&found))
-        {
-            self.end_with(&Error::Inconclusive(reason));
-        } else {
-            self.status = Status::Held;
+
+        let was_broken = !self.findings.is_empty();
+        self.accept(&options.accepted, steps);
+        let doubt = match elsewhere {
+            Some(topic) => Some(stranded(topic, options)),
+            None if was_broken => evidence.unfinished_run(&found),
+            None => evidence.doubt(&found),
+        };
+        match doubt {
+            _ if !self.findings.is_empty() => self.status = Status::Broken,
+            Some(reason) => self.end_with(&Error::Inconclusive(reason)),
+            None if was_broken => self.status = Status::Accepted,
+            None => self.status = Status::Held,
         }
     }
 }

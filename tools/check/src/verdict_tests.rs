@@ -6,88 +6,15 @@ use std::time::Duration;
 
 use minikafka_history::{GroupOffsets, PipelineHistory};
 use minikafka_model::Offset;
-use minikafka_request_rules::{Commit, LoggedRequest, RuleAction};
+use minikafka_request_rules::LoggedRequest;
 use minikafka_wire::ApiKey;
 
 use super::*;
-use crate::aim::Aim;
+use crate::observation::{BegunStep, Stall, Symptom};
 use crate::profile::Profile;
 use crate::report::Report;
 use crate::scenario::Scenario;
-
-const BOTH: &[u32] = &[0, 1];
-/// The name of the destination that `--results` reads.
-const RESULTS: &str = "";
-
-fn request(api: ApiKey) -> LoggedRequest {
-    LoggedRequest { api: api.name().to_owned(), broker: 3, executed: true, ..LoggedRequest::default() }
-}
-
-fn write_to(topic: &str, records: &[u32]) -> LoggedRequest {
-    LoggedRequest {
-        topics: vec![topic.to_owned()],
-        records: records.to_vec(),
-        acks: Some(-1),
-        idempotent: true,
-        ..request(ApiKey::Produce)
-    }
-}
-
-fn write(records: &[u32]) -> LoggedRequest {
-    write_to("out", records)
-}
-
-/// A write without idempotence.
-fn plain_write(acks: i16, records: &[u32]) -> LoggedRequest {
-    LoggedRequest { acks: Some(acks), idempotent: false, ..write(records) }
-}
-
-fn txn_write(records: &[u32]) -> LoggedRequest {
-    LoggedRequest { transactional_id: Some("t".to_owned()), ..write(records) }
-}
-
-fn commit_of(topic: &str, partition: i32, offset: i64) -> LoggedRequest {
-    let commits = vec![Commit { topic: topic.to_owned(), partition, offset }];
-    LoggedRequest { group: Some("g".to_owned()), commits, ..request(ApiKey::OffsetCommit) }
-}
-
-fn commit(offset: i64) -> LoggedRequest {
-    commit_of("in", 0, offset)
-}
-
-fn txn_commit(offset: i64) -> LoggedRequest {
-    LoggedRequest { api: ApiKey::TxnOffsetCommit.name().to_owned(), ..commit(offset) }
-}
-
-fn abort() -> LoggedRequest {
-    LoggedRequest { aborts: true, ..request(ApiKey::EndTxn) }
-}
-
-fn discarded(request: LoggedRequest) -> LoggedRequest {
-    LoggedRequest { executed: false, fault: Some(RuleAction::Hold), ..request }
-}
-
-fn rejected(request: LoggedRequest) -> LoggedRequest {
-    LoggedRequest { executed: false, error: Some("POLICY_VIOLATION".to_owned()), ..request }
-}
-
-fn response_lost(request: LoggedRequest) -> LoggedRequest {
-    LoggedRequest { fault: Some(RuleAction::LoseResponse), ..request }
-}
-
-/// The strictest guarantee: exactly once and in order.
-fn options() -> Options {
-    Options {
-        input: "in".to_owned(),
-        outputs: vec!["out".to_owned(), "audit".to_owned()],
-        dead_letters: vec!["dead".to_owned()],
-        partitions: 1,
-        exactly_once: true,
-        ordered: true,
-        timeout: Duration::from_secs(30),
-        ..Options::default()
-    }
-}
+use crate::test_requests::*;
 
 /// What a trial has observed.
 struct Case {
@@ -184,7 +111,7 @@ fn history(outputs: impl Iterator<Item = (&'static str, &'static [u32])>) -> Pip
 
 fn report(evidence: &Evidence<'_>) -> ScenarioReport {
     let mut report = ScenarioReport::default();
-    report.evaluate(evidence);
+    report.evaluate(evidence, &[Step::new(evidence.scenario, None)]);
     report
 }
 
@@ -375,6 +302,11 @@ fn without_proof_of_a_mistake_there_is_only_a_reason() {
     use Status::Inconclusive;
     for (status, reason, case) in [
         (Inconclusive, "a bug in minikafka", case(&[write(BOTH), commit(2)], &[0])),
+        (
+            Inconclusive,
+            "went to topic retry",
+            case(&[write_to("retry", BOTH), commit(2), rejected(write(BOTH))], &[]),
+        ),
         (Inconclusive, "went to topic retry", case(&[write_to("retry", BOTH), commit(2)], &[])),
         (
             Inconclusive,
@@ -524,33 +456,6 @@ fn an_application_may_pause_for_its_own_timeouts_and_batches() {
 }
 
 #[test]
-fn a_scenario_is_skipped_only_if_its_trigger_cannot_occur() {
-    let share_fetch = LoggedRequest { api: ApiKey::ShareFetch.name().to_owned(), ..commit(2) };
-    for (requests, is_member, expected) in [
-        (&[write(BOTH), commit(2)][..], true, ""),
-        (&[write(BOTH), commit(2)], false, "rebalance zombie"),
-        (&[txn_write(BOTH), txn_commit(2)], false, "rebalance"),
-        (&[plain_write(1, BOTH), commit(2)], true, "too-few-replicas"),
-        (&[plain_write(0, BOTH), commit(2)], true, "write-retried too-few-replicas"),
-        (
-            &[commit(2)],
-            true,
-            "write-rejected write-retried too-few-replicas leader-killed throttled write-held outage",
-        ),
-        (&[write(BOTH)], false, "coordinator-moved commit-failed rebalance kill-before-commit zombie"),
-        (&[write(BOTH), share_fetch], true, "rebalance zombie aborted-input"),
-    ] {
-        let options = &options();
-        let mut profile = Profile::of(requests, options, 0);
-        profile.targets.groups.values_mut().for_each(|group| group.has_members = is_member);
-        let options = &Options { results: Some("cat rows".to_owned()), ..options.clone() };
-        let aim = Aim { options, profile: &profile };
-        let skipped = Scenario::ALL.into_iter().filter(|it| it.flag().is_none() && aim.steps(*it).is_err());
-        assert_eq!(skipped.map(Scenario::name).collect::<Vec<_>>().join(" "), expected, "{profile:?}");
-    }
-}
-
-#[test]
 fn the_verdict_is_the_worst_applicable_result() {
     use Status::{Broken, Held, Inconclusive, NotApplicable};
     // The first result is the baseline's.
@@ -567,5 +472,87 @@ fn the_verdict_is_the_worst_applicable_result() {
         assert_eq!(verdict, expected, "{results:?}");
         let report = Report { verdict, guarantee: "at-least-once", scenarios, ..Report::default() };
         assert!(report.to_string().contains(summary), "{summary}: {report}");
+    }
+}
+
+/// An API that writes to `orders`, and a worker whose results lack record 1.
+fn service(requests: &[LoggedRequest], change: impl Fn(&mut Observation)) -> ScenarioReport {
+    let case = Case { outputs: vec![(RESULTS, &[0])], ..case(requests, &[]) };
+    let mut observation = case.observation();
+    observation.profile.tracking = Tracking::Acknowledgements;
+    observation.routes.usual.insert("orders".to_owned());
+    observation.routes.consumed.insert("orders".to_owned(), ["worker".to_owned()].into());
+    change(&mut observation);
+    report(&case.evidence(&observation, &case.reference(2)))
+}
+
+#[test]
+fn the_stage_that_lost_a_record_gets_the_blame() {
+    let in_transaction = LoggedRequest { topics: vec!["orders".to_owned()], ..txn_write(BOTH) };
+    for (write, mistake, evidence) in [
+        (rejected(write_to("orders", BOTH)), "acknowledged-before-write", "for orders was rejected"),
+        (in_transaction, "acknowledged-before-write", "for orders was aborted"),
+        (write_to("orders", BOTH), "commit-before-write", "where group worker committed past it"),
+        (write_to("orders", &[]), "output-missing", "the records of orders have no id"),
+    ] {
+        let report = service(&[write], |_| {});
+        assert_eq!(mistakes(&report), [mistake]);
+        let finding = &report.findings[0];
+        assert!(finding.evidence.contains(evidence) && !finding.candidates.is_empty(), "{finding:?}");
+    }
+}
+
+#[test]
+fn a_record_that_is_pending_or_behind_a_stuck_worker_is_not_lost() {
+    let requests = &[write_to("orders", BOTH)];
+    let pending = service(requests, |run| run.pending = [0, 1].into());
+    assert_eq!((pending.status, pending.lost, pending.pending), (Status::Held, 0, 1));
+
+    for (cured_by_restart, lost) in [(false, 0), (true, 1)] {
+        let symptom = Symptom::InnerTopicWaits("orders".to_owned());
+        let stall = Stall { symptom, cured_by_restart, ..Stall::default() };
+        let stuck = service(requests, |run| run.stall = Some(stall.clone()));
+        assert_eq!((stuck.status, stuck.lost), (Status::Broken, lost));
+    }
+}
+
+#[test]
+fn a_pending_command_that_lists_everything_fails_the_baseline() {
+    let case = case(&[commit(2)], BOTH);
+    let learn_with = |pending| {
+        learn(&mut Reference::default(), &Observation { pending, ..case.observation() }, &case.options)
+    };
+    assert!(learn_with([0, 1].into()).unwrap_err().to_string().contains("--pending"));
+    learn_with([1].into()).expect("a row may be marked late");
+}
+
+#[test]
+fn an_accepted_loss_hides_neither_that_of_another_step_nor_a_fault_that_missed() {
+    let step = |fault, first_record| BegunStep { fault, first_record, has_hit: true };
+    for (output, missed, status) in [
+        (&[1][..], None, Status::Accepted),
+        (&[1], Some("it missed".to_owned()), Status::Inconclusive),
+        (&[], None, Status::Broken),
+    ] {
+        let mut case = case(&[plain_write(1, &[0]), rejected(plain_write(1, &[1])), commit(2)], output);
+        case.options.accepted.push("acks-1=known".parse().unwrap());
+        let steps = vec![step(Scenario::LeaderKilled, 0), step(Scenario::WriteRejected, 1)];
+        let observation = Observation { steps, missed, ..case.observation() };
+        assert_eq!(report(&case.evidence(&observation, &case.reference(2))).status, status);
+    }
+}
+
+#[test]
+fn what_the_commands_have_printed_changes_the_advice() {
+    let vanished = service(&[write_to("orders", BOTH)], |run| run.ever_in_results = [0, 1].into());
+    assert_eq!(mistakes(&vanished), ["results-vanished"]);
+
+    let mut case = case(&[], &[0]);
+    case.options.pending = Some("list".to_owned());
+    for (pending_lines, is_proven) in [(0, true), (3, false)] {
+        let mut observation = Observation { pending_lines, ..case.observation() };
+        observation.profile.tracking = Tracking::Acknowledgements;
+        let report = report(&case.evidence(&observation, &case.reference(2)));
+        assert_eq!(report.findings[0].candidates.is_empty(), is_proven);
     }
 }

@@ -18,3 +18,5 @@ pub(super) const ACKNOWLEDGE_AFTER_WRITE: &str =
 pub(super) const KEEP_IN_OUTBOX: &str = "keep a record in an outbox until its write has succeeded";
 pub(super) const LATE_OUTBOX: &str =
     "if an outbox sends it later, as after a lease, list the stored ids with --pending, or raise --drain";
+pub(super) const MARK_AFTER_WRITE: &str =
+    "if it drops records that it has seen, mark each as seen only after its write has succeeded";

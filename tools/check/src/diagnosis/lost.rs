@@ -5,8 +5,8 @@ use minikafka_request_rules::LoggedRequest;
 
 use super::advice::{
     ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, FINISH_ON_REVOKE,
-    FINISH_ON_SIGTERM, KEEP_IN_OUTBOX, LATE_OUTBOX, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK,
-    SET_ACKS_ALL,
+    FINISH_ON_SIGTERM, KEEP_IN_OUTBOX, LATE_OUTBOX, MARK_AFTER_WRITE, RESET_TO_EARLIEST, RETRY_OR_EXIT,
+    SEEK_BACK, SET_ACKS_ALL,
 };
 use super::{Evidence, finding, has_succeeded, unproven};
 use crate::observation::Ending;
@@ -46,7 +46,9 @@ impl Evidence<'_> {
     /// application's.
     pub(crate) fn lost(&self, number: u32) -> Option<Finding> {
         let loss = self.loss(number);
-        if let Some(finding) = loss.started_elsewhere().or_else(|| loss.unreplicated()) {
+        if let Some(finding) =
+            loss.vanished().or_else(|| loss.started_elsewhere()).or_else(|| loss.unreplicated())
+        {
             return Some(finding);
         }
         if loss.writes.last().is_some_and(|it| has_succeeded(it) && it.transactional_id.is_none()) {
@@ -181,6 +183,23 @@ impl Loss<'_> {
         format!("{}, and {}", self.fate(), self.passed)
     }
 
+    fn vanished(&self) -> Option<Finding> {
+        let observation = self.evidence.observation;
+        let is_gone =
+            observation.ever_in_results.contains(&self.number) && !observation.history.is_in(self.number, "");
+        let candidates = &[
+            "after a restart, append to the results instead of overwriting or emptying them",
+            "if --results prints what is not stored for good yet, commit only once it is",
+        ];
+        is_gone.then(|| {
+            unproven(
+                "results-vanished",
+                format!("{} was in the results, and is gone", self.record),
+                candidates,
+            )
+        })
+    }
+
     /// The group had no offset for the partition.
     fn started_elsewhere(&self) -> Option<Finding> {
         let Evidence { options, observation, .. } = self.evidence;
@@ -259,6 +278,21 @@ impl Loss<'_> {
                 self.summary(),
                 &[ACKNOWLEDGE_AFTER_WRITE, KEEP_IN_OUTBOX, LATE_OUTBOX],
             ),
+            Tracking::Acknowledgements if observation.pending.is_empty() && observation.pending_lines > 0 => {
+                unproven(
+                    "acknowledged-before-write",
+                    format!(
+                        "{}; --pending printed {} lines, none with an id",
+                        self.summary(),
+                        observation.pending_lines
+                    ),
+                    &[
+                        "let --pending print the ids as text, not as hex or base64",
+                        ACKNOWLEDGE_AFTER_WRITE,
+                        KEEP_IN_OUTBOX,
+                    ],
+                )
+            }
             Tracking::Acknowledgements => finding(
                 "acknowledged-before-write",
                 format!("{}; --pending does not list it", self.summary()),
@@ -308,7 +342,8 @@ impl Loss<'_> {
         let mut written_later = later.iter().flat_map(|it| &it.records);
         let has_outbox = written_later.any(|number| observation.history.is_committed(*number, &committed));
 
-        (has_outbox && options.pending.is_none()).then(|| {
+        let has_one_stage = observation.routes.consumed.is_empty();
+        (has_outbox && has_one_stage && options.pending.is_none()).then(|| {
             unproven(
                 "commit-before-write",
                 self.summary(),
@@ -327,7 +362,7 @@ impl Loss<'_> {
                 "skipped-after-restart",
                 format!("{}; the next instance did not write it, and {}", self.fate(), self.passed),
                 &[
-                    "if it drops records that it has seen, mark each as seen only after its write has succeeded",
+                    MARK_AFTER_WRITE,
                     "if it seeks at its start, go to the committed offset, or store that position after the write",
                     CHECK_RESULTS,
                 ],

@@ -20,20 +20,68 @@ use crate::report::Finding;
 use crate::scenario::Scenario;
 pub(crate) use startup::Startup;
 
+/// The names that `--accept` takes.
+pub(crate) const MISTAKES: &[&str] = &[
+    "acknowledged-before-write",
+    "acks-0",
+    "acks-1",
+    "backpressure-ignored",
+    "bad-record-drops-others",
+    "commit-before-write",
+    "commit-on-exit",
+    "commit-skips-unfinished",
+    "crash-loop",
+    "delivery-error-ignored",
+    "destination-error-ignored",
+    "dropped-in-rebalance",
+    "group-id-changes",
+    "halts-on-bad-input",
+    "keeps-refusing",
+    "needs-every-broker",
+    "no-rewind-after-abort",
+    "no-transaction",
+    "not-idempotent",
+    "offsets-outside-transaction",
+    "only-dead-letters",
+    "out-of-order",
+    "output-ended",
+    "output-missing",
+    "poll-interval-exceeded",
+    "position-not-stored",
+    "processed-twice",
+    "read-uncommitted",
+    "reset-to-latest",
+    "results-not-idempotent",
+    "results-vanished",
+    "retry-reorders",
+    "sent-elsewhere",
+    "settled-without-output",
+    "single-bootstrap-server",
+    "skipped-after-restart",
+    "stuck",
+    "token-not-refreshed",
+    "written-twice",
+    "zombie-not-fenced",
+];
+
 pub(crate) struct Evidence<'a> {
     pub(crate) options: &'a Options,
-    /// Of several faults, the one during which the damage began.
+    /// Of several faults, the last, or the one during which the record in question was fed.
     pub(crate) scenario: Scenario,
     pub(crate) observation: &'a Observation,
     pub(crate) reference: &'a Reference,
 }
 
 fn finding(mistake: &'static str, evidence: String, remedy: &'static str) -> Finding {
+    debug_assert!(MISTAKES.contains(&mistake), "{mistake} is not listed");
     Finding { mistake, evidence, remedy, candidates: &[] }
 }
 
 fn unproven(mistake: &'static str, evidence: String, candidates: &'static [&'static str]) -> Finding {
-    Finding { mistake, evidence, remedy: "the evidence fits several causes; see the candidates", candidates }
+    Finding {
+        candidates,
+        ..finding(mistake, evidence, "the evidence fits several causes; see the candidates")
+    }
 }
 
 fn has_succeeded(request: &LoggedRequest) -> bool {

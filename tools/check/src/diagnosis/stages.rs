@@ -5,7 +5,7 @@ use minikafka_wire::ApiKey;
 
 use super::advice::{
     ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, FINISH_ON_REVOKE,
-    FINISH_ON_SIGTERM, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK, SET_ACKS_ALL,
+    FINISH_ON_SIGTERM, MARK_AFTER_WRITE, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK, SET_ACKS_ALL,
 };
 use super::{Evidence, has_succeeded, unproven};
 use crate::placement::OUTPUT_LEADER;
@@ -69,6 +69,10 @@ impl Evidence<'_> {
         let evidence = format!("{fate}; it had reached {topic}, where group {groups} committed past it");
         let was_rejected = last_write.is_some_and(|write| write.error.is_some());
         let (mistake, candidates): (_, &[&str]) = match self.scenario {
+            _ if !self.observation.routes.usual.contains(topic) => (
+                "commit-before-write",
+                &[COMMIT_AFTER_WRITE, RETRY_OR_EXIT, "seek back to a record whose retry is not due yet"],
+            ),
             _ if was_rejected => ("delivery-error-ignored", &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND]),
             Scenario::DestinationFailed => {
                 ("destination-error-ignored", &[RETRY_OR_EXIT, SEEK_BACK, COMMIT_BY_HAND])
@@ -76,7 +80,7 @@ impl Evidence<'_> {
             Scenario::PartitionsAdded => ("reset-to-latest", &[RESET_TO_EARLIEST, FINISH_ON_SIGTERM]),
             Scenario::Rebalance => ("dropped-in-rebalance", &[FINISH_ON_REVOKE, COMMIT_BY_HAND]),
             Scenario::Sigterm => ("commit-on-exit", &[FINISH_ON_SIGTERM, COMMIT_AFTER_WRITE]),
-            _ => ("commit-before-write", &[COMMIT_AFTER_WRITE, SEEK_BACK]),
+            _ => ("commit-before-write", &[COMMIT_AFTER_WRITE, SEEK_BACK, MARK_AFTER_WRITE]),
         };
         Some(unproven(mistake, evidence, candidates))
     }

@@ -147,6 +147,7 @@ impl Evidence<'_> {
                     EXIT_ON_ERROR,
                     "give each wait a timeout, and resume paused partitions on every path",
                     "take fewer records in each poll, if a batch can outlast max.poll.interval.ms",
+                    "raise --timeout if it waits for a lock or a lease of a killed instance to expire",
                 ],
             )
         }
@@ -157,6 +158,16 @@ impl Evidence<'_> {
         let remedy =
             "to go on instead, catch the error for each record, and send that record to a dead-letter topic";
         finding("halts-on-bad-input", stall.describe(self.options), remedy)
+    }
+
+    pub(crate) fn keeps_refusing(&self) -> Option<Finding> {
+        let evidence = format!(
+            "the application still refused some of its feeds after {:?} (--drain) on a healthy cluster, and none in the baseline",
+            self.options.drain
+        );
+        let candidates =
+            &["replace the producer or exit when its errors persist; the application's output has them"];
+        self.observation.keeps_refusing.then(|| unproven("keeps-refusing", evidence, candidates))
     }
 
     pub(crate) fn needs_broker(&self) -> Option<Finding> {

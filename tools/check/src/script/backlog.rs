@@ -47,7 +47,10 @@ impl Trial<'_> {
             let records = records.min(self.context.next_number() - first);
             let started = Instant::now();
             let was_finished = !self.pause_in_backlog(topic, first, before).await?;
-            self.remark.set(Some(Remark::Backlog { records, was_finished }));
+            // The warning of an earlier step matters more.
+            if !matches!(self.remark.get(), Some(Remark::NeedsBroker { .. })) {
+                self.remark.set(Some(Remark::Backlog { records, was_finished }));
+            }
             if !was_finished || started.elapsed() > work {
                 break;
             }

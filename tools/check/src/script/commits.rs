@@ -39,7 +39,8 @@ impl Trial<'_> {
         self.hit(&format!("a commit of {target}"), vec![once(Rule { group: selector(name), ..rule })]).await
     }
 
-    /// The coordinator aborts the transaction and fences its producer, as it does after `transaction.timeout.ms`.
+    /// The coordinator aborts the transaction and fences its producer. To Kafka's clients, a transaction that has timed
+    /// out is just as fatal.
     async fn abort_during_commit(&self, target: &Target) -> Result<(), Error> {
         self.hold_commit(target).await?;
         self.context.note("aborting the transaction, and fencing its producer");

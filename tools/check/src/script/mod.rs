@@ -17,7 +17,9 @@ use futures::FutureExt;
 use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
 use minikafka_wire::ApiKey;
 
+use crate::context::wait_within;
 use crate::error::Error;
+use crate::feeder::Flow;
 use crate::reader::MALFORMED;
 use crate::scenario::Scenario;
 use crate::schedule::Step;
@@ -30,6 +32,7 @@ const RULE_DURATION_MS: u64 = 3_600_000;
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(4);
 /// How long the application gets to finish a step that a fault has just allowed.
 const REACTION: Duration = Duration::from_secs(1);
+const SEARCH_FOR_RARE_RECORD: Duration = Duration::from_secs(8);
 
 fn once(rule: Rule) -> Rule {
     Rule { count: Some(1), ..rule }
@@ -156,7 +159,18 @@ impl Trial<'_> {
     }
 
     async fn hit_write(&self, topic: &str, rule: Rule) -> Result<(), Error> {
-        self.hit(&format!("a write to {topic}"), vec![on_topic(topic, rule)]).await
+        let id = self.add_rule(on_topic(topic, rule)).await?;
+        let has_hit = async || self.has_hit(id);
+        self.feeder.resume();
+
+        // One of several topics may get only rare records.
+        let has_other_topics = self.profile.targets.written.len() > 1;
+        if has_other_topics && !wait_within(2 * REACTION + self.profile.pace.batch_time, has_hit).await {
+            self.feeder.flow.set(Flow::Fast);
+            wait_within(SEARCH_FOR_RARE_RECORD, has_hit).await;
+            self.feeder.resume();
+        }
+        self.wait_for(&format!("the fault hits a write to {topic}"), has_hit).await
     }
 
     fn has_request(&self, since_ms: u64, matches: impl Fn(&LoggedRequest) -> bool) -> bool {

@@ -29,8 +29,9 @@ impl Trial<'_> {
             return self.interrupt(step).await;
         }
 
+        let groups = self.wait_for_members(target).await?;
         self.hit("a batch", rules).await?;
-        self.revoke(&self.wait_for_members(target).await?).await?;
+        self.revoke(&groups).await?;
         self.let_fault_last(step, REACTION / 2).await?;
         if step.interruption.is_none() {
             self.cluster.lab.clear_rules(None).await?;
@@ -110,10 +111,11 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// A group whose last member has just exited refuses, and rebalances with the next one anyway.
+    /// A member may just have exited, or expired behind its held commit. It has then lost its partitions anyway.
     async fn force_rebalance(&self, group: &str) -> Result<(), Error> {
         self.wait_for(&format!("group {group} rebalances"), async || {
             self.cluster.lab.act_on_group(GroupAction::Rebalance { group: group.to_owned() }).await.is_ok()
+                || self.cluster.admin.describe_group(group).await.is_ok_and(|it| it.members.is_empty())
         })
         .await
     }

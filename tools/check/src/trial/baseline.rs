@@ -25,7 +25,9 @@ impl Trial<'_> {
 
         // Records that lack output look filtered, unless all output has ended at one moment.
         let mut stall = None;
-        if let Some(last) = self.delivered().pop() {
+        let delivered = self.delivered();
+        let may_pass_each_key_once = self.options.filter && delivered.len() <= self.options.keys() as usize;
+        if !may_pass_each_key_once && let Some(last) = delivered.last() {
             self.feeder.resume();
             stall = Box::pin(self.watch_output(last + 1, &(0..0))).await?;
         }

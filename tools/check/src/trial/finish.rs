@@ -53,6 +53,8 @@ impl Trial<'_> {
             instances,
             routes,
             pending,
+            pending_lines: self.reader.pending_lines.get(),
+            ever_in_results: self.reader.ever_in_results.take(),
             ..observation
         })
     }

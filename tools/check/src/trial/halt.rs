@@ -6,14 +6,33 @@ use std::time::Duration;
 use minikafka_history::Outputs;
 
 use super::Trial;
-use crate::context::wait_while_advancing;
+use crate::context::{wait_while_advancing, wait_within};
 use crate::error::Error;
 use crate::observation::{Stall, Symptom};
 
 /// A filter is suspected when it has dropped so many times more records in a row than ever before.
 const SUSPICIOUS_GAP: u32 = 10;
+/// A producer has recovered when it acknowledges so many rounds in a row.
+const ACKNOWLEDGED_ROUNDS: u32 = 4;
 
 impl Trial<'_> {
+    /// A client that is broken for one partition fails only some of the feeds, so its application is not stuck.
+    pub(super) async fn keeps_refusing(&self) -> bool {
+        let round = self.options.keys();
+        let first = self.context.next_number();
+        // The last round may still wait for its responses.
+        let answered = || first..self.context.next_number() - round;
+        let has_refusal = || {
+            let recent =
+                first.max(answered().end.saturating_sub(ACKNOWLEDGED_ROUNDS * round))..answered().end;
+            self.context.records().history.acknowledged_in(recent.clone()).count() < recent.len()
+        };
+        let has_recovered = async || answered().len() as u32 >= ACKNOWLEDGED_ROUNDS * round && !has_refusal();
+        self.profile.acknowledges_all
+            && !wait_within(self.options.drain, has_recovered).await
+            && has_refusal()
+    }
+
     /// Waits until the later stages have finished the judged records, and one from `first` on is delivered.
     /// Otherwise it tries a restart.
     pub(super) async fn watch_output(&self, first: u32, judged: &Range<u32>) -> Result<Option<Stall>, Error> {
@@ -35,6 +54,8 @@ impl Trial<'_> {
             }
         }
 
+        // A relay may back off for as long as missing output has to arrive.
+        let limit = limit.max(self.options.drain);
         let unfinished = || self.owes_output(first).then(|| self.replayed(first));
         if wait_while_advancing(limit, unfinished).await {
             return None;

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::context::{Context, POLL_INTERVAL, wait_while_advancing, wait_within};
 use crate::error::Error;
 use crate::feeder::{Feeder, Flow};
-use crate::observation::{Layout, Observation, Remark};
+use crate::observation::{BegunStep, Layout, Observation, Remark};
 use crate::options::Options;
 use crate::pace::Pace;
 use crate::profile::{Profile, Tracking};
@@ -180,23 +180,25 @@ impl<'a> Trial<'a> {
         self.context.records_mut().meter.pace.batch_time = Duration::ZERO;
         self.context.launcher.log.mark_fault();
 
-        let mut step_starts = Vec::new();
+        let mut steps = Vec::new();
         let mut missed = None;
         for step in self.plan.purpose.steps() {
             let result = async {
-                if !step_starts.is_empty() {
+                if !steps.is_empty() {
                     self.feeder.resume();
                     self.wait_for_output(self.context.next_number()).await?;
                 }
-                step_starts.push(self.context.next_number());
+                let first_record = self.context.next_number();
                 self.wait_for_moment(step).await?;
-                perform(step).await
+                let performed = perform(step).await;
+                steps.push(BegunStep { fault: step.fault, first_record, has_hit: performed.is_ok() });
+                performed
             };
             match Box::pin(result).await {
                 // A fault also misses an application that an earlier one has stopped for good.
                 Err(Error::Inconclusive(reason)) => missed = Some(reason),
                 // The earlier steps are still judged.
-                Err(Error::NotApplicable(reason)) if step_starts.len() > 1 => {
+                Err(Error::NotApplicable(reason)) if steps.len() > 1 => {
                     missed = Some(reason.to_owned());
                 }
                 other => other?,
@@ -209,11 +211,13 @@ impl<'a> Trial<'a> {
         }
 
         let (judged, stall) = self.drain(first).await?;
+        let keeps_refusing = stall.is_none() && self.keeps_refusing().await;
         Ok(Observation {
+            keeps_refusing,
             judged,
             stall,
             missed,
-            step_starts,
+            steps,
             remark: self.remark.get(),
             was_ahead: self.was_ahead.get(),
             has_repartitioned: self.has_repartitioned.get(),
