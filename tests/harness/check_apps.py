@@ -199,6 +199,7 @@ MISTAKES = [
         stuck=True,
         cured_by_restart=True,
     ),
+    App("python/mistakes/drops_last_poll.py", SINK, "sigterm", "commit-on-exit", ROWS),
 ]
 TOKEN_APPS = [
     App("python/oauth.py", OAUTH),

@@ -18,9 +18,20 @@ use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS, SHORT_STOP};
 use crate::targets::Target;
 use crate::trial::Trial;
 
-/// The times from a burst of input to SIGTERM: one for a queue that empties fast, one for a buffer that fills late.
-const SIGTERM_DELAYS: [Duration; 2] = [Duration::from_millis(30), Duration::from_millis(350)];
+/// The input before each SIGTERM, and its time: a burst for a queue that empties fast, one for a buffer that fills
+/// late, and a stream for a poll that returns a record after the signal.
+const BEFORE_SIGTERM: [(Input, Duration); 3] = [
+    (Input::Burst, Duration::from_millis(30)),
+    (Input::Burst, Duration::from_millis(350)),
+    (Input::Stream, Duration::from_millis(100)),
+];
 const MAX_BURST: u32 = 300;
+
+#[derive(PartialEq)]
+enum Input {
+    Burst,
+    Stream,
+}
 
 impl Trial<'_> {
     /// A correct application promises nothing now, and is killed all the same.
@@ -77,8 +88,8 @@ impl Trial<'_> {
     }
 
     pub(super) async fn sigterm(&self) -> Result<(), Error> {
-        for delay in SIGTERM_DELAYS {
-            if self.options.feed.is_some() {
+        for (input, delay) in BEFORE_SIGTERM {
+            if input == Input::Stream || self.options.feed.is_some() {
                 self.feeder.flow.set(Flow::Fast);
             } else {
                 // The extra round leaves a rest in a buffer of a round size.
@@ -86,9 +97,12 @@ impl Trial<'_> {
                 self.feeder.burst(records + self.options.keys()).await?;
             }
             sleep(delay).await;
-            self.feeder.resume();
+
+            // A producer that has stopped refuses at once, so a fast feed would use up the ids.
+            self.feeder.flow.set(if self.options.feed.is_some() { Flow::Steady } else { Flow::Fast });
             let mut supervised = self.supervisor.lock().await;
             let has_stopped = self.supervisor.stop(&mut supervised, LONG_STOP).await;
+            self.feeder.resume();
             self.supervisor.restart(&mut supervised).await?;
             drop(supervised);
             if !has_stopped {
