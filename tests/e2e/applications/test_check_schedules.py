@@ -190,3 +190,13 @@ def test_a_producer_that_goes_on_refusing_some_records_gets_a_warning(tmp_path):
     assert (code, [it["mistake"] for it in report["scenarios"][1]["warnings"]]) == (0, ["keeps-refusing"]), (
         report
     )
+
+
+@pytest.mark.slow
+def test_a_restart_that_is_slower_than_the_first_start_is_no_stall(tmp_path):
+    start = "time.sleep(22 if os.path.exists(sys.argv[2]) else 8); open(sys.argv[2], 'w')\nservers ="
+    app = example(tmp_path, "correct/http_producer.py", "servers =", start)
+    code, report = check(
+        tmp_path, *HTTP, "--timeout=20s", "--schedule=kill-before-write", *app, *PORT, *STATE
+    )
+    assert code == 0, report

@@ -45,6 +45,14 @@ impl Trial<'_> {
         Ok((judged, stall))
     }
 
+    /// How long the application may make no progress while so many records wait. The time of a restart is no stall, and
+    /// on a busy machine it can be much longer than the first start.
+    pub(super) fn stall_limit(&self, waiting: u32) -> Duration {
+        let limit = self.options.timeout.max(self.profile.longest_pause(waiting));
+        let was_restarted = self.supervisor.instances.borrow().len() > 1;
+        if was_restarted { limit + 2 * self.start_time.get() } else { limit }
+    }
+
     async fn drain_consumer(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
         let input = &self.options.input;
         let healed = self.context.next_number();
@@ -52,7 +60,7 @@ impl Trial<'_> {
         let judged = first..self.context.next_number();
         let ends = self.context.records().ends();
         self.feeder.resume();
-        let limit = self.options.timeout.max(self.profile.longest_pause(self.lag(input, &ends)));
+        let limit = self.stall_limit(self.lag(input, &ends));
         let crashes = self.supervisor.crashes.get();
         let has_bad_input = self.plan.purpose.first_fault().is_some_and(Scenario::has_bad_input);
         let crash_loop = async {
@@ -83,7 +91,7 @@ impl Trial<'_> {
     }
 
     async fn drain_producer(&self, first: u32) -> Result<(Range<u32>, Option<Stall>), Error> {
-        let limit = self.options.timeout.max(self.profile.longest_pause(0));
+        let limit = self.stall_limit(0);
         let crashes = self.supervisor.crashes.get();
         let healed = self.context.next_number();
         let mut stall = None;
@@ -106,7 +114,7 @@ impl Trial<'_> {
         }
         self.supervisor.stop(&mut *self.supervisor.lock().await, LONG_STOP).await;
         self.supervisor.resume().await?;
-        self.acknowledges_within(self.options.timeout.max(self.profile.longest_pause(0))).await;
+        self.acknowledges_within(self.stall_limit(0)).await;
         self.wait_for_missing(judged).await;
         Ok(())
     }

@@ -43,7 +43,7 @@ impl Trial<'_> {
     }
 
     pub(super) async fn find_halt(&self, first: u32, judged: &Range<u32>) -> Option<Stall> {
-        let limit = self.options.timeout.max(self.profile.longest_pause(self.missing(judged).len() as u32));
+        let limit = self.stall_limit(self.missing(judged).len() as u32);
         let crashes = self.supervisor.crashes.get();
 
         // Their order is unknown, so each pass may take the records through only one more of them.
