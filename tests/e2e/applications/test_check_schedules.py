@@ -183,8 +183,8 @@ def test_accepted_duplicates_do_not_end_the_search_for_a_loss(tmp_path):
 @pytest.mark.slow
 def test_a_producer_that_goes_on_refusing_some_records_gets_a_warning(tmp_path):
     status = "self.send_response(503 if delivery.result() else 200)"
-    broken = "Orders.failed = getattr(Orders, 'failed', None) or delivery.result(); "
-    broken += status.replace(" else", " or (Orders.failed and order[-3] % 2) else")
+    broken = "delivery.result() and setattr(Orders, 'failed', True); "
+    broken += status.replace(" else", " or (hasattr(Orders, 'failed') and order[-3] % 2) else")
     app = example(tmp_path, "correct/http_producer.py", status, broken)
     code, report = check(tmp_path, *HTTP, "--schedule=write-rejected", *app, *PORT)
     assert (code, [it["mistake"] for it in report["scenarios"][1]["warnings"]]) == (0, ["keeps-refusing"]), (

@@ -7,14 +7,21 @@ import os
 import sys
 import time
 
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 buffer: list[bytes] = []
 
 
+def commit(consumer: Consumer) -> None:
+    try:
+        consumer.commit(asynchronous=False)
+    except KafkaException as error:
+        print(f"a commit failed during a rebalance: {error}")
+
+
 def on_revoke(consumer: Consumer, _: list[TopicPartition]) -> None:
     if buffer:
-        consumer.commit(asynchronous=False)
+        commit(consumer)
         buffer.clear()
 
 
@@ -31,5 +38,5 @@ while True:
         with open(sys.argv[1], "ab") as file:
             file.writelines(buffer)
         buffer.clear()
-        consumer.commit(asynchronous=False)
+        commit(consumer)
         written_at = time.monotonic()
