@@ -133,9 +133,11 @@ impl Traces {
         options: &Options,
         history: Option<(&Observation, Reference)>,
     ) {
-        let Some(lab) = self.lab.filter(|_| report.needs_attention()) else {
+        if !report.needs_attention() {
             return;
-        };
+        }
+        let Some(lab) = self.lab else { return };
+
         if report.status == Status::Inconclusive {
             report.activity = Some(lab.requests(describe_requests));
             report.output_tail = self.log.tail();
