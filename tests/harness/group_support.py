@@ -27,6 +27,10 @@ class Group:
     def ask(self, api: str, version: int, **fields: Any) -> Any:
         return ask(self.node, api, version, {"GroupId": self.name, **fields})
 
+    def commit_eventually(self, topic: str, offset: int) -> None:
+        """Commits as a client does: on a slow machine the coordinator can move at any time."""
+        eventually("a commit succeeds", lambda: self.find() and self.commit(topic, offset) == 0, 60)
+
     def join(self, session: int = 60_000) -> Any:
         protocols = [{"Name": "range", "Metadata": bytes(10)}]
         return self.ask(

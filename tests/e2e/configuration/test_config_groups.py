@@ -164,7 +164,7 @@ def test_commits_fail_below_the_minimum_isr_while_reads_continue():
     with small_cluster(config | {"min.insync.replicas": 2, "offsets.commit.timeout.ms": 6000}, 3) as c:
         topic, group = c.create("t", [[1, 2, 3]]), Group(c)
         (follower,) = (c.brokers[id] for id in c.partition(OFFSETS)["replicas"] if id != group.node.id)
-        wait("a commit succeeds", lambda: group.commit(topic, 1) == 0)
+        group.commit_eventually(topic, 1)
         follower.stop()
         started = time.monotonic()
         assert (group.commit(topic, 2), group.offsets()) == (15, [1])

@@ -143,7 +143,7 @@ def test_an_exporter_lists_groups_and_their_offsets(c):
     assert (listed.valid, listed.errors) == ([], [])
     log, group = Log(c), Group(c)
     assert len(c.partition(OFFSETS)["replicas"]) == 3
-    eventually("a commit succeeds", lambda: group.commit(log.name, 7) == 0, 30)
+    group.commit_eventually(log.name, 7)
     assert [it.group_id for it in admin.list_consumer_groups().result(30).valid] == [group.name]
     assert admin.describe_consumer_groups([group.name])[group.name].result(30).is_simple_consumer_group
     request = [confluent_kafka.ConsumerGroupTopicPartitions(group.name)]

@@ -49,7 +49,7 @@ def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
                 assert read_all(c.bootstrap, topic, partition, count=len(expected)) == expected
             group = Group(c, "upgraded")
             assert group.offsets() == [7] * (len(added) - 1)
-            lab.eventually("a commit succeeds", lambda g=group, t=topic: g.commit(t, 7) == 0, 60)
+            group.commit_eventually(topic, 7)
             if version >= 3:
                 assert read_all(c.bootstrap, "compacted", count=len(COMPACTED)) == COMPACTED
                 assert Group(c, "stored").offsets() == [42]

@@ -24,13 +24,11 @@ def test_every_partition_is_fetched_after_its_thread_changes_during_a_reconnecti
 
         # The four threads lose their streams, and then take so long to connect that four new ones overtake them.
         seen = len(c.kinds(follower))
-        fault = {"kind": "replication", "direction": "out"}
-        follower.post(
-            "/v1/faults", fault | {"action": "delay", "delay_ms": CONNECT_DELAY_MS, "for_ms": 600_000}
-        )
-        follower.post("/v1/faults", fault | {"action": "drop", "for_ms": 2000})
+        fault = {"kind": "replication", "direction": "out", "for_ms": 600_000}
+        follower.post("/v1/faults", fault | {"action": "delay", "delay_ms": CONNECT_DELAY_MS})
+        drop = follower.post("/v1/faults", fault | {"action": "drop"})
         wait("the streams are lost", lambda: len(threads("lost the stream")) == 4)
-        wait("only the delay is left", lambda: len(follower.faults()) == 1)
+        follower.post(f"/v1/faults?id={drop['id']}", {}, "DELETE")
         time.sleep(0.3)
         follower.post("/v1/faults", {}, "DELETE")
         assert configure(follower, BROKER, "2", num_replica_fetchers=8) == (0, None)
