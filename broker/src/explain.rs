@@ -439,6 +439,8 @@ impl Explainer {
                 reported_ms_ago: progress.asked.map(|at| ms(now.since(at))),
                 fetches_behind: fetches.unwrap_or(0),
                 joining: status.joining.contains(id),
+                straggler_ms: status.straggler_waits.get(id).copied().map(ms),
+                held_for_ms: status.held.get(id).map(|until| ms(until.since(now))),
             }
         };
         status.followers.iter().map(follower).collect()

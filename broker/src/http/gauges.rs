@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use minikafka_metadata::Image;
+use minikafka_model::Mono;
 use minikafka_model::metric::broker as list;
 use minikafka_node::{Clock, Scrape};
 use minikafka_replication::{ReplicaStatus, RoleName};
@@ -63,7 +64,7 @@ impl Gauges {
         let image = self.metadata.load();
         let mut sums = Sums::default();
         for hosted in self.partitions.all() {
-            replica(&hosted, &image, &mut sums, scrape);
+            replica(&hosted, &image, self.clock.mono(), &mut sums, scrape);
             sums.late_transactions += usize::from(self.has_late_transaction(&hosted));
         }
         scrape.put(&list::BROKER_STATE, &[], state);
@@ -151,7 +152,7 @@ impl Gauges {
     }
 }
 
-fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scrape) {
+fn replica(hosted: &Partition, image: &Image, now: Mono, sums: &mut Sums, scrape: &mut Scrape) {
     let (status, stable) = hosted.status(image);
     let log = hosted.try_lock().and_then(|core| {
         core.replica.log().map(|log| (log.size(), log.segment_count(), log.producers().entries().len()))
@@ -171,6 +172,13 @@ fn replica(hosted: &Partition, image: &Image, sums: &mut Sums, scrape: &mut Scra
                 scrape.put(metric, &labels, 0);
             }
         }
+    }
+    for (follower, until) in &status.held {
+        scrape.seconds(
+            &list::STRAGGLER_HOLD_LEFT,
+            &[&hosted.topic, &hosted.at.partition, follower],
+            until.since(now),
+        );
     }
     sums.offline += usize::from(status.offline_reason.is_some());
     sums.failed += usize::from(status.leader.is_some() && status.not_fetching.is_some());

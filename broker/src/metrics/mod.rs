@@ -36,6 +36,7 @@ pub(crate) struct BrokerMetrics {
     pub(crate) consumer_fetch_expires: Count,
     pub(crate) follower_fetch_expires: Count,
     isr_shrinks: Count,
+    straggler_holds: Count,
     isr_expands: Count,
     damage_found: Count,
     repairs_completed: Count,
@@ -122,6 +123,7 @@ impl BrokerMetrics {
         match event {
             ReplicaEvent::IsrCommitted { reason: IsrDecision::ShrinkConfirmed, .. } => self.isr_shrinks.one(),
             ReplicaEvent::IsrCommitted { reason: IsrDecision::ExpandConfirmed, .. } => self.isr_expands.one(),
+            ReplicaEvent::StragglerHeld { .. } => self.straggler_holds.one(),
             ReplicaEvent::IsrRefused { .. } => self.failed_isr_updates.one(),
             ReplicaEvent::Truncation { from, to, .. } => {
                 self.truncated.add(u64::try_from(from.0 - to.0).unwrap_or(0));
@@ -153,6 +155,7 @@ impl BrokerMetrics {
         scrape.times(&list::LOCK_HOLD, &[], &self.lock_hold);
         scrape.put(&list::CONNECTIONS, &[], self.connections.load(Ordering::Relaxed));
         for (metric, count) in [
+            (&list::STRAGGLER_HOLDS, &self.straggler_holds),
             (&list::ISR_SHRINKS, &self.isr_shrinks),
             (&list::ISR_EXPANDS, &self.isr_expands),
             (&list::FAILED_ISR_UPDATES, &self.failed_isr_updates),

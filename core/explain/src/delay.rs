@@ -13,6 +13,10 @@ use crate::view::{ClusterView, names};
 const MIN_FAILOVER_MS: u64 = 1000;
 /// A measured speed varies, so a write is promised only if its timeout leaves this much to spare.
 const MARGIN_PERCENT: u64 = 20;
+/// `minikafka.replica.straggler.ms` leaves at least this many members, whatever the minimum.
+const MIN_ISR_WITHOUT_STRAGGLERS: usize = 2;
+/// Allows for the other followers to get the write, and for the controller to commit the ISR without a straggler.
+const ISR_CHANGE_MS: u64 = 100;
 
 /// Describes each replica, and several silent members together.
 fn sentences(lagging: &[LaggingReplica]) -> Vec<String> {
@@ -26,18 +30,39 @@ fn sentences(lagging: &[LaggingReplica]) -> Vec<String> {
     std::iter::once(together).chain(others.into_iter().map(LaggingReplica::text)).collect()
 }
 
-/// The size of the ISR without these replicas.
-fn remaining(leader: &ReplicaDiagnostics, leaving: &[&LaggingReplica]) -> usize {
-    leader.isr.iter().filter(|id| leaving.iter().all(|it| it.id != **id)).count()
-}
-
 impl ClusterView<'_> {
+    /// The size of the ISR without these replicas, and with the stragglers that return in their place.
+    fn remaining(&self, leader: &ReplicaDiagnostics, leaving: &[&LaggingReplica]) -> usize {
+        let staying = leader.isr.iter().filter(|id| leaving.iter().all(|it| it.id != **id)).count();
+        if staying >= leader.needed.max(MIN_ISR_WITHOUT_STRAGGLERS) {
+            return staying;
+        }
+        let held = leader.followers.iter().filter(|it| it.held_for_ms.is_some());
+        staying + held.filter(|it| self.lagging_replica(leader, it).is_none()).count()
+    }
+
+    /// The followers that delay the write.
+    fn lagging_followers(&self, leader: &ReplicaDiagnostics) -> Vec<LaggingReplica> {
+        let awaited =
+            leader.followers.iter().filter(|it| self.query.acks == Acks::All && is_awaited(leader, it));
+        let mut lagging: Vec<_> = awaited.filter_map(|it| self.lagging_replica(leader, it)).collect();
+
+        let prompt_replicas = self.remaining(leader, &Vec::from_iter(&lagging));
+        if prompt_replicas >= leader.needed.max(MIN_ISR_WITHOUT_STRAGGLERS) {
+            for replica in &mut lagging {
+                let follower = leader.followers.iter().find(|it| it.id == replica.id);
+                if let Some(wait_ms) = follower.and_then(|it| it.straggler_ms) {
+                    replica.leaves_ms = replica.leaves_ms.min(wait_ms + ISR_CHANGE_MS);
+                }
+            }
+        }
+        lagging
+    }
+
     /// An accepted write waits for the leader's disk and, with acks=all, for the followers.
     pub(crate) fn delayed(&self) -> Option<Verdict> {
         let leader = self.leader()?;
-        let awaited =
-            leader.followers.iter().filter(|it| self.query.acks == Acks::All && is_awaited(leader, it));
-        let lagging: Vec<_> = awaited.filter_map(|it| self.lagging_replica(leader, it)).collect();
+        let lagging = self.lagging_followers(leader);
         let disk = self.leader_disk_problem().map(|problem| problem.text);
         let text = disk.into_iter().chain(sentences(&lagging)).collect::<Vec<_>>().join(" ");
         let disk_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
@@ -67,7 +92,10 @@ impl ClusterView<'_> {
         } else if leaving.is_empty() {
             "The write succeeds once the record is replicated".to_owned()
         } else if leaving.iter().any(|it| it.is_member) {
-            format!("The ISR shrinks, and the write succeeds with the other {}", remaining(leader, &leaving))
+            format!(
+                "The ISR shrinks, and the write succeeds with the other {}",
+                self.remaining(leader, &leaving)
+            )
         } else {
             "The write succeeds once the leader stops waiting".to_owned()
         };
@@ -112,7 +140,7 @@ impl ClusterView<'_> {
             );
             return Some((cause, text));
         }
-        let left = remaining(leader, &members);
+        let left = self.remaining(leader, &members);
         let text = format!(
             "The ISR shrinks to {left} of {} required replicas in about {}. This write times out, and later \
              writes fail with NOT_ENOUGH_REPLICAS.",

@@ -153,6 +153,18 @@ impl ClusterView<'_> {
         follower: &FollowerDiagnostics,
     ) -> (Cause, String) {
         let id = follower.id;
+        if let Some(ms) = follower.held_for_ms {
+            let hold = format!(
+                "is held out as a straggler, because a write waited longer than minikafka.replica.straggler.ms \
+                 for it. It may return in {}, or when the ISR needs it",
+                Elapsed(ms)
+            );
+            return match self.lagging_replica(leader, follower) {
+                Some(lagging) => (lagging.cause, format!("{}. It {hold}", lagging.why)),
+                None => (Cause::FollowerSlow, hold),
+            };
+        }
+
         let since = follower.caught_up_ms_ago.map_or_else(
             || "not caught up in this leader epoch".to_owned(),
             |ms| format!("last caught up {} ago", Elapsed(ms)),

@@ -267,6 +267,12 @@ pub struct FollowerDiagnostics {
     /// Whether it is outside the ISR, and only its lag keeps it from joining.
     #[serde(default)]
     pub joining: bool,
+    /// `minikafka.replica.straggler.ms`, if it applies to this follower.
+    #[serde(default)]
+    pub straggler_ms: Option<u64>,
+    /// If it is held out of the ISR as a straggler: the time until it may return.
+    #[serde(default)]
+    pub held_for_ms: Option<u64>,
 }
 
 /// How fast a fetch stream carries the records of one partition.

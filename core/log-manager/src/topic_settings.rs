@@ -91,6 +91,9 @@ impl TopicSettings {
             },
             replica: ReplicaConfig {
                 min_insync_replicas: replication.min_insync_replicas,
+                straggler_wait: unsigned(topic::MINIKAFKA_REPLICA_STRAGGLER_MS)
+                    .filter(|ms| *ms > 0)
+                    .map(Duration::from_millis),
                 log_append_time,
                 ..config.replica.clone()
             },

@@ -12,6 +12,8 @@ pub struct ReplicaConfig {
     pub min_insync_replicas: usize,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max: Duration,
+    /// `minikafka.replica.straggler.ms`, unless it is off.
+    pub straggler_wait: Option<Duration>,
     /// `replica.fetch.backoff.ms`: the delay before a follower retries a partition after an error.
     pub fetch_backoff: Duration,
     /// `message.timestamp.type=LogAppendTime`: the leader stamps the records.
@@ -29,6 +31,7 @@ impl Default for ReplicaConfig {
         ReplicaConfig {
             min_insync_replicas: 1,
             lag_time_max: Duration::from_secs(30),
+            straggler_wait: None,
             fetch_backoff: Duration::from_secs(1),
             log_append_time: false,
             recent: BatchCacheBudget::default(),

@@ -85,6 +85,24 @@ pub enum ReplicaEvent {
         /// The partition epoch it was built on.
         partition_epoch: PartitionEpoch,
     },
+    /// The leader gave up on a follower that delayed a write, and keeps it from joining the ISR.
+    StragglerHeld {
+        /// The reason code.
+        reason: Reason,
+        /// The follower.
+        broker: BrokerId,
+        /// The record that it lacked.
+        offset: Offset,
+        /// The time after which it may join.
+        hold_ms: u64,
+    },
+    /// A straggler may join the ISR again.
+    StragglerReleased {
+        /// Why its hold ended.
+        reason: Reason,
+        /// The follower.
+        broker: BrokerId,
+    },
     /// A request was refused because of its epoch.
     Fencing {
         /// The check that failed.
@@ -296,6 +314,14 @@ impl fmt::Display for ReplicaEvent {
                 "The controller rejected the ISR {} based on partition epoch {partition_epoch}: {reason}",
                 Members(wanted)
             ),
+            ReplicaEvent::StragglerHeld { reason, broker, offset, hold_ms } => write!(
+                f,
+                "Broker {broker} is a straggler at offset {offset}: {reason}. It may return to the ISR in \
+                 {hold_ms} ms, or when it is needed"
+            ),
+            ReplicaEvent::StragglerReleased { reason, broker } => {
+                write!(f, "Broker {broker} may return to the ISR: {reason}")
+            }
             ReplicaEvent::Fencing { reason, broker, their_epoch, our_epoch, broker_epoch } => write!(
                 f,
                 "Rejected a fetch from broker {broker} (broker epoch {broker_epoch}) with leader epoch \

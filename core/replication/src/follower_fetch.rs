@@ -199,6 +199,7 @@ impl Leader {
             self.maybe_remove_full_follower(replica, now, fetch.broker, out);
         }
         self.maybe_expand_isr(replica, now, fetch.broker, out);
+        self.handle_stragglers(replica, now, out);
     }
 
     /// Followers read up to the log end. With nothing to send, the fetch waits for the next append.

@@ -33,6 +33,7 @@ impl Replica {
                 out.push(Effect::Produced { ticket, done: ProduceDone::Committed(written) });
             }
             leader.maybe_increment_high_watermark(replica, now, out);
+            leader.handle_stragglers(replica, now, out);
         });
     }
 }

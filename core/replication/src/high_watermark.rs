@@ -57,21 +57,29 @@ impl Leader {
         }
         for (follower, progress) in &self.followers {
             seeded_bug!(replica.config, HighWatermarkOverCommittedIsr => if !self.isr.committed().contains(follower) { continue });
-            // A follower joins by reaching the high watermark. If that ran ahead, no follower could catch up
-            // with a busy leader that is alone in its ISR.
-            let is_about_to_join = progress.caught_up_within(now, replica.config.lag_time_max)
-                && self.may_join(replica, *follower);
-            if self.isr.maximal_contains(*follower) || is_about_to_join {
+            if self.is_awaited(replica, now, *follower) {
                 smallest = smallest.min(progress.acknowledged?);
             }
         }
         Some(smallest)
     }
 
+    /// Whether the high watermark waits for this follower.
+    pub(crate) fn is_awaited(&self, replica: &ReplicaState, now: Mono, follower: BrokerId) -> bool {
+        // A follower joins by reaching the high watermark. If that ran ahead, no follower could catch up
+        // with a busy leader that is alone in its ISR.
+        let is_about_to_join = || {
+            self.followers[&follower].caught_up_within(now, replica.config.lag_time_max)
+                && self.may_join(replica, follower)
+        };
+        self.isr.maximal_contains(follower) || is_about_to_join()
+    }
+
     /// Whether only its lag keeps a follower out of the ISR. Waiting for any other is futile (KAFKA-15021).
     pub(crate) fn may_join(&self, replica: &ReplicaState, follower: BrokerId) -> bool {
         replica.is_eligible(follower)
             && !self.throttled.contains(&follower)
+            && !self.holds.contains(follower)
             && self.followers.get(&follower).is_some_and(|progress| !progress.cannot_append)
     }
 

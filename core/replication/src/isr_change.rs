@@ -30,6 +30,7 @@ impl Replica {
     ) {
         self.run_as_leader(out, |leader, replica, out| {
             leader.handle_isr_response(replica, now, proposal, response, out);
+            leader.handle_stragglers(replica, now, out);
         });
     }
 
@@ -40,6 +41,10 @@ impl Replica {
     pub fn postpone_late_isr_check(&mut self, now: Mono) {
         let Some(Online { role, state }) = self.online_mut() else { return };
         let Some(leader) = role.as_leader_mut() else { return };
+        if let Some(limit) = state.config.straggler_wait {
+            leader.watched_writes.postpone_after_pause(now, limit);
+        }
+
         let interval = state.config.isr_check_interval();
         if now.since(leader.next_isr_check) >= interval && !leader.is_isr_check_postponed {
             leader.next_isr_check = now.after(interval);
@@ -87,8 +92,8 @@ impl Leader {
         follower: BrokerId,
         out: &mut Vec<Effect>,
     ) {
-        if self.isr.in_flight() || self.isr.committed().contains(&follower) || !replica.is_eligible(follower)
-        {
+        let is_barred = !replica.is_eligible(follower) || self.holds.contains(follower);
+        if self.isr.in_flight() || self.isr.committed().contains(&follower) || is_barred {
             return;
         }
         // A parked stream can outlive its follower's assignment.
@@ -150,7 +155,7 @@ impl Leader {
         }
     }
 
-    fn propose_shrink(
+    pub(crate) fn propose_shrink(
         &mut self,
         replica: &ReplicaState,
         now: Mono,
@@ -260,6 +265,8 @@ impl Leader {
             }
             IsrResponse::NotApplied => {
                 self.isr.revert();
+                // An overdue write would otherwise repeat the proposal at once.
+                self.watched_writes.restart_waits();
                 out.push(rejected(Reason::NotApplied));
                 self.maybe_increment_high_watermark(replica, now, out);
             }
@@ -297,6 +304,7 @@ impl Leader {
         }
         self.maybe_increment_high_watermark(replica, now, out);
         self.maybe_expand_isr_with_parked(replica, now, out);
+        self.handle_stragglers(replica, now, out);
     }
 
     /// Adopts an ISR that the controller has committed, and returns the event that reports it.

@@ -1,6 +1,6 @@
 //! What a leader knows in one leader epoch: the ISR, the progress of its followers and the waiting writes.
 //!
-//! Its rules are in `produce.rs`, `follower_fetch.rs`, `high_watermark.rs` and `isr_change.rs`.
+//! Its rules are in `produce.rs`, `follower_fetch.rs`, `high_watermark.rs`, `isr_change.rs` and `straggler/`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use crate::outcome::{ProduceDone, Written};
 use crate::progress::{CaughtUpSamples, Progress};
 use crate::purgatory::Purgatory;
 use crate::state::ReplicaState;
+use crate::straggler::{Holds, WatchedWrites};
 use crate::verification::RecentMarkers;
 
 /// The maximum number of parked streams per follower.
@@ -38,6 +39,10 @@ pub(crate) struct Leader {
     /// since their registration changed.
     pub(crate) throttled: BTreeSet<BrokerId>,
     pub(crate) purgatory: Purgatory,
+    /// The waiting writes that may reveal a straggler.
+    pub(crate) watched_writes: WatchedWrites,
+    /// The stragglers that may not join the ISR yet.
+    pub(crate) holds: Holds,
     pub(crate) markers: RecentMarkers,
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) batch_cache: BatchCache,
@@ -74,6 +79,8 @@ impl Leader {
             samples: CaughtUpSamples::default(),
             throttled: BTreeSet::new(),
             purgatory: Purgatory::default(),
+            watched_writes: WatchedWrites::default(),
+            holds: Holds::default(),
             markers: RecentMarkers::default(),
             batch_cache: BatchCache::new(metadata.leader_epoch, &replica.config.recent),
             parked_streams: Vec::new(),
@@ -93,6 +100,11 @@ impl Leader {
         self.leadership_start = previous.leadership_start;
         self.purgatory = std::mem::take(&mut previous.purgatory);
         self.markers = std::mem::take(&mut previous.markers);
+        self.holds = std::mem::take(&mut previous.holds);
+
+        // Every follower must report its log end again.
+        self.watched_writes = std::mem::take(&mut previous.watched_writes);
+        self.watched_writes.restart_waits();
     }
 
     /// Ends what is bound to one epoch: the followers' fetches and a pending ISR change.

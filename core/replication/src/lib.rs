@@ -69,6 +69,7 @@ mod seeded;
 mod set_aside;
 mod state;
 mod status;
+mod straggler;
 mod succession;
 mod throttle;
 mod transaction;

@@ -14,6 +14,8 @@ pub struct PartitionMetadata {
     pub isr: BTreeSet<BrokerId>,
     /// The replicas that a reassignment is adding and that cannot be elected yet.
     pub adding: BTreeSet<BrokerId>,
+    /// The replicas that a reassignment needs in the ISR in order to complete.
+    pub needed_by_reassignment: BTreeSet<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
     pub leader_epoch: LeaderEpoch,
@@ -50,6 +52,7 @@ impl From<&PartitionState> for PartitionMetadata {
         };
         PartitionMetadata {
             adding: state.adding.iter().copied().filter(|id| !electable(id)).collect(),
+            needed_by_reassignment: needed_by_reassignment(state),
             replicas: state.replicas.clone(),
             isr: state.isr_set(),
             leader: state.leader,
@@ -60,6 +63,16 @@ impl From<&PartitionState> for PartitionMetadata {
                 minikafka_metadata::Recovery::Recovering => Recovery::Recovering,
             },
         }
+    }
+}
+
+/// A reassignment waits for its new replicas. If it goes on after they have joined, it waits for those that stay.
+fn needed_by_reassignment(state: &PartitionState) -> BTreeSet<BrokerId> {
+    let new_replicas_have_joined = state.adding.iter().all(|id| state.isr.contains(id));
+    if state.is_reassigning() && new_replicas_have_joined {
+        state.replicas.iter().copied().filter(|id| !state.removing.contains(id)).collect()
+    } else {
+        state.adding.iter().copied().collect()
     }
 }
 

@@ -187,7 +187,19 @@ impl Leader {
                 return refuse(ProduceRefusal::Producer { refusal, log_start_offset });
             }
         };
-        Ok(self.acknowledge_or_delay(replica, written, produce.acks, produce.ticket, produce.deadline))
+
+        if origin == AppendOrigin::Coordinator {
+            // It waits for the high watermark by itself, whatever its `acks`.
+            self.watch_write(replica, now.mono, written.last_offset);
+        }
+        Ok(self.acknowledge_or_delay(
+            replica,
+            now.mono,
+            written,
+            produce.acks,
+            produce.ticket,
+            produce.deadline,
+        ))
     }
 
     /// Appends batches that fit one segment and wakes the followers. A full disk refuses all of them.
@@ -228,6 +240,7 @@ impl Leader {
     pub(crate) fn acknowledge_or_delay(
         &mut self,
         replica: &ReplicaState,
+        now: Mono,
         written: Written,
         acks: Acks,
         ticket: Ticket,
@@ -236,7 +249,10 @@ impl Leader {
         let is_committed = written.last_offset < replica.high_watermark;
         seeded_bug!(replica.config, AckOnAppend => let is_committed = true);
         match acks {
-            Acks::All if !is_committed => self.purgatory.await_commit(ticket, written, deadline),
+            Acks::All if !is_committed => {
+                self.purgatory.await_commit(ticket, written, deadline);
+                self.watch_write(replica, now, written.last_offset);
+            }
             Acks::Leader if written.last_offset >= replica.flushed_end() => {
                 self.purgatory.await_sync(ticket, written, deadline.after(SYNC_GRACE));
             }

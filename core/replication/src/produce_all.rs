@@ -99,7 +99,7 @@ impl Replica {
         let online = self.online_mut().filter(|it| !it.state.is_read_only())?;
         let leader = online.role.as_leader_mut().filter(|it| it.since == leader_since)?;
         let deadline = if leader.is_under_min_isr(&online.state) { now } else { deadline };
-        Some(leader.acknowledge_or_delay(&online.state, written, Acks::All, ticket, deadline))
+        Some(leader.acknowledge_or_delay(&online.state, now, written, Acks::All, ticket, deadline))
     }
 
     fn produce_together(
@@ -158,7 +158,7 @@ impl Leader {
         let (batches, writes): (Vec<_>, Vec<_>) = writes.into_iter().map(assign).unzip();
         let appended = self.append_to_log(replica, now, &batches, out)?;
         let acknowledge = |(written, acks, ticket, deadline)| {
-            self.acknowledge_or_delay(replica, written, acks, ticket, deadline)
+            self.acknowledge_or_delay(replica, now.mono, written, acks, ticket, deadline)
         };
         Ok(appended.map(|()| writes.into_iter().map(acknowledge).collect()))
     }

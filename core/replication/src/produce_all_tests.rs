@@ -31,6 +31,7 @@ fn leader(isr: &[i32]) -> (Replica, SimDisk) {
     let mut replica = Replica::new(at, BrokerId(1), log, None, config);
     let metadata = PartitionMetadata {
         adding: Default::default(),
+        needed_by_reassignment: Default::default(),
         replicas: vec![BrokerId(1), BrokerId(2)],
         isr: isr.iter().copied().map(BrokerId).collect(),
         leader: Some(BrokerId(isr[0])),

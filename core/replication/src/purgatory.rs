@@ -103,6 +103,11 @@ impl Purgatory {
         self.earliest_deadline.filter(|_| !self.writes.is_empty())
     }
 
+    /// The last offset of the newest write that waits for the high watermark.
+    pub(crate) fn last_awaiting_commit(&self) -> Option<Offset> {
+        self.writes.iter().rfind(|it| !it.awaits_sync).map(|it| it.written.last_offset)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.writes.len()
     }

@@ -234,6 +234,11 @@ impl Replica {
             leader.maybe_increment_high_watermark(replica, now, out);
             leader.expire_writes(replica, now, out);
             leader.maybe_shrink_isr(replica, now, out);
+
+            if let Some(limit) = replica.config.straggler_wait {
+                leader.watched_writes.check(now, limit);
+            }
+            leader.handle_stragglers(replica, now, out);
         });
     }
 
@@ -245,7 +250,13 @@ impl Replica {
     /// When [`Replica::tick`] has something to do.
     pub fn next_wake(&self) -> Option<Mono> {
         let (leader, _) = self.as_leader()?;
-        leader.purgatory.next_deadline().into_iter().chain([leader.next_isr_check]).min()
+        let timers = [
+            Some(leader.next_isr_check),
+            leader.purgatory.next_deadline(),
+            leader.watched_writes.next_check(),
+            leader.holds.next_end(),
+        ];
+        timers.into_iter().flatten().min()
     }
 
     /// The log, for flushing, checkpoints, retention and rolling; none when offline.

@@ -54,6 +54,7 @@ impl Replica {
         self.run_as_leader(out, |leader, replica, out| {
             leader.maybe_increment_high_watermark(replica, now, out);
             leader.maybe_expand_isr_with_parked(replica, now, out);
+            leader.handle_stragglers(replica, now, out);
         });
     }
 
@@ -64,6 +65,12 @@ impl Replica {
         }
         self.run_as_leader(out, |leader, replica, out| {
             leader.maybe_increment_high_watermark(replica, now, out);
+
+            // The rule for stragglers may have been switched on while writes wait for one.
+            if let Some(last_offset) = leader.purgatory.last_awaiting_commit() {
+                leader.watch_write(replica, now, last_offset);
+            }
+            leader.handle_stragglers(replica, now, out);
         });
     }
 
@@ -265,6 +272,7 @@ impl ReplicaState {
             && (self.predates_assignment || (missed_removal && !self.log.is_empty()));
         self.partition_epoch = Some(metadata.partition_epoch);
         self.replicas.clone_from(&metadata.replicas);
+        self.needed_by_reassignment.clone_from(&metadata.needed_by_reassignment);
         self.all_in_sync = metadata.replicas.iter().all(|id| metadata.isr.contains(id));
         self.in_isr = metadata.isr.contains(&self.broker_id);
         self.maybe_trust_older_copy();

@@ -74,6 +74,10 @@ pub enum SeededBug {
     LaggingFollowerResetsConsumer,
     /// A broker that was frozen for a whole session responds to clients before its next heartbeat.
     RespondsAfterFreeze,
+    /// A straggler leaves an ISR that is at its minimum.
+    StragglerShrinksBelowMinIsr,
+    /// A straggler stays out for its whole hold, although writes need it.
+    NeededStragglerStaysHeld,
 }
 
 impl SeededBug {

@@ -36,6 +36,8 @@ pub(crate) struct ReplicaState {
     pub(crate) brokers: Brokers,
     /// The assigned replicas, in the order of preference.
     pub(crate) replicas: Vec<BrokerId>,
+    /// The replicas that a reassignment needs in the ISR in order to complete.
+    pub(crate) needed_by_reassignment: BTreeSet<BrokerId>,
     /// Whether the ISR in the metadata holds every assigned replica.
     pub(crate) all_in_sync: bool,
     /// Whether the ISR in the metadata holds this replica.
@@ -85,6 +87,7 @@ impl ReplicaState {
             partition_epoch: None,
             brokers: Brokers::new(),
             replicas: Vec::new(),
+            needed_by_reassignment: BTreeSet::new(),
             all_in_sync: false,
             in_isr: false,
             parked_consumers: BTreeSet::new(),

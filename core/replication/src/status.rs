@@ -1,5 +1,8 @@
 //! A replica's diagnostic state.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, PartitionEpoch};
 
 use crate::follower::Follower;
@@ -41,6 +44,10 @@ pub struct ReplicaStatus {
     pub followers: Vec<(BrokerId, Progress)>,
     /// On a leader: the followers outside the maximal ISR that delay writes if they have caught up recently.
     pub joining: Vec<BrokerId>,
+    /// On a leader: the stragglers outside the ISR, and when each may return.
+    pub held: BTreeMap<BrokerId, Mono>,
+    /// On a leader: the followers that count as stragglers if they delay a write, and after what time.
+    pub straggler_waits: BTreeMap<BrokerId, Duration>,
     /// On a leader: when it next checks for lagging followers.
     pub next_isr_check: Option<Mono>,
     /// Whether it is a leader that accepts writes, which requires its epoch's start offset to be on disk.
@@ -70,6 +77,8 @@ impl Replica {
             isr_change: None,
             followers: Vec::new(),
             joining: Vec::new(),
+            held: BTreeMap::new(),
+            straggler_waits: BTreeMap::new(),
             next_isr_check: self.next_isr_check(),
             takes_writes: self.leads(),
             waiting_writes: 0,
@@ -112,6 +121,13 @@ impl ReplicaStatus {
         self.joining = outside.filter(|id| leader.may_join(replica, *id)).collect();
         self.waiting_writes = leader.purgatory.len();
         self.no_room.clone_from(&leader.disk_full);
+
+        let is_outside = |id: &BrokerId| leader.followers.contains_key(id) && !self.isr.contains(id);
+        self.held = leader.holds.current().into_iter().filter(|(id, _)| is_outside(id)).collect();
+        if let Some(wait) = replica.config.straggler_wait {
+            let removable = leader.followers.keys().filter(|id| !replica.needed_by_reassignment.contains(id));
+            self.straggler_waits = removable.map(|id| (*id, wait)).collect();
+        }
     }
 
     fn describe_follower(&mut self, follower: &Follower, replica: &ReplicaState) {

@@ -54,6 +54,7 @@ impl Partition {
     fn elect(&mut self, epoch: i32, isr: &[i32]) {
         let metadata = PartitionMetadata {
             adding: Default::default(),
+            needed_by_reassignment: Default::default(),
             replicas: vec![BrokerId(1), BrokerId(2)],
             isr: isr.iter().copied().map(BrokerId).collect(),
             leader: Some(BrokerId(isr[0])),

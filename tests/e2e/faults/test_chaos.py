@@ -97,6 +97,14 @@ def test_no_anomaly_with_fast_failover_and_group_commit(tmp_path):
         assert run.verdict("passed", 0)["faults_by_kind"].keys() & {"kill", "kill-leader"}
 
 
+@pytest.mark.slow
+def test_no_anomaly_when_stragglers_leave_the_isr(tmp_path):
+    flags = "--only pause,slow-disk,cut,kill,move-replica -X minikafka.replica.straggler.ms=30"
+    with chaos(tmp_path, f"--seed 4 --faults 15 --transactions --rate 200 --keep {flags}") as run:
+        run.verdict("passed", 0)
+    assert any("is a straggler" in log.read_text() for log in tmp_path.rglob("server.log*"))
+
+
 def test_maintenance_disrupts_no_client(tmp_path):
     with chaos(tmp_path, "--seed 1 --only maintenance --faults 1 --combined --no-groups --rate 50") as run:
         assert run.verdict("passed", 0)["reassignments"] >= 4

@@ -140,6 +140,8 @@ kinds! {
         MetadataLossAccepted,
         WriteAppendedEarly,
         ResponseHeld,
+        StragglerRemoved,
+        StragglerReplaced,
     }
 }
 

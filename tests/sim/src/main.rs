@@ -11,6 +11,7 @@ minikafka-sim --seeds FIRST COUNT  a campaign
   --break-budget   power fails on all brokers: the checker must see the loss
   --in-flight N    every follower keeps N fetches in flight, from 1 to 64
   --progress       only the checks of progress, for every seed
+  --straggler      every seed sets minikafka.replica.straggler.ms=30
   --trace          print the last steps of a seed that passes
   --coverage       print how often each fault and event occurred";
 
@@ -32,7 +33,8 @@ fn report_seed_on_panic() {
 }
 
 fn print_failure(seed: u64, violation: &str) {
-    let mode = if std::env::args().any(|it| it == "--progress") { " --progress" } else { "" };
+    let modes = std::env::args().filter(|it| it == "--progress" || it == "--straggler");
+    let mode: String = modes.map(|flag| format!(" {flag}")).collect();
     let in_flight = std::env::args().skip_while(|it| it != "--in-flight").nth(1);
     let in_flight = in_flight.map(|count| format!(" --in-flight {count}")).unwrap_or_default();
     let repeat = format!("cargo run -p minikafka-sim -- --seed {seed}{mode}{in_flight}");
@@ -73,6 +75,9 @@ fn main() -> ExitCode {
         }
         if has("--progress") {
             setup.runs = Runs::Progress;
+        }
+        if has("--straggler") {
+            setup.config.straggler_wait = Some(Setup::STRAGGLER_WAIT);
         }
         setup.fetches_in_flight = in_flight.map(|it| it as usize);
         setup.trace = count == 1;

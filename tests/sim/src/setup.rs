@@ -19,7 +19,11 @@ pub(crate) const SHARE_DELIVERY_LIMIT: i16 = 4;
 pub(crate) const DATA_DIR: &str = "/data";
 
 /// The static configuration of every node. Retention keeps its default of seven days.
-pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| {
+pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| node_config(None));
+
+/// [`NODE_CONFIG`] with a value for `minikafka.replica.straggler.ms`.
+pub(crate) fn node_config(straggler_wait: Option<Duration>) -> Arc<Resolved> {
+    let straggler_ms = straggler_wait.unwrap_or_default().as_millis().to_string();
     let given = [
         ("group.consumer.assignment.interval.ms", "100"),
         ("group.consumer.session.timeout.ms", "1000"),
@@ -33,10 +37,11 @@ pub(crate) static NODE_CONFIG: LazyLock<Arc<Resolved>> = LazyLock::new(|| {
         ("log.index.interval.bytes", "512"),
         ("log.index.size.max.bytes", "256"),
         ("log.segment.delete.delay.ms", "300"),
+        ("minikafka.replica.straggler.ms", &straggler_ms),
     ]
     .map(|(key, value)| Given { key: key.into(), value: value.into(), source: Source::CommandLine });
     Arc::new(resolve(given).resolved)
-});
+}
 
 pub(crate) const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -82,6 +87,9 @@ impl Setup {
     /// The seeds from this one on restore nodes from older copies, and run any workload but that of voters.
     pub const FIRST_RESTORE_SEED: u64 = 4_000_000;
 
+    /// `minikafka.replica.straggler.ms` in the runs that set it.
+    pub const STRAGGLER_WAIT: Duration = ms(30);
+
     /// The standard run of a seed. Odd seeds use ELR.
     pub fn of_seed(seed: u64) -> Setup {
         Setup {
@@ -96,6 +104,7 @@ impl Setup {
             config: ReplicaConfig {
                 min_insync_replicas: MIN_INSYNC_REPLICAS,
                 lag_time_max: ms(1500),
+                straggler_wait: (seed % 19 >= 15).then_some(Setup::STRAGGLER_WAIT),
                 fetch_backoff: ms(150),
                 ..ReplicaConfig::default()
             },

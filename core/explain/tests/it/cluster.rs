@@ -56,6 +56,8 @@ impl Cluster {
             reported_ms_ago: Some(10),
             fetches_behind: 0,
             joining: false,
+            straggler_ms: None,
+            held_for_ms: None,
         };
         let leader = ReplicaDiagnostics {
             isr: ids,

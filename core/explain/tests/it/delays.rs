@@ -144,3 +144,28 @@ fn no_removal_is_promised_that_nobody_decides_or_that_the_leader_misses() {
     cluster.controllers[0].active = false;
     assert_eq!(cluster.diagnose().cause, Cause::IsrFrozen);
 }
+
+#[test]
+fn a_straggler_delays_a_write_briefly_unless_the_minimum_needs_it() {
+    let mut cluster = with_backlog(35);
+    cluster.third().straggler_ms = Some(30);
+    assert_eq!(cluster.diagnose().outcome, after(130));
+
+    cluster.leader().needed = 3;
+    assert_eq!(cluster.diagnose().outcome, after(10_800));
+}
+
+#[test]
+fn a_held_follower_replaces_a_new_straggler() {
+    let mut cluster = Cluster::healthy();
+    cluster.leader().isr.remove(1);
+    cluster.leader().followers[0].held_for_ms = Some(4000);
+    has(
+        &cluster.diagnose().text,
+        &["Broker 2 is out of sync and is held out as a straggler", "may return in 4"],
+    );
+
+    cluster.third_stops(1200);
+    cluster.third().straggler_ms = Some(30);
+    assert_eq!(cluster.diagnose().outcome, after(130));
+}

@@ -430,6 +430,7 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.replica.fetch.max.in.flight", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.replica.fetch.max.outstanding", Int, Some("1"), Between(1, 64), ReadOnly),
     key("minikafka.replica.fetcher.spread", String, Some("even"), OneOf(&["even", "kafka"]), ReadOnly),
+    key("minikafka.replica.straggler.ms", Int, Some("0"), AtLeast(0), ClusterWide),
 ];
 
 impl KeyDef {

@@ -280,6 +280,9 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("minikafka.replica.fetcher.spread",
      "How partitions are assigned to fetcher threads: evenly, or by Kafka's hash, which can leave threads \
       idle."),
+    ("minikafka.replica.straggler.ms",
+     "How long a write with acks=all waits for a follower after enough others have it. The follower then \
+      leaves the ISR for 5 to 30 s. 0 waits for replica.lag.time.max.ms, as Kafka does."),
     ("node.id", "The id of this node, unique in the cluster."),
     ("num.partitions",
      "The partition count of a topic created without one. Set it on the controllers; a broker's value \

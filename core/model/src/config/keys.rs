@@ -141,6 +141,7 @@ pub mod topic {
     pub const MIN_CLEANABLE_DIRTY_RATIO: TopicKey = TopicKey::new("min.cleanable.dirty.ratio");
     pub const MIN_COMPACTION_LAG_MS: TopicKey = TopicKey::new("min.compaction.lag.ms");
     pub const MIN_INSYNC_REPLICAS: TopicKey = TopicKey::new("min.insync.replicas");
+    pub const MINIKAFKA_REPLICA_STRAGGLER_MS: TopicKey = TopicKey::new("minikafka.replica.straggler.ms");
     pub const PREALLOCATE: TopicKey = TopicKey::new("preallocate");
     pub const RETENTION_BYTES: TopicKey = TopicKey::new("retention.bytes");
     pub const RETENTION_MS: TopicKey = TopicKey::new("retention.ms");

@@ -143,11 +143,13 @@ impl Resolved {
         Some(TopicValue { key: definition, value, source, synonyms })
     }
 
-    /// Returns a topic's effective values, sorted by name. An internal key is left out unless it is set.
+    /// Returns a topic's effective values, sorted by name. Keys that Kafka does not list are left out unless they
+    /// are set, so that a tool can copy the result to Kafka.
     pub fn topic_values(&self, own: &BTreeMap<String, String>, dynamic: Dynamic<'_>) -> Vec<TopicValue> {
+        let kafka_lists = |key: &KeyDef| key.is_described() && !key.name.starts_with("internal.");
         topic_keys()
-            .filter(|key| !key.name.starts_with("internal.") || own.contains_key(key.name))
             .filter_map(|key| self.topic_value(key.name, own, dynamic))
+            .filter(|value| kafka_lists(value.key) || value.source != ConfigSource::Default)
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The topic keys of Kafka 4.4, and the broker keys that supply their defaults.
+//! The topic keys of Kafka 4.4 and of minikafka, and the broker keys that supply their defaults.
 
 use super::key::Check::{Any, AtLeast, Between, EachOf, Fraction, GzipLevel, OneOf, Throttled};
 use super::key::Kind::{Boolean, Double, Int, List, Long, String};
@@ -36,6 +36,7 @@ pub(super) const TOPIC_KEYS: &[KeyDef] = &[
     key("min.cleanable.dirty.ratio", Double, Some("0.5"), Fraction(0.0, 1.0)),
     key("min.compaction.lag.ms", Long, Some("0"), AtLeast(0)),
     key("min.insync.replicas", Int, Some("1"), AtLeast(1)),
+    key("minikafka.replica.straggler.ms", Int, Some("0"), AtLeast(0)),
     key("preallocate", Boolean, Some("false"), Any),
     key("remote.copy.lag.bytes", Long, Some("-1"), AtLeast(-1)),
     key("remote.copy.lag.ms", Long, Some("0"), AtLeast(-1)),
@@ -84,6 +85,7 @@ pub(super) const SYNONYMS: &[(&str, &[(&str, Unit)])] = &[
     ("min.cleanable.dirty.ratio", &[("log.cleaner.min.cleanable.ratio", Same)]),
     ("min.compaction.lag.ms", &[("log.cleaner.min.compaction.lag.ms", Same)]),
     ("min.insync.replicas", &[("min.insync.replicas", Same)]),
+    ("minikafka.replica.straggler.ms", &[("minikafka.replica.straggler.ms", Same)]),
     ("preallocate", &[("log.preallocate", Same)]),
     ("remote.copy.lag.bytes", &[("log.remote.copy.lag.bytes", Same)]),
     ("remote.copy.lag.ms", &[("log.remote.copy.lag.ms", Same)]),

@@ -31,6 +31,10 @@ metrics! {
         "Confirmed ISR expansions requested by this broker.";
     FAILED_ISR_UPDATES = Counter, "kafka_server_replicamanager_failedisrupdates" []
         "ISR changes that the controller rejected or whose response was stale.";
+    STRAGGLER_HOLDS = Counter, "minikafka_straggler_holds" []
+        "How often a leader stopped waiting for a follower because of minikafka.replica.straggler.ms.";
+    STRAGGLER_HOLD_LEFT = Gauge, "minikafka_straggler_hold_remaining_seconds" ["topic" "partition" "follower"]
+        "On the leader, for each follower that is held out of the ISR as a straggler: the time until it may return.";
 
     PARTITION_UNDER_REPLICATED = Gauge, "kafka_cluster_partition_underreplicated" ["topic" "partition"]
         "1 if this broker leads and the partition is under-replicated, else 0.";

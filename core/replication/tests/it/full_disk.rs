@@ -52,6 +52,7 @@ impl Follower {
         let mut replica = Replica::new(at, me, log, None, ReplicaConfig::default());
         let metadata = PartitionMetadata {
             adding: Default::default(),
+            needed_by_reassignment: Default::default(),
             replicas: vec![leader, me],
             isr: [leader].into(),
             leader: Some(leader),

@@ -31,6 +31,7 @@ const TRANSCRIPTS: &[(&str, &str)] = &transcripts! {
     "split-brain.txt",
     "follower-removed.txt",
     "new-replica.txt",
+    "straggler-returns.txt",
 };
 
 #[test]
@@ -40,6 +41,8 @@ fn every_seeded_bug_changes_a_transcript() {
         SeededBug::EpochBumpResetsLeader,
         SeededBug::LeadershipContinuesOverGap,
         SeededBug::NewReplicaCreditedWithPast,
+        SeededBug::StragglerShrinksBelowMinIsr,
+        SeededBug::NeededStragglerStaysHeld,
     ];
     // Transcripts have no fetch sessions. The simulator's `replication_bugs_are_caught` must catch this one.
     let in_replicas = SeededBug::ALL.iter().filter(|bug| **bug != SeededBug::SentCountsAsAcknowledged);

@@ -51,6 +51,9 @@ transcripts! {
     replica_selector: "replica-selector.txt",
     group_commit: "group-commit.txt",
     split_brain: "split-brain.txt",
+    straggler: "straggler.txt",
+    straggler_returns: "straggler-returns.txt",
+    no_straggler: "no-straggler.txt",
     older_copy: "older-copy.txt",
 }
 

@@ -56,6 +56,8 @@ impl Broker {
                 reported_ms_ago: progress.asked.map(|at| self.ms_since(at)),
                 fetches_behind: fetches.unwrap_or(0),
                 joining: status.joining.contains(id),
+                straggler_ms: status.straggler_waits.get(id).map(|wait| wait.as_millis() as u64),
+                held_for_ms: status.held.get(id).map(|until| until.since(now).as_millis() as u64),
             }
         };
         ReplicaDiagnostics {

@@ -13,7 +13,7 @@ use minikafka_replication::{Effect, IsrProposal, Replica};
 use minikafka_storage::{DirectoryError, Log, LogDirectory, MetaProperties, SimDisk};
 
 use crate::context::{Context, Timer, Timers};
-use crate::setup::{Bug, DATA_DIR, NODE_CONFIG, cluster_id, ms};
+use crate::setup::{Bug, DATA_DIR, cluster_id, ms, node_config};
 
 pub(crate) struct Hosted {
     /// Distinguishes this replica from earlier ones of the same partition and broker.
@@ -43,7 +43,7 @@ pub(crate) struct SimRuntime {
 fn config(cx: &Context, broker: BrokerId) -> LogManagerConfig {
     let mut config = LogManagerConfig {
         broker,
-        defaults: Arc::clone(&NODE_CONFIG),
+        defaults: node_config(cx.setup.config.straggler_wait),
         replica: cx.setup.config.clone(),
         high_watermark_checkpoint_interval: cx.millis(1000..4000),
         recovery_point_checkpoint_interval: cx.millis(1000..6000),

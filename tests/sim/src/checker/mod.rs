@@ -15,7 +15,7 @@ use minikafka_log_manager::LogEvent;
 use minikafka_metadata::{ConfigResource, Image, PartitionDelta, Recovery};
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use minikafka_raft::Entry;
-use minikafka_replication::{ListOffsetsResult, OffsetSpec, Replica, ReplicaEvent};
+use minikafka_replication::{ListOffsetsResult, OffsetSpec, Reason, Replica, ReplicaEvent};
 use minikafka_storage::{PARTITION_METADATA, SimDisk};
 
 use crate::admin::{self, ARCHIVE, has_plain_records};
@@ -451,6 +451,14 @@ impl Checker {
             }
             ReplicaEvent::Truncation { .. } => cx.count(Event::LogTruncated),
             ReplicaEvent::StartedAnew { .. } => cx.count(Event::FollowerBehindLogStart),
+            ReplicaEvent::IsrShrink { reason: Reason::Straggler, to, .. } => {
+                cx.count(Event::StragglerRemoved);
+                let needed = replica.status().min_isr.unwrap_or(0).max(2);
+                ensure!(to.len() >= needed, "a straggler's removal leaves the ISR {to:?}, below {needed}");
+            }
+            ReplicaEvent::StragglerReleased { reason: Reason::ReplacesStraggler, .. } => {
+                cx.count(Event::StragglerReplaced);
+            }
             ReplicaEvent::IsrShrink { .. } => cx.count(Event::IsrShrinkProposed),
             ReplicaEvent::IsrCommitted { .. } => cx.count(Event::IsrChanged),
             ReplicaEvent::Refusal { .. } => cx.count(Event::WriteRejected),

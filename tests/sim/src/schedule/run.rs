@@ -74,8 +74,15 @@ impl Run {
     /// a request and its response.
     #[track_caller]
     pub fn until(&mut self, name: &str, condition: impl Fn(&State) -> bool) -> StepResult {
+        self.within(STEP_TIMEOUT, name, condition)
+    }
+
+    /// Like [`Run::until`], for a condition that must hold within this time.
+    #[track_caller]
+    pub fn within(&mut self, time: Duration, name: &str, condition: impl Fn(&State) -> bool) -> StepResult {
         self.begin(format_args!("until {name}"));
-        self.wait_for(|it| condition(&State(it)))
+        ensure!(self.reaches(time, |it| condition(&State(it)))?, "not reached within {time:?}");
+        Ok(())
     }
 
     /// Requires that the condition holds now.

@@ -6,3 +6,4 @@ mod schedules;
 #[cfg(feature = "seeded-bugs")]
 mod seeded_bugs;
 mod seeds;
+mod stragglers;

@@ -33,6 +33,21 @@ fn rare_bugs() -> Vec<(Bug, Schedule, &'static str)> {
         (Bug::Quorum(Quorum::FoundingsNotCompared), restores::second_cluster(), "contradicts"),
         (Bug::Quorum(Quorum::NoReserve), schedules::full_controller(), "set segment.ms"),
         (
+            Bug::Replication(Replication::StragglerShrinksBelowMinIsr),
+            crate::stragglers::second_straggler(),
+            "a straggler's removal leaves the ISR",
+        ),
+        (
+            Bug::Replication(Replication::NeededStragglerStaysHeld),
+            crate::stragglers::second_straggler(),
+            "until broker 3 replaces broker 2",
+        ),
+        (
+            Bug::Replication(Replication::NeededStragglerStaysHeld),
+            crate::stragglers::other_follower_stopped(),
+            "until broker 3 returns",
+        ),
+        (
             Bug::Replication(Replication::FailedAppendIgnoresOffsets),
             schedules::full_follower(),
             "until the segments are deleted",

@@ -484,6 +484,8 @@ export const en = {
   "event.started_anew": "Log fully truncated",
   "event.storage_available": "Storage available",
   "event.storage_unavailable": "Storage unavailable",
+  "event.straggler_held": "Straggler held out of the ISR",
+  "event.straggler_released": "Straggler may return",
   "event.stray_log": "Unassigned log moved",
   "event.stream_refused": "Fetch stream rejected",
   "event.timeout": "Write timed out",

@@ -481,6 +481,8 @@ export const zh = {
   "event.started_anew": "日志已全部截断",
   "event.storage_available": "存储已恢复",
   "event.storage_unavailable": "存储不可用",
+  "event.straggler_held": "掉队副本被暂时移出 ISR",
+  "event.straggler_released": "掉队副本可以返回",
   "event.stray_log": "已移走未分配的日志",
   "event.stream_refused": "拉取连接被拒绝",
   "event.timeout": "写入超时",

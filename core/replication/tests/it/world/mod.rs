@@ -392,6 +392,7 @@ fn metadata(
 ) -> PartitionMetadata {
     PartitionMetadata {
         adding: BTreeSet::new(),
+        needed_by_reassignment: BTreeSet::new(),
         replicas,
         isr,
         leader,

@@ -85,6 +85,10 @@ impl World {
             "lag" => {
                 self.reconfigure(|config| config.lag_time_max = Duration::from_millis(number(line.word(1))));
             }
+            "straggler" => {
+                let wait = (line.word(1) != "off").then(|| Duration::from_millis(number(line.word(1))));
+                self.reconfigure(|config| config.straggler_wait = wait);
+            }
             "lead" => self.lead(line),
             "produce" => self.produce(line),
             "fetch" => {
@@ -124,6 +128,7 @@ impl World {
             }
             "isr" => self.isr(line),
             "tick" => self.tick(line),
+            "run" => self.run_timers(line),
             "eligible" => {
                 let eligible = line.word(2) == "yes";
                 self.brokers.get_mut(&line.broker(1)).expect("known").eligible = eligible;
@@ -259,7 +264,8 @@ impl World {
         let isr: BTreeSet<BrokerId> = line.brokers("isr").expect("isr=IDS").into_iter().collect();
         let epoch = line.number("epoch").expect("epoch=N");
         let replicas = line.brokers("replicas").unwrap_or_else(|| all.clone());
-        let metadata = metadata(leader, epoch, line.number("pe").unwrap_or(epoch), isr, replicas);
+        let mut metadata = metadata(leader, epoch, line.number("pe").unwrap_or(epoch), isr, replicas);
+        metadata.needed_by_reassignment = line.brokers("moving-to").into_iter().flatten().collect();
         self.metadata(&metadata, &line.brokers("to").unwrap_or(all));
     }
 
@@ -331,7 +337,21 @@ impl World {
         self.perform(id, out);
     }
 
-    /// `new-broker_epoch 2 epoch=200`: restarts and registers the broker, on an empty disk with `wiped=yes`.
+    /// `run 1 500`: as `tick`, but broker 1 is awake all the time and gets each tick when it is due.
+    fn run_timers(&mut self, line: &Line<'_>) {
+        let id = line.broker(1);
+        let end = self.now.after(Duration::from_millis(number(line.word(2))));
+        while let Some(due) = self.replica(id).next_wake().filter(|due| *due <= end) {
+            let now = self.now.max(due);
+            let mut out = Vec::new();
+            self.now = now;
+            self.replica(id).tick(now, &mut out);
+            self.perform(id, out);
+        }
+        self.now = end;
+    }
+
+    /// `restart 2 epoch=200`: restarts and registers the broker, on an empty disk with `wiped=yes`.
     fn restart(&mut self, line: &Line<'_>) {
         let id = line.broker(1);
         self.brokers.get_mut(&id).expect("known").epoch = BrokerEpoch(line.number("epoch").expect("epoch=N"));

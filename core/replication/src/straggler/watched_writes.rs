@@ -1,0 +1,133 @@
+//! Finds the writes that have waited too long for a straggler. `limit` is `minikafka.replica.straggler.ms`.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use minikafka_model::{Mono, Offset};
+
+/// Of more waiting writes, the oldest ones and the newest are watched.
+const MAX_WATCHED: usize = 16;
+/// The leader sets this many timers during one wait. A late one shows that the leader itself did not run.
+const CHECKS_PER_WAIT: u32 = 3;
+/// A timer may be this late even on an idle machine.
+const TIMER_SLACK: Duration = Duration::from_millis(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct WatchedWrites {
+    /// Uncommitted writes, in offset order.
+    writes: VecDeque<WatchedWrite>,
+    /// When [`WatchedWrites::check`] is due. `None` unless a write has a deadline.
+    next_check: Option<Mono>,
+}
+
+#[derive(Debug)]
+struct WatchedWrite {
+    last_offset: Offset,
+    appended: Mono,
+    wait: Wait,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    /// Too few replicas have the write, so no removal would help it.
+    ForEnough,
+    /// The rest have until this deadline.
+    ForRest(Mono),
+    Overdue,
+}
+
+impl WatchedWrites {
+    pub(super) fn watch(&mut self, now: Mono, last_offset: Offset) {
+        let is_retry = self.writes.back().is_some_and(|newest| newest.last_offset >= last_offset);
+        if !is_retry {
+            self.writes.truncate(MAX_WATCHED - 1);
+            self.writes.push_back(WatchedWrite { last_offset, appended: now, wait: Wait::ForEnough });
+        }
+    }
+
+    pub(super) fn forget_committed(&mut self, high_watermark: Offset) {
+        self.writes.retain(|write| write.last_offset >= high_watermark);
+    }
+
+    /// Gives a deadline to the writes below `reached`, which enough replicas now have.
+    ///
+    /// If those replicas were slow too, the rest get that time on top. Two followers that each take 200 ms per
+    /// fetch receive a write up to 200 ms apart, and neither is a straggler.
+    pub(super) fn start_waits(&mut self, now: Mono, reached: Offset, limit: Duration) {
+        for write in &mut self.writes {
+            if write.wait == Wait::ForEnough && write.last_offset < reached {
+                let others_took = now.since(write.appended);
+                let allowed = if others_took > limit { limit + others_took } else { limit };
+                write.wait = Wait::ForRest(now.after(allowed));
+            }
+        }
+        self.schedule_check(now, limit);
+    }
+
+    fn schedule_check(&mut self, now: Mono, limit: Duration) {
+        let deadlines = self.writes.iter().filter_map(|write| match write.wait {
+            Wait::ForRest(deadline) => Some(deadline),
+            Wait::ForEnough | Wait::Overdue => None,
+        });
+        let Some(deadline) = deadlines.min() else {
+            self.next_check = None;
+            return;
+        };
+
+        // Of a longer wait, only the last `limit` needs checks.
+        let unchecked = deadline.since(now).saturating_sub(limit);
+        let due = now.after(unchecked + limit / CHECKS_PER_WAIT).min(deadline);
+        self.next_check = Some(self.next_check.map_or(due, |scheduled| scheduled.min(due)));
+    }
+
+    /// Marks the writes whose deadline has passed.
+    pub(crate) fn check(&mut self, now: Mono, limit: Duration) {
+        self.postpone_after_pause(now, limit);
+        if self.next_check.is_none_or(|due| now < due) {
+            return;
+        }
+
+        for write in &mut self.writes {
+            if matches!(write.wait, Wait::ForRest(deadline) if deadline <= now) {
+                write.wait = Wait::Overdue;
+            }
+        }
+        self.next_check = None;
+        self.schedule_check(now, limit);
+    }
+
+    /// Gives every write its full wait again if the check is late. The leader was then paused or blocked, and the
+    /// fetch that it waits for may lie unread in its socket.
+    pub(crate) fn postpone_after_pause(&mut self, now: Mono, limit: Duration) {
+        let tolerance = (limit / CHECKS_PER_WAIT).max(TIMER_SLACK);
+        let was_paused = self.next_check.is_some_and(|due| now.since(due) > tolerance);
+        if !was_paused {
+            return;
+        }
+
+        for write in &mut self.writes {
+            if let Wait::ForRest(deadline) = write.wait {
+                write.wait = Wait::ForRest(deadline.max(now.after(limit)));
+            }
+        }
+        self.next_check = None;
+        self.schedule_check(now, limit);
+    }
+
+    /// Forgets which writes enough replicas had. Each time, their next wait is about twice as long.
+    pub(crate) fn restart_waits(&mut self) {
+        for write in &mut self.writes {
+            write.wait = Wait::ForEnough;
+        }
+        self.next_check = None;
+    }
+
+    /// The last offset of the newest overdue write.
+    pub(super) fn last_overdue(&self) -> Option<Offset> {
+        self.writes.iter().rfind(|write| write.wait == Wait::Overdue).map(|write| write.last_offset)
+    }
+
+    pub(crate) fn next_check(&self) -> Option<Mono> {
+        self.next_check
+    }
+}

@@ -1,0 +1,78 @@
+//! Schedules with `minikafka.replica.straggler.ms`.
+
+use std::time::Duration;
+
+use minikafka_sim::schedule::{CONTROLLER, Run, Schedule, StepResult};
+
+use crate::schedules::THREE_BROKERS;
+
+/// Less than a broker's session, the lag time and a hold.
+const PROMPTLY: Duration = Duration::from_millis(600);
+
+/// Continues from an ISR of brokers 1 and 2, while broker 3 is held although it has all six records.
+fn with_held_follower(steps: fn(&mut Run) -> StepResult) -> Schedule {
+    Schedule::new(THREE_BROKERS, move |run| {
+        start(run)?;
+        run.pause(3);
+        run.send(1)?;
+        run.within(PROMPTLY, "the write commits without broker 3", |it| it.high_watermark(1) == Some(6))?;
+        run.resume(3)?;
+        run.expect_for(PROMPTLY, "broker 3 stays out", |it| it.isr() == [1, 2])?;
+        steps(run)
+    })
+}
+
+fn start(run: &mut Run) -> StepResult {
+    run.write(5)?;
+    run.set_config("minikafka.replica.straggler.ms", 30)
+}
+
+#[test]
+fn a_held_follower_replaces_a_second_straggler() {
+    second_straggler().check();
+}
+
+pub(crate) fn second_straggler() -> Schedule {
+    with_held_follower(|run| {
+        run.pause(2);
+        run.send(1)?;
+        run.within(PROMPTLY, "broker 3 replaces broker 2", |it| {
+            it.isr() == [1, 3] && it.high_watermark(1) == Some(7)
+        })
+    })
+}
+
+#[test]
+fn a_held_follower_returns_when_the_other_is_stopped() {
+    other_follower_stopped().check();
+}
+
+pub(crate) fn other_follower_stopped() -> Schedule {
+    with_held_follower(|run| {
+        run.stop(2)?;
+        run.within(PROMPTLY, "broker 3 returns", |it| it.isr() == [1, 3])
+    })
+}
+
+#[test]
+fn a_reassignment_does_not_wait_for_a_hold() {
+    with_held_follower(|run| {
+        run.reassign(&[1, 3])?;
+        run.within(PROMPTLY, "the move completes", |it| it.replicas() == [1, 3] && it.isr() == [1, 3])
+    })
+    .check();
+}
+
+#[test]
+fn without_a_controller_a_write_waits_for_the_straggler() {
+    Schedule::new(THREE_BROKERS, |run| {
+        start(run)?;
+        run.write(1)?;
+        run.cut(1, CONTROLLER);
+        run.pause(3);
+        run.send(1)?;
+        run.within(PROMPTLY, "the leader proposes the removal", |it| it.proposes_isr(&[1, 2]))?;
+        run.expect_for(PROMPTLY, "the write waits", |it| it.high_watermark(1) == Some(6))
+    })
+    .check();
+}
