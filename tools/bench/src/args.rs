@@ -240,15 +240,25 @@ pub(crate) enum Event {
     Kill,
     /// kill -9 of the active controller
     KillController,
+    /// A follower stops for 0.4 s of every second, for 12 s
+    StutterFollower,
+    /// A follower stops for 12 s
+    FreezeFollower,
 }
 
 impl Event {
+    pub(crate) const fn delays_follower(self) -> bool {
+        matches!(self, Event::StutterFollower | Event::FreezeFollower)
+    }
+
     /// Returns the name used on the command line and in JSON.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Event::Stop => "stop",
             Event::Kill => "kill",
             Event::KillController => "kill-controller",
+            Event::StutterFollower => "stutter-follower",
+            Event::FreezeFollower => "freeze-follower",
         }
     }
 
@@ -257,6 +267,8 @@ impl Event {
             Event::Stop => "SIGTERM of a leader",
             Event::Kill => "kill -9 of a leader",
             Event::KillController => "kill -9 of the active controller",
+            Event::StutterFollower => "a stuttering follower",
+            Event::FreezeFollower => "a frozen follower",
         }
     }
 }
@@ -265,11 +277,15 @@ impl Event {
 ///
 /// The cluster has three controllers and three brokers. Each of three partitions receives one record at a
 /// time with acks=all, one millisecond apart.
+///
+/// The events of a follower instead send 100 records a second to one partition for 14 s, and time each from
+/// when it was due.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka bench failover
   minikafka bench failover --events stop --trials 50 --json
-  minikafka bench failover --events kill --node-config broker.session.timeout.ms=3000")]
+  minikafka bench failover --events kill --node-config broker.session.timeout.ms=3000
+  minikafka bench failover --events stutter-follower,freeze-follower --straggler-ms 0,30 --trials 1")]
 pub struct Failover {
     /// Events to measure
     #[arg(
@@ -283,6 +299,12 @@ pub struct Failover {
     /// Number of trials per event
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) trials: u16,
+    /// Systems to measure. Kafka has only the events of a follower
+    #[arg(long, value_name = "SYSTEM,..", value_enum, value_delimiter = ',', default_value = "minikafka")]
+    pub(crate) systems: Vec<System>,
+    /// Compare these values of minikafka.replica.straggler.ms during the events of a follower. 0 is off
+    #[arg(long, value_name = "MS,..", value_delimiter = ',')]
+    pub(crate) straggler_ms: Vec<u16>,
     /// Set a config on all nodes
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) node_config: Vec<(String, String)>,

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use minikafka_cluster::{PortRange, Shape};
 use minikafka_command::{Failure, Outcome, errln};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
 use crate::cluster::PerBroker;
@@ -109,6 +110,12 @@ impl Kafka {
         command.stdout(log.try_clone().map_err(Failure::error)?).stderr(log).process_group(0);
         self.processes.insert(id, command.spawn().map_err(Failure::error)?);
         Ok(())
+    }
+
+    pub(crate) fn signal(&self, id: u16, signal: Signal) -> Outcome {
+        let pid = self.processes.get(&id).and_then(Child::id).and_then(|pid| Pid::from_raw(pid as i32));
+        let pid = pid.ok_or_else(|| Failure::error(format!("node {id} is not running")))?;
+        kill_process(pid, signal).map_err(Failure::error)
     }
 
     pub(crate) fn log_dir(&self, id: i32) -> PathBuf {

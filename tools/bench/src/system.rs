@@ -58,6 +58,13 @@ impl Running {
         }
     }
 
+    pub(crate) fn signal(&self, id: i32, signal: Signal) -> Outcome {
+        match self {
+            Running::Ours(cluster) => cluster.signal(id, signal),
+            Running::Kafka(kafka) => kafka.signal(id as u16, signal),
+        }
+    }
+
     pub(crate) fn log_dir(&self, id: i32) -> Outcome<PathBuf> {
         Ok(match self {
             Running::Ours(cluster) => cluster.node(id)?.data.clone(),

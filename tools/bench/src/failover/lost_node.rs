@@ -1,22 +1,19 @@
-//! `minikafka bench failover`: measures how long writes stall when a node stops or crashes.
+//! Measures the gap between writes when a leader or the active controller stops or crashes.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use minikafka_client::{Client, NewTopic, Producer, Record};
 use minikafka_cluster::Signal;
-use minikafka_command::{Failure, Kind, Outcome, errln, explained, print_line};
+use minikafka_command::{Failure, Kind, Outcome, errln, print_line};
 use minikafka_model::{ErrorCode, PartitionIndex};
-use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::args::{Event, Failover, borrow_keys};
-use crate::cluster::{self, BenchCluster};
-use crate::machine::Machine;
-use crate::paired::median;
-use crate::table::{Entry, Table};
-use crate::{machine, topic};
+use super::results::{EventResult, Trial, millis};
+use crate::args::{Event, Failover};
+use crate::cluster::BenchCluster;
+use crate::topic;
 
 const TOPIC: &str = "failover";
 /// One partition for each broker to lead.
@@ -29,77 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The timeout of each step of a trial.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Results {
-    schema: u8,
-    bench: String,
-    machine: Machine,
-    #[serde(default)]
-    command: String,
-    #[serde(default)]
-    node_config: Vec<(String, String)>,
-    results: Vec<EventResult>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct EventResult {
-    event: String,
-    without_writes_ms: Distribution,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic_created_ms: Option<Distribution>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Distribution {
-    trials: usize,
-    median: f64,
-    p90: f64,
-    p99: f64,
-    min: f64,
-    max: f64,
-    values: Vec<f64>,
-}
-
-#[derive(Serialize)]
-struct Trial {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic_created_ms: Option<f64>,
-    without_writes_ms: f64,
-}
-
-pub(crate) fn failover(args: &Failover) -> Outcome {
-    let watch = machine::CpuBaseline::begin();
-    cluster::run(async {
-        let mut cluster =
-            BenchCluster::start(3, &borrow_keys(&args.node_config), &mut |_, _| Ok(Vec::new())).await?;
-        let measured = measure(args, &mut cluster).await;
-        let measured = explained(measured, &cluster.bootstrap).await;
-        drop(cluster);
-        let results = measured?;
-        if args.json {
-            let report = Results {
-                schema: 1,
-                bench: "failover".to_owned(),
-                machine: machine::describe(watch),
-                command: machine::command_line(),
-                node_config: args.node_config.clone(),
-                results,
-            };
-            return print_line(&serde_json::to_string(&report).map_err(Failure::error)?);
-        }
-        Ok(())
-    })
-}
-
-async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<EventResult>> {
-    let mut builder = Client::builder().bootstrap(&cluster.bootstrap);
-    for (key, value) in [("linger.ms", "0"), ("delivery.timeout.ms", "60000")] {
-        builder = builder.set(key, value).map_err(Failure::usage)?;
-    }
-    for (key, value) in &args.set {
-        builder = builder.set(key, value).map_err(Failure::usage)?;
-    }
-    let client = builder.build().map_err(Failure::usage)?;
+pub(super) async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<EventResult>> {
+    let client = super::client(args, &cluster.bootstrap)?;
     let spread = (0..PARTITIONS).map(|p| (p, (0..PARTITIONS).map(move |i| (p + i) % PARTITIONS + 1)));
     let new = spread
         .fold(NewTopic::new(TOPIC).config("min.insync.replicas", "2"), |new, (partition, replicas)| {
@@ -111,7 +39,7 @@ async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<Eve
     topic::wait_until_in_sync(&client, TOPIC).await?;
     let writers = Writers::start(&client);
     let mut results = Vec::new();
-    for event in &args.events {
+    for event in args.events.iter().filter(|event| !event.delays_follower()) {
         let mut trials = Vec::new();
         for number in 1..=args.trials {
             let trial = one_trial(cluster, &client, &writers, *event, number).await?;
@@ -119,9 +47,9 @@ async fn measure(args: &Failover, cluster: &mut BenchCluster) -> Outcome<Vec<Eve
             errln!("{}, {number} of {}: {figures}", event.to_text(), args.trials);
             trials.push(trial);
         }
-        let result = summary(*event, &trials);
+        let result = EventResult::of(*event, &trials);
         if !args.json {
-            print_line(&to_text(*event, &result))?;
+            print_line(&result.to_text(*event))?;
         }
         results.push(result);
     }
@@ -236,33 +164,24 @@ async fn one_trial(
     number: u16,
 ) -> Outcome<Trial> {
     writers.wait_for_writes(WRITES_AFTER).await?;
-    let victim = match event {
-        Event::Stop | Event::Kill => leader(client).await?,
-        Event::KillController => cluster.active_controller().await?,
-    };
+    let is_controller = event == Event::KillController;
+    let victim = if is_controller { cluster.active_controller().await? } else { leader(client).await? };
+
+    let mut trial = Trial::default();
     writers.begin();
-    let trial = match event {
-        Event::Stop | Event::Kill => {
-            cluster.signal(victim, if event == Event::Stop { Signal::TERM } else { Signal::KILL })?;
-            cluster.wait_for_exit(victim).await?;
-            writers.wait_for_writes(WRITES_AFTER).await?;
-            Trial { topic_created_ms: None, without_writes_ms: millis(writers.longest()) }
-        }
-        Event::KillController => {
-            cluster.signal(victim, Signal::KILL)?;
-            let elapsed = create(client, &format!("made-at-kill-{number}")).await?;
-            writers.wait_for_writes(WRITES_AFTER).await?;
-            Trial { topic_created_ms: Some(millis(elapsed)), without_writes_ms: millis(writers.longest()) }
-        }
-    };
+    cluster.signal(victim, if event == Event::Stop { Signal::TERM } else { Signal::KILL })?;
+    if is_controller {
+        trial.topic_created_ms = Some(millis(create(client, &format!("made-at-kill-{number}")).await?));
+    } else {
+        cluster.wait_for_exit(victim).await?;
+    }
+    writers.wait_for_writes(WRITES_AFTER).await?;
+    trial.without_writes_ms = millis(writers.longest());
+
     cluster.wait_for_exit(victim).await?;
     cluster.restart(victim, &[]).await?;
     topic::wait_until_in_sync(client, TOPIC).await?;
     Ok(trial)
-}
-
-fn millis(time: Duration) -> f64 {
-    (time.as_secs_f64() * 1e5).round() / 100.0
 }
 
 async fn leader(client: &Client) -> Outcome<i32> {
@@ -290,73 +209,4 @@ async fn create(client: &Client, name: &str) -> Outcome<Duration> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Failure::of(Kind::TimedOut, "timed out creating a topic after the active controller was killed"))
-}
-
-/// Computes the distribution of each metric over the trials.
-fn summary(event: Event, trials: &[Trial]) -> EventResult {
-    let created: Option<Vec<f64>> = trials.iter().map(|trial| trial.topic_created_ms).collect();
-    EventResult {
-        event: event.name().to_owned(),
-        without_writes_ms: Distribution::of(trials.iter().map(|trial| trial.without_writes_ms).collect()),
-        topic_created_ms: created.map(Distribution::of),
-    }
-}
-
-impl Distribution {
-    fn of(mut values: Vec<f64>) -> Distribution {
-        values.sort_by(f64::total_cmp);
-        let quantile = |part: f64| {
-            let rank = (values.len() as f64 * part).ceil() as usize;
-            values.get(rank.max(1) - 1).copied().unwrap_or_default()
-        };
-        Distribution {
-            trials: values.len(),
-            median: median(&values),
-            p90: quantile(0.9),
-            p99: quantile(0.99),
-            min: quantile(0.0),
-            max: quantile(1.0),
-            values,
-        }
-    }
-
-    fn text(&self) -> String {
-        let Distribution { median, p90, p99, max, .. } = self;
-        format!("median {median:.0}, p90 {p90:.0}, p99 {p99:.0}, max {max:.0}")
-    }
-}
-
-fn to_text(event: Event, result: &EventResult) -> String {
-    let mut text =
-        format!("{}: ms without an acknowledged write: {}", event.to_text(), result.without_writes_ms.text());
-    if let Some(times) = &result.topic_created_ms {
-        text.push_str(&format!("; ms to create a topic after the kill: {}", times.text()));
-    }
-    text
-}
-
-/// One section for the results of several commands.
-pub(crate) fn markdown(all: &[Results]) -> String {
-    let mut rows = Vec::new();
-    for Results { node_config, results, .. } in all {
-        let configs: String = node_config.iter().map(|(key, value)| format!(", `{key}={value}`")).collect();
-        for result in results {
-            let gap = ("longest gap between writes", &result.without_writes_ms);
-            let creation = result.topic_created_ms.as_ref().map(|times| ("time to create a topic", times));
-            for (name, times) in std::iter::once(gap).chain(creation) {
-                let mut row =
-                    vec![Entry::Name(format!("{}{configs}", result.event)), Entry::Name(name.to_owned())];
-                let figures = [times.trials as f64, times.median, times.p90, times.max];
-                row.extend(figures.map(|it| Entry::figure(Some(it), 0)));
-                rows.push(row);
-            }
-        }
-    }
-    let header = vec!["event", "metric", "trials", "median ms", "p90 ms", "max ms"];
-    format!(
-        "## Failover\n\n\
-         A leader or the active controller fails while three partitions receive single records with \
-         acks=all.\n\n{}",
-        Table { header, rows }.markdown()
-    )
 }
