@@ -11,6 +11,7 @@ import signal
 import statistics
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
@@ -123,7 +124,11 @@ def load(args):
     """Each pair has two minutes with the key, between two periods of 20 s without it."""
     retention = {"log.retention.check.interval.ms": 200, "log.initial.task.delay.ms": 0}
     small = {"segment.bytes": 16 << 20, "retention.bytes": 16 << 20, "file.delete.delay.ms": 0}
-    with Cluster(timers={}, config=retention) as c:
+    # A disk would set the rate, and hide the cost of the rule.
+    with (
+        tempfile.TemporaryDirectory(dir="/dev/shm") as data,
+        Cluster(timers={}, config=retention, data=data) as c,
+    ):
         c.create("load", [[1, 2, 3], [2, 3, 1], [3, 1, 2]] * 2, min_insync_replicas=2, **small)
         command = [BINARY, "bench", "produce", "load", "-b", c.bootstrap, "--duration", "600m"]
         producer = subprocess.Popen([*command, "-X", "batch.size=65536"], stdout=subprocess.DEVNULL)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use minikafka_model::{LeaderEpoch, TopicPartition};
 use minikafka_node::spawn_named;
-use minikafka_replication::{Effect, Next, ProduceDone};
+use minikafka_replication::{Effect, Next, ProduceDone, ReplicaEvent};
 use minikafka_storage::{EpochCheckpoint, SyncUpto};
 use parking_lot::Mutex;
 
@@ -105,6 +105,15 @@ impl ReplicaManager {
         self.perform(hosted, effects).unwrap_or(next)
     }
 
+    /// Passes on a follower that has delayed several partitions, so that the rest remove it in one batch.
+    fn share_straggler(&self, at: TopicPartition, event: &ReplicaEvent) {
+        let now = self.clock.mono();
+        let Some(straggler) = self.stragglers.lock().record(now, at, event) else { return };
+        for hosted in self.partitions.all() {
+            self.deliver(&hosted, move |replica, out| replica.hold_straggler(now, straggler, out));
+        }
+    }
+
     fn perform_one(&self, hosted: &Partition, effect: Effect) {
         match effect {
             Effect::Produced { ticket, done } => {
@@ -122,6 +131,7 @@ impl ReplicaManager {
             Effect::AskChanged => self.fetcher_updates.put(hosted.at),
             Effect::Emit(event) => {
                 self.diagnostics.metrics.count_replica_event(&event);
+                self.share_straggler(hosted.at, &event);
                 let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
                 let silent = if event.is_about_isr() { self.diagnostics.silent_controllers() } else { None };
                 self.diagnostics.emit(BrokerEvent::Replica { topic, partition, event, silent });

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use minikafka_model::{ControllerTime, Mono, TopicPartition};
 use minikafka_node::{Clock, Shutdown};
-use minikafka_replication::{Effect, Replica};
+use minikafka_replication::{Effect, Replica, StragglerTally};
 use minikafka_storage::Log;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -46,6 +46,7 @@ pub(crate) struct ReplicaManager {
     pub(crate) probe_request: Mutex<Option<ControllerTime>>,
     /// Whether the replicas lack metadata, because applying it waits for a hung disk.
     pub(super) is_metadata_blocked: AtomicBool,
+    pub(super) stragglers: Mutex<StragglerTally>,
     pub(super) slow_reads: SlowReads,
     pub(super) shared_reads: Arc<SharedReads>,
     this: Weak<ReplicaManager>,
@@ -80,6 +81,7 @@ impl ReplicaManager {
             suspending: Mutex::default(),
             probe_request: Mutex::default(),
             is_metadata_blocked: AtomicBool::new(false),
+            stragglers: Mutex::default(),
             slow_reads: SlowReads::default(),
             shared_reads: Arc::default(),
             this: Weak::clone(this),

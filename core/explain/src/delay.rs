@@ -53,6 +53,7 @@ impl ClusterView<'_> {
                 let follower = leader.followers.iter().find(|it| it.id == replica.id);
                 if let Some(wait_ms) = follower.and_then(|it| it.straggler_ms) {
                     replica.leaves_ms = replica.leaves_ms.min(wait_ms + ISR_CHANGE_MS);
+                    replica.why += &format!(" (minikafka.replica.straggler.ms={wait_ms})");
                 }
             }
         }

@@ -21,7 +21,7 @@ const SAME_MS: u64 = 300;
 pub(crate) struct LaggingReplica {
     pub(crate) id: BrokerId,
     pub(crate) cause: Cause,
-    why: String,
+    pub(crate) why: String,
     /// Whether it is in the maximal ISR. The leader stops waiting for any other without the controller.
     pub(crate) is_member: bool,
     /// Time until it acknowledges a new write, if it is still making progress.
@@ -153,7 +153,10 @@ impl ClusterView<'_> {
         follower: &FollowerDiagnostics,
     ) -> (Cause, String) {
         let id = follower.id;
-        if let Some(ms) = follower.held_for_ms {
+        let is_fenced = self.liveness(id).is_some_and(|liveness| liveness.fenced);
+        if let Some(ms) = follower.held_for_ms
+            && !is_fenced
+        {
             let hold = format!(
                 "is held out as a straggler, because a write waited longer than minikafka.replica.straggler.ms \
                  for it. It may return in {}, or when the ISR needs it",
@@ -170,7 +173,7 @@ impl ClusterView<'_> {
             |ms| format!("last caught up {} ago", Elapsed(ms)),
         );
         let (cause, why) = self.unable_to_fetch(id).unwrap_or_else(|| {
-            if self.liveness(id).is_some_and(|liveness| liveness.fenced) {
+            if is_fenced {
                 return match self.missed_heartbeats(id) {
                     Some(_) => (
                         Cause::HeartbeatsLost,

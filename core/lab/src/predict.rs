@@ -22,6 +22,8 @@ const JITTER_MS: u64 = 500;
 const STARTUP_MS: u64 = 2000;
 /// Allows for a fetcher's backoff and for copying a small backlog.
 const CATCH_UP_MS: u64 = 3000;
+/// The longest time for which a leader keeps a straggler out of the ISR.
+const LONGEST_HOLD_MS: u64 = 30_000;
 
 /// Predicts what a valid `action` does to the nodes and to the partition `key`, which `producer` writes to.
 pub fn predict(
@@ -199,7 +201,7 @@ impl Model<'_> {
         next.isr.retain(|id| !self.departures.contains_key(id));
         for &broker in before.isr.iter().filter(|id| !self.arrivals.contains_key(id)) {
             if let Some(&[earliest, latest]) = self.departures.get(&broker) {
-                let window = [earliest.min(self.earliest_lag_expiry()), latest];
+                let window = [earliest.min(self.earliest_removal(before)), latest];
                 self.lines.push((Condition::LeavesIsr { broker }, window));
             }
         }
@@ -226,8 +228,9 @@ impl Model<'_> {
         self.view.nodes[&broker].shortage.is_none()
     }
 
-    fn earliest_lag_expiry(&self) -> u64 {
-        self.timers.lag_ms.saturating_sub(2 * JITTER_MS)
+    /// When a leader can first remove a follower that stops now.
+    fn earliest_removal(&self, partition: &Partition) -> u64 {
+        if partition.removes_stragglers { 0 } else { self.timers.lag_ms.saturating_sub(2 * JITTER_MS) }
     }
 
     /// Chooses the leader as the controller will. Returns `None` if it depends on who returns first.
@@ -278,20 +281,22 @@ impl Model<'_> {
             let node = &self.after[&broker];
             let in_isr = next.isr.contains(&broker);
             let delay = disk_delay(node);
+            let may_straggle = row.state.removes_stragglers && delay > 0;
             if !fetches(node, &self.after[&leader]) || delay > 2 * lag_ms {
                 if in_isr && (falls_behind || row.waiting_for.contains(&broker)) {
                     let kept_up =
                         same_leader && fetches(&self.view.nodes[&broker], &self.view.nodes[&leader]);
-                    let earliest = if kept_up { self.earliest_lag_expiry() } else { 0 };
+                    let earliest = if kept_up { self.earliest_removal(&row.state) } else { 0 };
                     let latest = start + lag_ms + lag_ms / 2 + interval;
                     self.lines.push((Condition::LeavesIsr { broker }, [earliest, latest]));
                     next.isr.retain(|id| *id != broker);
                 }
-            } else if 3 * delay > lag_ms || (!in_isr && delay > interval / 2) {
+            } else if may_straggle || 3 * delay > lag_ms || (!in_isr && delay > interval / 2) {
                 certain = false;
             } else if !in_isr && self.sends_heartbeats(node) {
                 let joins = Condition::JoinsIsr { broker, since: next.partition_epoch };
-                self.lines.push((joins, [0, start + CATCH_UP_MS]));
+                let hold_ms = if row.state.removes_stragglers { LONGEST_HOLD_MS } else { 0 };
+                self.lines.push((joins, [0, start + hold_ms + CATCH_UP_MS]));
                 next.isr.push(broker);
             }
         }
@@ -308,7 +313,8 @@ impl Model<'_> {
             Acks::All => before.isr.contains(&id) && before.has_min_isr(),
             Acks::Leader => id == leader,
         };
-        if !awaited || !is_up(&self.after[&leader]) {
+        let may_be_left_out = before.removes_stragglers && id != leader;
+        if !awaited || may_be_left_out || !is_up(&self.after[&leader]) {
             return None;
         }
         let latest = producer.timeout_ms + 2 * producer.interval_ms();

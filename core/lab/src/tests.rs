@@ -365,3 +365,14 @@ fn an_observer_is_no_part_of_the_quorum() {
     assert_eq!((Vec::from_iter(view.voters()), view.cluster.quorum.responding), (vec![101, 102], 2));
     assert_eq!(without(observed, 102).view(0, &[]).health.status, Severity::NoQuorum);
 }
+
+#[test]
+fn a_straggler_may_leave_at_once_and_no_timeout_is_promised() {
+    let mut observed = cluster(SEPARATE);
+    observed.metadata.partitions[0].removes_stragglers = true;
+    let predictions = record(&observed, Pause.on(3)).predictions;
+    let window =
+        |condition| predictions.iter().find(|it| it.condition == condition).map(|it| it.window_ms[0]);
+    assert_eq!(window(LeavesIsr { broker: 3 }), Some(0));
+    assert_eq!(window(write(Write::TIMED_OUT)), None);
+}

@@ -18,6 +18,8 @@ pub struct ReplicationConfig {
     pub min_insync_replicas: usize,
     /// `unclean.leader.election.enable`. The active controller applies it.
     pub unclean_leader_election: bool,
+    /// Whether `minikafka.replica.straggler.ms` is on.
+    pub removes_stragglers: bool,
 }
 
 impl ReplicationConfig {
@@ -28,6 +30,7 @@ impl ReplicationConfig {
         ReplicationConfig {
             min_insync_replicas: min_insync_replicas.unwrap_or(1),
             unclean_leader_election: unclean_leader_election.as_deref() == Some("true"),
+            removes_stragglers: effective(topic::MINIKAFKA_REPLICA_STRAGGLER_MS).is_some_and(|ms| ms != "0"),
         }
     }
 

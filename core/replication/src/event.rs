@@ -91,8 +91,8 @@ pub enum ReplicaEvent {
         reason: Reason,
         /// The follower.
         broker: BrokerId,
-        /// The record that it lacked.
-        offset: Offset,
+        /// `minikafka.replica.straggler.ms`.
+        straggler_ms: u64,
         /// The time after which it may join.
         hold_ms: u64,
     },
@@ -314,9 +314,9 @@ impl fmt::Display for ReplicaEvent {
                 "The controller rejected the ISR {} based on partition epoch {partition_epoch}: {reason}",
                 Members(wanted)
             ),
-            ReplicaEvent::StragglerHeld { reason, broker, offset, hold_ms } => write!(
+            ReplicaEvent::StragglerHeld { reason, broker, hold_ms, .. } => write!(
                 f,
-                "Broker {broker} is a straggler at offset {offset}: {reason}. It may return to the ISR in \
+                "Broker {broker} is a straggler: {reason}. It may return to the ISR in \
                  {hold_ms} ms, or when it is needed"
             ),
             ReplicaEvent::StragglerReleased { reason, broker } => {

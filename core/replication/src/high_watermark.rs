@@ -79,7 +79,7 @@ impl Leader {
     pub(crate) fn may_join(&self, replica: &ReplicaState, follower: BrokerId) -> bool {
         replica.is_eligible(follower)
             && !self.throttled.contains(&follower)
-            && !self.holds.contains(follower)
+            && !self.is_held(replica, follower)
             && self.followers.get(&follower).is_some_and(|progress| !progress.cannot_append)
     }
 

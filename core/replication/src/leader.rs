@@ -36,13 +36,15 @@ pub(crate) struct Leader {
     pub(crate) followers: BTreeMap<BrokerId, Progress>,
     pub(crate) samples: CaughtUpSamples,
     /// Throttled followers whose last fetch did not reach the log end, and followers that have not fetched
-    /// since their registration changed.
+    /// since their registration changed or their hold ended.
     pub(crate) throttled: BTreeSet<BrokerId>,
     pub(crate) purgatory: Purgatory,
     /// The waiting writes that may reveal a straggler.
     pub(crate) watched_writes: WatchedWrites,
     /// The stragglers that may not join the ISR yet.
     pub(crate) holds: Holds,
+    /// A straggler of other partitions, which leaves once no other ISR change is pending.
+    pub(crate) common_straggler: Option<BrokerId>,
     pub(crate) markers: RecentMarkers,
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) batch_cache: BatchCache,
@@ -81,6 +83,7 @@ impl Leader {
             purgatory: Purgatory::default(),
             watched_writes: WatchedWrites::default(),
             holds: Holds::default(),
+            common_straggler: None,
             markers: RecentMarkers::default(),
             batch_cache: BatchCache::new(metadata.leader_epoch, &replica.config.recent),
             parked_streams: Vec::new(),

@@ -264,6 +264,9 @@ pub struct Partition {
     pub min_isr: usize,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
+    /// Whether `minikafka.replica.straggler.ms` is on. Absent up to 0.3.0.
+    #[serde(default)]
+    pub removes_stragglers: bool,
 }
 
 impl Metadata {
@@ -302,6 +305,7 @@ impl Metadata {
                 partition_epoch: state.partition_epoch.0,
                 min_isr: config.min_isr(state.replicas.len()),
                 unclean: config.unclean_leader_election,
+                removes_stragglers: config.removes_stragglers,
             }));
         }
 

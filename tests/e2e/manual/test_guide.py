@@ -71,7 +71,7 @@ def test_links_and_quoted_code(page):
 
 def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path):
     english, chinese = ([it / "README.md", *sorted(it.glob("[0-9]*.md"))] for it in (GUIDE, GUIDE / "zh"))
-    assert [page.name for page in english] == [page.name for page in chinese] and len(english) == 9
+    assert [page.name for page in english] == [page.name for page in chinese] and len(english) == 10
     for one, other in zip(english, chinese, strict=True):
         for kind in ("rust", "text transcript"):
             assert blocks(one, kind) == blocks(other, kind), one.name
@@ -104,6 +104,16 @@ def test_an_experiment_prints_what_the_guide_shows(words, tmp_path):
         assert len({drawing.count("0") for _, _, drawing in logs(output, 4).values()}) == 1, output
     if words == "network-partition":
         assert re.search(r"broker 1  leader .*\n   broker 2  leader ", output), output
+
+
+def test_the_straggler_experiment_prints_what_the_guide_shows(tmp_path):
+    [english, chinese] = (blocks(it / "9-isr-or-quorum.md", "text benchmark") for it in (GUIDE, GUIDE / "zh"))
+    assert english == chinese
+    command, shown = english[0][1].split("\n", 1)
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    output = subprocess.check_output([BINARY, *command.split()[2:]], env=environment, text=True)
+    assert re.sub(r"[\d.]+ ms", "TIME", output) == re.sub(r"[\d.]+ ms", "TIME", shown)
+    assert not list(tmp_path.iterdir())
 
 
 def test_an_interrupted_experiment_leaves_nothing_behind(tmp_path):

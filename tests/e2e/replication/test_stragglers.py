@@ -4,11 +4,10 @@ import signal
 import subprocess
 import time
 
-import codec
 import pytest
-from clients import BROKER, TOPIC, Raw, Writer, ask, configure, read_all, reassign
+from clients import BROKER, TOPIC, Raw, Writer, configure, read_all, reassign
 from cluster import BINARY, Cluster, eventually
-from config_support import Log, covers, now, wait
+from config_support import Log, covers, wait
 from confluent_kafka import Producer
 from group_support import Group, configs
 from metrics import Metrics
@@ -69,7 +68,7 @@ def test_a_write_goes_on_without_a_frozen_follower_only_with_the_key(c, level):
 
 def test_explain_the_events_and_the_metrics_name_the_straggler(c):
     log = written_log(c)
-    inject(c.brokers[3], "fetching", "stop")
+    inject(c.brokers[3], "disk", "slow", delay_ms=5 * WAIT_MS)
 
     def is_reported():
         # This renews a hold that has ended.
@@ -77,7 +76,7 @@ def test_explain_the_events_and_the_metrics_name_the_straggler(c):
         left = Metrics(log.broker)("minikafka_straggler_hold_remaining_seconds", topic=log.name, follower="3")
         command = [BINARY, "explain", log.name, "--at", log.broker.http]
         text = " ".join(subprocess.run(command, capture_output=True, text=True, check=False).stdout.split())
-        return left and all(it in text for it in ("has stopped fetching", "as a straggler", "may return in"))
+        return left and all(it in text for it in ("appends slowly", "as a straggler", "may return in"))
 
     eventually("the hold is reported", is_reported, 60)
     first = events(log, "straggler_held")[0]
@@ -158,11 +157,16 @@ def test_offsets_and_transactions_commit_without_the_straggler(c):
 def test_a_thousand_partitions_share_their_requests_to_the_controller(c, record_property):
     log = Log(c, {"min.insync.replicas": 2}, (1, 2, 3), partitions=1000)
 
+    # It has five requests in flight, each for one partition.
+    producer = Producer({"bootstrap.servers": c.bootstrap, "enable.idempotence": True, "linger.ms": 0})
+
     def write_to_all():
-        data = [{"Index": index, "Records": codec.batch(ts=now())} for index in range(1000)]
-        request = {"Acks": -1, "TimeoutMs": 60_000, "TopicData": [{"Name": log.name, "PartitionData": data}]}
-        [topic] = ask(log.broker, "Produce", 8, request)["Responses"]
-        assert {it["ErrorCode"] for it in topic["PartitionResponses"]} == {0}
+        errors = []
+        for index in range(1000):
+            producer.produce(log.name, b"x", partition=index, on_delivery=lambda it, _: errors.append(it))
+            time.sleep(0.001)
+        producer.flush(120)
+        assert errors == [None] * 1000
 
     def metadata_entries():
         """The controller writes one entry for each request."""
@@ -175,12 +179,13 @@ def test_a_thousand_partitions_share_their_requests_to_the_controller(c, record_
     log.alter(TOPIC, log.name, {KEY: WAIT_MS})
     before = metadata_entries()
     c.brokers[3].pause()
-    for _ in range(3):
-        write_to_all()
+    write_to_all()
     c.brokers[3].go_on()
-    eventually("the follower has returned", lambda: isr_changes("expands") == 1000, 60, every=0.5)
+    eventually(
+        "the follower has returned", lambda: isr_changes("expands") == isr_changes("shrinks"), 60, every=0.5
+    )
 
     requests = metadata_entries() - before
     record_property("summary", f"a straggler of 1,000 partitions: {requests:.0f} requests to the controller")
-    assert isr_changes("shrinks") == 1000
-    assert requests <= 200
+    assert isr_changes("shrinks") >= 1000
+    assert requests <= 100

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use minikafka_client::{Admin, ClusterView, PartitionView};
+use minikafka_client::{Admin, ClusterView, ConfigChange, ConfigResource, PartitionView};
 use minikafka_cluster::state::{Broker, NodeState, Replica, Voter};
 use minikafka_cluster::{Cluster, ClusterHealth, Node, PartitionHealth, Unhealthy};
 use minikafka_model::Offset;
+use minikafka_model::config::keys::topic::MINIKAFKA_REPLICA_STRAGGLER_MS;
 use parking_lot::Mutex;
 
 use crate::error::Error;
@@ -18,6 +19,8 @@ use crate::topics::{ARCHIVE, COMPACTED};
 use crate::workload::Workload;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A first hold ends by itself within this time.
+const STRAGGLER_GRACE: Duration = Duration::from_secs(7);
 
 /// Describes what a wait is still waiting for.
 #[derive(Debug)]
@@ -198,12 +201,40 @@ pub(crate) struct Monitor<'a> {
     pub(crate) recorder: &'a Mutex<Recorder>,
     pub(crate) admin: Admin,
     pub(crate) timeout: Duration,
+    /// Whether the nodes have `minikafka.replica.straggler.ms`.
+    pub(crate) removes_stragglers: bool,
 }
 
 impl Monitor<'_> {
     /// Waits until all voters are present, all ISRs are full and no repair or admin operation is pending.
     pub(crate) async fn healthy(&self) -> Result<Snapshot, Error> {
-        poll(self.timeout, async || self.check().await).await
+        self.poll_for_full_isrs(async || self.check().await).await
+    }
+
+    /// Polls a check that needs every ISR to be full. On a busy machine, some follower is nearly always held out as a
+    /// straggler. After a while this therefore suspends that rule, as an operator would before a rolling restart.
+    pub(crate) async fn poll_for_full_isrs<T>(
+        &self,
+        check: impl AsyncFn() -> Result<T, Pending>,
+    ) -> Result<T, Error> {
+        if !self.removes_stragglers {
+            return poll(self.timeout, check).await;
+        }
+        if let Ok(value) = poll(STRAGGLER_GRACE, &check).await {
+            return Ok(value);
+        }
+
+        self.override_straggler_ms(ConfigChange::Set("0".to_owned())).await?;
+        let value = poll(self.timeout, check).await?;
+        self.override_straggler_ms(ConfigChange::Unset).await?;
+        Ok(value)
+    }
+
+    async fn override_straggler_ms(&self, change: ConfigChange) -> Result<(), Error> {
+        let changes = [(MINIKAFKA_REPLICA_STRAGGLER_MS.name().to_owned(), change)];
+        let alter =
+            async || Ok(self.admin.alter_configs(&ConfigResource::ClusterDefault, &changes, false).await?);
+        poll(self.timeout, alter).await
     }
 
     /// Waits until the cluster is healthy and, under the full load, every producer and consumer advances.

@@ -9,6 +9,7 @@ use futures::future::try_join_all;
 use minikafka_cluster::{
     Cluster, Error as ClusterError, Launch, LaunchedCluster, Security, Shape, StopSignals,
 };
+use minikafka_model::config::keys::topic::MINIKAFKA_REPLICA_STRAGGLER_MS;
 use minikafka_model::{BrokerId, Offset};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
@@ -151,7 +152,10 @@ async fn supervise(
 ) -> Result<Snapshot, Error> {
     let workload = &Workload::new(options, cluster, recorder.clone());
     let admin = workload.client(&[])?.admin();
-    let monitor = Monitor { cluster, workload, recorder, admin, timeout: options.recovery_timeout };
+    let removes_stragglers =
+        options.settings.iter().any(|(key, _)| key == MINIKAFKA_REPLICA_STRAGGLER_MS.name());
+    let monitor =
+        Monitor { cluster, workload, recorder, admin, timeout: options.recovery_timeout, removes_stragglers };
     let injector = Injector::new(&monitor, report)?;
     let stop = SetOnce::new();
     let phases = async {

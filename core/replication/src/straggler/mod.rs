@@ -13,6 +13,7 @@
 //! so every replica that can be elected has every acknowledged record.
 
 mod holds;
+mod tally;
 mod watched_writes;
 
 use std::collections::BTreeSet;
@@ -21,17 +22,39 @@ use minikafka_model::{BrokerId, Mono, Offset, seeded_bug};
 
 use crate::effect::Effect;
 use crate::event::ReplicaEvent;
+use crate::isr::IsrState;
 use crate::leader::Leader;
 use crate::reason::Reason;
+use crate::replica::Replica;
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 pub(crate) use holds::Holds;
+pub use tally::{CommonStraggler, StragglerTally};
 pub(crate) use watched_writes::WatchedWrites;
 
 /// Even with `min.insync.replicas=1`, a short delay is no reason to keep only one copy.
 const MIN_COPIES: usize = 2;
 
+impl Replica {
+    /// Gives up on a follower before it delays this partition too, unless this topic would wait longer than the others.
+    pub fn hold_straggler(&mut self, now: Mono, straggler: CommonStraggler, out: &mut Vec<Effect>) {
+        self.run_as_leader(out, |leader, replica, out| {
+            let is_too_slow = replica.config.straggler_wait.is_some_and(|limit| limit <= straggler.waited);
+            if is_too_slow && !replica.is_read_only() {
+                leader.common_straggler = Some(straggler.follower);
+                leader.handle_stragglers(replica, now, out);
+            }
+        });
+    }
+}
+
 impl Leader {
+    /// Whether a hold keeps the follower out. None does in an ISR that is too small.
+    pub(crate) fn is_held(&self, replica: &ReplicaState, follower: BrokerId) -> bool {
+        seeded_bug!(replica.config, NeededStragglerStaysHeld => return self.holds.contains(follower));
+        self.holds.contains(follower) && self.isr.committed().len() >= enough_replicas(replica)
+    }
+
     /// Starts to time a write that waits for the high watermark.
     pub(crate) fn watch_write(&mut self, replica: &ReplicaState, now: Mono, last_offset: Offset) {
         let has_spare_replica = replica.replicas.len() > enough_replicas(replica);
@@ -45,6 +68,7 @@ impl Leader {
         self.release_due_followers(replica, now, out);
         let Some(limit) = replica.config.straggler_wait else {
             self.watched_writes = WatchedWrites::default();
+            self.common_straggler = None;
             return;
         };
 
@@ -53,10 +77,29 @@ impl Leader {
         self.watched_writes.start_waits(now, reached, limit);
 
         // Only one ISR change can be pending. This runs again when the controller has decided.
-        if let Some(overdue) = self.watched_writes.last_overdue()
-            && !self.isr.in_flight()
-        {
-            self.stop_waiting(replica, now, overdue, out);
+        if self.isr.in_flight() {
+            return;
+        }
+        let common_straggler = self.common_straggler.take();
+        if let Some(overdue) = self.watched_writes.last_overdue() {
+            let end = overdue.next();
+            let stragglers = self.removable(replica, now, |follower| !self.has_reached(follower, end));
+            self.stop_waiting(replica, now, &stragglers, end, Reason::Straggler, out);
+        } else if let Some(common) = common_straggler {
+            let stragglers = self.removable(replica, now, |follower| follower == common);
+            self.stop_waiting(
+                replica,
+                now,
+                &stragglers,
+                replica.high_watermark,
+                Reason::StragglerElsewhere,
+                out,
+            );
+
+            let is_replacement_joining = matches!(self.isr.state(), IsrState::Growing { .. });
+            if is_replacement_joining {
+                self.common_straggler = Some(common);
+            }
         }
     }
 
@@ -71,67 +114,67 @@ impl Leader {
         reached.unwrap_or(Offset::ZERO).min(replica.flushed_end())
     }
 
-    /// Takes the next step towards an ISR whose members all have the overdue record.
+    /// The slow followers that writes wait for. Those that a reassignment needs in the ISR are spared: a move to a
+    /// distant broker would otherwise never complete.
+    fn removable(
+        &self,
+        replica: &ReplicaState,
+        now: Mono,
+        is_slow: impl Fn(BrokerId) -> bool,
+    ) -> BTreeSet<BrokerId> {
+        let is_removable = |follower: &BrokerId| {
+            is_slow(*follower)
+                && self.is_awaited(replica, now, *follower)
+                && !replica.needed_by_reassignment.contains(follower)
+        };
+        self.followers.keys().copied().filter(is_removable).collect()
+    }
+
+    /// Takes the next step towards an ISR without the stragglers. A replacement must have the records below `end`.
     fn stop_waiting(
         &mut self,
         replica: &mut ReplicaState,
         now: Mono,
-        overdue: Offset,
+        stragglers: &BTreeSet<BrokerId>,
+        end: Offset,
+        reason: Reason,
         out: &mut Vec<Effect>,
     ) {
-        let stragglers = self.stragglers(replica, now, overdue);
         let leaving: BTreeSet<BrokerId> = stragglers.intersection(self.isr.committed()).copied().collect();
-
         let enough_remain = self.isr.committed().len() - leaving.len() >= enough_replicas(replica);
         seeded_bug!(replica.config, StragglerShrinksBelowMinIsr => let enough_remain = true);
         if !enough_remain {
-            self.recall_held_followers(replica, now, overdue, out);
+            self.recall_held_followers(replica, now, end, out);
             return;
         }
 
-        for broker in stragglers {
+        let straggler_ms = replica.config.straggler_wait.unwrap_or_default().as_millis() as u64;
+        for &broker in stragglers {
             if let Some(hold) = self.holds.begin(now, broker) {
                 let hold_ms = hold.as_millis() as u64;
-                let reason = Reason::Straggler;
-                out.push(Effect::Emit(ReplicaEvent::StragglerHeld {
-                    reason,
-                    broker,
-                    offset: overdue,
-                    hold_ms,
-                }));
+                out.push(Effect::Emit(ReplicaEvent::StragglerHeld { reason, broker, straggler_ms, hold_ms }));
             }
         }
         if leaving.is_empty() {
             // The stragglers were only about to join. The controller cannot elect them, so it need not know.
             self.maybe_increment_high_watermark(replica, now, out);
         } else {
-            self.propose_shrink(replica, now, leaving, Reason::Straggler, out);
+            self.propose_shrink(replica, now, leaving, reason, out);
         }
     }
 
-    /// The followers that the overdue record waits for. Those that a reassignment needs in the ISR are spared: a
-    /// move to a distant broker would otherwise never complete.
-    fn stragglers(&self, replica: &ReplicaState, now: Mono, overdue: Offset) -> BTreeSet<BrokerId> {
-        let is_straggler = |follower: &BrokerId| {
-            !self.follower_has(*follower, overdue)
-                && self.is_awaited(replica, now, *follower)
-                && !replica.needed_by_reassignment.contains(follower)
-        };
-        self.followers.keys().copied().filter(is_straggler).collect()
-    }
-
-    /// Lets the held followers that have the overdue record join, after which the new straggler can leave. With a
+    /// Lets the held followers that have reached `end` join, after which the new straggler can leave. With a
     /// minimum of two, the ISR goes from {1, 2} over {1, 2, 3} to {1, 3}.
     fn recall_held_followers(
         &mut self,
         replica: &ReplicaState,
         now: Mono,
-        overdue: Offset,
+        end: Offset,
         out: &mut Vec<Effect>,
     ) {
         seeded_bug!(replica.config, NeededStragglerStaysHeld => return);
         for (follower, _) in self.holds.current() {
-            if self.follower_has(follower, overdue) {
+            if self.has_reached(follower, end) {
                 self.release(replica, now, follower, Reason::ReplacesStraggler, out);
             }
         }
@@ -139,15 +182,14 @@ impl Leader {
 
     fn release_due_followers(&mut self, replica: &ReplicaState, now: Mono, out: &mut Vec<Effect>) {
         for (follower, until) in self.holds.current() {
-            let is_isr_too_small = self.isr.committed().len() < enough_replicas(replica);
-            seeded_bug!(replica.config, NeededStragglerStaysHeld => let is_isr_too_small = false);
-
-            let reason = if now >= until || replica.config.straggler_wait.is_none() {
-                Reason::HoldEnded
-            } else if is_isr_too_small {
+            let reason = if !self.is_held(replica, follower) {
                 Reason::IsrTooSmall
             } else if replica.needed_by_reassignment.contains(&follower) {
                 Reason::NeededByReassignment
+            } else if now >= until || replica.config.straggler_wait.is_none() {
+                // It may still be frozen, so writes wait for it only after its next fetch.
+                self.throttled.insert(follower);
+                Reason::HoldEnded
             } else {
                 continue;
             };
@@ -169,8 +211,8 @@ impl Leader {
         self.maybe_expand_isr(replica, now, broker, out);
     }
 
-    fn follower_has(&self, follower: BrokerId, offset: Offset) -> bool {
-        self.followers.get(&follower).is_some_and(|progress| progress.acknowledged > Some(offset))
+    fn has_reached(&self, follower: BrokerId, end: Offset) -> bool {
+        self.followers.get(&follower).is_some_and(|progress| progress.acknowledged >= Some(end))
     }
 }
 

@@ -9,6 +9,8 @@ use minikafka_model::{Mono, Offset};
 const MAX_WATCHED: usize = 16;
 /// The leader sets this many timers during one wait. A late one shows that the leader itself did not run.
 const CHECKS_PER_WAIT: u32 = 3;
+/// A leader that is always late has still had this many chances to read the fetch.
+const MAX_POSTPONEMENTS: u8 = 3;
 /// A timer may be this late even on an idle machine.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
@@ -25,6 +27,8 @@ struct WatchedWrite {
     last_offset: Offset,
     appended: Mono,
     wait: Wait,
+    /// How often the wait began again after a pause of the leader.
+    postponements: u8,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +45,12 @@ impl WatchedWrites {
         let is_retry = self.writes.back().is_some_and(|newest| newest.last_offset >= last_offset);
         if !is_retry {
             self.writes.truncate(MAX_WATCHED - 1);
-            self.writes.push_back(WatchedWrite { last_offset, appended: now, wait: Wait::ForEnough });
+            self.writes.push_back(WatchedWrite {
+                last_offset,
+                appended: now,
+                wait: Wait::ForEnough,
+                postponements: 0,
+            });
         }
     }
 
@@ -106,7 +115,10 @@ impl WatchedWrites {
         }
 
         for write in &mut self.writes {
-            if let Wait::ForRest(deadline) = write.wait {
+            if let Wait::ForRest(deadline) = write.wait
+                && write.postponements < MAX_POSTPONEMENTS
+            {
+                write.postponements += 1;
                 write.wait = Wait::ForRest(deadline.max(now.after(limit)));
             }
         }

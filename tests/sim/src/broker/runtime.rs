@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use minikafka_log_manager::{LogEvent, LogManager, LogManagerConfig, NewReplica, Runtime, TopicSettings};
 use minikafka_model::{BrokerId, DirectoryId, Now, TopicPartition, Uuid};
-use minikafka_replication::{Effect, IsrProposal, Replica};
+use minikafka_replication::{Effect, IsrProposal, Replica, StragglerTally};
 use minikafka_storage::{DirectoryError, Log, LogDirectory, MetaProperties, SimDisk};
 
 use crate::context::{Context, Timer, Timers};
@@ -38,6 +38,7 @@ pub(crate) struct SimRuntime {
     pub(crate) replicas: RefCell<BTreeMap<TopicPartition, Handle>>,
     pub(super) deferred: RefCell<VecDeque<Deferred>>,
     pub(super) timers: Timers,
+    stragglers: RefCell<StragglerTally>,
 }
 
 fn config(cx: &Context, broker: BrokerId) -> LogManagerConfig {
@@ -96,6 +97,8 @@ impl SimRuntime {
             replicas: RefCell::default(),
             deferred: RefCell::default(),
             timers: Timers::default(),
+            // A simulated broker leads only a few partitions.
+            stragglers: StragglerTally::with_threshold(2).into(),
         })
     }
 
@@ -107,7 +110,18 @@ impl SimRuntime {
         self.deferred.borrow_mut().pop_front()
     }
 
+    fn share_straggler(&self, at: TopicPartition, effect: &Effect) {
+        let Effect::Emit(event) = effect else { return };
+        let now = self.cx.now();
+        let Some(straggler) = self.stragglers.borrow_mut().record(now, at, event) else { return };
+        let handles: Vec<Handle> = self.replicas.borrow().values().cloned().collect();
+        for handle in handles {
+            self.update(&handle, |replica, out| replica.hold_straggler(now, straggler, out));
+        }
+    }
+
     pub(super) fn perform_one(&self, handle: &Handle, effect: Effect) {
+        self.share_straggler(handle.at, &effect);
         match effect {
             Effect::WriteEpochs { leader_epoch, checkpoint } => {
                 let (_, effects) = self.logs.write_epochs(self, handle, leader_epoch, &checkpoint);

@@ -451,7 +451,9 @@ impl Checker {
             }
             ReplicaEvent::Truncation { .. } => cx.count(Event::LogTruncated),
             ReplicaEvent::StartedAnew { .. } => cx.count(Event::FollowerBehindLogStart),
-            ReplicaEvent::IsrShrink { reason: Reason::Straggler, to, .. } => {
+            ReplicaEvent::IsrShrink {
+                reason: Reason::Straggler | Reason::StragglerElsewhere, to, ..
+            } => {
                 cx.count(Event::StragglerRemoved);
                 let needed = replica.status().min_isr.unwrap_or(0).max(2);
                 ensure!(to.len() >= needed, "a straggler's removal leaves the ISR {to:?}, below {needed}");

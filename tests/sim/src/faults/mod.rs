@@ -401,7 +401,9 @@ impl Injector {
     fn eventually(&mut self, condition: impl Fn(&Injector) -> Checked) -> Checked {
         // Each blocked partition may need the operator.
         let factor = if self.cluster.checker.is_budget_suspended() { 4 } else { 1 };
-        let (begun, limit) = (self.cx.now(), self.cx.setup.healing * factor);
+        // A straggler is meant to stay out of the ISR for up to this long after its fault.
+        let longest_hold = if self.cx.setup.config.straggler_wait.is_some() { ms(30_000) } else { ms(0) };
+        let (begun, limit) = (self.cx.now(), self.cx.setup.healing * factor + longest_hold);
         loop {
             self.maintain()?;
             let Err(missing) = condition(self) else { return Ok(()) };

@@ -79,7 +79,7 @@ fn inject(injector: &mut Injector, probes: &mut Probes, fault: Fault, broker: Br
             let others = all.iter().copied().filter(|id| *id != broker).collect();
             cluster.submit(admin::reassign(ARCHIVE, Some(others)))?;
             injector.wait(ms(100))?;
-            injector.recover()?;
+            await_full_isrs(injector)?;
             injector.cluster.submit(admin::reassign(ARCHIVE, Some(all)))?;
             injector.wait(ms(150))?;
             (0..15).try_for_each(|_| probes.add_backlog(&mut injector.cluster, partitions[0], 500))?;
@@ -88,6 +88,18 @@ fn inject(injector: &mut Injector, probes: &mut Probes, fault: Fault, broker: Br
         }
     }
     Ok(Duration::ZERO)
+}
+
+/// The links differ by enough to make the slowest follower a straggler again and again, so with that rule they are
+/// fast for this wait.
+fn await_full_isrs(injector: &mut Injector) -> Checked {
+    let delays = injector.cluster.network.fetch_delays.clone();
+    if injector.cluster.cx.setup.config.straggler_wait.is_some() {
+        injector.cluster.network.fetch_delays.clear();
+    }
+    injector.recover()?;
+    injector.cluster.network.fetch_delays = delays;
+    Ok(())
 }
 
 fn observe(injector: &mut Injector, probes: &mut Probes, broker: BrokerId, hidden: Duration) -> Checked {

@@ -99,10 +99,11 @@ impl Injector<'_> {
             on_disk(node, |disk| Ok(disk.space()))
                 .is_ok_and(|it| it.is_some_and(|it| it.usable < REFILLED_BYTES))
         };
-        poll(monitor.timeout, async || -> Result<(), Pending> {
-            if nodes.iter().any(is_refilled) { Ok(()) } else { monitor.check().await.map(drop) }
-        })
-        .await
+        monitor
+            .poll_for_full_isrs(async || -> Result<(), Pending> {
+                if nodes.iter().any(is_refilled) { Ok(()) } else { monitor.check().await.map(drop) }
+            })
+            .await
     }
 }
 

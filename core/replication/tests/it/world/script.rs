@@ -9,8 +9,9 @@ use minikafka_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMs,
 };
 use minikafka_replication::{
-    Acks, ConsumerFetch, ConsumerFetchResult, EpochEndResult, IsrResponse, ListOffsetsResult, OffsetSpec,
-    Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, Severity, StreamId,
+    Acks, CommonStraggler, ConsumerFetch, ConsumerFetchResult, EpochEndResult, IsrResponse,
+    ListOffsetsResult, OffsetSpec, Produce, ProduceRefusal, Produced, ReadLimit, ReplicaConfig, Severity,
+    StreamId,
 };
 
 use minikafka_storage::{CompactionConfig, LogConfig, Reach, SimFault, SimOp, SyncUpto};
@@ -88,6 +89,14 @@ impl World {
             "straggler" => {
                 let wait = (line.word(1) != "off").then(|| Duration::from_millis(number(line.word(1))));
                 self.reconfigure(|config| config.straggler_wait = wait);
+            }
+            "common-straggler" => {
+                let waited = Duration::from_millis(line.number("waited").expect("waited=MS"));
+                let straggler = CommonStraggler { follower: line.broker(2), waited };
+                let now = self.now;
+                let mut out = Vec::new();
+                self.replica(line.broker(1)).hold_straggler(now, straggler, &mut out);
+                self.perform(line.broker(1), out);
             }
             "lead" => self.lead(line),
             "produce" => self.produce(line),
