@@ -229,3 +229,14 @@ def test_a_load_balancer_takes_source_ranges_and_annotations_as_text():
 def test_the_hook_takes_a_lease_if_the_image_can(tag, has_lease):
     pod = objects(image={"repository": "minikafka", "tag": tag})["StatefulSet/kafka"]["spec"]["template"]
     assert ("--lease" in pod["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]) == has_lease
+
+
+def test_a_key_whose_entries_are_commented_out():
+    empty = {
+        "podAnnotations": None,
+        "podLabels": None,
+        "brokers": {"tolerations": None, "nodeSelector": None, "storage": {"className": None}},
+        **{it: {"secretName": None} for it in ("tls", "sasl", "metrics")},
+    }
+    assert objects(**empty) == objects()
+    assert "write `config: {}`" in render(config=None).stderr

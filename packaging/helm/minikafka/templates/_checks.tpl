@@ -14,6 +14,9 @@
 {{- if lt $brokers (int (get $config "default.replication.factor")) }}
   {{- fail (cat "brokers.count is" $brokers "so lower default.replication.factor in config to at most that") }}
 {{- end }}
+{{- if kindIs "invalid" .Values.config }}
+  {{- fail "an empty `config:` would remove the chart's replication settings. Delete the line, or write `config: {}`" }}
+{{- end }}
 {{- if and .Values.sasl.secretName (not .Values.tls.secretName) }}
   {{- fail "sasl.secretName needs tls.secretName, because nodes authenticate each other with certificates" }}
 {{- end }}

@@ -45,8 +45,8 @@ spec:
   selector: {{ $selector }}
   template:
     metadata:
-      labels: {{- merge (dict) $labels $values.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict) $annotations $values.podAnnotations | toYaml | nindent 8 }}
+      labels: {{- merge (dict) $labels ($values.podLabels | default dict) | toYaml | nindent 8 }}
+      annotations: {{- merge (dict) $annotations ($values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- with $values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
