@@ -33,7 +33,10 @@ fn sentences(lagging: &[LaggingReplica]) -> Vec<String> {
 impl ClusterView<'_> {
     /// The size of the ISR without these replicas, and with the stragglers that return in their place.
     fn remaining(&self, leader: &ReplicaDiagnostics, leaving: &[&LaggingReplica]) -> usize {
-        let staying = leader.isr.iter().filter(|id| leaving.iter().all(|it| it.id != **id)).count();
+        // The leader may not know yet that a reassignment has just completed.
+        let is_assigned = |id: &&BrokerId| self.partition.is_none_or(|it| it.replicas.contains(id));
+        let staying =
+            leader.isr.iter().filter(is_assigned).filter(|id| leaving.iter().all(|it| it.id != **id)).count();
         if staying >= leader.needed.max(MIN_ISR_WITHOUT_STRAGGLERS) {
             return staying;
         }
