@@ -6,6 +6,7 @@ import sys
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / it) for it in ("e2e", "compatibility", "oracle/sequences", "oracle/probe")]
 
+import apicurio
 import check_apps
 import check_frameworks
 import kafka_cluster
@@ -19,6 +20,7 @@ from prerequisites import has
 
 def main():
     if has("mvn") and has("java"):
+        apicurio.install()
         kafka_cluster.install()
         kafka_tools.install()
     if has("mvn") and has("javac"):

@@ -4,9 +4,11 @@ import base64
 import json
 import struct
 import subprocess
+from pathlib import Path
 from typing import Any
 
 from cluster import BINARY, Cluster
+from web_console import write
 
 SMALL = ["--brokers", "1", "--controllers", "1"]
 
@@ -32,3 +34,21 @@ def stored(record: dict[str, Any]) -> bytes:
 
 def framed(schema_id: int, payload: bytes) -> bytes:
     return struct.pack(">bi", 0, schema_id) + payload
+
+
+def fill(c: Cluster, topic: str, *values: bytes) -> None:
+    write(c, c.create(topic, [[1]]), [{"value": it} for it in values])
+
+
+def save(path: Path, schema: Any) -> Path:
+    """Writes a text as it is, and anything else as JSON."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(schema if isinstance(schema, str) else json.dumps(schema))
+    return path
+
+
+def written_again(c: Cluster, topic: str, *flags: str) -> list[bytes]:
+    """Produces what `consume` prints, and returns the values that this has stored."""
+    text = consume(c, topic, *flags).stdout
+    run(c, "produce", topic, *flags, stdin=text)
+    return [stored(it) for it in objects(c, topic)[text.count("\n") :]]

@@ -58,7 +58,8 @@ def recorded() -> Iterator[str]:
                 connection.request(request.command, request.path, body, dict(request.headers))
                 response = connection.getresponse()
                 responses[key] = response.status, json.load(response)
-        return responses[key]
+        # The recording lacks the queries that select a context or a deleted version, of which it has none.
+        return responses.get(key) or responses[key.partition("?")[0]]
 
     with serve(respond) as port:
         yield f"http://127.0.0.1:{port}"

@@ -40,6 +40,7 @@ pub(crate) use partition::{Partition, PartitionReassign};
 pub(crate) use run::Run;
 use schemas::RecordFormats;
 pub(crate) use schemas::SchemaSources;
+pub(crate) use schemas::needs_schema;
 pub(crate) use values::Position;
 use values::{Assignment, TopicName, TopicNames, assignment, position, topic_and_partitions};
 pub(crate) use wait::{Brokers, Wait, WaitFor};

@@ -175,7 +175,12 @@ fn options(args: &Check) -> Outcome<Options> {
 }
 
 fn formats(args: &Check) -> Outcome<Formats> {
-    let codec = args.formats.schemas.codec()?;
+    let output_formats = [args.output_key_format.as_ref(), args.output_value_format.as_ref()];
+    let names_schema =
+        args.formats.need_schema() || output_formats.into_iter().any(crate::args::needs_schema);
+    let codec =
+        args.formats.codec(names_schema && minikafka_command::LocalCluster::running_here().is_some())?;
+
     // A runtime without signal handlers, so that Ctrl-C keeps its effect until the check installs its own.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::usage)?;

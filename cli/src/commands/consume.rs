@@ -1,12 +1,14 @@
 //! `minikafka consume`: prints the records of a topic, alone or as a member of a group.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use minikafka_client::{Admin, Client, Error, Group, OffsetSpec, Positions, Start};
+use minikafka_codec::Format;
 use minikafka_command::records::{Printer, ReadError, Reading};
 use minikafka_command::{
-    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, connect_as, run, run_member,
+    ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, connect_as, errln, run, run_member,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
 
@@ -19,15 +21,7 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Consumes until a limit from the flags is reached or the user interrupts.
 pub(crate) fn consume(args: &Consume) -> Outcome {
-    let formats = &args.formats;
-    formats.warn_of_unused_files(true);
-    let printer = Printer::new(
-        args.connection.output,
-        &args.format,
-        formats.schemas.codec()?,
-        formats.key_format.as_ref(),
-        formats.value_format.as_ref(),
-    )?;
+    let printer = printer(args)?;
     if matches!(args.to, Some(Position::Beginning | Position::BeforeEnd(_) | Position::Time(_))) {
         return Err(Failure::usage("--to takes end or an offset"));
     }
@@ -41,6 +35,35 @@ pub(crate) fn consume(args: &Consume) -> Outcome {
         let client = connect_as(&args.connection, ClientKind::Consumer, &extra).await?;
         read(args, &client, &printer).await
     })
+}
+
+/// The schemas of this directory's `up` apply to a named format, and at a terminal. A pipe otherwise gets bytes.
+fn printer(args: &Consume) -> Outcome<Printer> {
+    let formats = &args.formats;
+    formats.warn_of_unused_files(true);
+
+    let is_terminal = io::stdout().is_terminal();
+    let mut inherited = None;
+    if (is_terminal || formats.need_schema()) && args.connection.uses_local_cluster() {
+        match formats.schemas.inherited_codec() {
+            Err(failure) if !formats.need_schema() => errln!("warning: {}", failure.message()),
+            result => inherited = result?,
+        }
+    }
+
+    let (codec, default) = match inherited {
+        Some(codec) if is_terminal => (codec, None),
+        Some(codec) => (codec, Some(&Format::Raw)),
+        None => (formats.schemas.codec()?, None),
+    };
+    let key_format = formats.key_format.as_ref().or(default);
+    Printer::new(
+        args.connection.output,
+        &args.format,
+        codec,
+        key_format,
+        formats.value_format.as_ref().or(default),
+    )
 }
 
 fn start(args: &Consume) -> Position {

@@ -19,7 +19,7 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
         return Err(Failure::usage("-K does not apply to --input json, where each object has its key"));
     }
     args.formats.warn_of_unused_files(false);
-    let codec = args.formats.schemas.codec()?;
+    let codec = args.formats.codec(args.formats.need_schema() && args.connection.uses_local_cluster())?;
     let trace_id = args.trace.then(trace::new_id);
     let written = run(async {
         let encoders = args.formats.encoders(&codec, args.topic.name()).await?;

@@ -56,6 +56,7 @@ pub(crate) fn run(args: &Up) -> Outcome {
         minikafka_node::keep_files_private();
     }
     let cluster = launch.create(|warning| errln!("note: {warning}"))?;
+    args.schemas.save(cluster.data_dir())?;
     if let Some(host) = args.advertise.as_ref().filter(|_| cluster.security_dir().is_none()) {
         let reach = match host {
             ExternalHost::Address(address) => address.to_string(),

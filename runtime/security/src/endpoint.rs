@@ -153,7 +153,12 @@ impl Endpoint {
     }
 
     pub(crate) fn error(&self, problem: impl Display, is_retriable: bool) -> EndpointError {
-        EndpointError { url: self.url.clone(), problem: problem.to_string(), is_retriable }
+        EndpointError {
+            url: self.url.clone(),
+            problem: problem.to_string(),
+            is_retriable,
+            is_not_found: false,
+        }
     }
 
     /// Reads the content at once, if the URL names a file.
@@ -192,7 +197,9 @@ impl Endpoint {
                     Some(format!(" {}", quoted(&parts.collect::<Vec<_>>().join(": "))))
                 });
                 let is_retriable = status.is_server_error() || matches!(status.as_u16(), 408 | 429);
-                Err(self.error(format!("HTTP status {status}{}", details.unwrap_or_default()), is_retriable))
+                let error =
+                    self.error(format!("HTTP status {status}{}", details.unwrap_or_default()), is_retriable);
+                Err(EndpointError { is_not_found: status == StatusCode::NOT_FOUND, ..error })
             }
             Err(error) if error.is::<LengthLimitError>() => Err(self.error(TOO_LARGE, false)),
             Err(error) => Err(self.error(error, true)),

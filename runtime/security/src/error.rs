@@ -43,9 +43,15 @@ pub struct EndpointError {
     pub(crate) url: String,
     pub(crate) problem: String,
     pub(crate) is_retriable: bool,
+    pub(crate) is_not_found: bool,
 }
 
 impl EndpointError {
+    /// Whether the response had the HTTP status 404.
+    pub fn is_not_found(&self) -> bool {
+        self.is_not_found
+    }
+
     /// Whether the endpoint is only unavailable. Otherwise it has rejected the request.
     pub fn is_retriable(&self) -> bool {
         self.is_retriable

@@ -17,7 +17,8 @@ import pytest
 from check_apps import TOPICS, check, variant
 from cluster import BINARY, Cluster
 from lab_client import Lab
-from record_commands import SMALL, consume, framed, objects, run, stored
+from record_commands import SMALL, consume, fill, framed, objects, run, stored
+from reference_codecs import record_of
 from registry_server import serve
 from secured import Setup
 from web_console import TIMERS, scan, write
@@ -33,20 +34,12 @@ def c() -> Iterator[Cluster]:
         yield running
 
 
-def fill(c: Cluster, topic: str, *values: bytes) -> None:
-    write(c, c.create(topic, [[1]]), [{"value": it} for it in values])
-
-
 def varint(number: int) -> bytes:
     return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 
 
 def field(number: int, content: bytes) -> bytes:
     return varint(number << 3 | 2) + varint(len(content)) + content
-
-
-def record_of(name: str, **types: Any) -> dict[str, Any]:
-    return {"type": "record", "name": name, "fields": [{"name": n, "type": it} for n, it in types.items()]}
 
 
 def test_json_input_writes_any_bytes_and_reads_what_consume_prints(c: Cluster, topic: str) -> None:
@@ -185,7 +178,7 @@ def test_bad_records_and_schemas_give_the_bytes_and_the_reason(c: Cluster, topic
         (avro({"type": "fixed", "name": "F", "size": 2**60}), b"", "the bytes end"),
         (avro(NODE), b"\x08", "field next: the index is 4"),
         (avro("int"), b"\2\2", "ends after 1 of 2 bytes"),
-        (avro({"type": "record", "name": "not a name", "fields": []}), b"", "is invalid"),
+        (avro({"type": "record", "fields": []}), b"", "is invalid"),
         ({"schema": "[" * 50_000 + "]" * 50_000}, b"", "64 levels"),
         (avro("int", references=reference(1)), b"", "100 references"),
         (avro("x" * 2**20), b"", "1 MiB"),
@@ -209,7 +202,9 @@ def test_bad_records_and_schemas_give_the_bytes_and_the_reason(c: Cluster, topic
     ]
 
     def respond(request: BaseHTTPRequestHandler, _: bytes) -> tuple[int, Any]:
-        route, _slash, number = request.path.rpartition("/")
+        route, _slash, number = request.path.partition("?")[0].rpartition("/")
+        if request.path == "/subjects" or number == "latest":
+            return 200, []
         if route == "/subjects/a%2Fb/versions":
             return 200, avro("int", references=reference(int(number) + 1))
         schema = cases[int(number) - 1][0]
@@ -244,7 +239,7 @@ def test_a_registry_with_https_and_a_password(c: Cluster, topic: str, tmp_path: 
         failures = {"401": consume(c, topic, url.replace("me:", "you:"), ca)}
         failures["--schema-registry-ca"] = consume(c, topic, url)
     failures["refused"] = consume(c, topic, url, ca)
-    assert paths == 2 * ["/api/schemas/ids/1"]
+    assert paths == 2 * [f"/api/schemas/ids/1?subject={topic}-value"] + ["/api/schemas/ids/1"]
     for reason, done in failures.items():
         assert done.stdout == "\0\0\0\0\1\2\n\0\0\0\0\1\4\n"
         assert reason in done.stderr and "hunter" not in done.stderr
@@ -351,7 +346,7 @@ def test_a_type_name_does_not_choose_between_versions(c: Cluster, topic: str, tm
         command = ["produce", topic, "--value-format=type:A", f"--schema={tmp_path}/x.{kind}"]
         run(c, *command, command[-1], stdin='{"b": {"x": 1}}')
         failed = run(c, *command, f"--schema={tmp_path}/y.{kind}", stdin='{"b": {"y": 1}}', code=2)
-        assert "files that disagree" in failed.stderr
+        assert all(it in failed.stderr for it in ("files that disagree", f"x.{kind}", f"y.{kind}"))
 
 
 def test_a_number_out_of_range_gets_the_range(c: Cluster, topic: str) -> None:

@@ -108,10 +108,10 @@ impl<'a> Reader<'a> {
     async fn add_output(&self, record: &ConsumerRecord) -> Result<(), Error> {
         let Context { options, launcher, codec, ids, .. } = self.context;
         let is_dead_letter = options.dead_letters.iter().any(|it| **it == *record.topic);
-        let key_text = codec.decode_key(launcher, record.key.clone().unwrap_or_default()).await;
+        let key_text = codec.decode_key(launcher, record).await;
         let find = |value: &[u8]| ids.find_in_record(Some(&key_text), Some(value), &record.headers);
         let raw = record.value.clone().unwrap_or_default();
-        let value = match codec.decode(launcher, &raw).await {
+        let value = match codec.decode(launcher, record).await {
             // These keep the format of the input.
             Err(_) if raw == MALFORMED || (is_dead_letter && !find(&raw).is_empty()) => raw,
             decoded => decoded?,

@@ -83,6 +83,22 @@ impl BoundedText {
         serde_json::to_writer(self, &value).map_err(|_| Error::TooLarge(MAX_BYTES))
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn since(&self, start: usize) -> &[u8] {
+        &self.0[start..]
+    }
+
+    /// Turns the text from `start` on into `{"NAME": text}`.
+    pub(crate) fn wrap_since(&mut self, start: usize, name: &str) -> Result<(), Error> {
+        let value = self.0.split_off(start);
+        self.push(b"{")?;
+        self.push_json(name)?;
+        [b":", &value[..], b"}"].into_iter().try_for_each(|part| self.push(part))
+    }
+
     pub(crate) fn finish(self) -> Result<String, Error> {
         String::from_utf8(self.0).map_err(Error::invalid)
     }

@@ -3,23 +3,21 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
+use crate::decoded::Decoded;
+use crate::encoder::{Encoder, Encoding};
 use crate::error::Error;
-use crate::files::{Files, SchemaFile};
+use crate::files::{Files, SchemaFile, is_built_in};
 use crate::format::{Format, SchemaChoice};
+use crate::framing::{Framing, MAGIC, Origin, SchemaId, schema_id};
 use crate::json;
-use crate::registry::Registry;
-use crate::scalar::Scalar;
+use crate::protobuf::MapEntries;
+use crate::registry::{Certainty, Lookup, Registry};
 use crate::schema::{Schema, Type};
-
-/// The first byte of Confluent's framing. A schema id of four bytes follows.
-const MAGIC: u8 = 0;
 
 /// Where schemas come from.
 #[derive(Default)]
 pub struct Sources {
-    /// The URL of a registry with Confluent's API. It may contain `USER:PASSWORD@`.
+    /// The URL of a registry with Confluent's API, or several with commas. Each may contain `USER:PASSWORD@`.
     pub registry: Option<String>,
     pub registry_ca: Option<PathBuf>,
     pub files: Vec<SchemaFile>,
@@ -34,54 +32,14 @@ pub struct Codec {
     failure: Option<Arc<Error>>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decoded {
-    /// `avro`, `protobuf`, `json` or the name of a [`Scalar`].
-    pub format: &'static str,
-    pub schema_id: Option<u32>,
-    /// One line. It is JSON, except for a UUID and a number that is not finite.
-    pub text: String,
-}
-
-fn split_framing(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let (id, rest) = bytes.strip_prefix(&[MAGIC])?.split_first_chunk()?;
-    Some((u32::from_be_bytes(*id), rest))
-}
-
-/// The schema id, if the bytes seem to have Confluent's framing. Registries count from 1, in a signed integer.
-pub fn schema_id(bytes: &[u8]) -> Option<u32> {
-    split_framing(bytes).map(|(id, _)| id).filter(|id| id.cast_signed() > 0)
-}
-
-impl Decoded {
-    fn scalar(scalar: Scalar, bytes: &[u8]) -> Result<Self, Error> {
-        Ok(Self { format: scalar.name(), schema_id: None, text: scalar.decode(bytes)?.to_string() })
-    }
-
-    fn typed(kind: &Type, schema_id: Option<u32>, bytes: &[u8]) -> Result<Self, Error> {
-        Ok(Self { format: kind.format(), schema_id, text: kind.decode(bytes)? })
-    }
-
-    /// Takes four or eight bytes for an integer if they begin with its sign extension, as no text does.
-    pub fn guess_integer(bytes: &[u8]) -> Option<Self> {
-        match (bytes.len(), bytes) {
-            (4, [0, ..] | [0xff, 0xff, ..]) => Self::scalar(Scalar::Int, bytes).ok(),
-            (8, [0, ..] | [0xff, 0xff, ..]) => Self::scalar(Scalar::Long, bytes).ok(),
-            _ => None,
-        }
-    }
-}
-
 impl Codec {
     /// Reads the files. The registry is not contacted until a schema is needed.
     pub fn new(sources: &Sources) -> Result<Self, Error> {
+        let files = Files::load(&sources.files)?;
+        let ca_file = sources.registry_ca.as_deref();
         let registry =
-            sources.registry.as_ref().map(|url| Registry::new(url, sources.registry_ca.as_deref()));
-        Ok(Self {
-            registry: registry.transpose()?.map(Arc::new),
-            files: Arc::new(Files::load(&sources.files)?),
-            failure: None,
-        })
+            sources.registry.as_ref().map(|urls| Registry::new(urls, ca_file, files.payloads.clone()));
+        Ok(Self { registry: registry.transpose()?.map(Arc::new), files: Arc::new(files), failure: None })
     }
 
     /// For a server that must run without its schemas: whatever needs one fails with this error.
@@ -102,7 +60,7 @@ impl Codec {
 
     /// The names for [`Format::Type`].
     pub fn type_names(&self) -> impl Iterator<Item = &str> {
-        self.files.by_name.keys().map(String::as_str).filter(|it| !it.starts_with("google.protobuf."))
+        self.files.by_name.keys().map(String::as_str).filter(|it| !is_built_in(it))
     }
 
     /// Checks the format that a user has named. The default decodes only if schema ids can be resolved.
@@ -115,29 +73,150 @@ impl Codec {
         }
     }
 
-    /// Returns `None` if the format leaves these bytes as they are.
+    #[deprecated(note = "use `decode_from`, which knows the subject and the headers")]
     pub async fn decode(&self, format: &Format, bytes: &[u8]) -> Result<Option<Decoded>, Error> {
+        self.decode_from(Origin { topic: "", part: "value", headers: &[] }, format, bytes).await
+    }
+
+    /// Returns `None` if the format leaves these bytes as they are.
+    pub async fn decode_from(
+        &self,
+        origin: Origin<'_>,
+        format: &Format,
+        bytes: &[u8],
+    ) -> Result<Option<Decoded>, Error> {
         match format {
             Format::Raw => Ok(None),
-            Format::Auto if schema_id(bytes).is_none() => {
-                let has_escapes = bytes.contains(&b'\\') && bytes.windows(2).any(|it| it == b"\\u");
-                let text = has_escapes.then(|| json::readable(bytes).ok()).flatten();
-                Ok(text.map(|text| Decoded { format: Type::Json.format(), schema_id: None, text }))
-            }
-            Format::Auto | Format::Framed { .. } => self.decode_framed(bytes).await.map(Some),
             Format::Scalar(scalar) => Decoded::scalar(*scalar, bytes).map(Some),
-            Format::Type(name) => Decoded::typed(self.named(name)?, None, bytes).map(Some),
+            Format::Type(name) => {
+                self.named(name)?.decode(bytes).map(Some).map_err(|error| match schema_id(bytes) {
+                    Some(id) => error.at(format_args!("it may be framed (--schema {id}=FILE, format auto)")),
+                    None => error,
+                })
+            }
+            Format::Auto | Format::Framed { .. } => match self.find_framing(origin, format, bytes).await {
+                Err(Error::Unframed) if *format == Format::Auto => Ok(unescaped_json(bytes)),
+                result => result.map(Some),
+            },
         }
     }
 
-    async fn decode_framed(&self, bytes: &[u8]) -> Result<Decoded, Error> {
-        let (id, mut rest) = split_framing(bytes).ok_or(Error::Unframed)?;
-        let schema = match self.schema(id).await {
-            Err(_) if matches!(rest, [b'{' | b'[', ..]) && json::validate(rest).is_ok() => Schema::Json,
+    /// Tries the places in which serializers put a schema id. As in Confluent's clients, a header comes first.
+    async fn find_framing(
+        &self,
+        origin: Origin<'_>,
+        format: &Format,
+        bytes: &[u8],
+    ) -> Result<Decoded, Error> {
+        let decode = |framing| self.decode_framed(origin, format, framing, Certainty::Framed);
+        let looks_framed = schema_id(bytes).is_some();
+        if let Some(header) = origin.schema_header() {
+            let decoded = match Framing::in_header(header, bytes) {
+                Some(framing) => decode(framing).await,
+                None => {
+                    Err(Error::invalid(format_args!("the header __{}_schema_id is malformed", origin.part)))
+                }
+            };
+            // An application may have copied the header from another record.
+            if decoded.is_ok() || !looks_framed {
+                return decoded;
+            }
+        }
+
+        if let Some(header) = origin.apicurio_header()
+            && !looks_framed
+            && json::validate(bytes).is_err()
+        {
+            return Err(Error::invalid(format_args!(
+                "Apicurio's header {} names its schema, which is not looked up; pass --schema FILE and the \
+                 format type:NAME",
+                String::from_utf8_lossy(&header.key)
+            )));
+        }
+        if let Some(framing) = Framing::of_apicurio(bytes)
+            && !self.files.by_id.contains_key(&0)
+        {
+            if self.file_of(framing.id).is_some() {
+                return decode(framing).await;
+            }
+            // A global id is not the number that Apicurio gives the same schema in Confluent's API.
+            return Err(Error::invalid(format_args!(
+                "it seems to have Apicurio's global id {0} in eight bytes, which is not looked up; pass \
+                 --schema {0}=FILE",
+                framing.id
+            )));
+        }
+
+        let framing = Framing::in_prefix(bytes).ok_or(Error::Unframed)?;
+        match (format, bytes.try_into().map(i64::from_be_bytes)) {
+            (Format::Auto, _) if !looks_framed => Err(Error::Unframed),
+            (Format::Auto, Ok(long)) => self.decode_possible_long(origin, framing, long).await,
+            _ => decode(framing).await,
+        }
+    }
+
+    /// Every long from 2^24 to 2^55 is also a schema id with three bytes of payload. The registry's subjects decide
+    /// which it is. Without them, the result has both readings.
+    async fn decode_possible_long(
+        &self,
+        origin: Origin<'_>,
+        framing: Framing<'_>,
+        long: i64,
+    ) -> Result<Decoded, Error> {
+        let Origin { topic, part, .. } = origin;
+        let subject = format!("{topic}-{part}");
+        let has_subject = match &self.registry {
+            Some(registry) => registry.has_subject(&subject).await,
+            None => None,
+        };
+        if has_subject == Some(true) {
+            return self.decode_framed(origin, &Format::Auto, framing, Certainty::Framed).await;
+        }
+
+        let certainty = if part == "key" { Certainty::GuessedKey } else { Certainty::GuessedValue };
+        let other_reading = format!("it may be the long {long} (--{part}-format long)");
+        let decoded = self.decode_framed(origin, &Format::Auto, framing, certainty).await;
+        let mut decoded = decoded.map_err(|error| error.at(&other_reading))?;
+
+        let is_unregistered_key =
+            part == "key" && has_subject == Some(false) && self.file_of(framing.id).is_none();
+        if let Some(registry) = &self.registry
+            && is_unregistered_key
+            && registry.rules_out_key(topic, framing.id).await
+        {
+            return Err(Error::invalid(format_args!(
+                "it is taken for the long {long} (--key-format long), because the registry has no subject \
+                 {subject}; --key-format subject reads it with schema {}",
+                framing.id
+            )));
+        }
+        decoded.as_long = Some(long);
+        decoded.warn(&format!(
+            "{other_reading}, or a record of schema {0} (--{part}-format id:{0})",
+            framing.id
+        ));
+        Ok(decoded)
+    }
+
+    async fn decode_framed(
+        &self,
+        origin: Origin<'_>,
+        format: &Format,
+        framing: Framing<'_>,
+        certainty: Certainty,
+    ) -> Result<Decoded, Error> {
+        let Framing { id, payload, .. } = framing;
+        let lookup = Lookup { id, subject: subject(format, origin.topic, origin.part) };
+        let schema = match self.schema(lookup, certainty).await {
+            Err(_) if matches!(payload, [b'{' | b'[', ..]) && json::validate(payload).is_ok() => Schema::Json,
             schema => schema?,
         };
-        let decoded = schema.read_type(&mut rest).and_then(|kind| Decoded::typed(&kind, Some(id), rest));
-        decoded.map_err(|error| error.at(format_args!("reading with schema {id}")))
+
+        let message = if let Format::Framed { message, .. } = format { message.as_deref() } else { None };
+        let decoded = schema
+            .decode(framing, message)
+            .map_err(|error| error.at(format_args!("reading with schema {id}")))?;
+        Ok(Decoded { schema_id: framing.number(), ..decoded })
     }
 
     /// Looks up the schema of a format. `part` is `key` or `value`, and completes the topic's subject.
@@ -149,66 +228,63 @@ impl Codec {
             Format::Type(name) => Encoding::Typed { framing: Vec::new(), kind: self.named(name)?.clone() },
             Format::Framed { schema, message } => {
                 let registry = self.registry.as_ref().ok_or_else(|| self.failure_or(Error::NoRegistry));
-                let id = match schema {
+                let subject = subject(format, topic, part);
+                let number = match schema {
                     SchemaChoice::Id(id) => *id,
-                    SchemaChoice::Subject(subject) => registry?.latest_id(subject).await?,
-                    SchemaChoice::TopicSubject => registry?.latest_id(&format!("{topic}-{part}")).await?,
+                    SchemaChoice::Subject(_) | SchemaChoice::TopicSubject => {
+                        registry?.latest_id(&subject).await?
+                    }
                 };
-                let mut framing = [&[MAGIC][..], &id.to_be_bytes()].concat();
-                let kind = self.schema(id).await?.write_type(message.as_deref(), &mut framing)?;
+
+                let id = SchemaId::Number(number);
+                let schema = self.schema(Lookup { id, subject }, Certainty::Framed).await?;
+                let map_entries =
+                    if self.file_of(id).is_some() { MapEntries::Counted } else { MapEntries::Skipped };
+                let mut framing = [&[MAGIC][..], &number.to_be_bytes()].concat();
+                let kind = schema.write_type(message.as_deref(), map_entries, &mut framing)?;
                 Encoding::Typed { framing, kind }
             }
         }))
     }
 
-    async fn schema(&self, id: u32) -> Result<Schema, Error> {
-        match self.files.by_id.get(&id) {
-            Some(schema) => Ok(schema.clone()),
-            None => {
-                self.registry.as_ref().ok_or_else(|| self.failure_or(Error::UnknownId(id)))?.schema(id).await
-            }
+    fn file_of(&self, id: SchemaId) -> Option<&Schema> {
+        match id {
+            SchemaId::Number(number) => self.files.by_id.get(&number),
+            SchemaId::Guid(_) => None,
+        }
+    }
+
+    async fn schema(&self, lookup: Lookup, certainty: Certainty) -> Result<Schema, Error> {
+        match (self.file_of(lookup.id), &self.registry) {
+            (Some(schema), _) => Ok(schema.clone()),
+            (None, Some(registry)) => registry.schema(lookup, certainty).await,
+            (None, None) => Err(self.failure_or(match lookup.id {
+                SchemaId::Number(number) => Error::UnknownId(number),
+                SchemaId::Guid(guid) => Error::invalid(format_args!(
+                    "schema {guid} is unknown; pass --schema-registry URL, or --schema FILE and type:NAME"
+                )),
+            })),
         }
     }
 
     fn named(&self, name: &str) -> Result<&Type, Error> {
-        if self.files.ambiguous.contains(name) {
-            return Err(Error::AmbiguousType(name.to_owned()));
+        if let Some(disagreement) = self.files.ambiguous.get(name) {
+            return Err(disagreement.clone());
         }
         self.files.by_name.get(name).ok_or_else(|| self.failure_or(Error::UnknownType(name.to_owned())))
     }
 }
 
-/// Turns text into the bytes of one format. The default changes nothing.
-#[derive(Debug, Clone, Default)]
-pub struct Encoder(Encoding);
-
-#[derive(Debug, Clone, Default)]
-enum Encoding {
-    #[default]
-    Raw,
-    Scalar(Scalar),
-    Typed {
-        framing: Vec<u8>,
-        kind: Type,
-    },
+/// The subject that the format names, or else the topic's.
+fn subject(format: &Format, topic: &str, part: &str) -> String {
+    match format {
+        Format::Framed { schema: SchemaChoice::Subject(subject), .. } => subject.clone(),
+        _ => format!("{topic}-{part}"),
+    }
 }
 
-impl Encoder {
-    /// Encodes a string from JSON input: as a string if the schema takes it, and otherwise as the text of a value.
-    pub fn encode_string(&self, text: String) -> Result<Bytes, Error> {
-        if matches!(self.0, Encoding::Typed { kind: Type::Avro(_) | Type::Protobuf(_), .. })
-            && let Ok(bytes) = self.encode(serde_json::Value::from(text.as_str()).to_string().into())
-        {
-            return Ok(bytes);
-        }
-        self.encode(text.into())
-    }
-
-    pub fn encode(&self, text: Bytes) -> Result<Bytes, Error> {
-        Ok(match &self.0 {
-            Encoding::Raw => text,
-            Encoding::Scalar(scalar) => scalar.encode(&String::from_utf8_lossy(&text))?.into(),
-            Encoding::Typed { framing, kind } => [&framing[..], &kind.encode(&text)?].concat().into(),
-        })
-    }
+/// JSON needs decoding only if it has escapes such as `\u5317`.
+fn unescaped_json(bytes: &[u8]) -> Option<Decoded> {
+    let has_escapes = bytes.contains(&b'\\') && bytes.windows(2).any(|it| it == b"\\u");
+    if has_escapes { Type::Json.decode(bytes).ok() } else { None }
 }

@@ -1,11 +1,12 @@
 //! Why bytes or text cannot be converted.
 
 use std::fmt::Display;
+use std::path::PathBuf;
 
 use minikafka_model::text::printable;
 use minikafka_security::{EndpointError, SetupError};
 
-use crate::limits::{MAX_DEPTH, MAX_LOOKUP, MAX_SCHEMA_FILES, MAX_VALUES};
+use crate::limits::{MAX_DEPTH, MAX_GUESS, MAX_LOOKUP, MAX_SCHEMA_FILES, MAX_VALUES};
 use crate::scalar::ScalarError;
 
 const MAX_QUOTED_CHARS: usize = 300;
@@ -27,15 +28,26 @@ pub enum Error {
     NoRegistry,
     #[error("no --schema file defines {0:?}; include its namespace or package")]
     UnknownType(String),
-    #[error("{0:?} is defined by --schema files that disagree; pass only the version that the records use")]
+    #[error("{0:?} is defined by files that disagree; pass only the version that the records use")]
     AmbiguousType(String),
+    #[error("the import {:?} may be {:?} or {:?}; name its root with --schema DIRECTORY", .0, .1[0], .1[1])]
+    AmbiguousImport(String, Box<[PathBuf; 2]>),
     #[error("the schema does not define a Protobuf message {0:?}")]
     UnknownMessage(String),
     #[error("the schema registry failed: {0}")]
     Registry(#[from] EndpointError),
+    #[error("the schema registry failed: {0}; the URL may lack a path, such as Apicurio's /apis/ccompat/v6")]
+    NoRegistryApi(EndpointError),
     #[error("the schema registry {0} did not respond within {MAX_LOOKUP:?}")]
     RegistryTimeout(String),
-    #[error("the schema was not requested, because many lookups have just failed; try again")]
+    #[error("the schema registry did not respond within {MAX_GUESS:?}; --key-format subject waits longer")]
+    GuessTimeout,
+    #[error("the subject must be registered first: {0}")]
+    UnknownSubject(EndpointError),
+    #[error(
+        "the schema was not requested, because several lookups have just failed; if the bytes have no schema, \
+         name their format, as in --key-format long"
+    )]
     TooManyFailures,
     #[error("it is nested deeper than the limit of {MAX_DEPTH} levels")]
     TooDeep,
@@ -62,7 +74,19 @@ pub enum Error {
 impl Error {
     /// Whether the registry failed or refused a request.
     pub fn is_from_registry(&self) -> bool {
-        matches!(self, Self::Registry(_) | Self::RegistryTimeout(_))
+        matches!(
+            self,
+            Self::Registry(_) | Self::NoRegistryApi(_) | Self::UnknownSubject(_) | Self::RegistryTimeout(_)
+        )
+    }
+
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Registry(error) if error.is_not_found())
+    }
+
+    pub(crate) fn disagreement(name: &str, [one, other]: [&String; 2]) -> Self {
+        let place = format!("{} and {}", excerpt(one), excerpt(other));
+        Self::At { place, error: Box::new(Self::AmbiguousType(name.to_owned())) }
     }
 
     pub(crate) fn invalid(problem: impl Display) -> Self {
@@ -84,6 +108,6 @@ impl Error {
 }
 
 /// The libraries' messages quote their input, which may be long or contain control characters.
-fn excerpt(text: impl Display) -> String {
+pub(crate) fn excerpt(text: impl Display) -> String {
     printable(&text.to_string().chars().take(MAX_QUOTED_CHARS).collect::<String>())
 }

@@ -1,20 +1,19 @@
 //! Schemas from files.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use minikafka_model::properties::read_text;
+use prost_reflect::FileDescriptor;
 
-use crate::avro::AvroType;
-use crate::budget::check_size;
+use crate::avro::{AvroType, Document};
 use crate::error::Error;
-use crate::limits::MAX_SCHEMA_BYTES;
 use crate::schema::{Schema, Type};
+use crate::schema_text::read;
 use crate::{json, protobuf};
 
-/// `[ID=]FILE`. With an id, the file stands in for that schema of a registry.
+/// `[ID=]FILE`. With an id, the file stands in for that schema of a registry. A directory is a root for Protobuf
+/// imports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaFile {
     pub id: Option<u32>,
@@ -34,73 +33,92 @@ pub(crate) struct Files {
     pub(crate) by_id: BTreeMap<u32, Schema>,
     pub(crate) by_name: BTreeMap<String, Type>,
     /// Names that stand for different types in different files, as with two versions of a schema.
-    pub(crate) ambiguous: BTreeSet<String>,
+    pub(crate) ambiguous: BTreeMap<String, Error>,
+    /// The Protobuf files whose messages an `Any` may hold.
+    pub(crate) payloads: Vec<FileDescriptor>,
 }
 
 impl Files {
-    /// An Avro file may use the types of any other, so one that fails is tried again after the rest.
     pub(crate) fn load(all: &[SchemaFile]) -> Result<Self, Error> {
-        let mut files = Self::default();
-        let mut avro_texts = Vec::new();
-        let mut pending: Vec<_> = all.iter().collect();
-        while !pending.is_empty() {
-            let mut failed = Vec::new();
-            for file in &pending {
-                let added = compile(&file.path, all, &mut avro_texts).and_then(|it| files.add(file.id, it));
-                failed.extend(added.err().map(|error| (*file, error.at(file.path.display()))));
+        let compiled = compile_all(all)?;
+        let mut files = Self { ambiguous: find_ambiguous(&compiled), ..Self::default() };
+        for (_, schema) in &compiled {
+            let is_unambiguous =
+                schema.named_types().iter().all(|(name, _)| !files.ambiguous.contains_key(name));
+            if let Schema::Protobuf(file) = schema
+                && is_unambiguous
+            {
+                files.payloads.push(file.clone());
             }
-            if failed.len() == pending.len() {
-                // The file at fault may be any of them.
-                let problems: Vec<_> = failed.iter().map(|(_, error)| error.to_string()).collect();
-                return Err(Error::Invalid(problems.join("; ")));
+        }
+
+        for (file, mut schema) in compiled {
+            if let Schema::Protobuf(descriptor) = schema {
+                schema = Schema::Protobuf(protobuf::with_payloads(descriptor, &files.payloads));
             }
-            pending = failed.into_iter().map(|(file, _)| file).collect();
+            files.by_name.extend(schema.named_types());
+            if let Some(id) = file.id
+                && files.by_id.insert(id, schema).is_some()
+            {
+                return Err(Error::invalid(format_args!("another file already has the id {id}"))
+                    .at(file.path.display()));
+            }
         }
         Ok(files)
     }
-
-    fn add(&mut self, id: Option<u32>, schema: Schema) -> Result<(), Error> {
-        let types = schema.named_types();
-        let redefined = types.iter().filter_map(|(name, new)| Some((name, self.by_name.get(name)?, new)));
-        // A type with the same definition may contain the one that differs.
-        if redefined.clone().any(|(_, old, new)| !old.has_definition_of(new)) {
-            self.ambiguous.extend(redefined.map(|(name, ..)| name.clone()));
-        }
-        self.by_name.extend(types);
-        if let Some(id) = id
-            && self.by_id.insert(id, schema).is_some()
-        {
-            return Err(Error::invalid(format_args!("another file already has the id {id}")));
-        }
-        Ok(())
-    }
 }
 
-fn read(path: &Path) -> Result<String, Error> {
-    let text = File::open(path).and_then(read_text).map_err(Error::invalid)?;
-    check_size(text.len(), MAX_SCHEMA_BYTES).map(|()| text)
+fn compile_all(all: &[SchemaFile]) -> Result<Vec<(&SchemaFile, Schema)>, Error> {
+    let paths: Vec<&Path> = all.iter().map(|file| &*file.path).collect();
+    let mut documents = Vec::new();
+    for path in paths.iter().filter(|path| extension(path) == "avsc") {
+        documents.push(avro_document(path).map_err(|error| error.at(path.display()))?);
+    }
+
+    let compile = |path: &Path| match extension(path).as_str() {
+        "avsc" => AvroType::compile(&avro_document(path)?, &documents).map(Arc::new).map(Schema::Avro),
+        "proto" => protobuf::compile_file(path, &paths).map(Schema::Protobuf),
+        "json" => json::validate(read(path)?.as_bytes()).map(|_| Schema::Json),
+        _ => Err(Error::invalid(
+            "expected a file that ends in .avsc, .proto or .json, or a directory of imports",
+        )),
+    };
+    let files = all.iter().filter(|file| file.id.is_some() || !file.path.is_dir());
+    files
+        .map(|file| Ok((file, compile(&file.path).map_err(|error| error.at(file.path.display()))?)))
+        .collect()
 }
 
-fn compile(path: &Path, all: &[SchemaFile], avro_texts: &mut Vec<String>) -> Result<Schema, Error> {
-    match path.extension().and_then(|it| it.to_str()) {
-        Some("avsc") => {
-            let text = read(path)?;
-            let avro = AvroType::compile(&text, &[]).or_else(|_| AvroType::compile(&text, avro_texts))?;
-            avro_texts.push(text);
-            Ok(Schema::Avro(Arc::new(avro)))
+fn extension(path: &Path) -> String {
+    path.extension().unwrap_or_default().to_string_lossy().to_lowercase()
+}
+
+fn avro_document(path: &Path) -> Result<Document, Error> {
+    Document::parse(path.display().to_string(), read(path)?)
+}
+
+/// If two files disagree on one type, all that they share are in doubt, because each may contain that one.
+fn find_ambiguous(compiled: &[(&SchemaFile, Schema)]) -> BTreeMap<String, Error> {
+    let types_of = |(file, schema): &(&SchemaFile, Schema)| {
+        let own = schema.named_types().into_iter().filter(|(name, _)| !is_built_in(name));
+        (file.path.display().to_string(), own.collect::<BTreeMap<_, _>>())
+    };
+    let files: Vec<_> = compiled.iter().map(types_of).collect();
+
+    let mut ambiguous = BTreeMap::new();
+    for (index, (path, types)) in files.iter().enumerate() {
+        for (earlier_path, earlier_types) in &files[..index] {
+            let shared = types.keys().filter(|name| earlier_types.contains_key(*name));
+            if shared.clone().any(|name| !types[name].has_definition_of(&earlier_types[name])) {
+                ambiguous.extend(
+                    shared.map(|name| (name.clone(), Error::disagreement(name, [earlier_path, path]))),
+                );
+            }
         }
-        Some("proto") => {
-            let paths = [path].into_iter().chain(all.iter().map(|it| &*it.path));
-            let paths: Vec<_> = paths.filter_map(|it| std::path::absolute(it).ok()).collect();
-            // An import is relative to a root that the file does not name.
-            let import = move |name: &str| {
-                let roots = paths.iter().flat_map(|it| it.ancestors().skip(1));
-                roots.map(|root| root.join(name)).find(|it| it.is_file()).map(|it| read(&it)).transpose()
-            };
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            protobuf::compile(&name, read(path)?, import).map(Schema::Protobuf)
-        }
-        Some("json") => json::validate(read(path)?.as_bytes()).map(|_| Schema::Json),
-        _ => Err(Error::invalid("a schema file must end in .avsc, .proto or .json")),
     }
+    ambiguous
+}
+
+pub(crate) fn is_built_in(name: &str) -> bool {
+    name.starts_with("google.protobuf.") || name == "minikafka.Unknown"
 }

@@ -16,7 +16,8 @@ pub enum Format {
     /// For reading: decodes Confluent's framing and the escapes in JSON, and leaves all else.
     Auto,
     Scalar(Scalar),
-    /// Confluent's framing. The fields matter only for writing, because each record names its own schema.
+    /// Confluent's framing. Each record names its own schema, so for reading a subject only selects the registry's
+    /// context, and a message only decides between those that the framing fits.
     Framed {
         schema: SchemaChoice,
         message: Option<String>,

@@ -1,4 +1,4 @@
-//! Converts keys and values between bytes and text, for the web console, `consume`, `produce` and `check`.
+//! Converts keys and values between bytes and text, for the web UI, `consume`, `produce` and `check`.
 //!
 //! A [`Codec`] has the schemas, from a registry and from files. A [`Format`] says how to use them. Neither
 //! records nor schemas are trusted: a stack overflow or a failed allocation would abort the process, so `budget`
@@ -7,9 +7,12 @@
 mod avro;
 mod budget;
 mod codec;
+mod decoded;
+mod encoder;
 mod error;
 mod files;
 mod format;
+mod framing;
 pub mod internal;
 mod json;
 mod limits;
@@ -17,10 +20,14 @@ mod protobuf;
 mod registry;
 mod scalar;
 mod schema;
+mod schema_text;
 mod varint;
 
-pub use codec::{Codec, Decoded, Encoder, Sources, schema_id};
+pub use codec::{Codec, Sources};
+pub use decoded::Decoded;
+pub use encoder::Encoder;
 pub use error::Error;
 pub use files::SchemaFile;
 pub use format::{Format, SchemaChoice};
+pub use framing::{Origin, any_schema_id, schema_id};
 pub use scalar::{Scalar, ScalarError, ScalarValue};

@@ -11,3 +11,5 @@ pub(crate) const MAX_SCHEMA_BYTES: usize = 1 << 20;
 pub(crate) const MAX_SCHEMA_FILES: usize = 100;
 pub(crate) const MAX_LOOKUP: Duration = Duration::from_secs(5);
 pub(crate) const MAX_NAME_BYTES: usize = 255;
+/// For a request about bytes that may have no schema at all.
+pub(crate) const MAX_GUESS: Duration = Duration::from_secs(1);

@@ -6,8 +6,11 @@ use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use crate::avro::AvroType;
 use crate::budget::check_size;
+use crate::decoded::Decoded;
 use crate::error::Error;
+use crate::framing::Framing;
 use crate::limits::MAX_BYTES;
+use crate::protobuf::MapEntries;
 use crate::{json, protobuf};
 
 /// What a schema id stands for.
@@ -28,19 +31,46 @@ pub(crate) enum Type {
 }
 
 impl Schema {
-    /// Reads the part of the framing that follows the id.
-    pub(crate) fn read_type(&self, bytes: &mut &[u8]) -> Result<Type, Error> {
-        match self {
-            Self::Avro(avro) => Ok(Type::Avro(Arc::clone(avro))),
-            Self::Protobuf(file) => protobuf::read_indexes(file, bytes).map(Type::Protobuf),
-            Self::Json => Ok(Type::Json),
+    /// `message` decides if the framing fits several Protobuf messages.
+    pub(crate) fn decode(&self, framing: Framing<'_>, message: Option<&str>) -> Result<Decoded, Error> {
+        let Framing { mut payload, mut indexes, .. } = framing;
+        let kind = match self {
+            Self::Avro(avro) => Type::Avro(Arc::clone(avro)),
+            Self::Protobuf(file) => {
+                let messages = protobuf::read_indexes(file, indexes.as_mut().unwrap_or(&mut payload))?;
+                Type::Protobuf(protobuf::choose(messages, message, payload)?)
+            }
+            Self::Json => Type::Json,
+        };
+        let mut decoded = kind.decode(payload)?;
+
+        // The text does not say which message it is, which matters if writing would take it for another.
+        if let Type::Protobuf(read) = &kind
+            && let Ok(Type::Protobuf(written)) =
+                self.write_type(message, MapEntries::Counted, &mut Vec::new())
+            && written != *read
+            && json::parse(decoded.text.as_bytes()).and_then(|it| protobuf::encode(&written, it)).is_ok()
+        {
+            decoded.warn(&format!(
+                "it is a {0}, but its text is written as a {1} unless the format ends in #{0}",
+                read.full_name(),
+                written.full_name()
+            ));
         }
+        Ok(decoded)
     }
 
     /// Writes the part of the framing that follows the id.
-    pub(crate) fn write_type(&self, message: Option<&str>, out: &mut Vec<u8>) -> Result<Type, Error> {
+    pub(crate) fn write_type(
+        &self,
+        message: Option<&str>,
+        map_entries: MapEntries,
+        out: &mut Vec<u8>,
+    ) -> Result<Type, Error> {
         match (self, message) {
-            (Self::Protobuf(file), _) => protobuf::write_indexes(file, message, out).map(Type::Protobuf),
+            (Self::Protobuf(file), _) => {
+                protobuf::write_indexes(file, message, map_entries, out).map(Type::Protobuf)
+            }
             (_, Some(message)) => Err(Error::UnknownMessage(message.to_owned())),
             (Self::Avro(avro), None) => Ok(Type::Avro(Arc::clone(avro))),
             (Self::Json, None) => Ok(Type::Json),
@@ -61,31 +91,30 @@ impl Schema {
 }
 
 impl Type {
-    pub(crate) fn format(&self) -> &'static str {
-        match self {
-            Self::Avro(_) => "avro",
-            Self::Protobuf(_) => "protobuf",
-            Self::Json => "json",
-        }
-    }
-
-    /// Compares the fields, but not the definitions of the types that they name.
+    /// Compares the fields, but not the other named types that they use.
     pub(crate) fn has_definition_of(&self, other: &Type) -> bool {
         match (self, other) {
             (Self::Avro(ours), Self::Avro(theirs)) => ours.definition() == theirs.definition(),
             (Self::Protobuf(ours), Self::Protobuf(theirs)) => {
-                ours.descriptor_proto() == theirs.descriptor_proto()
+                let enums = |message: &MessageDescriptor| {
+                    Vec::from_iter(
+                        message
+                            .fields()
+                            .filter_map(|it| Some(it.kind().as_enum()?.enum_descriptor_proto().clone())),
+                    )
+                };
+                ours.descriptor_proto() == theirs.descriptor_proto() && enums(ours) == enums(theirs)
             }
             _ => false,
         }
     }
 
-    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<String, Error> {
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Decoded, Error> {
         check_size(bytes.len(), MAX_BYTES)?;
         match self {
             Self::Avro(avro) => avro.decode(bytes),
             Self::Protobuf(message) => protobuf::decode(message, bytes),
-            Self::Json => json::readable(bytes),
+            Self::Json => json::readable(bytes).map(|text| Decoded::new("json", text)),
         }
     }
 

@@ -26,7 +26,7 @@ pub use diagnostics::{Brokers, QueryConnection, query_brokers};
 pub use failure::{Failure, Kind, Outcome, Report};
 pub use flags::{BOOTSTRAP, Connection, Output, bare_address, duration, key_and_value};
 pub use input::{LineError, Lines, read_text};
-pub use local_cluster::{LocalCluster, allow_local_cluster};
+pub use local_cluster::{DATA_DIR, LocalCluster, allow_local_cluster};
 pub use member::{Interrupts, LEAVE_GRACE, run_member};
 pub use minikafka_model::text::{printable, printable_lines};
 pub use output::{Written, print_line, written};

@@ -16,7 +16,7 @@ use crate::flags::{BOOTSTRAP, Connection};
 use crate::input::read_text;
 
 /// The default data directory of `minikafka up`.
-const DATA_DIR: &str = "minikafka-data";
+pub const DATA_DIR: &str = "minikafka-data";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to connect to the cluster of a data directory.
@@ -97,6 +97,11 @@ impl Connection {
         static CHOICE: LazyLock<Option<Choice>> = LazyLock::new(|| LocalCluster::running_here().map(choose));
         let is_allowed = MAY_FALL_BACK.load(Ordering::Relaxed) && !self.names_cluster();
         if is_allowed { CHOICE.as_ref() } else { None }
+    }
+
+    /// Whether these flags leave the choice to the directory, and its cluster is the one that they reach.
+    pub fn uses_local_cluster(&self) -> bool {
+        matches!(self.choice(), Some(Choice::Local(_)))
     }
 
     /// Uses the cluster of this directory if none is named and no other listens at the default addresses.

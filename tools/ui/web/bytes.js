@@ -10,6 +10,8 @@ import { printable } from "./i18n.js";
  * @property {string} [format]
  * @property {number} [schema_id]
  * @property {string} [problem] Why they were not decoded. Any `text` is then a guess.
+ * @property {string} [warning] Why `text` may be wrong or incomplete.
+ * @property {string} [as_long] The other reading of bytes that may have no schema.
  */
 
 const MAX_INDENT = 24;

@@ -4,6 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use minikafka_client::ConsumerRecord;
+use minikafka_codec::Origin;
 
 use super::Launcher;
 use crate::error::Error;
@@ -25,16 +27,24 @@ impl Codec {
         }
     }
 
-    pub(crate) async fn decode(&self, launcher: &Launcher<'_>, value: &Bytes) -> Result<Bytes, Error> {
+    pub(crate) async fn decode(
+        &self,
+        launcher: &Launcher<'_>,
+        record: &ConsumerRecord,
+    ) -> Result<Bytes, Error> {
+        let value = &record.value.clone().unwrap_or_default();
         match &launcher.options.decode {
             Some(script) if !value.is_empty() => self.convert(launcher, "--decode", script, value).await,
             None if !value.is_empty() => {
                 let formats = &launcher.options.formats;
-                let decoded = formats.codec.decode(&formats.output_value, value).await.map_err(|error| {
-                    Error::Inconclusive(format!(
-                        "cannot decode an output value (--output-value-format): {error}"
-                    ))
-                })?;
+                let origin = Origin { topic: &record.topic, part: "value", headers: &record.headers };
+                let decoded = formats.codec.decode_from(origin, &formats.output_value, value).await.map_err(
+                    |error| {
+                        Error::Inconclusive(format!(
+                            "cannot decode an output value (--output-value-format): {error}"
+                        ))
+                    },
+                )?;
                 Ok(decoded.map_or_else(|| value.clone(), |it| it.text.into()))
             }
             _ => Ok(value.clone()),
@@ -42,9 +52,11 @@ impl Codec {
     }
 
     /// A key that cannot be decoded stays as it is: a binary number can look framed.
-    pub(crate) async fn decode_key(&self, launcher: &Launcher<'_>, key: Bytes) -> Bytes {
+    pub(crate) async fn decode_key(&self, launcher: &Launcher<'_>, record: &ConsumerRecord) -> Bytes {
+        let key = record.key.clone().unwrap_or_default();
+        let origin = Origin { topic: &record.topic, part: "key", headers: &record.headers };
         let formats = &launcher.options.formats;
-        let decoded = formats.codec.decode(&formats.output_key, &key).await;
+        let decoded = formats.codec.decode_from(origin, &formats.output_key, &key).await;
         decoded.ok().flatten().map_or(key, |it| it.text.into())
     }
 

@@ -2,8 +2,12 @@
 //!
 //! A record must be walked along its schema to enforce the limits, and that walk is already the conversion.
 
+mod document;
+mod link;
 mod logical;
+mod names;
 mod read;
+mod union;
 mod write;
 
 use std::collections::HashMap;
@@ -13,11 +17,8 @@ use apache_avro::Schema;
 use apache_avro::schema::{DecimalSchema, FixedSchema, InnerDecimalSchema, Name, UuidSchema};
 use serde_json::{Value, json};
 
-use crate::budget::check_name;
 use crate::error::Error;
-
-/// The attribute to which [`simplify`] moves a field's default.
-const DEFAULT: &str = "minikafka.default";
+pub(crate) use document::Document;
 
 #[derive(Debug)]
 pub(crate) struct AvroType {
@@ -26,21 +27,25 @@ pub(crate) struct AvroType {
 }
 
 impl AvroType {
-    /// Each of the `references` may use those before it.
-    pub(crate) fn compile(text: &str, references: &[String]) -> Result<Self, Error> {
-        // As fields of one record, they are parsed in order. The parser's own lists recurse into each reference.
-        let mut fields = Vec::new();
-        for (index, text) in references.iter().map(String::as_str).chain([text]).enumerate() {
-            let mut schema = crate::json::parse(text.as_bytes())?.value;
-            simplify(&mut schema)?;
-            fields.push(json!({"name": format!("f{index}"), "type": schema}));
-        }
-        let all = json!({"type": "record", "name": "minikafka_references", "fields": fields});
+    /// `main` may use the types of the `others`.
+    pub(crate) fn compile(main: &Document, others: &[Document]) -> Result<Self, Error> {
+        names::accept_any_name();
+        let (root, definitions) = link::link(main, others)?;
+
+        // As fields of one record, the types are parsed in order and without recursion. The parser knows no forward
+        // references, so each name is first declared as an empty type, which its definition then replaces.
+        let declarations: Vec<Value> =
+            definitions.iter().map(|it| json!({"type": "fixed", "name": it["name"], "size": 0})).collect();
+        let types = declarations.into_iter().chain(definitions).chain([root]);
+        let fields = types.enumerate().map(|(index, it)| json!({"name": format!("f{index}"), "type": it}));
+        let all =
+            json!({"type": "record", "name": "minikafka_references", "fields": Value::from_iter(fields)});
+
         let mut names = HashMap::new();
         let mut root = Schema::Null;
         if let Schema::Record(all) = Schema::parse(&all).map_err(Error::invalid)? {
             for field in all.fields {
-                collect_names(&field.schema, &mut names);
+                names.extend(defined_name(&field.schema).map(|name| (name.clone(), field.schema.clone())));
                 root = field.schema;
             }
         }
@@ -54,8 +59,8 @@ impl AvroType {
         })
     }
 
-    pub(crate) fn definition(&self) -> Option<&Schema> {
-        self.resolve(&self.root).ok()
+    pub(crate) fn definition(&self) -> Option<Value> {
+        serde_json::to_value(self.resolve(&self.root).ok()?).ok()
     }
 
     /// Confluent's serializers omit the length if the entire schema is `bytes`.
@@ -66,25 +71,6 @@ impl AvroType {
     fn resolve<'a>(&'a self, schema: &'a Schema) -> Result<&'a Schema, Error> {
         let Schema::Ref { name } = schema else { return Ok(schema) };
         self.names.get(name).ok_or_else(|| Error::invalid(format_args!("the type {name} is not defined")))
-    }
-}
-
-/// Hides what the parser handles without bounds: it expands defaults, and copies a type for each alias.
-fn simplify(schema: &mut Value) -> Result<(), Error> {
-    match schema {
-        Value::Array(items) => items.iter_mut().try_for_each(simplify),
-        Value::Object(object) => {
-            object.remove("aliases");
-            if let Some(default) = object.remove("default") {
-                object.insert(DEFAULT.to_owned(), default);
-            }
-            object.iter_mut().try_for_each(|(key, value)| match key.as_str() {
-                "type" | "fields" | "items" | "values" => simplify(value),
-                "name" | "namespace" => check_name(value.as_str().map_or(0, str::len)),
-                _ => Ok(()),
-            })
-        }
-        _ => Ok(()),
     }
 }
 
@@ -104,16 +90,5 @@ fn defined_name(schema: &Schema) -> Option<&Name> {
         Schema::Record(record) => Some(&record.name),
         Schema::Enum(symbols) => Some(&symbols.name),
         other => fixed(other).map(|it| &it.name),
-    }
-}
-
-fn collect_names(schema: &Schema, names: &mut HashMap<Name, Schema>) {
-    names.extend(defined_name(schema).map(|name| (name.clone(), schema.clone())));
-    match schema {
-        Schema::Record(record) => record.fields.iter().for_each(|it| collect_names(&it.schema, names)),
-        Schema::Union(union) => union.variants().iter().for_each(|it| collect_names(it, names)),
-        Schema::Array(array) => collect_names(&array.items, names),
-        Schema::Map(map) => collect_names(&map.types, names),
-        _ => {}
     }
 }

@@ -1,21 +1,56 @@
-//! Turns Avro's binary encoding into JSON. A union is written as its value alone.
+//! Turns Avro's binary encoding into JSON.
 
 use apache_avro::Schema;
 use apache_avro::schema::{RecordSchema, UuidSchema};
 use serde::Serialize;
 
 use super::logical::{Temporal, format_bytes};
+use super::union::{branch_name, type_name};
 use super::{AvroType, fixed};
 use crate::budget::{BoundedText, Budget, take};
+use crate::decoded::Decoded;
 use crate::error::Error;
 use crate::varint;
 
+/// Where the branch of a union is printed as `{"NAME": value}`.
+#[derive(Clone, Copy)]
+enum Naming {
+    Never,
+    /// Where the value alone would be written as another.
+    WhereNeeded,
+    /// In every union that is more than an optional value.
+    Always,
+}
+
 impl AvroType {
-    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<String, Error> {
-        let mut reader = Reader { avro: self, bytes, out: BoundedText::default(), budget: Budget::default() };
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Decoded, Error> {
+        let (text, has_choices) = self.read(bytes, Naming::Never)?;
+        let mut decoded = Decoded::new("avro", text);
+        if has_choices {
+            let [needed, all] = [Naming::WhereNeeded, Naming::Always].map(|naming| self.read(bytes, naming));
+            if let Err(error) = &all {
+                decoded.warn(&format!("branches may lack their names, because with them {error}"));
+            }
+            decoded.with_needed_branches = needed.ok().map(|(text, _)| text);
+            decoded.with_branches = all.ok().map(|(text, _)| text);
+        }
+        Ok(decoded)
+    }
+
+    /// Also returns whether another `naming` could give another text.
+    fn read(&self, bytes: &[u8], naming: Naming) -> Result<(String, bool), Error> {
+        let mut reader = Reader {
+            avro: self,
+            bytes,
+            naming,
+            has_choices: false,
+            out: BoundedText::default(),
+            budget: Budget::default(),
+            trial_budget: Budget::default(),
+        };
         reader.value(&self.root, 0)?;
         match reader.bytes.len() {
-            0 => reader.out.finish(),
+            0 => Ok((reader.out.finish()?, reader.has_choices)),
             left => Err(Error::invalid(format_args!(
                 "the value ends after {} of {} bytes",
                 bytes.len() - left,
@@ -30,6 +65,11 @@ struct Reader<'a> {
     bytes: &'a [u8],
     out: BoundedText,
     budget: Budget,
+    naming: Naming,
+    /// Whether a union had a value that might be taken for another.
+    has_choices: bool,
+    /// For trying such values on the other branches.
+    trial_budget: Budget,
 }
 
 impl<'a> Reader<'a> {
@@ -38,7 +78,7 @@ impl<'a> Reader<'a> {
         match self.avro.resolve(schema)? {
             Schema::Record(record) => self.record(record, depth + 1),
             // A union cannot directly contain another, so it needs no level of its own.
-            Schema::Union(union) => self.choose(union.variants()).and_then(|it| self.value(it, depth)),
+            Schema::Union(union) => self.union(union.variants(), depth),
             Schema::Array(array) => self.blocks(*b"[]", |reader| reader.value(&array.items, depth + 1)),
             Schema::Map(map) => self.blocks(*b"{}", |reader| {
                 reader.simple(&Schema::String)?;
@@ -47,6 +87,35 @@ impl<'a> Reader<'a> {
             }),
             other => self.simple(other),
         }
+    }
+
+    fn union(&mut self, branches: &[Schema], depth: usize) -> Result<(), Error> {
+        let index = self.index(branches.len())?;
+        let branch = self.avro.resolve(&branches[index])?;
+        let start = self.out.len();
+        self.value(branch, depth)?;
+
+        let text = self.out.since(start);
+        let has_rivals = branches.iter().filter(|it| !matches!(it, Schema::Null)).nth(1).is_some();
+        // An optional map can have the key `map`, for example.
+        let looks_named = |key: &[u8]| {
+            branches.iter().any(|it| key.starts_with(format!("{}\":", type_name(it)).as_bytes()))
+        };
+        let is_choice = has_rivals || text.strip_prefix(b"{\"").is_some_and(looks_named);
+        if !is_choice || matches!(branch, Schema::Null) {
+            return Ok(());
+        }
+
+        self.has_choices = true;
+        let is_named = match self.naming {
+            Naming::Never => false,
+            // A name is never wrong, so it is also given where finding out would take too long.
+            Naming::WhereNeeded => {
+                self.avro.needs_name(branches, index, text, &mut self.trial_budget).unwrap_or(true)
+            }
+            Naming::Always => true,
+        };
+        if is_named { self.out.wrap_since(start, &branch_name(branch)) } else { Ok(()) }
     }
 
     fn record(&mut self, record: &RecordSchema, depth: usize) -> Result<(), Error> {
@@ -108,7 +177,9 @@ impl<'a> Reader<'a> {
             Schema::Long => self.long().and_then(|it| self.out.push_json(it)),
             Schema::Float => self.array().and_then(|it| self.float(f32::from_le_bytes(it))),
             Schema::Double => self.array().and_then(|it| self.float(f64::from_le_bytes(it))),
-            Schema::Enum(all) => self.choose(&all.symbols).and_then(|it| self.out.push_json(it)),
+            Schema::Enum(all) => {
+                self.index(all.symbols.len()).and_then(|it| self.out.push_json(&all.symbols[it]))
+            }
             Schema::String | Schema::Uuid(UuidSchema::String) => {
                 let text = str::from_utf8(self.binary(schema)?).map_err(Error::invalid)?;
                 self.out.push_json(text)
@@ -129,13 +200,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn choose<'c, T>(&mut self, choices: &'c [T]) -> Result<&'c T, Error> {
+    fn index(&mut self, members: usize) -> Result<usize, Error> {
         let index = self.long()?;
-        usize::try_from(index).ok().and_then(|it| choices.get(it)).ok_or_else(|| {
-            Error::invalid(format_args!(
-                "the index is {index}, but the union or enum has {} members",
-                choices.len()
-            ))
+        usize::try_from(index).ok().filter(|it| *it < members).ok_or_else(|| {
+            Error::invalid(format_args!("the index is {index}, but the union or enum has {members} members"))
         })
     }
 

@@ -5,9 +5,12 @@ use std::collections::HashSet;
 use apache_avro::Schema;
 use apache_avro::schema::{RecordSchema, UuidSchema};
 use serde_json::{Map, Number, Value};
+use uuid::Uuid;
 
-use super::logical::{Temporal, parse_bytes};
-use super::{AvroType, DEFAULT, defined_name, fixed};
+use super::document::DEFAULT;
+use super::logical::{Temporal, format_bytes, parse_bytes};
+use super::union::{Candidate, Spelling, branch_name, type_name};
+use super::{AvroType, fixed};
 use crate::budget::Budget;
 use crate::error::Error;
 use crate::json::Parsed;
@@ -15,10 +18,37 @@ use crate::varint;
 
 impl AvroType {
     pub(crate) fn encode(&self, Parsed { value, rounded }: &Parsed) -> Result<Vec<u8>, Error> {
-        let mut writer =
-            Writer { avro: self, rounded, out: Vec::new(), budget: Budget::default(), in_default: false };
+        let mut writer = Writer {
+            avro: self,
+            rounded,
+            out: Vec::new(),
+            budget: &mut Budget::default(),
+            in_default: false,
+        };
         writer.value(&self.root, value, 0)?;
         Ok(writer.out)
+    }
+
+    /// Whether `text`, a value of the branch `index`, would be written as something else without the branch's name.
+    pub(super) fn needs_name(
+        &self,
+        branches: &[Schema],
+        index: usize,
+        text: &[u8],
+        budget: &mut Budget,
+    ) -> Result<bool, Error> {
+        budget.spend_bytes(text.len())?;
+        let Parsed { value, rounded } = &crate::json::parse(text)?;
+        let mut writer = Writer { avro: self, rounded, out: Vec::new(), budget, in_default: false };
+
+        for candidate in self.candidates(branches, value, false)? {
+            match writer.branch(&candidate, 0) {
+                Ok(()) => return Ok(candidate.index != index || candidate.spelling != Spelling::Plain),
+                Err(error) if error.is_limit() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -27,7 +57,7 @@ struct Writer<'a> {
     rounded: &'a HashSet<Number>,
     out: Vec<u8>,
     /// Also counts the branches of unions that were tried in vain.
-    budget: Budget,
+    budget: &'a mut Budget,
     /// A schema gives the default of a decimal or a binary UUID as plain bytes.
     in_default: bool,
 }
@@ -84,37 +114,32 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes the first branch that fits the value, or else the one that `{"TYPE": value}` names.
     fn union(&mut self, branches: &[Schema], value: &Value, depth: usize) -> Result<(), Error> {
-        let mut candidates: Vec<_> = (0..).zip(branches).map(|(index, it)| (index, it, value)).collect();
-        // These would take a value that a later branch keeps better.
-        candidates.sort_by_key(|(_, branch, _)| match branch {
-            _ if self.in_default => 0,
-            Schema::Float => 2,
-            Schema::Double | Schema::Bytes => 1,
-            _ => 0,
-        });
-        if let Some((name, inner)) =
-            value.as_object().filter(|it| it.len() == 1).and_then(|it| it.iter().next())
-        {
-            let named = (0..).zip(branches).find(|(_, it)| type_name(it) == *name);
-            candidates.extend(named.map(|(index, it)| (index, it, inner)));
-        }
         let start = self.out.len();
-        let mut problem = None;
-        for (index, branch, value) in candidates {
-            varint::write(index, &mut self.out);
-            match self.value(branch, value, depth) {
-                Err(error) if !error.is_limit() => {
-                    self.out.truncate(start);
-                    if problem.is_none() || !matches!(branch, Schema::Null) {
-                        problem = Some(error);
-                    }
-                }
+        let mut problems = Vec::new();
+        for candidate in self.avro.candidates(branches, value, self.in_default)? {
+            match self.branch(&candidate, depth) {
+                Err(error) if !error.is_limit() => problems.push((candidate, error)),
                 result => return result,
             }
+            self.out.truncate(start);
         }
-        Err(problem.unwrap_or_else(|| Error::invalid("the union is empty")))
+
+        // The problem of a branch that the user named says most, and that of `null` least.
+        let most_telling = problems.into_iter().max_by_key(|(candidate, _)| {
+            (candidate.spelling != Spelling::Plain, !matches!(candidate.schema, Schema::Null))
+        });
+        Err(most_telling.map_or_else(|| Error::invalid("the union is empty"), |(_, error)| error))
+    }
+
+    fn branch(&mut self, candidate: &Candidate<'_>, depth: usize) -> Result<(), Error> {
+        varint::write(candidate.index as i64, &mut self.out);
+        match (candidate.spelling, candidate.value) {
+            (Spelling::StoredDecimal, Value::String(text)) => {
+                self.value(candidate.schema, &decimal_digits(candidate.schema, text)?.into(), depth)
+            }
+            (_, value) => self.value(candidate.schema, value, depth),
+        }
     }
 
     fn block<T>(
@@ -135,6 +160,17 @@ impl Writer<'_> {
         let temporal = Temporal::of(schema);
         let integer = || value.as_i64().or_else(|| temporal.as_ref()?.parse(value.as_str()?));
         match schema {
+            // The usual libraries fail to read these.
+            Schema::TimeMillis | Schema::TimeMicros
+                if temporal.as_ref()?.format(integer()?).is_none() && !self.in_default =>
+            {
+                return None;
+            }
+            Schema::Uuid(UuidSchema::String)
+                if Uuid::try_parse(value.as_str()?).is_err() && !self.in_default =>
+            {
+                return None;
+            }
             Schema::Boolean => self.out.push(value.as_bool()?.into()),
             Schema::Int | Schema::Date | Schema::TimeMillis => {
                 varint::write(i32::try_from(integer()?).ok()?.into(), &mut self.out);
@@ -144,7 +180,8 @@ impl Writer<'_> {
             }
             Schema::Float => {
                 let number = float(value).filter(|it| it.is_finite() == (*it as f32).is_finite())?;
-                self.out.extend((number as f32).to_le_bytes());
+                // A cast would round for the second time, and can miss the nearest float.
+                self.out.extend(format!("{number:e}").parse::<f32>().ok()?.to_le_bytes());
             }
             Schema::Double => self.out.extend(float(value)?.to_le_bytes()),
             Schema::Enum(all) => {
@@ -178,22 +215,27 @@ impl Writer<'_> {
     }
 }
 
+/// Reads `text` as the bytes of a decimal or as its digits, whichever fits the schema.
+fn decimal_digits(schema: &Schema, text: &str) -> Result<String, Error> {
+    let fits = |digits: &str| parse_bytes(schema, digits).is_some();
+    let looks_like_number = text.chars().all(|it| it.is_ascii_digit() || "+-., ".contains(it)) || fits(text);
+    let bytes = parse_bytes(&Schema::Bytes, text)
+        .filter(|it| fixed(schema).is_none_or(|fixed| fixed.size == it.len()));
+    match bytes.and_then(|it| format_bytes(schema, &it)).filter(|it| fits(it)) {
+        Some(stored) if looks_like_number => Err(Error::invalid(format_args!(
+            "\"{text}\" may be that number or, as in Avro's JSON, the bytes of {stored}; give the number as \
+             {{\"{}\": \"NUMBER\"}}",
+            branch_name(schema)
+        ))),
+        Some(stored) => Ok(stored),
+        None => Ok(text.to_owned()),
+    }
+}
+
 fn float(value: &Value) -> Option<f64> {
     match value.as_str() {
         Some(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().ok(),
         _ => value.as_f64(),
-    }
-}
-
-/// The name of a union's branch in Avro's JSON, where a logical type has that of its storage.
-fn type_name(schema: &Schema) -> String {
-    match (schema, defined_name(schema)) {
-        (Schema::Ref { name }, _) | (_, Some(name)) => name.fullname(None),
-        (Schema::Date | Schema::TimeMillis, _) => "int".to_owned(),
-        (Schema::Uuid(UuidSchema::String), _) => "string".to_owned(),
-        (Schema::Decimal(_) | Schema::BigDecimal | Schema::Uuid(_), _) => "bytes".to_owned(),
-        _ if Temporal::of(schema).is_some() => "long".to_owned(),
-        _ => schema.to_string().to_lowercase(),
     }
 }
 
@@ -203,6 +245,8 @@ fn mismatch(schema: &Schema, value: &Value) -> Error {
             format!("a decimal in quotes with precision {} and scale {}", it.precision, it.scale)
         }
         Schema::Enum(it) => format!("a symbol of {}", it.name),
+        Schema::Uuid(_) => "a UUID".to_owned(),
+        Schema::TimeMillis | Schema::TimeMicros => "a time of day as an integer or in ISO 8601".to_owned(),
         Schema::Fixed(it) => format!("{} bytes", it.size),
         _ if Temporal::of(schema).is_some() => format!("{schema} as an integer or in ISO 8601"),
         _ => type_name(schema),

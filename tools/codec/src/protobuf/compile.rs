@@ -8,6 +8,9 @@ use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDesc
 use protox::Compiler;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
+use super::any;
+use super::built_in::{self, CONFLUENT_META};
+use super::descriptor::{self, NO_EDITIONS};
 use crate::budget::{SchemaBudget, check_name};
 use crate::error::Error;
 use crate::limits::MAX_DEPTH;
@@ -26,6 +29,10 @@ pub(crate) fn compile(
         Some(_) => Error::invalid(format_args!("{error:?}")),
         None => Error::invalid(error),
     })?;
+
+    if any::is_used(&compiler.descriptor_pool()) {
+        compiler.open_files(any::IMPLIED_FILES).map_err(Error::invalid)?;
+    }
     compiler
         .descriptor_pool()
         .get_file_by_name(name)
@@ -42,14 +49,13 @@ impl<F: Fn(&str) -> Result<Option<String>, Error>> FileResolver for Resolver<F> 
         if let Ok(standard) = GoogleFileResolver::new().open_file(name) {
             return Ok(standard);
         }
-        let text = (self.find)(name).map_err(protox::Error::new)?.or_else(|| implied(name));
+        let text = (self.find)(name).map_err(protox::Error::new)?.or_else(|| built_in::source(name));
         let text = text.ok_or_else(|| protox::Error::file_not_found(name))?;
-        self.budget
-            .borrow_mut()
-            .spend(text.len())
-            .and_then(|()| check_limits(&text))
-            .map_err(protox::Error::new)?;
-        let file = File::from_source(name, &text)?;
+        self.budget.borrow_mut().spend(text.len()).map_err(protox::Error::new)?;
+        let file = match descriptor::from_base64(name, &text).map_err(protox::Error::new)? {
+            Some(compiled) => File::from_file_descriptor_proto(compiled),
+            None => parse(name, &text)?,
+        };
         let parsed = file.file_descriptor_proto();
         check_package(parsed)
             .and_then(|()| check_map_entries(&parsed.message_type))
@@ -58,33 +64,22 @@ impl<F: Fn(&str) -> Result<Option<String>, Error>> FileResolver for Resolver<F> 
     }
 }
 
-/// Common files that registries have built in, so that schemas import them without a reference.
-fn implied(name: &str) -> Option<String> {
-    let body = match name {
-        "confluent/meta.proto" => {
-            r#"import "google/protobuf/descriptor.proto";
-            message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-            extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-            extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-            extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-            extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-            extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#
+fn parse(name: &str, text: &str) -> Result<File, protox::Error> {
+    check_limits(text).map_err(protox::Error::new)?;
+    let file = File::from_source(name, text).map_err(|error| {
+        if !error.to_string().ends_with("found 'edition'") {
+            return error;
         }
-        "confluent/type/decimal.proto" => {
-            "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"
-        }
-        "google/type/date.proto" => "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
-        "google/type/latlng.proto" => "message LatLng { double latitude = 1; double longitude = 2; }",
-        "google/type/money.proto" => {
-            "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"
-        }
-        "google/type/timeofday.proto" => {
-            "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"
-        }
-        _ => return None,
-    };
-    let package = name.rsplit_once('/')?.0.replace('/', ".");
-    Some(format!(r#"syntax = "proto3"; package {package}; {body}"#))
+        protox::Error::new(Error::invalid(NO_EDITIONS).at(name))
+    })?;
+
+    // Confluent's registry accepts its own options without their import.
+    let uses_meta = text.contains("(confluent.") || text.contains("(.confluent.");
+    let imports_meta = file.file_descriptor_proto().dependency.iter().any(|it| it.ends_with(CONFLUENT_META));
+    if uses_meta && !imports_meta && file.file_descriptor_proto().package() != "confluent" {
+        return File::from_source(name, &format!("{text}\nimport \"{CONFLUENT_META}\";"));
+    }
+    Ok(file)
 }
 
 /// prost-reflect relies on the shapes of the standard types, and panics if a schema defines them differently.
@@ -104,11 +99,16 @@ fn check_package(file: &FileDescriptorProto) -> Result<(), Error> {
 /// A map may be spelt out as a message with `option map_entry`. prost-reflect panics if that has another shape.
 fn check_map_entries(messages: &[DescriptorProto]) -> Result<(), Error> {
     let is_key = |it: &FieldDescriptorProto| {
-        it.type_name.is_none() && !matches!(it.r#type(), Type::Float | Type::Double | Type::Bytes)
+        it.type_name.is_none()
+            && !matches!(
+                it.r#type(),
+                Type::Float | Type::Double | Type::Bytes | Type::Enum | Type::Message | Type::Group
+            )
     };
     messages.iter().try_for_each(|message| {
         let options = message.options.iter().flat_map(|it| &it.uninterpreted_option);
-        let is_entry = options.flat_map(|it| &it.name).any(|it| it.name_part == "map_entry");
+        let is_entry = options.flat_map(|it| &it.name).any(|it| it.name_part == "map_entry")
+            || message.options.as_ref().is_some_and(|it| it.map_entry());
         let field =
             |number| message.field.iter().find(|it| it.number() == number && it.label() != Label::Repeated);
         let is_pair = message.field.len() == 2 && field(1).is_some_and(is_key) && field(2).is_some();

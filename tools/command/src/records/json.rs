@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use minikafka_client::{ConsumerRecord, Header, Record};
-use minikafka_codec::{Decoded, Encoder};
+use minikafka_codec::{Decoded, Encoder, Origin, any_schema_id};
 use minikafka_model::{PartitionIndex, WallMs};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,7 +16,8 @@ use serde_json::value::{RawValue, to_raw_value};
 
 /// The fields that describe a stored record, and mean nothing for a new one.
 const IGNORED: [&str; 3] = ["topic", "offset", "leader_epoch"];
-const IGNORED_SUFFIXES: [&str; 4] = ["decoded", "format", "schema_id", "error"];
+const IGNORED_SUFFIXES: [&str; 8] =
+    ["decoded", "branches", "message", "as_long", "format", "schema_id", "warning", "error"];
 
 /// What the codec made of a key or value.
 pub(super) type Decoding = Result<Option<Decoded>, minikafka_codec::Error>;
@@ -31,6 +32,10 @@ pub(super) enum InvalidRecord {
     Type(String, &'static str),
     #[error("give either {0} or {0}_base64")]
     Both(&'static str),
+    #[error(
+        "the header __{0}_schema_id already names the schema of the {0}; leave out the header or the format"
+    )]
+    FramedTwice(&'static str),
     #[error("a header needs a key")]
     HeaderKey,
     #[error("the {0}: {1}")]
@@ -53,16 +58,32 @@ impl Object {
         }
     }
 
+    fn put_text(&mut self, name: String, text: &str) {
+        match serde_json::from_str::<&RawValue>(text) {
+            Ok(json) => self.put(name, json),
+            Err(_) => self.put(name, text),
+        }
+    }
+
     fn put_decoding(&mut self, name: &str, decoding: &Decoding) {
         match decoding {
             Ok(None) => {}
-            Ok(Some(Decoded { format, schema_id, text })) => {
-                match serde_json::from_str::<&RawValue>(text) {
-                    Ok(json) => self.put(format!("{name}_decoded"), json),
-                    Err(_) => self.put(format!("{name}_decoded"), text),
+            Ok(Some(decoded)) => {
+                self.put_text(format!("{name}_decoded"), &decoded.text);
+                self.put(format!("{name}_format"), decoded.format);
+                self.put(format!("{name}_schema_id"), decoded.schema_id);
+                if let Some(text) = &decoded.with_branches {
+                    self.put_text(format!("{name}_branches"), text);
                 }
-                self.put(format!("{name}_format"), format);
-                self.put(format!("{name}_schema_id"), schema_id);
+                if let Some(message) = &decoded.message {
+                    self.put(format!("{name}_message"), message);
+                }
+                if let Some(long) = decoded.as_long {
+                    self.put(format!("{name}_as_long"), long);
+                }
+                if let Some(warning) = &decoded.warning {
+                    self.put(format!("{name}_warning"), warning);
+                }
             }
             Err(error) => self.put(format!("{name}_error"), error.to_string()),
         }
@@ -85,7 +106,13 @@ impl Object {
             Some(json) if json != "null" && !json.starts_with('"') => {
                 self.0.remove(name).map(|it| encoder.encode(it.to_string().into()))
             }
-            _ => self.take(name, "valid Unicode")?.map(|text| encoder.encode_string(text)),
+            _ => self.take(name, "valid Unicode")?.map(|text: String| {
+                if self.is_stored_form(name, &text, encoder) {
+                    Ok(text.into())
+                } else {
+                    encoder.encode_string(text)
+                }
+            }),
         };
         match (encoded, base64) {
             (Some(_), Some(_)) => Err(InvalidRecord::Both(name)),
@@ -95,6 +122,16 @@ impl Object {
                 .map(|it| Some(it.into()))
                 .map_err(|_| InvalidRecord::Type(base64_name, "base64")),
             (None, None) => Ok(None),
+        }
+    }
+
+    /// Whether the other fields of `consume` show that a string is a record's bytes, and not a value to encode.
+    fn is_stored_form(&self, name: &str, text: &str, encoder: &Encoder) -> bool {
+        let field = |suffix: &str| self.0.get(&format!("{name}_{suffix}")).map(|it| it.get());
+        if encoder.is_framed() {
+            any_schema_id(text.as_bytes()).is_some_and(|id| field("schema_id") == Some(&id.to_string()))
+        } else {
+            field("decoded").is_some_and(|decoded| encoder.is_encoding_of(text.as_bytes(), decoded))
         }
     }
 
@@ -145,6 +182,11 @@ pub(super) fn parse(
 ) -> Result<Record, InvalidRecord> {
     let mut object: Object = serde_json::from_slice(line)?;
     let mut record = Record::to(topic);
+    let gets_framed = |(part, encoder): &(&str, &Encoder)| {
+        encoder.is_framed() && object.0.get(*part).is_some_and(|it| it.get() != "null")
+    };
+    let framed_parts: Vec<_> = [("key", key), ("value", value)].into_iter().filter(gets_framed).collect();
+
     record.key = object.take_bytes("key", key)?;
     record.value = object.take_bytes("value", value)?;
     for (part, bytes) in [("key", &record.key), ("value", &record.value)] {
@@ -162,6 +204,12 @@ pub(super) fn parse(
         let key = header.take_bytes("key", &Encoder::default())?.ok_or(InvalidRecord::HeaderKey)?;
         record.headers.push(Header { key, value: header.take_bytes("value", &Encoder::default())? });
         header.finish()?;
+    }
+
+    for (part, _) in framed_parts {
+        if (Origin { topic, part, headers: &record.headers }).schema_header().is_some() {
+            return Err(InvalidRecord::FramedTwice(part));
+        }
     }
     object.finish().map(|()| record)
 }

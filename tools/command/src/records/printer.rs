@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use minikafka_client::ConsumerRecord;
-use minikafka_codec::{Codec, Format};
+use minikafka_codec::{Codec, Format, Origin};
 
 use super::json::{self, Decoding};
 use super::template::Template;
@@ -21,7 +21,9 @@ pub struct Printer {
     codec: Codec,
     key_format: Format,
     value_format: Format,
-    warnings: Cell<u32>,
+    /// They are counted apart, so that those of the keys cannot hide one about a value.
+    key_warnings: Cell<u32>,
+    value_warnings: Cell<u32>,
 }
 
 impl Printer {
@@ -40,7 +42,8 @@ impl Printer {
             key_format: format(key_format)?,
             value_format: format(value_format)?,
             codec,
-            warnings: Cell::new(0),
+            key_warnings: Cell::new(0),
+            value_warnings: Cell::new(0),
         })
     }
 
@@ -48,37 +51,49 @@ impl Printer {
         let is_json = matches!(self.output, Output::Json);
         let key = record.key.as_ref().filter(|_| is_json || self.template.has_key());
         let value = record.value.as_ref().filter(|_| is_json || self.template.has_value());
-        let key = self.decode(&self.key_format, key).await;
-        let value = self.decode(&self.value_format, value).await;
+        let origin = |part| Origin { topic: &record.topic, part, headers: &record.headers };
+        // The value goes first, because its lookup has the time to find a server that responds.
+        let value = self.decode(origin("value"), &self.value_format, value).await;
+        let key = self.decode(origin("key"), &self.key_format, key).await;
         if is_json {
             return json::print(record, &key, &value);
         }
         self.template.fill(record, self.text(record, "key", &key), self.text(record, "value", &value))
     }
 
-    async fn decode(&self, format: &Format, bytes: Option<&Bytes>) -> Decoding {
+    async fn decode(&self, origin: Origin<'_>, format: &Format, bytes: Option<&Bytes>) -> Decoding {
         match bytes {
-            Some(bytes) => self.codec.decode(format, bytes).await,
+            Some(bytes) => self.codec.decode_from(origin, format, bytes).await,
             None => Ok(None),
         }
     }
 
     /// Returns the decoded text, or warns why there is none.
     fn text<'a>(&self, record: &ConsumerRecord, part: &str, decoding: &'a Decoding) -> Option<&'a str> {
-        let error = match decoding {
-            Ok(decoded) => return decoded.as_ref().map(|it| it.text.as_str()),
-            Err(error) => error,
-        };
+        match decoding {
+            Ok(None) => None,
+            Ok(Some(decoded)) => {
+                if let Some(warning) = &decoded.warning {
+                    self.warn(record, part, format_args!("is uncertain: {warning}"));
+                }
+                Some(decoded.exact_text())
+            }
+            Err(error) => {
+                self.warn(record, part, format_args!("is printed as bytes: {error}"));
+                None
+            }
+        }
+    }
+
+    fn warn(&self, record: &ConsumerRecord, part: &str, problem: std::fmt::Arguments<'_>) {
         let ConsumerRecord { partition, offset, .. } = record;
-        match self.warnings.replace(self.warnings.get().saturating_add(1)) {
-            ..MAX_WARNINGS => errln!(
-                "warning: partition {partition} offset {offset}: the {part} is printed as bytes: {error}"
-            ),
+        let count = if part == "key" { &self.key_warnings } else { &self.value_warnings };
+        match count.replace(count.get().saturating_add(1)) {
+            ..MAX_WARNINGS => errln!("warning: partition {partition} offset {offset}: the {part} {problem}"),
             MAX_WARNINGS => {
-                errln!("warning: more records are printed as bytes; -o json has the reason for each");
+                errln!("warning: more {part}s are uncertain or printed as bytes; -o json has each reason");
             }
             _ => {}
         }
-        None
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use memchr::memmem::{self, Finder};
-use minikafka_codec::{Decoded, Format, schema_id};
+use minikafka_codec::{Decoded, Format};
 use minikafka_model::batch::{Record, Records};
 
 /// Whether `filter` may occur in the bytes or the decoded text of some record's `field`. That is far cheaper to test
@@ -21,9 +21,13 @@ pub fn batch_may_match(
     match format {
         Format::Raw => false,
         Format::Auto => {
-            let has_json_escape = memmem::find(records.plain(), b"\\u").is_some();
-            let is_binary = |it: Bytes| schema_id(&it).is_some() || Decoded::guess_integer(&it).is_some();
-            has_json_escape || records.clone().without_headers().flatten().filter_map(field).any(is_binary)
+            let contains = |text: &[u8]| memmem::find(records.plain(), text).is_some();
+            // Every framing begins with a zero, unless it is in a header.
+            let is_binary = |it: Bytes| it.starts_with(&[0]) || Decoded::guess_integer(&it).is_some();
+            contains(b"\\u")
+                || contains(b"_schema_id")
+                || contains(b"apicurio.")
+                || records.clone().without_headers().flatten().filter_map(field).any(is_binary)
         }
         _ => true,
     }

@@ -74,12 +74,14 @@ impl Writing<'_> {
         let expired = Arc::new(Notify::new());
         let watching = tokio::spawn(watch(to_watch, self.offset_output, Arc::clone(&expired)));
         let mut failure = None;
+        let (_, value_encoder) = &self.encoders;
+        let skips_blank_lines = self.format == LineFormat::Json || !value_encoder.is_raw();
         while let Some(line) = lines.next_line().await {
             number += 1;
             // Created first, so that it reports a timeout during any wait below.
             let timeout = expired.notified();
             let sent = match line {
-                Ok(line) if self.format == LineFormat::Json && line.trim_ascii().is_empty() => continue,
+                Ok(line) if skips_blank_lines && line.trim_ascii().is_empty() => continue,
                 Ok(line) => self.send(&producer, line, number).await,
                 Err(LineError::TooLong { number, .. }) => Err(Failure::error(LineError::TooLong {
                     number,

@@ -686,6 +686,8 @@ export const en = {
   "transaction_text.unknown": "Damage to the log hides its outcome.",
   "record.schema": "schema {id}",
   "record.undecoded": "Not decoded:",
+  "record.or_long": "or long {number}",
+  "record.uncertain": "This text is uncertain:",
   "record.guessed": "The number is a guess. These bytes could also have a schema:",
   "scan.undecoded": "Some records were not decoded, so the filter saw only their bytes:",
   "read_as.key": "Read keys as",

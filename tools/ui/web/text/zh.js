@@ -680,6 +680,8 @@ export const zh = {
   "transaction_text.unknown": "日志损坏，无法得知结果。",
   "record.schema": "schema {id}",
   "record.undecoded": "未能解码：",
+  "record.or_long": "或 long {number}",
+  "record.uncertain": "此文本不一定准确：",
   "record.guessed": "该数字只是推测，这些字节也可能带有 schema：",
   "scan.undecoded": "部分记录未能解码，筛选只比较了它们的字节：",
   "read_as.key": "键的解码方式",

@@ -4,9 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use minikafka_codec::{Codec, Decoded, Error, Format, schema_id};
+use minikafka_codec::{Codec, Decoded, Error, Format, Origin, schema_id};
 use minikafka_command::records::batch_may_match;
-use minikafka_model::batch::{Record, Records};
+use minikafka_model::batch::{Header, Record, Records};
 use serde::Serialize;
 
 /// The first bytes of something, and its full size.
@@ -35,11 +35,25 @@ pub(super) struct Field {
     /// Why it was not decoded. Any `text` is then a guess.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
+    /// Why `text` may be wrong or incomplete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+    /// The other reading, as text because JavaScript would round it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    as_long: Option<String>,
 }
 
 impl Field {
     pub(super) fn undecoded(bytes: &[u8], limit: usize, problem: Option<String>) -> Self {
-        Self { bytes: Excerpt::new(bytes, limit), text: None, format: None, schema_id: None, problem }
+        Self {
+            bytes: Excerpt::new(bytes, limit),
+            text: None,
+            format: None,
+            schema_id: None,
+            problem,
+            warning: None,
+            as_long: None,
+        }
     }
 }
 
@@ -53,6 +67,9 @@ pub(super) enum Verdict {
 /// How a scan reads and filters the keys, or the values.
 pub(super) struct FieldReader {
     pub(super) codec: Codec,
+    pub(super) topic: String,
+    /// `key` or `value`.
+    pub(super) part: &'static str,
     pub(super) format: Format,
     pub(super) filter: Option<Finder<'static>>,
     /// Whether the field must equal the filter.
@@ -65,7 +82,7 @@ impl FieldReader {
         self.filter.as_ref().is_some_and(|filter| !batch_may_match(records, field, &self.format, filter))
     }
 
-    pub(super) async fn test(&self, bytes: Option<&Bytes>, is_marker: bool) -> Verdict {
+    pub(super) async fn test(&self, bytes: Option<&Bytes>, headers: &[Header], is_marker: bool) -> Verdict {
         let Some(filter) = &self.filter else { return Verdict::Match };
         let Some(bytes) = bytes else { return Verdict::NoMatch };
         let matches =
@@ -84,34 +101,40 @@ impl FieldReader {
             filter.needle().contains(&b' ')
                 && matches(text.replace("\":", "\": ").replace(",\"", ", \"").as_bytes())
         };
-        match self.decode(bytes).await {
-            (Some(it), _)
-                if matches(it.text.as_bytes()) || matches_unquoted(&it.text) || matches_spaced(&it.text) =>
-            {
-                Verdict::Match
-            }
+        let matches_text =
+            |text: &str| matches(text.as_bytes()) || matches_unquoted(text) || matches_spaced(text);
+        let matches_any_reading = |it: &Decoded| {
+            matches_text(&it.text)
+                || it.with_needed_branches.as_deref().is_some_and(matches_text)
+                || it.as_long.is_some_and(|long| matches_text(&long.to_string()))
+        };
+        match self.decode(bytes, headers).await {
+            (Some(decoded), _) if matches_any_reading(&decoded) => Verdict::Match,
             (None, Some(error)) => Verdict::Undecoded(error),
             _ => Verdict::NoMatch,
         }
     }
 
-    pub(super) async fn describe(&self, bytes: &[u8], limit: usize) -> Field {
-        let (decoded, error) = self.decode(bytes).await;
+    pub(super) async fn describe(&self, bytes: &[u8], headers: &[Header], limit: usize) -> Field {
+        let (decoded, error) = self.decode(bytes, headers).await;
         Field {
             bytes: Excerpt::new(bytes, limit),
-            text: decoded.as_ref().map(|it| Excerpt::new(it.text.as_bytes(), limit)),
+            text: decoded.as_ref().map(|it| Excerpt::new(it.exact_text().as_bytes(), limit)),
             format: decoded.as_ref().map(|it| it.format),
             schema_id: match &decoded {
                 Some(decoded) => decoded.schema_id,
                 None => schema_id(bytes).filter(|_| self.format == Format::Auto),
             },
             problem: error.map(|it| it.to_string()),
+            as_long: decoded.as_ref().and_then(|it| it.as_long).map(|it| it.to_string()),
+            warning: decoded.and_then(|it| it.warning),
         }
     }
 
     /// A long from 2^24 to 2^55 looks framed, so a guess can come with an error.
-    async fn decode(&self, bytes: &[u8]) -> (Option<Decoded>, Option<Error>) {
-        match self.codec.decode(&self.format, bytes).await {
+    async fn decode(&self, bytes: &[u8], headers: &[Header]) -> (Option<Decoded>, Option<Error>) {
+        let origin = Origin { topic: &self.topic, part: self.part, headers };
+        match self.codec.decode_from(origin, &self.format, bytes).await {
             Ok(Some(decoded)) => (Some(decoded), None),
             other => (Decoded::guess_integer(bytes).filter(|_| self.format == Format::Auto), other.err()),
         }

@@ -38,10 +38,17 @@ impl Selection {
     pub(super) fn new(request: &Request, codec: &Codec) -> Result<Selection, Error> {
         let is_internal = internal::is_internal(&request.topic);
         let finder = |text: &str| (!text.is_empty()).then(|| Finder::new(text).into_owned());
-        let reader = |format: &Option<Format>, filter: &str, is_exact| {
+        let reader = |part, format: &Option<Format>, filter: &str, is_exact| {
             let format = if is_internal { Format::Raw } else { format.clone().unwrap_or(Format::Auto) };
             let format = codec.reading_format(Some(&format)).map_err(|it| Error::Invalid(it.to_string()))?;
-            Ok::<_, Error>(FieldReader { codec: codec.clone(), format, filter: finder(filter), is_exact })
+            Ok::<_, Error>(FieldReader {
+                codec: codec.clone(),
+                topic: request.topic.clone(),
+                part,
+                format,
+                filter: finder(filter),
+                is_exact,
+            })
         };
         let quoted = request.key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         // A part of JSON, such as `"id":"7"`, also begins and ends with a quote.
@@ -50,8 +57,8 @@ impl Selection {
         });
         Ok(Selection {
             topic: request.topic.clone(),
-            key: reader(&request.key_format, quoted.unwrap_or(&request.key), quoted.is_some())?,
-            value: reader(&request.value_format, &request.value, false)?,
+            key: reader("key", &request.key_format, quoted.unwrap_or(&request.key), quoted.is_some())?,
+            value: reader("value", &request.value_format, &request.value, false)?,
             header: finder(&request.header),
             field_bytes: request.field_bytes.unwrap_or(PREVIEW_BYTES),
         })
@@ -64,8 +71,8 @@ impl Selection {
         if self.header.as_ref().is_some_and(|filter| !record.headers.iter().any(|it| has(filter, it))) {
             return Verdict::NoMatch;
         }
-        match self.key.test(record.key.as_ref(), is_marker).await {
-            Verdict::Match => self.value.test(record.value.as_ref(), is_marker).await,
+        match self.key.test(record.key.as_ref(), &record.headers, is_marker).await {
+            Verdict::Match => self.value.test(record.value.as_ref(), &record.headers, is_marker).await,
             other => other,
         }
     }
@@ -133,7 +140,7 @@ impl Selection {
                 } else if Instant::now() > deadline {
                     Field::undecoded(bytes?, self.field_bytes, Some(OUT_OF_TIME.to_owned()))
                 } else {
-                    reader.describe(bytes?, self.field_bytes).await
+                    reader.describe(bytes?, &record.headers, self.field_bytes).await
                 })
             };
             let row = FoundRecord {

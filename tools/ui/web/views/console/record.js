@@ -93,9 +93,11 @@ function cached(field, format, render) {
 }
 
 /** @param {Field} field */
-function formatLabel({ format, schema_id: id, problem }) {
+function formatLabel({ format, schema_id: id, problem, warning, as_long: number }) {
   if (format && problem) return `${format}?`;
-  return [format, id !== undefined && t("record.schema", { id })].filter(Boolean).join(" · ");
+  const schema = id !== undefined && t("record.schema", { id });
+  const otherReading = number && t("record.or_long", { number });
+  return [warning ? `${format}?` : format, schema, otherReading].filter(Boolean).join(" · ");
 }
 
 /** @param {Field | null} field */
@@ -196,6 +198,7 @@ function fieldView(topic, record, part, entry) {
         " ",
         nodeText(field.problem),
       ),
+    field.warning && notice("warn", t("record.uncertain"), " ", nodeText(field.warning)),
     content(field, format),
     shown.size > SHOWN_BYTES &&
       h(

@@ -1,0 +1,54 @@
+//! The text of a key or value, and what is uncertain about it.
+
+use crate::error::Error;
+use crate::scalar::Scalar;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Decoded {
+    /// `avro`, `protobuf`, `json` or the name of a [`Scalar`].
+    pub format: &'static str,
+    pub schema_id: Option<u32>,
+    /// The full name of a Protobuf message.
+    pub message: Option<String>,
+    /// One line. It is JSON, except for a UUID and a number that is not finite. An Avro union is its value alone.
+    pub text: String,
+    /// `text` with the name of the branch in each union that has a choice, if there is such a union.
+    pub with_branches: Option<String>,
+    /// The same with only the names that writing needs.
+    pub with_needed_branches: Option<String>,
+    /// The other reading of bytes that may have no schema at all.
+    pub as_long: Option<i64>,
+    /// Why the text may be wrong or incomplete.
+    pub warning: Option<String>,
+}
+
+impl Decoded {
+    pub(crate) fn new(format: &'static str, text: String) -> Self {
+        Self { format, text, ..Self::default() }
+    }
+
+    pub(crate) fn scalar(scalar: Scalar, bytes: &[u8]) -> Result<Self, Error> {
+        Ok(Self::new(scalar.name(), scalar.decode(bytes)?.to_string()))
+    }
+
+    /// The text for people. Writing it gives the same value again.
+    pub fn exact_text(&self) -> &str {
+        self.with_needed_branches.as_ref().unwrap_or(&self.text)
+    }
+
+    pub(crate) fn warn(&mut self, text: &str) {
+        self.warning = Some(match &self.warning {
+            Some(earlier) => format!("{earlier}; {text}"),
+            None => text.to_owned(),
+        });
+    }
+
+    /// Takes four or eight bytes for an integer if they begin with its sign extension, as no text does.
+    pub fn guess_integer(bytes: &[u8]) -> Option<Self> {
+        match (bytes.len(), bytes) {
+            (4, [0, ..] | [0xff, 0xff, ..]) => Self::scalar(Scalar::Int, bytes).ok(),
+            (8, [0, ..] | [0xff, 0xff, ..]) => Self::scalar(Scalar::Long, bytes).ok(),
+            _ => None,
+        }
+    }
+}

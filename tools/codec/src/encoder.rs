@@ -1,0 +1,89 @@
+//! Turns text into the bytes of a key or value.
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::decoded::Decoded;
+use crate::error::Error;
+use crate::framing::any_schema_id;
+use crate::json;
+use crate::scalar::Scalar;
+use crate::schema::Type;
+
+/// Writes one format. The default changes nothing.
+#[derive(Debug, Clone, Default)]
+pub struct Encoder(pub(crate) Encoding);
+
+#[derive(Debug, Clone, Default)]
+pub(crate) enum Encoding {
+    #[default]
+    Raw,
+    Scalar(Scalar),
+    Typed {
+        framing: Vec<u8>,
+        kind: Type,
+    },
+}
+
+impl Encoder {
+    pub fn is_raw(&self) -> bool {
+        matches!(self.0, Encoding::Raw)
+    }
+
+    /// Whether it puts a schema id before the bytes.
+    pub fn is_framed(&self) -> bool {
+        matches!(&self.0, Encoding::Typed { framing, .. } if !framing.is_empty())
+    }
+
+    /// Whether its schema is a JSON Schema, which is not applied.
+    pub fn checks_only_syntax(&self) -> bool {
+        matches!(self.0, Encoding::Typed { kind: Type::Json, .. })
+    }
+
+    /// Whether `bytes` are already the encoding of the JSON `decoded`, apart from any framing.
+    pub fn is_encoding_of(&self, bytes: &[u8], decoded: &str) -> bool {
+        let read = match &self.0 {
+            Encoding::Raw => return false,
+            Encoding::Scalar(scalar) => Decoded::scalar(*scalar, bytes),
+            Encoding::Typed { kind, .. } => kind.decode(bytes),
+        };
+        let value = |text: &str| json::parse(text.as_bytes()).map_or_else(|_| text.into(), |it| it.value);
+        read.is_ok_and(|it| value(&it.text) == value(decoded))
+    }
+
+    /// Encodes a string from JSON input: as a string if the schema takes it, and otherwise as the text of a value.
+    pub fn encode_string(&self, text: String) -> Result<Bytes, Error> {
+        if let Some(id) = any_schema_id(text.as_bytes())
+            && self.is_framed()
+        {
+            return Err(Error::invalid(format_args!(
+                "it is already framed, with schema {id}; leave out the format to store it as it is"
+            )));
+        }
+        self.encode_quoted(&text).map_or_else(|| self.encode(text.into()), Ok)
+    }
+
+    pub fn encode(&self, text: Bytes) -> Result<Bytes, Error> {
+        let lacks_quotes = || {
+            json::validate(&text).is_err() && self.encode_quoted(&String::from_utf8_lossy(&text)).is_some()
+        };
+        match &self.0 {
+            Encoding::Raw => Ok(text),
+            Encoding::Scalar(scalar) => Ok(scalar.encode(&String::from_utf8_lossy(&text))?.into()),
+            Encoding::Typed { framing, kind } => match kind.encode(&text) {
+                Ok(payload) => Ok([&framing[..], &payload].concat().into()),
+                Err(error) if lacks_quotes() => Err(error.at("a string needs double quotes")),
+                Err(error) => Err(error),
+            },
+        }
+    }
+
+    /// `None` unless the text is a valid string of an Avro or Protobuf type.
+    fn encode_quoted(&self, text: &str) -> Option<Bytes> {
+        let Encoding::Typed { framing, kind: kind @ (Type::Avro(_) | Type::Protobuf(_)) } = &self.0 else {
+            return None;
+        };
+        let payload = kind.encode(Value::from(text).to_string().as_bytes()).ok()?;
+        Some([&framing[..], &payload].concat().into())
+    }
+}

@@ -1,0 +1,88 @@
+//! `google.protobuf.Any`, whose payload has a type that the schema need not import.
+//!
+//! prost-reflect fails a whole message for one payload of an unknown type. Such an `Any` is therefore shown within a
+//! `minikafka.Unknown`, which has the same two fields, and is taken out again for writing.
+
+use std::collections::BTreeSet;
+
+use prost::Message;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
+
+use crate::error::Error;
+
+pub(super) const ANY: &str = "google.protobuf.Any";
+pub(super) const UNKNOWN_URL: &str = "type.googleapis.com/minikafka.Unknown";
+/// The payloads that need no `--schema`.
+pub(super) const IMPLIED_FILES: [&str; 7] = [
+    "google/protobuf/duration.proto",
+    "google/protobuf/empty.proto",
+    "google/protobuf/field_mask.proto",
+    "google/protobuf/struct.proto",
+    "google/protobuf/timestamp.proto",
+    "google/protobuf/wrappers.proto",
+    "minikafka/unknown.proto",
+];
+
+pub(super) fn is_used(pool: &DescriptorPool) -> bool {
+    pool.get_message_by_name(ANY).is_some()
+}
+
+/// Returns `file` in a pool that also has the messages of the `payloads`.
+pub(crate) fn with_payloads(file: FileDescriptor, payloads: &[FileDescriptor]) -> FileDescriptor {
+    let mut pool = file.parent_pool().clone();
+    if !is_used(&pool) {
+        return file;
+    }
+
+    // Imports go first, because they must keep their names. A file that redefines a type is left out.
+    let mut usable = Vec::new();
+    for payload in payloads {
+        let imports = || payload.parent_pool().files().filter(|it| it != payload);
+        let differs = |import: FileDescriptor| {
+            pool.get_file_by_name(import.name())
+                .is_some_and(|it| it.file_descriptor_proto() != import.file_descriptor_proto())
+        };
+        if !imports().any(differs) {
+            let _ = pool.add_file_descriptor_protos(imports().map(|it| it.file_descriptor_proto().clone()));
+            usable.push(payload.file_descriptor_proto().clone());
+        }
+    }
+    for (index, mut payload) in usable.into_iter().enumerate() {
+        // Files from different directories can have the same name.
+        payload.name = Some(format!("{index}/{}", payload.name()));
+        let _ = pool.add_file_descriptor_proto(payload);
+    }
+    pool.get_file_by_name(file.name()).unwrap_or(file)
+}
+
+/// The content of a message that is an `Any`.
+pub(super) fn unpack(message: &DynamicMessage) -> Result<Option<Any>, Error> {
+    let is_any = message.descriptor().full_name() == ANY;
+    is_any.then(|| message.transcode_to().map_err(Error::invalid)).transpose()
+}
+
+pub(super) fn pack(message: &mut DynamicMessage, any: &Any) -> Result<(), Error> {
+    message.clear();
+    message.transcode_from(any).map_err(Error::invalid)
+}
+
+pub(super) fn payload_type(pool: &DescriptorPool, type_url: &str) -> Option<MessageDescriptor> {
+    pool.get_message_by_name(type_url.rsplit_once('/')?.1)
+}
+
+/// Wraps an `Any` that cannot be shown, and says so unless it is empty.
+pub(super) fn wrap_unknown(any: &Any, warnings: &mut BTreeSet<String>) -> Any {
+    if *any != Any::default() {
+        warnings.insert(format!(
+            "an Any holds {:.200}, which stays base64; pass one version of its file with --schema",
+            any.type_url
+        ));
+    }
+    Any { type_url: UNKNOWN_URL.to_owned(), value: any.encode_to_vec() }
+}
+
+/// Shows each empty `Any` as `{}`, as Google's libraries do. No string can contain this text, with its bare quotes.
+pub(super) fn shorten_empty(text: &str) -> String {
+    text.replace(&format!(r#"{{"@type":"{UNKNOWN_URL}","type_url":"","value":""}}"#), "{}")
+}

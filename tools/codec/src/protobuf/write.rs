@@ -1,0 +1,98 @@
+//! Turns JSON into a Protobuf message, and refuses what Google's libraries would.
+
+use std::collections::HashSet;
+
+use prost::Message;
+use prost_reflect::prost_types::Any;
+use prost_reflect::{Cardinality, DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Syntax};
+use serde_json::{Number, Value};
+
+use super::walk::for_each_child;
+use super::{any, input};
+use crate::error::Error;
+use crate::json::Parsed;
+
+pub(crate) fn encode(descriptor: &MessageDescriptor, json: Parsed) -> Result<Vec<u8>, Error> {
+    let Parsed { mut value, rounded } = json;
+    input::adapt(&Kind::Message(descriptor.clone()), &mut value);
+    let mut message = convert(descriptor, &value).map_err(|error| error.at(descriptor.full_name()))?;
+
+    // Only floating-point fields may take a rounded number, and no integer field takes "NaN" in its place.
+    if !rounded.is_empty() {
+        replace_with_nan(&mut value, &rounded);
+        convert(descriptor, &value).map_err(|_| {
+            Error::invalid("an integer is out of range, or too long to have a fraction or an exponent")
+                .at(descriptor.full_name())
+        })?;
+    }
+
+    finish(&mut message)?;
+    Ok(message.encode_to_vec())
+}
+
+fn convert(descriptor: &MessageDescriptor, value: &Value) -> Result<DynamicMessage, Error> {
+    let mut track = serde_path_to_error::Track::new();
+    let converted = DynamicMessage::deserialize(
+        descriptor.clone(),
+        serde_path_to_error::Deserializer::new(value, &mut track),
+    );
+    converted.map_err(|error| match track.path().to_string().as_str() {
+        "." => Error::invalid(error),
+        path => Error::invalid(error).in_field(path),
+    })
+}
+
+/// Checks each message, also within an `Any`, and unwraps the payloads of unknown types.
+fn finish(message: &mut DynamicMessage) -> Result<(), Error> {
+    let descriptor = message.descriptor();
+    let Some(mut content) = any::unpack(message)? else {
+        check_proto2_rules(message).map_err(|error| error.at(descriptor.full_name()))?;
+        return for_each_child(message, &mut finish);
+    };
+
+    if content.type_url == any::UNKNOWN_URL {
+        content = Any::decode(&content.value[..]).map_err(Error::invalid)?;
+    } else if let Some(payload) = any::payload_type(descriptor.parent_pool(), &content.type_url) {
+        let mut payload = DynamicMessage::decode(payload, &content.value[..]).map_err(Error::invalid)?;
+        finish(&mut payload)?;
+        content.value = payload.encode_to_vec();
+    }
+    any::pack(message, &content)
+}
+
+pub(super) fn check_proto2_rules(message: &DynamicMessage) -> Result<(), Error> {
+    for field in message.descriptor().fields() {
+        if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
+            return Err(Error::invalid("it is required, but missing").in_field(field.name()));
+        }
+    }
+    message.fields().try_for_each(|(field, value)| {
+        check_closed_enums(&field.kind(), value).map_err(|error| error.in_field(field.name()))
+    })
+}
+
+/// A proto2 reader drops a number that its enum lacks.
+fn check_closed_enums(kind: &Kind, value: &prost_reflect::Value) -> Result<(), Error> {
+    use prost_reflect::Value::{EnumNumber, List, Map};
+    match (kind, value) {
+        (_, List(items)) => items.iter().try_for_each(|item| check_closed_enums(kind, item)),
+        (Kind::Message(entry), Map(items)) => items
+            .values()
+            .try_for_each(|item| check_closed_enums(&entry.map_entry_value_field().kind(), item)),
+        (Kind::Enum(all), EnumNumber(number))
+            if all.parent_file().syntax() == Syntax::Proto2 && all.get_value(*number).is_none() =>
+        {
+            Err(Error::invalid(format_args!("{} has no value {number}", all.full_name())))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn replace_with_nan(value: &mut Value, numbers: &HashSet<Number>) {
+    match value {
+        Value::Number(number) if numbers.contains(number) => *value = "NaN".into(),
+        Value::Array(items) => items.iter_mut().for_each(|it| replace_with_nan(it, numbers)),
+        Value::Object(fields) => fields.values_mut().for_each(|it| replace_with_nan(it, numbers)),
+        _ => {}
+    }
+}
