@@ -113,7 +113,9 @@ class Kubernetes:
 
     def kill_containers(self, namespace: str = "default") -> None:
         """Sends SIGKILL to everything in every pod of a namespace."""
-        for container in json.loads(shell(f"{RUNC} list --format json")) or []:
+        # runc fails if a container is removed while it makes the list.
+        listed = eventually("a list of the containers", lambda: shell(f"{RUNC} list --format json"), 30)
+        for container in json.loads(listed) or []:
             if (
                 container["pid"]
                 and container["annotations"]["io.kubernetes.cri.sandbox-namespace"] == namespace
