@@ -101,67 +101,119 @@ fn use_private_listener(sources: &mut Sources) {
 
 /// Derives the listeners, advertised listeners, protocol map and inter-broker listener.
 pub(super) fn complete(sources: &mut Sources, role: Role, id: &str, host: &str) {
-    let (advertised, given) = (sources.key(ADVERTISED), sources.key(LISTENERS));
-    let from_advertised =
-        advertised.iter().flat_map(|it| split(it)).map(|(name, _, port)| format!("{name}://:{port}"));
-    // `port`, `advertised.port` and `advertised.host.name` are from before Kafka 3.
-    let port = sources.take_key("port").unwrap_or_else(|| KAFKA_PORT.to_string());
-    let default = (advertised.is_none() && role.is_broker()).then(|| format!("PLAINTEXT://:{port}"));
-    let listeners = sources.or(LISTENERS, &from_advertised.chain(default).collect::<Vec<_>>().join(","));
-    let controllers = sources.or("controller.listener.names", "CONTROLLER");
-    let controller = controllers.split(',').next().unwrap_or_default().trim();
-    if role.is_controller() && !split(&listeners).any(|(name, ..)| sources.is_controller(name)) {
-        let voters = sources.key(VOTERS).unwrap_or_default();
-        let own = voters.split(',').find_map(|voter| voter.trim().strip_prefix(id)?.strip_prefix('@'));
-        let port = own.and_then(|address| address.rsplit(':').next()?.parse().ok());
-        // A configuration for ZooKeeper mode has no other node that would connect.
-        let is_private = sources.is_derived("process.roles")
-            && voters.is_empty()
-            && (given.is_some() || sources.key("zookeeper.connect").is_some());
-        add_listener(sources, controller, if is_private { "localhost" } else { "" }, port);
+    let user_set_listeners = sources.key(LISTENERS).is_some();
+    let listeners = derive_listeners(sources, role);
+
+    let controller_names = sources.or("controller.listener.names", "CONTROLLER");
+    let controller_name = controller_names.split(',').next().unwrap_or_default().trim();
+    let has_controller_listener = split(&listeners).any(|(name, ..)| sources.is_controller(name));
+    if role.is_controller() && !has_controller_listener {
+        add_controller_listener(sources, controller_name, id, user_set_listeners);
     }
     if sources.is_derived("controller.listener.names") {
-        map_to_plaintext(sources, controller);
+        map_to_plaintext(sources, controller_name);
     }
-    let listeners = sources.key(LISTENERS).unwrap_or_default();
-    let of_broker: Vec<(&str, &str, &str)> =
-        split(&listeners).filter(|(name, ..)| !sources.is_controller(name)).collect();
+
     if role.is_broker() {
-        // Kafka advertises the host name for a listener without a host. An unconfigured single node
-        // advertises localhost instead, because its clients connect through a published port.
-        let is_on_network = bitnami::is_used(sources) && sources.key("zookeeper.connect").is_some();
-        let is_unconfigured = advertised.is_none() && given.is_none() && !is_on_network;
-        let advertised_port = sources.take_key("advertised.port").filter(|_| given.is_none());
-        let host = if is_unconfigured && is_alone(sources, role) { "localhost" } else { host };
-        let host = sources
-            .take_key("advertised.host.name")
-            .filter(|_| advertised.is_none())
-            .unwrap_or(host.to_owned());
-        let addresses = advertised.unwrap_or_else(|| {
-            let all = of_broker.iter().map(|(name, host, port)| {
-                format!("{name}://{host}:{}", advertised_port.as_deref().unwrap_or(port))
-            });
-            all.collect::<Vec<_>>().join(",")
-        });
-        if addresses.contains(NO_HOST) {
-            sources.set(ADVERTISED, addresses.replace(NO_HOST, &format!("://{host}:")));
-        }
+        derive_advertised_listeners(sources, role, host, user_set_listeners);
     }
     if sources.key(PROTOCOL_MAP).is_none() {
-        let mut names: Vec<&str> =
-            split(&listeners).map(|(name, ..)| name).chain(controllers.split(',').map(str::trim)).collect();
-        names.sort_unstable();
-        names.dedup();
-        let map: Vec<String> =
-            names.iter().map(|name| format!("{name}:{}", sources.protocol(name))).collect();
-        sources.set(PROTOCOL_MAP, map.join(","));
+        derive_protocol_map(sources, &controller_names);
     }
-    let chosen = inter_broker_listener(sources);
-    if let (true, None, Some((first, ..))) = (role.is_broker(), chosen, of_broker.first()) {
-        let usual = ["PLAINTEXT", "INTERNAL"].into_iter().take(1 + usize::from(bitnami::is_used(sources)));
-        let name = usual.into_iter().find(|usual| of_broker.iter().any(|(name, ..)| name == usual));
-        sources.set(INTER_BROKER, name.unwrap_or(first));
+    if role.is_broker() && inter_broker_listener(sources).is_none() {
+        derive_inter_broker_listener(sources);
     }
+}
+
+/// Returns the user's listeners. Without any, the node binds the ports that it advertises, or Kafka's usual one.
+fn derive_listeners(sources: &mut Sources, role: Role) -> String {
+    // `port` is from before Kafka 3.
+    let port = sources.take_key("port").unwrap_or_else(|| KAFKA_PORT.to_owned());
+
+    let default = match sources.key(ADVERTISED) {
+        Some(advertised) => split(&advertised).map(|(name, _, port)| format!("{name}://:{port}")).collect(),
+        None if role.is_broker() => vec![format!("PLAINTEXT://:{port}")],
+        None => Vec::new(),
+    };
+    sources.or(LISTENERS, &default.join(","))
+}
+
+/// Adds the controller listener, on the port that the list of voters gives for this node, if it gives one.
+fn add_controller_listener(sources: &mut Sources, name: &str, id: &str, user_set_listeners: bool) {
+    let voters = sources.key(VOTERS).unwrap_or_default();
+    let own_address = voters.split(',').find_map(|voter| voter.trim().strip_prefix(id)?.strip_prefix('@'));
+    let port = own_address.and_then(|address| address.rsplit(':').next()?.parse().ok());
+
+    // A configuration for ZooKeeper mode has no other node that would connect.
+    let is_for_zookeeper = sources.is_derived("process.roles")
+        && voters.is_empty()
+        && (user_set_listeners || sources.key("zookeeper.connect").is_some());
+    let host = if is_for_zookeeper { "localhost" } else { "" };
+    add_listener(sources, name, host, port);
+}
+
+/// Gives a host to each advertised listener that has none. By default, a broker advertises what it binds.
+fn derive_advertised_listeners(sources: &mut Sources, role: Role, host: &str, user_set_listeners: bool) {
+    let advertised = sources.key(ADVERTISED);
+    // These two are from before Kafka 3, and give way to the keys that replaced them.
+    let legacy_port = sources.take_key("advertised.port");
+    let legacy_host = sources.take_key("advertised.host.name");
+
+    // Kafka advertises the host name for a listener without a host. An unconfigured single node
+    // advertises localhost instead, because its clients connect through a published port.
+    let is_on_network = bitnami::is_used(sources) && sources.key("zookeeper.connect").is_some();
+    let is_unconfigured = advertised.is_none() && !user_set_listeners && !is_on_network;
+    let host = match legacy_host.as_deref() {
+        Some(legacy_host) if advertised.is_none() => legacy_host,
+        _ if is_unconfigured && is_alone(sources, role) => "localhost",
+        _ => host,
+    };
+
+    let port = if user_set_listeners { None } else { legacy_port.as_deref() };
+    let addresses = advertised.unwrap_or_else(|| broker_listeners(sources, port));
+    if addresses.contains(NO_HOST) {
+        sources.set(ADVERTISED, addresses.replace(NO_HOST, &format!("://{host}:")));
+    }
+}
+
+/// The listeners other than the controller's, with `port` in place of their own if it is given.
+fn broker_listeners(sources: &Sources, port: Option<&str>) -> String {
+    let listeners = sources.key(LISTENERS).unwrap_or_default();
+    let entries: Vec<String> = split(&listeners)
+        .filter(|(name, ..)| !sources.is_controller(name))
+        .map(|(name, host, own_port)| format!("{name}://{host}:{}", port.unwrap_or(own_port)))
+        .collect();
+    entries.join(",")
+}
+
+/// The map also needs the controller listeners that this node only connects to.
+fn derive_protocol_map(sources: &mut Sources, controller_names: &str) {
+    let listeners = sources.key(LISTENERS).unwrap_or_default();
+    let mut names: Vec<&str> = split(&listeners).map(|(name, ..)| name).collect();
+    names.extend(controller_names.split(',').map(str::trim));
+    names.sort_unstable();
+    names.dedup();
+
+    let entries: Vec<String> =
+        names.iter().map(|name| format!("{name}:{}", sources.protocol(name))).collect();
+    sources.set(PROTOCOL_MAP, entries.join(","));
+}
+
+/// Prefers Kafka's default, then that of Bitnami's image, and otherwise takes the broker's first listener.
+fn derive_inter_broker_listener(sources: &mut Sources) {
+    let listeners = sources.key(LISTENERS).unwrap_or_default();
+    let names: Vec<&str> =
+        split(&listeners).map(|(name, ..)| name).filter(|name| !sources.is_controller(name)).collect();
+    let Some(&first) = names.first() else { return };
+
+    let name = if names.contains(&"PLAINTEXT") {
+        "PLAINTEXT"
+    } else if names.contains(&"INTERNAL") && bitnami::is_used(sources) {
+        "INTERNAL"
+    } else {
+        first
+    };
+    sources.set(INTER_BROKER, name);
 }
 
 /// Adds a PLAINTEXT listener, by default on the first port from 9093 that is neither bound nor advertised.

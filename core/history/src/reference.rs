@@ -80,7 +80,8 @@ impl Reference {
         self.records.values().map(Outputs::total).collect::<BTreeSet<_>>().len() > 1
     }
 
-    /// Whether a repeated part of a split could hide a lost one.
+    /// Whether some record has several outputs that can only be counted, because their contents differ between
+    /// runs. The outputs `a, a` then pass for `a, b`, although `b` is lost.
     pub fn compares_only_counts(&self) -> bool {
         self.contents_vary && self.records.values().any(Outputs::has_alike_copies)
     }

@@ -38,8 +38,9 @@ pub struct DirectoryIdentity {
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) clean: bool,
-    /// Files were removed or replaced after the last clean shutdown.
-    pub(crate) is_outdated: bool,
+    /// Whether the directory may be an older copy: its shutdown marker is stale, so files were removed or replaced
+    /// after the last clean shutdown.
+    pub(crate) is_older_copy: bool,
     pub(crate) partitions: BTreeMap<CheckpointName, PartitionDir>,
     pub(crate) deleted: Vec<PathBuf>,
     pub(crate) damaged: Vec<DamagedCopy>,
@@ -129,7 +130,7 @@ impl Store {
         let partitions = contents.partitions.into_iter().map(|it| ((it.topic.clone(), it.partition), it));
         let inventory = Inventory {
             clean: clean.is_some(),
-            is_outdated: contents.stale_marker.is_some(),
+            is_older_copy: contents.stale_marker.is_some(),
             partitions: partitions.collect(),
             deleted: contents.deleted,
             damaged: directory.damaged_copies()?,

@@ -9,6 +9,7 @@ use crate::options::FIRST_BROKER;
 use crate::report::{ScenarioReport, Status, Untested};
 use crate::scenario::Scenario;
 
+/// Lists the risks in the order in which the report shows them.
 pub(crate) fn untested(
     aim: Aim<'_>,
     coverage: &Coverage,
@@ -16,74 +17,89 @@ pub(crate) fn untested(
     reports: &[ScenarioReport],
 ) -> Vec<Untested> {
     let Aim { options, profile } = aim;
-    let is_left_out = |it: Scenario| {
-        !options.scenarios.contains(&it) && !options.skipped.contains(&it) && aim.steps(it).is_ok()
-    };
-    let skipped: Vec<_> = options.skipped.iter().map(|it| it.name()).collect();
-    let mut runs = reports.iter().flat_map(|it| &it.runs);
-    let has_ended_early = runs.any(|run| run.status == Status::Accepted && !run.allows_follow_ups());
-    let has_pending = reports.iter().flat_map(|it| &it.runs).any(|it| it.pending > 0);
-    let left_out = Scenario::ALL.into_iter().filter(|it| it.flag().is_none() && is_left_out(*it)).count();
-    let has_outage =
-        [Scenario::Outage, Scenario::ClusterOutage].iter().any(|it| options.scenarios.contains(it));
-    let backlog = coverage.remarks.iter().find_map(|remark| match remark {
+    let mut untested = coverage.untested(&profile.targets, options);
+    untested.extend(reports.iter().flat_map(targets_left_out));
+    let mut add = |risk: &str, flag| untested.push(Untested { risk: risk.to_owned(), flag });
+
+    let defaults = Scenario::ALL.into_iter().filter(|scenario| scenario.flag().is_none());
+    let left_out = defaults.filter(|scenario| is_left_out(aim, *scenario)).count();
+    if left_out > 0 {
+        let flag = if options.schedule.is_some() { "leave out --schedule" } else { "leave out --only" };
+        add(&format!("{left_out} of the default scenarios"), flag);
+    }
+    if !options.skipped.is_empty() {
+        let names: Vec<_> = options.skipped.iter().map(|scenario| scenario.name()).collect();
+        add(&names.join(", "), "leave out --skip");
+    }
+
+    let runs = || reports.iter().flat_map(|report| &report.runs);
+    if runs().any(|run| run.status == Status::Accepted && !run.allows_follow_ups()) {
+        add("other losses where an accepted one occurs", "leave out --accept");
+    }
+    if runs().any(|run| run.pending > 0) {
+        add("whether the records that are still pending get sent", "--drain");
+    }
+
+    if is_left_out(aim, Scenario::DestinationFailed) {
+        add("a database or service that fails", "--break and --repair");
+    }
+    if is_left_out(aim, Scenario::Tombstone) || is_left_out(aim, Scenario::MalformedInput) {
+        add("tombstones and malformed input", "--bad-input");
+    }
+    if options.scenarios.contains(&Scenario::Outage) || options.scenarios.contains(&Scenario::ClusterOutage) {
+        add(&format!("an outage of more than {:?}", options.outage), "--outage");
+    }
+
+    if options.feed.is_none() && reports.iter().any(ignores_added_partition) {
+        add("an added partition, which it never reads", "subscribe, or assign every partition");
+    }
+    if reference.compares_only_counts() {
+        add(
+            "losing one of a record's outputs while repeating another: they differ between runs, so they were \
+             only counted",
+            "--decode or --results without times",
+        );
+    }
+    if let Some(risk) = coverage.remarks.iter().find_map(backlog_risk) {
+        add(&risk, "--backlog");
+    }
+    if options.uses(FIRST_BROKER) || options.port.is_some() {
+        add("a start while its only address is down", "{bootstrap}");
+    }
+
+    if !options.exactly_once {
+        add("duplicates", "--guarantee exactly-once");
+    }
+    if !options.ordered {
+        add("the order of each key", "--ordered");
+    }
+    if is_left_out(aim, Scenario::TokenExpired) {
+        add("tokens that expire", "--oauth");
+    }
+    if options.explore.is_none() {
+        add("combinations of faults", "--explore");
+    }
+    untested
+}
+
+/// Whether a scenario applies to the application, but was neither selected nor skipped by name.
+fn is_left_out(aim: Aim<'_>, scenario: Scenario) -> bool {
+    let is_named = aim.options.scenarios.contains(&scenario) || aim.options.skipped.contains(&scenario);
+    !is_named && aim.steps(scenario).is_ok()
+}
+
+fn ignores_added_partition(report: &ScenarioReport) -> bool {
+    report.name == Scenario::PartitionsAdded.name() && report.status == Status::NotApplicable
+}
+
+fn backlog_risk(remark: &Remark) -> Option<String> {
+    match remark {
         Remark::Backlog { records, was_finished: true } => {
             Some(format!("a commit during a backlog: it finished {records} records first"))
         }
         Remark::Backlog { records, .. } => Some(format!("a backlog of more than {records} records")),
         Remark::NeedsBroker { .. } => None,
-    });
-    let ignores_partition = options.feed.is_none()
-        && reports
-            .iter()
-            .any(|it| it.name == Scenario::PartitionsAdded.name() && it.status == Status::NotApplicable);
-    let when = |applies: bool, risk: &str| applies.then(|| risk.to_owned());
-    let risks = [
-        (
-            when(left_out > 0, &format!("{left_out} of the default scenarios")),
-            if options.schedule.is_some() { "leave out --schedule" } else { "leave out --only" },
-        ),
-        (when(!skipped.is_empty(), &skipped.join(", ")), "leave out --skip"),
-        (when(has_ended_early, "other losses where an accepted one occurs"), "leave out --accept"),
-        (when(has_pending, "whether the records that are still pending get sent"), "--drain"),
-        (
-            when(is_left_out(Scenario::DestinationFailed), "a database or service that fails"),
-            "--break and --repair",
-        ),
-        (
-            when(
-                is_left_out(Scenario::Tombstone) || is_left_out(Scenario::MalformedInput),
-                "tombstones and malformed input",
-            ),
-            "--bad-input",
-        ),
-        (when(has_outage, &format!("an outage of more than {:?}", options.outage)), "--outage"),
-        (
-            when(ignores_partition, "an added partition, which it never reads"),
-            "subscribe, or assign every partition",
-        ),
-        (
-            when(reference.compares_only_counts(), "a lost part of a split behind a repeated one"),
-            "--decode or --results without times",
-        ),
-        (backlog, "--backlog"),
-        (
-            when(
-                options.uses(FIRST_BROKER) || options.port.is_some(),
-                "a start while its only address is down",
-            ),
-            "{bootstrap}",
-        ),
-        (when(!options.exactly_once, "duplicates"), "--guarantee exactly-once"),
-        (when(!options.ordered, "the order of each key"), "--ordered"),
-        (when(is_left_out(Scenario::TokenExpired), "tokens that expire"), "--oauth"),
-        (when(options.explore.is_none(), "combinations of faults"), "--explore"),
-    ];
-
-    let mut untested = coverage.untested(&profile.targets, options);
-    untested.extend(reports.iter().flat_map(targets_left_out));
-    untested.extend(risks.into_iter().filter_map(|(risk, flag)| Some(Untested { risk: risk?, flag })));
-    untested
+    }
 }
 
 /// The row of a scenario that has held at one target does not show that it could not reach another.

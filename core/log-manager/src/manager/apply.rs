@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use minikafka_metadata::{ConfigResource, Delta, MINIKAFKA_VERSION, PartitionState, local_plan};
 use minikafka_model::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid, seeded_bug};
 use minikafka_replication::{PartitionMetadata, Replica, Severity, brokers_of};
-use minikafka_storage::{Checkpoint, CheckpointName, Log, LogConfig, LogError};
+use minikafka_storage::{Checkpoint, CheckpointName, DamagedCopy, Log, LogConfig, LogError, PartitionDir};
 
 use super::assignments::AssignedSince;
 use super::lost_metadata::UNVERIFIED;
@@ -27,6 +27,16 @@ use crate::topic_settings::TopicSettings;
 
 /// Creating a log takes several syncs, which the disk combines when they arrive together.
 const CREATION_THREADS: usize = 8;
+
+/// What a starting broker does for each replica that is assigned to it.
+#[derive(Default)]
+struct LoadPlan {
+    sources: Vec<(TopicPartition, Source)>,
+    /// Entries of the high watermark checkpoint, for the missing logs with which this broker would be elected.
+    wiped_leaders: Vec<(CheckpointName, Option<Offset>)>,
+    /// The repairs that the restart has interrupted.
+    copying: BTreeMap<TopicPartition, Copying>,
+}
 
 /// A log that is about to be opened.
 struct ToOpen {
@@ -70,58 +80,20 @@ impl<H: Clone> LogManager<H> {
         Ok(())
     }
 
+    /// Opens this broker's logs at start-up, and gives each its role.
     fn load(
         &self,
         rt: &impl Runtime<Handle = H>,
         image: RegisteredImage,
         found: Inventory,
     ) -> Result<Logs<H>, MetadataWentBack> {
-        let Inventory { clean, is_outdated, mut partitions, damaged, events, .. } = found;
+        let Inventory { clean, is_older_copy, mut partitions, damaged, events, .. } = found;
         let begun = rt.now().mono;
         events.into_iter().for_each(|event| rt.emit(event));
         self.reclaim_shared_directories(rt, &image, &mut partitions);
-        let wiped = partitions.is_empty() && lock(&self.metadata_checkpoint).is_absent();
-        let may_lack_logs = wiped || is_outdated;
-        seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
-        let mut sources = Vec::new();
-        let mut wiped_leaders = Vec::new();
-        let mut copying = BTreeMap::<_, Copying>::new();
-        for (at, state) in
-            image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker))
-        {
-            let Some(topic) = image.topic_name(at.topic) else { continue };
-            let name = (topic.to_string(), at.partition);
-            // An empty log that is elected would make the other replicas truncate everything.
-            let leads_next = self.leads_next(state);
-            let misleads = leads_next && state.replicas.len() > 1;
-            let source = match partitions.get(&name).cloned() {
-                Some(dir) if self.store.may_hold(&dir, at.topic) => {
-                    partitions.remove(&name);
-                    Source::Existing(dir)
-                }
-                None if self.store.had_log(&name) => Source::Missing,
-                Some(dir) if self.store.accepts_loss(&dir) => Source::New,
-                _ if misleads && may_lack_logs => {
-                    wiped_leaders.push((name, Some(Offset::ZERO)));
-                    Source::Missing
-                }
-                None if wiped && leads_next => {
-                    let reason =
-                        "The log directory is new and there is no other replica; starting empty".to_owned();
-                    rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
-                    Source::New
-                }
-                _ => Source::New,
-            };
-            sources.push((at, source));
-            for copy in damaged.iter().filter(|copy| copy.is_of(topic, at.partition)) {
-                // The topic may have been deleted and created again.
-                let checkpoint = RepairCheckpoint::read(&*self.store.disk, &copy.path).ok().flatten();
-                if checkpoint.is_none_or(|it| it.topic == at.topic) {
-                    copying.entry(at).or_default().unread.push(copy.path.clone());
-                }
-            }
-        }
+
+        let LoadPlan { sources, wiped_leaders, copying } =
+            self.plan_load(rt, &image, &mut partitions, &damaged, is_older_copy);
         lock(&self.metadata_checkpoint).check(
             &*self.store.disk,
             image.broker_epoch(),
@@ -131,13 +103,16 @@ impl<H: Clone> LogManager<H> {
         if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
             self.directory_error(rt, &error);
         }
-        let mut orphaned_copies: Vec<_> = damaged.into_iter().map(|it| it.path).collect();
-        orphaned_copies.retain(|it| !copying.values().flat_map(Copying::paths).any(|path| path == it));
-        let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
+
+        let mut orphaned_copies: Vec<_> = damaged.into_iter().map(|copy| copy.path).collect();
+        orphaned_copies.retain(|copy| !copying.values().flat_map(Copying::paths).any(|path| path == copy));
+
+        // Only a log with other replicas can be compared with them.
         let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
         let replicated = || sources.iter().map(|(at, _)| *at).filter(|at| is_replicated(*at)).collect();
+        let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
         let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
-        let outdated = is_outdated.then(replicated);
+        let older_copies = if is_older_copy { Some(replicated()) } else { None };
 
         for at in copying.keys() {
             self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
@@ -151,7 +126,7 @@ impl<H: Clone> LogManager<H> {
             copying,
             orphaned_copies,
             unverified,
-            outdated,
+            older_copies,
             leaving,
             closing: Vec::new(),
             name_conflicts: BTreeMap::new(),
@@ -160,14 +135,71 @@ impl<H: Clone> LogManager<H> {
         self.checkpoint_history(rt, &logs);
         self.checkpoint_metadata(rt, &logs.image);
         self.rename_leaving(rt, &mut logs);
+
         let existing = sources.iter().filter(|(_, source)| matches!(source, Source::Existing(_))).count();
         let recovered = self.open_logs(rt, &mut logs, sources);
         let took_ms = u64::try_from(rt.now().mono.since(begun).as_millis()).unwrap_or(u64::MAX);
         rt.emit(LogEvent::Recovery { logs: existing, recovered, clean, took_ms });
         self.report_compacted_topics(rt, &logs);
+
         logs.assign_roles(rt, logs.hosted.keys());
         rt.leaders_ready();
         Ok(logs)
+    }
+
+    /// Decides where the log of each assigned replica comes from. It takes the directories that it uses out of
+    /// `directories`, so those that remain are strays.
+    fn plan_load(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        image: &RegisteredImage,
+        directories: &mut BTreeMap<CheckpointName, PartitionDir>,
+        damaged: &[DamagedCopy],
+        is_older_copy: bool,
+    ) -> LoadPlan {
+        let wiped = directories.is_empty() && lock(&self.metadata_checkpoint).is_absent();
+        let may_lack_logs = wiped || is_older_copy;
+        seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
+
+        let mut plan = LoadPlan::default();
+        let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker));
+        for (at, state) in assigned {
+            let Some(topic) = image.topic_name(at.topic) else { continue };
+            let name = (topic.to_string(), at.partition);
+
+            // An empty log that is elected would make the other replicas truncate everything.
+            let leads_next = self.leads_next(state);
+            let misleads = leads_next && state.replicas.len() > 1;
+            let source = match directories.get(&name).cloned() {
+                Some(dir) if self.store.may_hold(&dir, at.topic) => {
+                    directories.remove(&name);
+                    Source::Existing(dir)
+                }
+                None if self.store.had_log(&name) => Source::Missing,
+                Some(dir) if self.store.accepts_loss(&dir) => Source::New,
+                _ if misleads && may_lack_logs => {
+                    plan.wiped_leaders.push((name, Some(Offset::ZERO)));
+                    Source::Missing
+                }
+                None if wiped && leads_next => {
+                    let reason =
+                        "The log directory is new and there is no other replica; starting empty".to_owned();
+                    rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
+                    Source::New
+                }
+                _ => Source::New,
+            };
+            plan.sources.push((at, source));
+
+            for copy in damaged.iter().filter(|copy| copy.is_of(topic, at.partition)) {
+                // The topic may have been deleted and created again.
+                let checkpoint = RepairCheckpoint::read(&*self.store.disk, &copy.path).ok().flatten();
+                if checkpoint.is_none_or(|checkpoint| checkpoint.topic == at.topic) {
+                    plan.copying.entry(at).or_default().unread.push(copy.path.clone());
+                }
+            }
+        }
+        plan
     }
 
     /// Whether this broker will be elected whatever its log has lost.
@@ -390,11 +422,11 @@ impl<H: Clone> LogManager<H> {
     fn replica_of(&self, rt: &impl Runtime, logs: &mut Logs<H>, it: &ToOpen, opened: Opened) -> Replica {
         let high_watermark =
             self.store.directory.checkpointed(Checkpoint::HighWatermark, &it.topic, it.at.partition);
-        let is_outdated = logs.is_outdated(it.at) && matches!(it.source, Source::Existing(_));
+        let is_older_copy = logs.is_older_copy(it.at) && matches!(it.source, Source::Existing(_));
         let online = |log| {
             let config = it.settings.replica.clone();
             let mut replica = Replica::new(it.at, self.config.broker, log, high_watermark, config);
-            if is_outdated {
+            if is_older_copy {
                 replica.mark_older_copy();
             }
             if self.continues_assignment(&it.topic, it.at) {
@@ -419,7 +451,7 @@ impl<H: Clone> LogManager<H> {
                 seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
                 seeded_bug!(self.config, OlderCopyLeadsUnchecked => let misleads = false);
                 seeded_bug!(self.config, OlderCopyCountsAsShortened => let misleads = misleads && end >= committed);
-                if is_outdated && misleads {
+                if is_older_copy && misleads {
                     (log, Severity::Outdated, "the log may be an older copy".to_owned())
                 } else if logs.unverified.contains(&it.at) && !logs.copying.contains_key(&it.at) {
                     let severity = Severity::Outdated;
@@ -490,8 +522,8 @@ fn with_random_ids<'a>(
 
 impl<H: Clone> Logs<H> {
     /// A log that is being copied has its own rules for taking over.
-    fn is_outdated(&self, at: TopicPartition) -> bool {
-        self.outdated.as_ref().is_some_and(|it| it.contains(&at)) && !self.copying.contains_key(&at)
+    fn is_older_copy(&self, at: TopicPartition) -> bool {
+        self.older_copies.as_ref().is_some_and(|it| it.contains(&at)) && !self.copying.contains_key(&at)
     }
 
     pub(super) fn has_set_aside(&self, at: TopicPartition) -> bool {

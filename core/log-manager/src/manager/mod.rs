@@ -95,7 +95,7 @@ struct Logs<H> {
     /// The logs that were written under lost metadata, until they lead or have been copied again.
     unverified: BTreeSet<TopicPartition>,
     /// While a stale shutdown marker exists: the replicated logs, until they lead or have caught up.
-    outdated: Option<BTreeSet<TopicPartition>>,
+    older_copies: Option<BTreeSet<TopicPartition>>,
     /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
     orphaned_copies: Vec<PathBuf>,
     /// Directories that could not be renamed yet. Their names are not free for new logs.

@@ -98,18 +98,18 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Removes the stale shutdown marker when no outdated log is left.
+    /// Removes the stale shutdown marker when no older copy is left.
     pub(super) fn forget_compared_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
-        let Some(outdated) = &mut logs.outdated else { return };
+        let Some(older_copies) = &mut logs.older_copies else { return };
         let is_older_copy = |it: &Hosted<H>| {
             seeded_bug!(self.config, StaleMarkerRemovedBeforeCatchUp => return false);
             rt.is_stalled(&it.handle) || rt.update(&it.handle, |replica, _| replica.is_older_copy())
         };
-        outdated
+        older_copies
             .retain(|at| logs.unhealthy.contains_key(at) || logs.hosted.get(at).is_some_and(is_older_copy));
-        if outdated.is_empty() {
+        if older_copies.is_empty() {
             match self.store.directory.remove_stale_marker() {
-                Ok(()) => logs.outdated = None,
+                Ok(()) => logs.older_copies = None,
                 Err(error) => self.directory_error(rt, &error),
             }
         }

@@ -123,14 +123,14 @@ fn supported_constraints(value: &[u8]) -> Option<OctetString> {
 #[derive(Debug)]
 pub(super) struct OnOriginal<'a> {
     pub(super) algorithm: &'a dyn SignatureVerificationAlgorithm,
-    pub(super) copies: &'a [Option<Converted>],
+    pub(super) copies: &'a [&'a Converted],
 }
 
 impl SignatureVerificationAlgorithm for OnOriginal<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         // By address: different certificates can have equal copies, and one must not pass for the other.
-        let mut copies = self.copies.iter().flatten();
-        let copy = copies.find(|it| it.certificate.as_ptr_range().contains(&message.as_ptr()));
+        let copy =
+            self.copies.iter().find(|copy| copy.certificate.as_ptr_range().contains(&message.as_ptr()));
         let original = copy.map(|it| &it.signed_body[..]);
         self.algorithm.verify_signature(key, original.unwrap_or(message), signature)
     }

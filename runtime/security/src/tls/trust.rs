@@ -4,7 +4,6 @@
 //! byte for byte. Everything else follows the WebPKI rules, and those of `restrictions.rs`.
 
 use std::cell::Cell;
-use std::iter::{once, zip};
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
@@ -41,11 +40,34 @@ impl ExtendedKeyUsageValidator for Peer {
     }
 }
 
+/// A certificate of the peer's chain.
+struct Presented<'a> {
+    original: &'a CertificateDer<'a>,
+    /// A copy that `webpki` accepts, if it would refuse the form of the original.
+    copy: Option<Converted>,
+}
+
+impl Presented<'_> {
+    /// The bytes that `webpki` gets. They are borrowed, so they keep their address.
+    fn for_webpki(&self) -> CertificateDer<'_> {
+        match &self.copy {
+            Some(copy) => CertificateDer::from(&copy.certificate[..]),
+            None => CertificateDer::from(&self.original[..]),
+        }
+    }
+
+    /// Whether `webpki` has read `certificate` from this one. Equal bytes would not prove that: different
+    /// originals can have equal copies, and one must not pass for the other.
+    fn is_source_of(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.for_webpki().as_ptr() == certificate.as_ptr()
+    }
+}
+
 /// The contents of a trust store.
 #[derive(Debug, Default)]
 pub(super) struct Trust {
     roots: Vec<TrustAnchor<'static>>,
-    /// The certificate of each root.
+    /// The certificate of each root, at the same index. `webpki` needs the roots in a slice of their own.
     root_certificates: Vec<CertificateDer<'static>>,
     pub(super) certificates: Vec<CertificateDer<'static>>,
     /// The issuers that a server asks for. A Java client sends only a certificate from one of them.
@@ -62,18 +84,23 @@ impl Trust {
             let (Some(parsed), Ok(anchor)) = (parse(&der), webpki::anchor_from_trusted_cert(usable)) else {
                 continue;
             };
+
             let is_root = parsed.is_ca() || is_version_1_root(&parsed);
             let issuer = if is_root { parsed.subject() } else { parsed.issuer() }.as_raw();
             if !trust.issuers.iter().any(|known| known.as_ref() == issuer) {
                 trust.issuers.push(issuer.to_vec().into());
             }
-            trust.roots.extend(is_root.then(|| anchor.to_owned()));
-            trust.root_certificates.extend(is_root.then(|| der.clone()));
+
+            if is_root {
+                trust.roots.push(anchor.to_owned());
+                trust.root_certificates.push(der.clone());
+            }
             trust.certificates.push(der);
         }
         trust
     }
 
+    /// Accepts a leaf that is in the store itself, or has a valid path to one of its roots.
     pub(super) fn verify(
         &self,
         peer: Peer,
@@ -88,55 +115,88 @@ impl Trust {
         if self.certificates.iter().any(|trusted| trusted[..] == leaf[..]) {
             return check_pinned(peer, &parsed, now);
         }
-        let originals: Vec<_> = once(leaf).chain(intermediates).collect();
-        let copies: Vec<_> =
-            once(Converted::new(leaf)).chain(intermediates.iter().map(Converted::issuer)).collect();
-        let usable: Vec<CertificateDer<'_>> = zip(&copies, &originals)
-            .map(|(copy, original)| copy.as_ref().map_or(&original[..], |it| &it.certificate[..]).into())
-            .collect();
+
+        let mut chain = vec![Presented { original: leaf, copy: Converted::new(leaf) }];
+        for original in intermediates {
+            chain.push(Presented { original, copy: Converted::issuer(original) });
+        }
+        match self.find_path(peer, &parsed, &chain, now) {
+            Err(CertificateError::BadSignature) if self.has_weak_issuer(&chain) => {
+                Err(Restriction::WeakIssuerKey.into())
+            }
+            result => result,
+        }
+    }
+
+    /// Looks for a path to a root that both `webpki` and Java's restrictions allow. `chain` begins with the leaf.
+    fn find_path(
+        &self,
+        peer: Peer,
+        leaf: &X509Certificate<'_>,
+        chain: &[Presented<'_>],
+        now: UnixTime,
+    ) -> Result<(), CertificateError> {
+        // An issuer has signed the original, so its signature would not fit the copy.
+        let copies: Vec<&Converted> = chain.iter().filter_map(|presented| presented.copy.as_ref()).collect();
         let algorithms: Vec<OnOriginal<'_>> =
-            ALGORITHMS.all.iter().map(|it| OnOriginal { algorithm: *it, copies: &copies }).collect();
+            ALGORITHMS.all.iter().map(|&algorithm| OnOriginal { algorithm, copies: &copies }).collect();
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
-            algorithms.iter().map(|it| it as _).collect();
+            algorithms.iter().map(|algorithm| algorithm as _).collect();
+
         // `webpki` goes on to look for another path, and reports only its own kinds of error.
         let violated = Cell::new(None);
         let check = |path: &VerifiedPath<'_>| {
-            let issuers = self.issuers_on(path, &usable, &originals).ok_or(Restriction::MalformedIssuer);
-            issuers.and_then(|it| restrictions::check(&parsed, &it, peer == Peer::Server)).map_err(
-                |restriction| {
-                    violated.set(Some(restriction));
-                    webpki::Error::UnknownIssuer
-                },
-            )
+            let checked = match self.issuers_on(path, chain) {
+                Some(issuers) => restrictions::check(leaf, &issuers, peer == Peer::Server),
+                None => Err(Restriction::MalformedIssuer),
+            };
+            checked.map_err(|restriction| {
+                violated.set(Some(restriction));
+                webpki::Error::UnknownIssuer
+            })
         };
-        let leaf = EndEntityCert::try_from(&usable[0]).map_err(rejection)?;
-        let path =
-            leaf.verify_for_usage(&algorithms, &self.roots, &usable[1..], now, peer, None, Some(&check));
-        path.map(drop).map_err(|error| match (violated.get(), rejection(error)) {
-            (Some(restriction), _) => restriction.into(),
-            (None, CertificateError::BadSignature) if self.has_weak_issuer(&originals) => {
-                Restriction::WeakIssuerKey.into()
-            }
-            (None, error) => error,
-        })
+
+        let certificates: Vec<_> = chain.iter().map(Presented::for_webpki).collect();
+        let end_entity = EndEntityCert::try_from(&certificates[0]).map_err(rejection)?;
+        let intermediates = &certificates[1..];
+        let path = end_entity.verify_for_usage(
+            &algorithms,
+            &self.roots,
+            intermediates,
+            now,
+            peer,
+            None,
+            Some(&check),
+        );
+        match (path, violated.get()) {
+            (Ok(_), _) => Ok(()),
+            (Err(_), Some(restriction)) => Err(restriction.into()),
+            (Err(error), None) => Err(rejection(error)),
+        }
     }
 
-    /// The originals of a path's intermediates and root. They are found by address, as in [`OnOriginal`].
+    /// The originals of a path's intermediates and root, or `None` if one cannot be parsed. A copy may lack the
+    /// extensions that the restrictions are about.
     fn issuers_on<'a>(
         &'a self,
         path: &VerifiedPath<'_>,
-        usable: &[CertificateDer<'_>],
-        originals: &[&'a CertificateDer<'_>],
+        chain: &[Presented<'a>],
     ) -> Option<Vec<X509Certificate<'a>>> {
-        let intermediates = path.intermediate_certificates().map(|issuer| {
-            parse(originals[usable.iter().position(|it| it.as_ptr() == issuer.der().as_ptr())?])
-        });
-        let root = self.roots.iter().position(|it| std::ptr::addr_eq(it, path.anchor()))?;
-        intermediates.chain([parse(&self.root_certificates[root])]).collect()
+        let mut issuers = Vec::new();
+        for intermediate in path.intermediate_certificates() {
+            let presented = chain.iter().find(|presented| presented.is_source_of(&intermediate.der()))?;
+            issuers.push(parse(presented.original)?);
+        }
+
+        // By address too, because two roots can have the same name and key.
+        let root_index = self.roots.iter().position(|root| std::ptr::addr_eq(root, path.anchor()))?;
+        issuers.push(parse(&self.root_certificates[root_index])?);
+        Some(issuers)
     }
 
-    fn has_weak_issuer(&self, presented: &[&CertificateDer<'_>]) -> bool {
-        let presented: Vec<_> = presented.iter().filter_map(|it| parse(it)).collect();
+    /// Whether a certificate of the chain names an issuer whose key is too short.
+    fn has_weak_issuer(&self, chain: &[Presented<'_>]) -> bool {
+        let presented: Vec<_> = chain.iter().filter_map(|presented| parse(presented.original)).collect();
         let roots: Vec<_> = self.root_certificates.iter().filter_map(parse).collect();
         let mut weak = presented.iter().chain(&roots).filter(|it| has_weak_key(it));
         weak.any(|issuer| presented.iter().any(|it| it.issuer().as_raw() == issuer.subject().as_raw()))

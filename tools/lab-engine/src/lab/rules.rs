@@ -25,6 +25,9 @@ use crate::link::Link;
 /// The interval between polls while requests may be waiting for a quota.
 const QUOTA_INTERVAL: Duration = Duration::from_millis(40);
 
+/// A lab's id is sent as a JSON number, which many parsers read exactly only up to this value.
+const MAX_OWNER: u64 = (1 << 53) - 1;
+
 /// A broker's id and incarnation.
 type Process = (i32, u64);
 
@@ -50,12 +53,27 @@ struct Broker {
     cursor: tokio::sync::Mutex<Cursor>,
 }
 
+/// What the lab knows of a broker from their last exchange.
 #[derive(Default)]
 struct Cursor {
     incarnation: u64,
+    /// The sequence number of the last logged request that this incarnation has reported.
     after: u64,
     /// Whether the broker may have rules of this lab.
     has_rules: bool,
+}
+
+impl Cursor {
+    fn advance(&mut self, report: &ClientFaultsReport) {
+        // A restarted broker numbers its requests from the beginning.
+        if report.incarnation != self.incarnation {
+            self.incarnation = report.incarnation;
+            self.after = 0;
+        }
+        if let Some(last) = report.requests.last() {
+            self.after = last.seq;
+        }
+    }
 }
 
 struct Entry {
@@ -70,10 +88,10 @@ struct Entry {
 impl Entry {
     /// The part of the count that no broker has been given.
     fn unassigned(&self) -> u64 {
-        self.rule
-            .count
-            .filter(|_| !self.disarmed)
-            .map_or(0, |count| count - self.quotas.values().sum::<u64>())
+        match self.rule.count {
+            Some(count) if !self.disarmed => count - self.quotas.values().sum::<u64>(),
+            _ => 0,
+        }
     }
 
     fn status(&self, id: u64, now: u64) -> RuleStatus {
@@ -129,7 +147,7 @@ impl State {
 
 impl Rules {
     pub(super) fn new(hub: Arc<Hub>) -> Arc<Self> {
-        Arc::new(Self { hub, owner: rand::random::<u64>() >> 11, state: Mutex::default() })
+        Arc::new(Self { hub, owner: rand::random_range(0..=MAX_OWNER), state: Mutex::default() })
     }
 
     pub(super) async fn add(self: &Arc<Self>, rule: Rule) -> Result<RuleStatus, Error> {
@@ -171,7 +189,10 @@ impl Rules {
     }
 
     pub(super) async fn disarm(&self, discard: bool) {
-        self.state.lock().entries.values_mut().for_each(|it| (it.disarmed, it.discard) = (true, discard));
+        for entry in self.state.lock().entries.values_mut() {
+            entry.disarmed = true;
+            entry.discard = discard;
+        }
         self.exchange_with_all().await;
     }
 
@@ -216,7 +237,9 @@ impl Rules {
         self.hub.refresh(POLL_TIMEOUT).await;
         let (state, hub) = (&mut *self.state.lock(), self.hub.lock());
         for id in hub.view.brokers().map(|node| node.id) {
-            if let Some(link) = hub.links.get(&id).filter(|_| !state.brokers.contains_key(&id)) {
+            if let Some(link) = hub.links.get(&id)
+                && !state.brokers.contains_key(&id)
+            {
                 let broker = Arc::new(Broker { id, link: link.clone(), cursor: Default::default() });
                 state.brokers.insert(id, Arc::clone(&broker));
                 self.hub.spawn(Arc::clone(self).poll(broker));
@@ -244,25 +267,33 @@ impl Rules {
         join_all(brokers.iter().map(|broker| self.exchange(broker))).await
     }
 
+    /// Sends the rules to a broker and takes in its report. If that raises one of its quotas, the exchange is
+    /// repeated at once, because requests are waiting for the quota.
     async fn exchange(&self, broker: &Broker) -> Result<(), Error> {
         let cursor = &mut *broker.cursor.lock().await;
         loop {
             let set = self.rule_set(broker.id, cursor);
-            let has_rules = set.rules.iter().any(|it| it.expires_in_ms > 0);
-            cursor.has_rules |= has_rules;
+            let has_rules = set.rules.iter().any(|rule| rule.expires_in_ms > 0);
+            // The rules may arrive although the call fails, so only a report shows that the broker has none.
+            if has_rules {
+                cursor.has_rules = true;
+            }
+
             let reply = broker.link.client_faults(&ClientFaults::Rules(set)).await;
             let report = reply.result.map_err(|reason| Error::Node(broker.id, reason))?;
-            let restarted =
-                std::mem::replace(&mut cursor.incarnation, report.incarnation) != report.incarnation;
-            let after = report.requests.last().map(|it| it.seq).or(restarted.then_some(0));
-            (cursor.after, cursor.has_rules) = (after.unwrap_or(cursor.after), has_rules);
+            cursor.has_rules = has_rules;
+            cursor.advance(&report);
+
             let mut state = self.state.lock();
-            let raised = state.receive((broker.id, report.incarnation), &report);
-            report.requests.into_iter().for_each(|request| state.log.add(&self.hub, request));
+            let raised_quota = state.receive((broker.id, report.incarnation), &report);
+            for request in report.requests {
+                state.log.add(&self.hub, request);
+            }
             if state.log.ids.is_some() {
                 self.hub.demand();
             }
-            if !raised {
+
+            if !raised_quota {
                 return Ok(());
             }
         }
