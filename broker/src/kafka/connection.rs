@@ -25,7 +25,7 @@ use super::intercept::{Interception, Interceptor};
 use super::offload::{TIME_SLICE, Work};
 use super::quota::hold;
 use super::reply::{CloseReason, Reply};
-use super::response_writer::{Response, ResponseWriter, WriteEnd};
+use super::response_writer::{InFlight, Response, ResponseWriter, WriteEnd};
 use crate::metrics::Stopwatch;
 use crate::response_gate::ResponseGate;
 
@@ -96,7 +96,7 @@ where
             client.turn.clone(),
         ),
         gathered: Vec::new(),
-        gathered_watches: Vec::new(),
+        gathered_requests: Vec::new(),
         gathered_bytes: 0,
         client,
         handler,
@@ -108,10 +108,10 @@ where
 
 struct Connection<'a, W, B> {
     responses: ResponseWriter<'a, W>,
-    /// Produce requests that have not appended yet, their stopwatches and their size. They are appended before
-    /// the connection waits for anything or starts another kind of request.
+    /// The appends that have not been made yet, the Produce request of each, and their total size. They are
+    /// made before the connection waits for anything or starts another kind of request.
     gathered: Vec<Appends>,
-    gathered_watches: Vec<Stopwatch<'a>>,
+    gathered_requests: Vec<InFlight<'a>>,
     gathered_bytes: usize,
     client: &'a mut Client,
     handler: &'a B,
@@ -122,12 +122,18 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
         &mut self,
         mut frames: FrameReader<impl AsyncRead + Unpin>,
     ) -> Result<Infallible, ConnectionEnd> {
-        let (mut busy_since, mut unmuted) = (None, frames.arrived());
+        // Since when this connection has kept its thread without waiting.
+        let mut busy_since = None;
+        // A request's time does not include its wait for admission or for a quota.
+        let mut unmuted = frames.arrived();
+        let mut number = 0;
+
         loop {
             if !self.responses.has_capacity(self.gathered.len()) {
                 self.append_gathered().await?;
                 self.responses.until_capacity().await?;
             }
+
             let received = {
                 let mut next = pin!(frames.next());
                 if let Poll::Ready(received) = futures::poll!(&mut next) {
@@ -143,16 +149,20 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
                 self.append_gathered().await?;
             }
             let frame = received?;
-            if !self.responses.try_admit(is_produce(&frame), frames.arrived()) {
+
+            let is_write = is_produce(&frame);
+            if !self.responses.try_admit(is_write, frames.arrived()) {
                 self.append_gathered().await?;
-                self.responses.admit(is_produce(&frame)).await?;
+                self.responses.admit(is_write).await?;
                 unmuted = Instant::now();
             }
             if let Some(throttler) = self.client.throttler.as_ref().filter(|it| it.is_muted()).cloned() {
                 self.append_gathered().await?;
                 self.responses.until(Box::pin(hold(&frame, &throttler, &mut frames)).as_mut()).await??;
-                (busy_since, unmuted) = (None, Instant::now());
+                busy_since = None;
+                unmuted = Instant::now();
             }
+
             let watch = self.handler.watch(&frame, frames.arrived().max(unmuted));
             if watch.last() >= *busy_since.get_or_insert(watch.last()) + TIME_SLICE {
                 // Send the responses that are ready, and let other connections run.
@@ -160,19 +170,26 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
                 self.responses.until(pin!(tokio::task::yield_now())).await?;
                 busy_since = Some(Instant::now());
             }
-            self.start(frame, watch).await?;
+
+            self.start(frame, InFlight { number, is_write, watch }).await?;
+            number += 1;
         }
     }
 
-    async fn start(&mut self, frame: Bytes, watch: Stopwatch<'a>) -> Result<(), WriteEnd> {
-        let (handler, size) = (self.handler, frame.len());
-        if is_produce(&frame) && handler.interceptor().is_none() && handler.work(&frame).is_none() {
+    /// Gathers a plain Produce request. Any other request starts after the gathered ones have appended.
+    async fn start(&mut self, frame: Bytes, request: InFlight<'a>) -> Result<(), WriteEnd> {
+        let handler = self.handler;
+        let size = frame.len();
+
+        let may_gather =
+            request.is_write && handler.interceptor().is_none() && handler.work(&frame).is_none();
+        if may_gather {
             let reply = match handler.begin(self.client, frame) {
                 Ok(Begun::Produce(appends)) => {
                     // A failure with acks=0 closes the connection, and no later request may have been applied.
                     let is_last = !appends.has_response();
                     self.gathered.push(appends);
-                    self.gathered_watches.push(watch);
+                    self.gathered_requests.push(request);
                     self.gathered_bytes += size;
                     return if self.gathered_bytes < GATHER_BYTES && !is_last {
                         Ok(())
@@ -184,29 +201,32 @@ impl<'a, W: AsyncWrite + Unpin, B: RequestHandler> Connection<'a, W, B> {
                 Err(reason) => Err(reason),
             };
             self.append_gathered().await?;
-            return respond(&mut self.responses, reply, watch).await;
+            return respond(&mut self.responses, reply, request).await;
         }
+
         self.append_gathered().await?;
         let reply = match handler.interceptor() {
             None => self.responses.until(pin!(start(handler, self.client, frame))).await?,
-            Some(it) => {
+            Some(interceptor) => {
                 self.responses
-                    .until(Box::pin(start_intercepted(it, handler, self.client, frame)).as_mut())
+                    .until(Box::pin(start_intercepted(interceptor, handler, self.client, frame)).as_mut())
                     .await?
             }
         };
-        respond(&mut self.responses, reply, watch).await
+        respond(&mut self.responses, reply, request).await
     }
 
     async fn append_gathered(&mut self) -> Result<(), WriteEnd> {
         if self.gathered.is_empty() {
             return Ok(());
         }
+        debug_assert_eq!(self.gathered.len(), self.gathered_requests.len(), "each append has its request");
+
         self.gathered_bytes = 0;
         let mut busy_since = Instant::now();
         append_together(&mut self.gathered);
-        for (appends, watch) in self.gathered.drain(..).zip(self.gathered_watches.drain(..)) {
-            respond(&mut self.responses, appends.start(&self.client.offload), watch).await?;
+        for (appends, request) in self.gathered.drain(..).zip(self.gathered_requests.drain(..)) {
+            respond(&mut self.responses, appends.start(&self.client.offload), request).await?;
             if busy_since.elapsed() >= TIME_SLICE {
                 // On a slow disk, neither this response nor other connections wait for the remaining appends.
                 self.responses.until(pin!(tokio::task::yield_now())).await?;
@@ -225,18 +245,19 @@ fn is_produce(frame: &[u8]) -> bool {
 async fn respond<'a>(
     responses: &mut ResponseWriter<'a, impl AsyncWrite + Unpin>,
     mut reply: Result<Reply, CloseReason>,
-    mut watch: Stopwatch<'a>,
+    mut request: InFlight<'a>,
 ) -> Result<(), WriteEnd> {
     while let Ok(Reply::Deferred(rest)) = reply {
         reply = responses.until(pin!(rest)).await?;
     }
-    watch.end_local(Instant::now());
+    request.watch.end_local(Instant::now());
+
     match reply {
-        Ok(Reply::Now(frame)) => responses.push(Response::Ready(frame), watch),
-        Ok(Reply::Later(wait)) => responses.push(Response::Waiting(wait), watch),
+        Ok(Reply::Now(frame)) => responses.push(Response::Ready(frame), request),
+        Ok(Reply::Later(wait)) => responses.push(Response::Waiting(wait), request),
         Ok(Reply::Deferred(_)) => unreachable!("a deferred request has been awaited"),
-        Ok(Reply::Nothing) => responses.skip(watch),
-        Err(reason) => return Err(responses.close(reason, watch).await),
+        Ok(Reply::Nothing) => responses.skip(request),
+        Err(reason) => return Err(responses.close(reason, request).await),
     }
     Ok(())
 }

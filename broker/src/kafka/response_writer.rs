@@ -28,6 +28,15 @@ const MAX_BUFFERED_BYTES: usize = 16 << 20;
 /// Responses are gathered into one write until they reach this size.
 const GATHER_BYTES: usize = 4 << 10;
 
+/// A request that the connection has admitted and not yet responded to.
+pub(super) struct InFlight<'a> {
+    /// How many requests arrived before it. A correlation id would not do, because the client chooses that.
+    pub(super) number: u64,
+    /// Whether it is a Produce request, and so has a place in the write window.
+    pub(super) is_write: bool,
+    pub(super) watch: Stopwatch<'a>,
+}
+
 /// The response to a request that has started.
 pub(super) enum Response {
     Ready(Frame),
@@ -46,7 +55,7 @@ pub(super) enum WriteEnd {
 struct Writing<'a> {
     size: usize,
     succeeded: bool,
-    watch: Stopwatch<'a>,
+    request: InFlight<'a>,
 }
 
 /// It has no task of its own, and makes progress whenever the connection waits in one of its methods.
@@ -54,7 +63,9 @@ pub(super) struct ResponseWriter<'a, W> {
     to: W,
     gate: &'a ResponseGate,
     gate_opened: Option<BoxFuture<'a, ()>>,
-    queue: VecDeque<(Response, Stopwatch<'a>)>,
+    queue: VecDeque<(Response, InFlight<'a>)>,
+    /// The number of the request that must be queued or skipped next.
+    next_number: u64,
     /// The responses that are being written.
     gathered: Frame,
     writing: Vec<Writing<'a>>,
@@ -77,14 +88,14 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         activity: Activity,
         turn: Turn,
     ) -> Self {
-        let (queue, gathered, writing) = Default::default();
         ResponseWriter {
             to,
             gate,
             gate_opened: None,
-            queue,
-            gathered,
-            writing,
+            queue: VecDeque::new(),
+            next_number: 0,
+            gathered: Frame::default(),
+            writing: Vec::new(),
             buffered: 0,
             unsent,
             activity,
@@ -94,21 +105,33 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         }
     }
 
-    pub(super) fn push(&mut self, response: Response, watch: Stopwatch<'a>) {
+    /// Queues a response behind those of all earlier requests.
+    pub(super) fn push(&mut self, response: Response, request: InFlight<'a>) {
+        self.take_in_order(&request);
+
         if let Response::Ready(frame) = &response {
             self.count(frame.len());
         }
-        self.queue.push_back((response, watch));
+        self.queue.push_back((response, request));
         self.turn.response_queued();
         self.writes.risks_duplicates = self.turn.risks_duplicates();
     }
 
     /// Finishes a request that has no response.
-    pub(super) fn skip(&mut self, watch: Stopwatch<'a>) {
+    pub(super) fn skip(&mut self, request: InFlight<'a>) {
+        self.take_in_order(&request);
+
         if !self.writes.is_empty() {
             self.writes.cancel();
         }
-        watch.finish();
+        request.watch.finish();
+    }
+
+    /// Clients match responses to requests by their order. The queue keeps the order in which it is filled,
+    /// so each request must come here once, after all earlier ones.
+    fn take_in_order(&mut self, request: &InFlight<'a>) {
+        debug_assert_eq!(request.number, self.next_number, "responses are queued in request order");
+        self.next_number += 1;
     }
 
     /// Admits a request if it may overlap the unfinished ones. Writes overlap only with each other: behind a
@@ -159,8 +182,8 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
     }
 
     /// Writes the queued responses, and then closes the connection.
-    pub(super) async fn close(&mut self, reason: CloseReason, watch: Stopwatch<'a>) -> WriteEnd {
-        self.push(Response::Close(reason), watch);
+    pub(super) async fn close(&mut self, reason: CloseReason, request: InFlight<'a>) -> WriteEnd {
+        self.push(Response::Close(reason), request);
         poll_fn(|context| self.poll_write(context)).await
     }
 
@@ -185,22 +208,33 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
                 let _half_closed = ready!(Pin::new(&mut self.to).poll_shutdown(context));
                 return Poll::Ready(WriteEnd::Closed(reason.clone()));
             }
+
             if let Err(error) = ready!(self.poll_flush(context)) {
                 return Poll::Ready(WriteEnd::Io(error));
             }
-            let now = Instant::now();
-            let window_time = self.window_time(now);
-            for Writing { size, succeeded, watch } in self.writing.drain(..) {
-                self.buffered -= size;
-                self.unsent.fetch_sub(size, Ordering::Relaxed);
-                watch.sent(now);
-                if !self.writes.is_empty() {
-                    self.writes.finish(window_time, succeeded);
-                }
+            self.finish_sent();
+        }
+    }
+
+    /// Releases the buffer space and the places in the write window of the responses that were just sent.
+    fn finish_sent(&mut self) {
+        let now = Instant::now();
+        let window_time = self.window_time(now);
+        for Writing { size, succeeded, request } in self.writing.drain(..) {
+            self.buffered -= size;
+            self.unsent.fetch_sub(size, Ordering::Relaxed);
+            request.watch.sent(now);
+
+            let has_unfinished_writes = !self.writes.is_empty();
+            debug_assert_eq!(request.is_write, has_unfinished_writes, "writes overlap only with each other");
+            if has_unfinished_writes {
+                self.writes.finish(window_time, succeeded);
             }
-            if self.queue.is_empty() {
-                self.turn.all_responses_sent();
-            }
+        }
+
+        if self.queue.is_empty() {
+            debug_assert_eq!(self.buffered, 0, "every encoded response is sent");
+            self.turn.all_responses_sent();
         }
     }
 
@@ -222,14 +256,18 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
                     }
                 },
             };
-            let (_, watch) = self.queue.pop_front().expect("the response came from the queue");
-            self.activity.responded(watch.api(), frame.len(), frame.error());
-            self.writing.push(Writing { size: frame.len(), succeeded: frame.error().is_none(), watch });
+
+            let (_, request) = self.queue.pop_front().expect("the response came from the queue");
+            self.activity.responded(request.watch.api(), frame.len(), frame.error());
+            self.writing.push(Writing { size: frame.len(), succeeded: frame.error().is_none(), request });
             self.gathered.append(frame);
         }
+
         if !self.writing.is_empty() {
             let now = Instant::now();
-            self.writing.iter_mut().for_each(|it| it.watch.end_remote(now));
+            for response in &mut self.writing {
+                response.request.watch.end_remote(now);
+            }
         }
     }
 
@@ -252,5 +290,41 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
 impl<W> Drop for ResponseWriter<'_, W> {
     fn drop(&mut self) {
         self.unsent.fetch_sub(self.buffered, Ordering::Relaxed);
+    }
+}
+
+#[cfg(all(test, debug_assertions))]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::kafka::client::Client;
+    use crate::kafka::offload::Offload;
+
+    /// Queues a response for each of these request numbers.
+    fn respond_to(numbers: &[u64]) {
+        let client =
+            Client::anonymous(([127, 0, 0, 1], 9).into(), "PLAINTEXT".into(), Offload::new(Arc::default()));
+        let gate = ResponseGate::new(minikafka_node::Clock::new());
+        let unsent = AtomicUsize::new(0);
+        let mut writer =
+            ResponseWriter::new(tokio::io::sink(), &gate, &unsent, client.activity.clone(), Turn::default());
+
+        for &number in numbers {
+            let request = InFlight { number, is_write: false, watch: Stopwatch::none() };
+            writer.push(Response::Ready(Frame::default()), request);
+        }
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "in request order")]
+    async fn a_response_may_not_overtake_an_earlier_one() {
+        respond_to(&[0, 2]);
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "in request order")]
+    async fn a_request_may_not_get_two_responses() {
+        respond_to(&[0, 0]);
     }
 }
