@@ -46,7 +46,7 @@ def exists(path, anchor):
 
 def test_links_between_pages():
     # This one is checked as part of the page that includes it.
-    pages = set(files({".md"})) - {ROOT / "docs/reference/performance/summary.md"}
+    pages = set(files({".md"})) - {ROOT / "tests/performance/summary.md"}
     found = [(page, *link) for page in pages for link in links(page)]
     broken = [f"{page}: {path}#{anchor}" for page, path, anchor in found if not exists(path, anchor)]
     assert found and not broken, "\n".join(broken)

@@ -1,4 +1,4 @@
-//! The formats that users name in flags and in the console.
+//! The formats that users name in flags and in the web UI.
 
 use std::str::FromStr;
 

@@ -30,7 +30,7 @@ pub struct Options {
     pub allowed_hosts: Vec<String>,
     /// A directory to serve in place of the embedded files.
     pub assets: Option<PathBuf>,
-    /// The schemas with which the console reads and writes records.
+    /// The schemas with which the web UI reads and writes records.
     pub codec: Codec,
 }
 
