@@ -1,7 +1,9 @@
 //! Elections (section 5.2 of the Raft paper) and pre-votes (KIP-996).
 //!
-//! A leader needs the votes of a majority, and a voter has one vote per term. Two majorities share a voter, so
-//! a term has at most one leader.
+//! A leader needs the votes of a majority, and a voter has one vote per term. Two majorities share a voter,
+//! so a term has at most one leader.
+
+use std::collections::BTreeMap;
 
 use minikafka_model::{ControllerId, Mono, Term, seeded_bug};
 
@@ -22,8 +24,8 @@ enum Ballot {
 }
 
 impl Raft {
-    /// Finds out whether an election could be won, without entering a new term. Otherwise a voter that is cut
-    /// off would raise its term at each timeout, and depose a healthy leader when it returns.
+    /// Finds out whether an election could be won, without entering a new term. Otherwise a voter that is
+    /// cut off would raise its term at each timeout, and depose a healthy leader when it returns.
     pub(crate) fn start_pre_vote(
         &mut self,
         now: Mono,
@@ -36,7 +38,7 @@ impl Raft {
         self.count_votes(now, log, out)
     }
 
-    /// Enters the next term and votes for itself.
+    /// Enters the next term, votes for itself and requests the other votes. A sole voter wins at once.
     pub(crate) fn start_election(
         &mut self,
         now: Mono,
@@ -48,19 +50,27 @@ impl Raft {
         self.node.enter_term(term, Some(self.node.config.id), out);
         let transfer = cause == ElectionCause::Transfer;
         out.push(Effect::Event(RaftEvent::ElectionStarted { term, transfer }));
+
         self.request_votes(now, term, Ballot::Vote(cause), out);
         self.count_votes(now, log, out)
     }
 
+    /// Becomes a candidate for `term`, and sends a request to every other voter.
     fn request_votes(&mut self, now: Mono, term: Term, ballot: Ballot, out: &mut Vec<Effect>) {
         let pre_vote = ballot == Ballot::PreVote;
         let transfer = ballot == Ballot::Vote(ElectionCause::Transfer);
         let node = &mut self.node;
         let directory = node.config.directory;
         let log = node.view.log_end();
-        let granted = node.counts_itself().then_some((node.config.id, directory)).into_iter().collect();
+
+        // A voter whose removal is not committed yet may campaign, but its own vote does not count.
+        let mut granted = BTreeMap::new();
+        if node.counts_itself() {
+            granted.insert(node.config.id, directory);
+        }
         self.role = Role::Candidate(Candidate { pre_vote, granted, voted_for_others: Vec::new() });
         node.reset_election_timer(now, node.config.timers.retry);
+
         for to in node.other_voters() {
             let request = VoteRequest {
                 term,
@@ -74,7 +84,7 @@ impl Raft {
         }
     }
 
-    /// Why this voter refuses its vote, if it does.
+    /// Decides whether to grant a vote or pre-vote. The error is the reason for refusing it.
     fn check_vote_request(
         &self,
         now: Mono,
@@ -82,15 +92,20 @@ impl Raft {
         request: &VoteRequest,
     ) -> Result<(), VoteRefusal> {
         let node = &self.node;
-        if request.term < node.term() || (request.pre_vote && request.term == node.term()) {
+        // A pre-vote names a term that the candidate has yet to enter, so it must be newer than this node's.
+        let is_old_term =
+            if request.pre_vote { request.term <= node.term() } else { request.term < node.term() };
+        if is_old_term {
             return Err(VoteRefusal::OldTerm);
         }
 
         // A candidate that only has a bad link to the leader must not replace it.
         let has_leader = match &self.role {
             Role::Leader(_) => true,
-            Role::Follower(it) => {
-                it.leader != from && now.since(it.last_contact) < node.config.timers.election_timeout().min
+            Role::Follower(follower) => {
+                let silence = now.since(follower.last_contact);
+                // A leader that requests votes has stepped down.
+                follower.leader != from && silence < node.config.timers.election_timeout().min
             }
             Role::Unattached | Role::Candidate(_) => false,
         };
@@ -99,14 +114,16 @@ impl Raft {
             return Err(VoteRefusal::HasLeader);
         }
 
+        // A node whose directory was wiped has forgotten its votes and entries (see `membership.rs`).
         let are_members = node.may_vote_for(from, request);
         seeded_bug!(node.faults, WipedVoterVotes => let are_members = true);
         if !are_members {
             return Err(VoteRefusal::NotAdmitted);
         }
 
-        // A committed entry is on a majority, so one of the candidate's voters has it (section 5.4.1). Without
-        // this check, voter 3 could miss an entry that 1 and 2 committed, win 2's vote and overwrite the entry.
+        // A committed entry is on a majority, so one of the candidate's voters has it (section 5.4.1).
+        // Without this check, voter 3 could miss an entry that 1 and 2 committed, win 2's vote and overwrite
+        // the entry. Logs compare by their last term first, and then by length.
         let is_up_to_date = request.log >= node.view.log_end();
         seeded_bug!(node.faults, VotesForShorterLogs => let is_up_to_date = true);
         if !is_up_to_date {
@@ -122,6 +139,7 @@ impl Raft {
         Ok(())
     }
 
+    /// Grants or refuses a vote, and responds. A pre-vote changes no state on this node.
     pub(crate) fn handle_vote_request(
         &mut self,
         now: Mono,
@@ -132,10 +150,13 @@ impl Raft {
         let refusal = self.check_vote_request(now, from, request).err();
         let term = request.term;
         let pre_vote = request.pre_vote;
-        // These rejections keep the term, so a candidate cannot depose a leader that a majority can reach.
-        if !pre_vote && !matches!(refusal, Some(VoteRefusal::HasLeader | VoteRefusal::OldTerm)) {
+
+        // These refusals keep the term, so a candidate cannot depose a leader that a majority can reach.
+        let keeps_term = matches!(refusal, Some(VoteRefusal::HasLeader | VoteRefusal::OldTerm));
+        if !pre_vote && !keeps_term {
             self.adopt_term(now, term, from, out);
         }
+
         match refusal {
             Some(why) => {
                 out.push(Effect::Event(RaftEvent::VoteRefused { candidate: from, term, pre_vote, why }));
@@ -146,6 +167,7 @@ impl Raft {
                 self.become_unattached(now);
             }
         }
+
         let response = VoteResponse {
             term: if refusal.is_none() { term } else { self.term() },
             pre_vote,
@@ -165,9 +187,12 @@ impl Raft {
         response: &VoteResponse,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
+        // Only a refusal carries the voter's own term. A grant echoes the requested term, which a pre-vote
+        // must not enter.
         if response.refusal.is_some() {
             self.adopt_term(now, response.term, from, out);
         }
+
         match &mut self.role {
             Role::Candidate(candidate) if candidate.pre_vote == response.pre_vote => {
                 candidate.record_vote(&mut self.node, now, from, response)?;
@@ -178,6 +203,7 @@ impl Raft {
         }
     }
 
+    /// With enough pre-votes, starts the election. With enough votes, becomes the leader.
     fn count_votes(&mut self, now: Mono, log: &dyn RaftLog, out: &mut Vec<Effect>) -> Result<(), Broken> {
         let Role::Candidate(candidate) = &self.role else { unreachable!("only a candidate counts votes") };
         if candidate.granted.len() < self.node.votes_needed() {
@@ -186,13 +212,17 @@ impl Raft {
         if candidate.pre_vote {
             return self.start_election(now, log, ElectionCause::Timeout, out);
         }
+
         self.node.first_split_vote = None;
-        self.role = Role::Leader(Leader::elected(&mut self.node, now, log, candidate.granted.clone(), out)?);
+        let leader = Leader::elected(&mut self.node, now, log, candidate.granted.clone(), out)?;
+        self.role = Role::Leader(leader);
         Ok(())
     }
 }
 
 impl Candidate {
+    /// Records a voter's response. Fails if a voter that grants its vote has committed entries beyond the
+    /// end of this log, which this node would overwrite as the leader.
     fn record_vote(
         &mut self,
         node: &mut Node,
@@ -201,21 +231,31 @@ impl Candidate {
         response: &VoteResponse,
     ) -> Result<(), Broken> {
         let requested_term = if self.pre_vote { node.term().next() } else { node.term() };
-        let counts = node.counts(from, response.directory)
-            && (node.trusted_voters().is_some() || response.log_is_empty);
-        if response.refusal.is_none() && response.term == requested_term && counts {
+        let is_granted = response.refusal.is_none() && response.term == requested_term;
+        // Without a voter set in its log, the candidate bootstraps a cluster. Only empty voters may help.
+        let is_bootstrap = node.trusted_voters().is_none();
+        let counts = node.counts(from, response.directory) && (!is_bootstrap || response.log_is_empty);
+        if is_granted && counts {
             if response.committed > node.view.end() {
                 return Err(Broken::LostCommitted { peer: from, end: response.committed });
             }
             self.granted.insert(from, response.directory);
         }
+
         self.voted_for_others.retain(|voter| *voter != from);
-        self.voted_for_others.extend((response.refusal == Some(VoteRefusal::AlreadyVoted)).then_some(from));
-        // That suggests a split vote. Unless this election is won first, retry before the full timeout, but
-        // only once: two candidates would otherwise keep giving up before a slow voter has synced its vote.
+        if response.refusal == Some(VoteRefusal::AlreadyVoted) {
+            self.voted_for_others.push(from);
+        }
+
+        // A vote for another candidate suggests a split vote. Unless this election is won first, retry before
+        // the full timeout, but only in the first such term: two candidates would otherwise keep giving up
+        // before a slow voter has synced its vote.
         let is_split = !self.pre_vote && !self.voted_for_others.is_empty();
-        if is_split && *node.first_split_vote.get_or_insert(requested_term) == requested_term {
-            node.campaign_soon(now);
+        if is_split {
+            let first_split_term = *node.first_split_vote.get_or_insert(requested_term);
+            if first_split_term == requested_term {
+                node.campaign_soon(now);
+            }
         }
         Ok(())
     }

@@ -14,15 +14,17 @@ use crate::step::{Broken, Effect};
 #[derive(Debug, Clone)]
 pub(crate) struct Follower {
     pub(crate) leader: ControllerId,
+    /// When the last request from the leader arrived.
     pub(crate) last_contact: Mono,
     /// Up to here the log equals the leader's.
     pub(crate) verified: MetadataOffset,
-    /// The commit offset in the leader's newest request.
+    /// The commit offset in the leader's newest request; `None` if that was a snapshot chunk.
     pub(crate) leader_committed: Option<MetadataOffset>,
-    /// The sequence number and send time of that request.
+    /// The sequence number of the newest request. Acknowledgements that are sent later echo it.
     pub(crate) sequence: u64,
+    /// The send time of the newest request, on the leader's clock.
     pub(crate) sent_at: Mono,
-    /// The snapshot that is arriving, and the next byte of it.
+    /// The snapshot that is arriving, and the byte position at which its next chunk must start.
     pub(crate) receiving: Option<(SnapshotInfo, u64)>,
 }
 
@@ -54,11 +56,13 @@ impl Follower {
 
         let sequence = request.sequence;
         let sent_at = request.sent_at;
-        if sequence > self.sequence {
+        let is_newest_request = sequence > self.sequence;
+        if is_newest_request {
             self.sequence = sequence;
             self.sent_at = sent_at;
             self.leader_committed = Some(request.committed);
         }
+
         let conflict = check_consistency(node, &request);
         if conflict.is_none() {
             let end = MetadataOffset(request.start.0 + request.entries.len() as i64);
@@ -66,22 +70,27 @@ impl Follower {
             self.verified = self.verified.max(end);
             node.commit(request.committed.min(self.verified), out);
         }
+
         let message = node.append_response(self.verified, conflict, sequence, sent_at);
         out.push(Effect::Send { to: self.leader, message });
         Ok(())
     }
 
-    /// Appends the entries that the log lacks, after removing any that conflict with them. Entries that match
-    /// are kept: a delayed request must not cut off later ones, which may have been acknowledged.
+    /// Appends the entries that the log lacks, after removing any that conflict with them. Entries that
+    /// match are kept: a delayed request must not cut off later ones, which may have been acknowledged.
     fn append_new(&self, node: &mut Node, entries: Vec<Entry>, out: &mut Vec<Effect>) {
         let view = &node.view;
         let is_known = |entry: &Entry| {
-            entry.offset < view.start()
-                || (entry.offset < view.end() && view.term_before(entry.offset.next()) == Some(entry.term))
+            let is_in_snapshot = entry.offset < view.start();
+            let is_in_log =
+                entry.offset < view.end() && view.term_before(entry.offset.next()) == Some(entry.term);
+            is_in_snapshot || is_in_log
         };
         let new: Vec<Entry> = entries.into_iter().skip_while(is_known).collect();
         let Some(first) = new.first().map(|entry| entry.offset) else { return };
-        if first < view.end() {
+
+        let replaces_entries = first < view.end();
+        if replaces_entries {
             assert!(first >= node.known_committed(), "the committed entry {first} would be removed");
             out.push(Effect::Event(RaftEvent::Truncated {
                 from: view.end(),
@@ -92,6 +101,7 @@ impl Follower {
             node.view.truncate(first);
             node.durable = node.durable.min(first);
         }
+
         node.view.append(&new);
         out.push(Effect::Append(new));
         out.push(Effect::Sync);
@@ -104,18 +114,25 @@ impl Follower {
     }
 }
 
-/// The first committed entry that the request contradicts. Whole entries are compared, because a quorum that was
-/// restored from a copy uses the same terms again.
+/// The offset of the first committed entry that the request contradicts, if any. The node then halts.
+///
+/// In plain Raft this cannot happen. But a quorum that was restored from a copy uses the same terms again for
+/// other entries, so contents are compared as well as terms.
 fn committed_conflict(
     node: &Node,
     log: &dyn RaftLog,
     request: &AppendRequest,
 ) -> Result<Option<MetadataOffset>, Broken> {
     let committed = node.known_committed();
-    let differs = |checksum| node.view.checksum_before(log, request.start).is_some_and(|own| own != checksum);
+
+    // Check the entry that precedes the request's entries.
+    let checksum_differs =
+        |checksum| node.view.checksum_before(log, request.start).is_some_and(|own| own != checksum);
     let contradicts_previous = match node.view.term_before(request.start) {
-        // One leader never writes two entries at an offset, so these logs may have parted anywhere before.
-        Some(term) if term == request.start_term => request.start_checksum.is_some_and(differs),
+        // One leader never writes two entries at an offset. If the contents differ within a term, the logs
+        // may have diverged anywhere before, so it does not matter whether this entry is committed.
+        Some(term) if term == request.start_term => request.start_checksum.is_some_and(checksum_differs),
+        // Another term is an ordinary conflict, unless the entry is committed.
         Some(_) => request.start <= committed,
         None => false,
     };
@@ -123,15 +140,18 @@ fn committed_conflict(
         return Ok(Some(MetadataOffset(request.start.0 - 1)));
     }
 
-    for entry in request.entries.iter().filter(|entry| (node.view.start()..committed).contains(&entry.offset))
-    {
-        if node.view.entries(log, entry.offset, 1)?.first() != Some(entry) {
+    let committed_in_log = node.view.start()..committed;
+    for entry in request.entries.iter().filter(|entry| committed_in_log.contains(&entry.offset)) {
+        let own = node.view.entry_at(log, entry.offset)?;
+        if own.as_ref() != Some(entry) {
             return Ok(Some(entry.offset));
         }
     }
     Ok(None)
 }
 
+/// Returns `None` if the request's entries can be appended, or else a hint at where the leader should retry.
+///
 /// The entry before the new ones must have the term that the leader names. By induction, the two logs are
 /// then equal up to there. Without it, a tail from a deposed leader would stay under the new entries.
 fn check_consistency(node: &Node, request: &AppendRequest) -> Option<Conflict> {
@@ -140,6 +160,7 @@ fn check_consistency(node: &Node, request: &AppendRequest) -> Option<Conflict> {
         return None;
     }
     seeded_bug!(node.faults, TakesEntriesBlindly => if request.start <= node.view.end() { return None });
+
     match node.view.term_before(request.start) {
         Some(term) if term == request.start_term => None,
         Some(term) => Some(Conflict { term: Some(term), offset: node.view.run_start(request.start) }),
@@ -148,6 +169,9 @@ fn check_consistency(node: &Node, request: &AppendRequest) -> Option<Conflict> {
 }
 
 impl Node {
+    /// Builds a response which says that the log matches the leader's up to `received`, and how much of that
+    /// is durable.
+    ///
     /// The leader commits by `durable`. If it counted unsynced entries, a power failure could leave a
     /// committed entry on a minority.
     pub(crate) fn append_response(
@@ -159,14 +183,13 @@ impl Node {
     ) -> Message {
         let durable = received.min(self.durable);
         seeded_bug!(self.faults, CountsBeforeSync => let durable = received);
-        let term = self.term();
-        let directory = self.config.directory;
+
         Message::AppendResponse(AppendResponse {
-            term,
+            term: self.term(),
             durable,
             received,
             conflict,
-            directory,
+            directory: self.config.directory,
             sequence,
             sent_at,
         })

@@ -19,6 +19,7 @@ impl Raft {
         }
     }
 
+    /// Whether this node is the leader.
     pub fn leads(&self) -> bool {
         self.as_leader().is_some()
     }
@@ -57,7 +58,7 @@ impl Raft {
         self.node.latest_voters()
     }
 
-    /// The ids in that set, or the configured ones while the log is empty.
+    /// The ids in the latest voter set, or the configured ones while the log is empty.
     pub fn voters(&self) -> BTreeSet<ControllerId> {
         self.node.voters()
     }
@@ -67,19 +68,25 @@ impl Raft {
     /// # Errors
     /// The reason it would not.
     pub fn check_voter_change(&self, now: Mono, change: &VoterChange) -> Result<(), VoterChangeError> {
-        self.as_leader().ok_or(VoterChangeError::NotLeader)?.voters_after(&self.node, now, change).map(drop)
+        let leader = self.as_leader().ok_or(VoterChangeError::NotLeader)?;
+        leader.voters_after(&self.node, now, change)?;
+        Ok(())
     }
 
-    /// Whether this node may campaign.
+    /// Whether this node may campaign. An observer may not, nor may a voter that knows it was wiped.
     pub fn is_admitted(&self) -> bool {
         self.node.is_admitted()
     }
 
-    /// When `step` wants a `Tick` at the latest.
+    /// When the next `Tick` is due: the earliest heartbeat on a leader with followers, or else the election
+    /// deadline.
     pub fn deadline(&self) -> Mono {
-        let last_sent =
-            self.as_leader().and_then(|leader| leader.progress.values().map(|it| it.last_sent).min());
-        last_sent.map_or(self.node.election_deadline, |sent| sent.after(self.node.config.timers.heartbeat))
+        if let Some(leader) = self.as_leader()
+            && let Some(oldest_send) = leader.progress.values().map(|progress| progress.last_sent).min()
+        {
+            return oldest_send.after(self.node.config.timers.heartbeat);
+        }
+        self.node.election_deadline
     }
 
     /// Whether a proposal would be appended now.
@@ -88,7 +95,8 @@ impl Raft {
     /// The reason it would be rejected.
     pub fn accepts_proposals(&self) -> Result<(), RefusedProposal> {
         let leader = self.as_leader().ok_or(RefusedProposal::NotLeader { leader: self.leader() })?;
-        leader.check_proposal(&self.node, 1)
+        let smallest_proposal_bytes = 1;
+        leader.check_proposal(&self.node, smallest_proposal_bytes)
     }
 
     /// The latest time at which a majority still followed this leader; `None` on other nodes.
@@ -116,10 +124,13 @@ impl Raft {
         }
     }
 
+    /// This node's role and offsets, and what it knows about the other controllers.
     pub fn status(&self) -> Status {
         let node = &self.node;
         let voters = node.voters();
         let followers = self.as_leader().into_iter().flat_map(|leader| leader.progress.keys());
+        let observers = followers.filter(|id| !voters.contains(id));
+
         Status {
             id: node.config.id,
             role: self.role_name(),
@@ -130,51 +141,65 @@ impl Raft {
             log_end: node.view.end(),
             durable: node.durable,
             voters: voters.iter().map(|id| self.voter_status(*id)).collect(),
-            observers: followers.filter(|id| !voters.contains(id)).map(|id| self.voter_status(*id)).collect(),
+            observers: observers.map(|id| self.voter_status(*id)).collect(),
             waiting: self.waiting(),
             transferring_to: self.as_leader().and_then(|leader| leader.transfer).map(|transfer| transfer.to),
         }
     }
 
+    /// Describes a voter or observer. Only a leader knows the progress of other nodes.
     fn voter_status(&self, id: ControllerId) -> VoterStatus {
         let node = &self.node;
         let progress = self.as_leader().and_then(|leader| leader.progress.get(&id));
-        let (directory, match_end) = if id == node.config.id {
-            (Some(node.config.directory), Some(node.durable))
+        let last_contact = progress.and_then(|progress| progress.contact);
+        let is_this_node = id == node.config.id;
+
+        let directory = if is_this_node {
+            Some(node.config.directory)
         } else {
-            let directory = progress.and_then(|it| it.directory).or(node.expected_directory(id));
-            (directory, progress.filter(|it| it.contact.is_some()).map(|it| it.matched))
+            progress.and_then(|progress| progress.directory).or(node.expected_directory(id))
         };
+        let match_end = if is_this_node {
+            Some(node.durable)
+        } else if last_contact.is_some() {
+            progress.map(|progress| progress.matched)
+        } else {
+            None
+        };
+
         VoterStatus {
             id,
             directory,
             match_end,
-            last_contact: progress.and_then(|it| it.contact),
-            last_caught_up: progress.and_then(|it| it.caught_up),
+            last_contact,
+            last_caught_up: progress.and_then(|progress| progress.caught_up),
             counts: directory.is_some_and(|directory| node.counts(id, directory)),
-            snapshot: progress.is_some_and(|it| it.snapshot.is_some()),
+            snapshot: progress.is_some_and(|progress| progress.snapshot.is_some()),
         }
     }
 
+    /// What this node waits for; `None` if it knows a leader.
     fn waiting(&self) -> Option<Waiting> {
         let node = &self.node;
         if self.leader().is_some() {
             return None;
         }
-        if !node.is_admitted() && !node.voters().contains(&node.config.id) {
-            return Some(Waiting::Observer);
+
+        if !node.is_admitted() {
+            if !node.voters().contains(&node.config.id) {
+                return Some(Waiting::Observer);
+            }
+            // The quorum knows this voter by the directory that it had before it was wiped.
+            if let Some(known) = node.expected_directory(node.config.id) {
+                return Some(Waiting::Admission { known, own: node.config.directory });
+            }
         }
-        if let Some(known) = node.expected_directory(node.config.id).filter(|_| !node.is_admitted()) {
-            return Some(Waiting::Admission { known, own: node.config.directory });
-        }
+
         let mut missing = node.other_voters();
         if let Role::Candidate(candidate) = &self.role {
             missing.retain(|id| !candidate.granted.contains_key(id));
         }
-        Some(if node.trusted_voters().is_none() && node.may_bootstrap {
-            Waiting::FirstStart { missing }
-        } else {
-            Waiting::Majority { missing }
-        })
+        let is_first_start = node.trusted_voters().is_none() && node.may_bootstrap;
+        Some(if is_first_start { Waiting::FirstStart { missing } } else { Waiting::Majority { missing } })
     }
 }

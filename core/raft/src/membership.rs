@@ -6,8 +6,8 @@
 //!
 //! The voters are those of the *latest* set in the log, committed or not. The *trusted* set is the newest one
 //! known to be committed, or, before any is known to be, the first one in the log. A voter whose directory is
-//! not the trusted one was wiped: it neither votes nor campaigns, and its acknowledgements do not count, until
-//! a set with its new directory is committed by a majority without it.
+//! not the trusted one was wiped: it neither votes nor campaigns, and its acknowledgements do not count,
+//! until a set with its new directory is committed by a majority without it.
 
 use std::collections::BTreeSet;
 
@@ -21,17 +21,25 @@ use crate::step::Effect;
 use crate::voter_set::{VoterSet, VotersAt};
 
 impl Node {
-    /// A leader appends a set only after the one before it is committed.
+    /// The newest voter set known to be committed, or else the first in the log. `None` if the log has none.
+    ///
+    /// The set that is stored with the vote is committed. So is the log's last set but one, because a leader
+    /// appends a set only after the one before it is committed.
     pub(crate) fn trusted_voters(&self) -> Option<&VotersAt> {
-        self.hard.voters.iter().chain(self.view.previous_voters()).max_by_key(|set| set.offset)
+        newer_set(self.hard.voters.as_ref(), self.view.previous_voters())
     }
 
+    /// The newest voter set, committed or not.
     pub(crate) fn latest_voters(&self) -> Option<&VotersAt> {
-        self.hard.voters.iter().chain(self.view.last_voters()).max_by_key(|set| set.offset)
+        newer_set(self.hard.voters.as_ref(), self.view.last_voters())
     }
 
+    /// The ids in the latest set, or the configured ones while there is none.
     pub(crate) fn voters(&self) -> BTreeSet<ControllerId> {
-        self.latest_voters().map_or_else(|| self.config.voters.clone(), |set| set.voters.ids().collect())
+        match self.latest_voters() {
+            Some(set) => set.voters.ids().collect(),
+            None => self.config.voters.clone(),
+        }
     }
 
     pub(crate) fn other_voters(&self) -> Vec<ControllerId> {
@@ -39,9 +47,14 @@ impl Node {
     }
 
     pub(crate) fn majority(&self) -> usize {
-        self.latest_voters().map_or(self.config.voters.len(), |set| set.voters.ids().len()) / 2 + 1
+        let voter_count = match self.latest_voters() {
+            Some(set) => set.voters.ids().len(),
+            None => self.config.voters.len(),
+        };
+        voter_count / 2 + 1
     }
 
+    /// The number of votes that win an election: a majority, or all of them to bootstrap a cluster.
     pub(crate) fn votes_needed(&self) -> usize {
         seeded_bug!(self.faults, FoundsWithMajority => return self.majority());
         if self.trusted_voters().is_none() { self.config.voters.len() } else { self.majority() }
@@ -49,7 +62,8 @@ impl Node {
 
     /// Whether this node may campaign. It still may while its removal is not committed:
     ///
-    /// 1. Voter 1 leads voters 1 and 2. It appends its own removal, and restarts before voter 2 has that entry.
+    /// 1. Voter 1 leads voters 1 and 2. It appends its own removal, and restarts before voter 2 has that
+    ///    entry.
     /// 2. Voter 2 needs the vote of 1, but has the shorter log. Only 1 can be elected.
     pub(crate) fn is_admitted(&self) -> bool {
         seeded_bug!(self.faults, LeavingVoterNeverCampaigns => if !self.counts_itself() { return false });
@@ -65,7 +79,8 @@ impl Node {
     /// 2. Voter 2 returns with an empty disk, and votes for 3.
     /// 3. Voter 3 leads, and removes the committed entry from voter 1.
     ///
-    /// The old directory stops counting as soon as the new one is in the log, because its host may still run.
+    /// The old directory stops counting as soon as the new one is in the log, because its host may
+    /// still run.
     pub(crate) fn counts(&self, voter: ControllerId, directory: DirectoryId) -> bool {
         seeded_bug!(self.faults, WipedVoterCounts => return true);
         let Some(latest) = self.latest_voters() else { return self.config.voters.contains(&voter) };
@@ -78,32 +93,37 @@ impl Node {
 
     /// Whether this voter and the candidate belong to the same quorum, neither having been wiped.
     pub(crate) fn may_vote_for(&self, candidate: ControllerId, request: &VoteRequest) -> bool {
+        // `expected` is the directory that the candidate's log records for this voter.
         let Some(expected) = request.expected else {
             // A candidate with an empty log bootstraps a cluster, so the voter's log must be empty too.
             return self.view.log_end().is_empty() && self.may_bootstrap;
         };
-        // This log may lack the entry that added the candidate, or this voter.
-        let knows_more = request.log > self.view.log_end();
-        seeded_bug!(self.faults, VotesOnlyAmongKnownVoters => let knows_more = self.view.log_end().is_empty());
+
+        // A log that is behind may lack the entry that added the candidate, or this voter. The candidate's
+        // voter set then decides alone.
+        let candidate_is_ahead = request.log > self.view.log_end();
+        seeded_bug!(self.faults, VotesOnlyAmongKnownVoters => let candidate_is_ahead = self.view.log_end().is_empty());
         let are_admitted =
             self.is_admitted() && self.expected_directory(candidate) == Some(request.directory);
-        expected == self.config.directory && (knows_more || are_admitted)
+        expected == self.config.directory && (candidate_is_ahead || are_admitted)
     }
 
     /// The directory that this node trusts the voter to have. One that is being added is trusted at once.
     pub(crate) fn expected_directory(&self, voter: ControllerId) -> Option<DirectoryId> {
-        self.trusted_voters()?
-            .voters
-            .directory(voter)
-            .or_else(|| self.latest_voters()?.voters.directory(voter))
+        if let Some(directory) = self.trusted_voters()?.voters.directory(voter) {
+            return Some(directory);
+        }
+        self.latest_voters()?.voters.directory(voter)
     }
 
-    /// A newer voter set may have been committed.
+    /// Stores the newest committed voter set with the vote, so that it is still trusted after a restart.
     pub(crate) fn learn_committed_voters(&mut self, out: &mut Vec<Effect>) {
         let Some(set) = self.view.voters_below(self.committed) else { return };
-        if self.hard.voters.as_ref().is_some_and(|known| known.offset >= set.offset) {
+        let is_stored = self.hard.voters.as_ref().is_some_and(|stored| stored.offset >= set.offset);
+        if is_stored {
             return;
         }
+
         let set = set.clone();
         out.push(Effect::Event(RaftEvent::VotersCommitted {
             offset: set.offset,
@@ -113,7 +133,9 @@ impl Node {
         out.push(Effect::SaveVote(self.hard.clone()));
     }
 
-    /// The set with this voter's new directory, if the leader should propose it now: one change at a time.
+    /// For a voter that has returned with a new directory: the set that admits it, and its old directory.
+    ///
+    /// `None` if it is not a voter, its directory is unchanged, or another change must be committed first.
     pub(crate) fn set_to_admit(
         &self,
         voter: ControllerId,
@@ -121,11 +143,21 @@ impl Node {
     ) -> Option<(VoterSet, DirectoryId)> {
         let last = self.view.last_voters()?;
         let old = last.voters.directory(voter)?;
-        if old == directory || last.offset >= self.committed {
+        let is_change_pending = last.offset >= self.committed;
+        if old == directory || is_change_pending {
             return None;
         }
+
         let mut set = last.voters.clone();
-        set.0.insert(voter, directory);
+        set.set_directory(voter, directory);
         Some((set, old))
+    }
+}
+
+/// The set with the higher offset, or the only one that is present.
+fn newer_set<'a>(stored: Option<&'a VotersAt>, in_log: Option<&'a VotersAt>) -> Option<&'a VotersAt> {
+    match (stored, in_log) {
+        (Some(stored), Some(in_log)) if stored.offset > in_log.offset => Some(stored),
+        _ => in_log.or(stored),
     }
 }

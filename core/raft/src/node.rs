@@ -13,23 +13,28 @@ use crate::voter_set::Endpoints;
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
     pub(crate) config: RaftConfig,
-    /// The paper's `currentTerm` and `votedFor`.
+    /// The paper's `currentTerm` and `votedFor`, and the committed voter set. `Effect::SaveVote` stores them.
     pub(crate) hard: HardState,
+    /// The log's bounds, terms, voter sets and newest entries.
     pub(crate) view: View,
     /// The paper's `commitIndex`, as an exclusive end.
     pub(crate) committed: MetadataOffset,
-    /// The commit offset of an earlier process. It only protects entries: they are applied once a leader confirms it.
+    /// The commit offset from before the restart. It only protects entries from being replaced: they are not
+    /// applied until a leader confirms that they are committed.
     pub(crate) committed_before_start: MetadataOffset,
     /// The end of the entries that are synced to disk.
     pub(crate) durable: MetadataOffset,
     /// When a node that does not lead starts its next pre-vote.
     pub(crate) election_deadline: Mono,
-    /// The term of its first split vote since it last knew a leader.
+    /// The term of its first split vote since it last knew a leader. Only that election is retried early.
     pub(crate) first_split_vote: Option<Term>,
     pub(crate) random: Random,
+    /// Whether it may take part in the first election of a new cluster. It may not if it joins an existing
+    /// quorum, or if its log is empty because it was damaged.
     pub(crate) may_bootstrap: bool,
     /// The controllers that the transport reaches, and this one. Those that are not voters are observers.
     pub(crate) connected: Endpoints,
+    /// The seeded bug that a test has enabled, if any.
     pub(crate) faults: Faults,
 }
 
@@ -56,7 +61,7 @@ impl Node {
         self.election_deadline = now.after(self.random.draw(timeout));
     }
 
-    /// Brings the next pre-vote forward.
+    /// Schedules the next pre-vote after a short random backoff, unless it is due sooner.
     pub(crate) fn campaign_soon(&mut self, now: Mono) {
         let soon = now.after(self.random.draw(self.config.timers.backoff()));
         self.election_deadline = self.election_deadline.min(soon);
@@ -68,8 +73,10 @@ impl Node {
             return;
         }
         assert!(end <= self.view.end(), "committing up to {end} in a log that ends at {}", self.view.end());
+
         self.committed = end;
         out.push(Effect::Committed { end });
+
         self.view.forget_tail_below(end.min(self.durable));
         self.learn_committed_voters(out);
     }

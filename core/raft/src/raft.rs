@@ -1,4 +1,7 @@
 //! One node of the quorum: it passes each input to its current role.
+//!
+//! This file also has the rules that end a role: a newer term, an election timeout and a lost majority.
+//! Handlers write and send nothing themselves. They push effects to `out`, and the runtime performs them.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +17,7 @@ use crate::message::{AppendRequest, Message, SnapshotRequest};
 use crate::node::Node;
 use crate::random::Random;
 use crate::seeded::{Faults, SeededBug};
+use crate::snapshot::DownloadStatus;
 use crate::status::RoleName;
 use crate::step::{Broken, Effect, Input, RefusedProposal};
 use crate::view::View;
@@ -22,7 +26,7 @@ use crate::voter_set::Endpoints;
 /// Why a voter stands for election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ElectionCause {
-    /// It has heard from no leader.
+    /// Its election timer has expired without contact from a leader.
     Timeout,
     /// It is to replace a live leader, so the others vote although they have one.
     Transfer,
@@ -40,6 +44,7 @@ pub(crate) enum Role {
 /// A node that collects pre-votes or votes.
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate {
+    /// Whether this round is a pre-vote, in which the node has not entered the new term yet.
     pub(crate) pre_vote: bool,
     /// The voters that have granted theirs, with their directory ids.
     pub(crate) granted: BTreeMap<ControllerId, DirectoryId>,
@@ -50,10 +55,12 @@ pub(crate) struct Candidate {
 /// A Raft node. See the crate documentation for how to drive it.
 #[derive(Debug, Clone)]
 pub struct Raft {
+    /// The state that outlasts a change of role: the term, the vote, the log and the timer.
     pub(crate) node: Node,
     pub(crate) role: Role,
-    /// What the last [`Effect::RoleChanged`] said.
+    /// The role, term and leader in the last [`Effect::RoleChanged`].
     reported_role: (RoleName, Term, Option<ControllerId>),
+    /// Whether it has emitted [`Effect::Halt`]. It then ignores all input.
     halted: bool,
 }
 
@@ -68,19 +75,18 @@ impl Raft {
         log: &dyn RaftLog,
         now: Mono,
     ) -> Result<Raft, ConfigError> {
-        let ids = |set: &mut dyn Iterator<Item = ControllerId>| set.map(|id| id.0).collect::<Vec<_>>();
         let is_joining = config.voters.is_empty();
         if !is_joining && !config.voters.contains(&config.id) {
-            return Err(ConfigError::NotAVoter {
-                id: config.id,
-                voters: ids(&mut config.voters.iter().copied()),
-            });
+            let voters = config.voters.iter().map(|id| id.0).collect();
+            return Err(ConfigError::NotAVoter { id: config.id, voters });
         }
+
         let view = View::read(log)?;
         let mut random = Random::new(config.seed);
         let election_deadline = now.after(random.draw(config.timers.backoff()));
         let reported_role = (RoleName::Follower, hard.term, None);
         let node = Node {
+            // The entries before the log start are in a snapshot, so they are committed.
             committed: view.start(),
             committed_before_start: MetadataOffset::ZERO,
             durable: view.end(),
@@ -94,13 +100,9 @@ impl Raft {
             connected: Endpoints::new(),
             faults: Faults::default(),
         };
-        // A node that is still copying the log may have reached only the sets from before it joined.
-        if let Some(set) = node.latest_voters().filter(|set| !set.voters.is_dynamic() && node.is_admitted())
-            && !is_joining
-            && node.voters() != node.config.voters
-        {
-            let configured = ids(&mut node.config.voters.iter().copied());
-            return Err(ConfigError::OtherVoters { configured, founded: ids(&mut set.voters.ids()) });
+
+        if !is_joining {
+            check_static_voters(&node)?;
         }
         Ok(Raft { node, role: Role::Unattached, reported_role, halted: false })
     }
@@ -111,20 +113,32 @@ impl Raft {
         if self.halted {
             return out;
         }
+
         if let Err(broken) = self.handle(now, log, input, &mut out) {
             self.halted = true;
             out.push(Effect::Halt(broken));
             return out;
         }
+
         self.step_down_if_removed(now, &mut out);
-        let current = (self.role_name(), self.term(), self.leader());
-        if current != self.reported_role {
-            self.reported_role = current;
-            out.push(Effect::RoleChanged { role: current.0, term: current.1, leader: current.2 });
-        }
+        self.report_role_change(&mut out);
         out
     }
 
+    /// Emits [`Effect::RoleChanged`] if the role, the term or the leader differs from the last report.
+    fn report_role_change(&mut self, out: &mut Vec<Effect>) {
+        let role = self.role_name();
+        let term = self.term();
+        let leader = self.leader();
+
+        let current = (role, term, leader);
+        if current != self.reported_role {
+            self.reported_role = current;
+            out.push(Effect::RoleChanged { role, term, leader });
+        }
+    }
+
+    /// Passes an input to its handler in the current role. An error halts the node.
     fn handle(
         &mut self,
         now: Mono,
@@ -135,6 +149,7 @@ impl Raft {
         if matches!(input, Input::Tick | Input::Propose { .. }) {
             self.check_quorum(now, out);
         }
+
         let not_leader = RefusedProposal::NotLeader { leader: self.leader() };
         let node = &mut self.node;
         match (input, &mut self.role) {
@@ -158,6 +173,7 @@ impl Raft {
             (Input::Persisted { end, last_term }, _) => self.handle_persisted(end, last_term, out),
 
             (Input::PeerClosed(peer), Role::Leader(leader)) => leader.peer_closed(peer),
+            // The leader's process has probably exited, so a short backoff replaces the election timeout.
             (Input::PeerClosed(peer), Role::Follower(follower)) if follower.leader == peer => {
                 out.push(Effect::Event(RaftEvent::LeaderLost {
                     leader: peer,
@@ -192,6 +208,7 @@ impl Raft {
             }
             (Input::SnapshotRejected(info), Role::Follower(follower)) => follower.discard_snapshot(&info),
 
+            // In all other cases these inputs need no action.
             (
                 Input::Tick
                 | Input::PeerClosed(_)
@@ -218,6 +235,7 @@ impl Raft {
         if from == self.node.config.id {
             return Ok(());
         }
+
         match message {
             Message::VoteRequest(request) => self.handle_vote_request(now, from, &request, out),
             Message::VoteResponse(response) => self.handle_vote_response(now, log, from, &response, out)?,
@@ -234,7 +252,9 @@ impl Raft {
                 }
             }
             Message::TimeoutNow { term } => {
-                if term == self.term() && self.leader() == Some(from) && self.is_admitted() {
+                // The leader is transferring its leadership to this node.
+                let is_from_current_leader = term == self.term() && self.leader() == Some(from);
+                if is_from_current_leader && self.is_admitted() {
                     self.start_election(now, log, ElectionCause::Transfer, out)?;
                 }
             }
@@ -242,6 +262,7 @@ impl Raft {
         Ok(())
     }
 
+    /// Follows the sender and appends its entries, unless its term is stale.
     fn handle_append_request(
         &mut self,
         now: Mono,
@@ -253,6 +274,7 @@ impl Raft {
         if self.leads() && request.term == self.term() {
             return Err(Broken::TwoLeaders { other: from, term: request.term });
         }
+
         match self.follow(now, from, request.term, out) {
             Some((follower, node)) => follower.append_entries(node, log, request, out)?,
             // The response carries this node's term, which deposes the sender.
@@ -265,6 +287,7 @@ impl Raft {
         Ok(())
     }
 
+    /// Follows the sender and stores its snapshot chunk, unless its term is stale.
     fn handle_snapshot_request(
         &mut self,
         now: Mono,
@@ -278,29 +301,29 @@ impl Raft {
         if self.node.is_contradicted_by(&request.info) {
             return Err(Broken::Diverged { leader: from, end: request.info.end });
         }
-        let (next_position, done) = match self.follow(now, from, request.term, out) {
+
+        let download = match self.follow(now, from, request.term, out) {
             Some((follower, node)) => follower.receive_snapshot(node, request, out),
-            None => (0, false),
+            // The response carries this node's term, which deposes the sender.
+            None => DownloadStatus { next_position: 0, done: false },
         };
-        let message = self.node.snapshot_response(
-            &request.info,
-            next_position,
-            done,
-            request.sequence,
-            request.sent_at,
-        );
+        let message = self.node.snapshot_response(&request.info, download, request.sequence, request.sent_at);
         out.push(Effect::Send { to: from, message });
         Ok(())
     }
 
-    /// A report from before a truncation is recognised by its term, and ignored.
+    /// Records that the log is durable up to `end`. A leader may then commit, and a follower acknowledges.
     fn handle_persisted(&mut self, end: MetadataOffset, last_term: Term, out: &mut Vec<Effect>) {
         let node = &mut self.node;
-        if end > node.view.end() || node.view.term_before(end) != Some(last_term) || end <= node.durable {
+        // The synced entries may have been truncated since, and replaced by unsynced ones of another term.
+        let was_truncated = end > node.view.end() || node.view.term_before(end) != Some(last_term);
+        if was_truncated || end <= node.durable {
             return;
         }
+
         node.durable = end;
         node.view.forget_tail_below(node.committed.min(end));
+
         match &mut self.role {
             Role::Leader(leader) => leader.advance_commit(node, out),
             Role::Follower(follower) => follower.acknowledge(node, out),
@@ -308,6 +331,7 @@ impl Raft {
         }
     }
 
+    /// Gives up on the current leader or election, and starts a pre-vote.
     fn handle_election_timeout(
         &mut self,
         now: Mono,
@@ -317,15 +341,20 @@ impl Raft {
         if let Some(leader) = self.leader() {
             out.push(Effect::Event(RaftEvent::LeaderLost { leader, term: self.term(), closed: false }));
         }
+
+        // An observer, or a voter whose directory was wiped, may not campaign. It waits for a leader.
         if !self.is_admitted() {
             self.role = Role::Unattached;
             self.node.reset_election_timer(now, self.node.config.timers.retry);
             return Ok(());
         }
+
         seeded_bug!(self.node.faults, SkipsPreVote => return self.start_election(now, log, ElectionCause::Timeout, out));
         self.start_pre_vote(now, log, out)
     }
 
+    /// Enters the term of `peer` if it is newer than this node's.
+    ///
     /// A newer term ends every role: this node has missed an election, or one is under way.
     pub(crate) fn adopt_term(&mut self, now: Mono, term: Term, peer: ControllerId, out: &mut Vec<Effect>) {
         if term <= self.term() {
@@ -335,6 +364,7 @@ impl Raft {
             let why = StepDown::NewerTerm { peer, term };
             out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why }));
         }
+
         self.node.enter_term(term, None, out);
         self.become_unattached(now);
     }
@@ -344,7 +374,8 @@ impl Raft {
         self.node.reset_election_timer(now, self.node.config.timers.election_timeout());
     }
 
-    /// Follows the sender of a request, unless its term is stale.
+    /// Follows the sender of a request, and restarts the election timer. Returns `None`, and changes
+    /// nothing, if the sender's term is stale.
     fn follow(
         &mut self,
         now: Mono,
@@ -355,19 +386,22 @@ impl Raft {
         if term < self.term() {
             return None;
         }
+
         self.adopt_term(now, term, leader, out);
         if self.leader() != Some(leader) {
             self.role = Role::Follower(Follower::new(leader, now));
             self.node.first_split_vote = None;
             out.push(Effect::Event(RaftEvent::Following { leader, term }));
         }
+
         self.node.reset_election_timer(now, self.node.config.timers.election_timeout());
         let Role::Follower(follower) = &mut self.role else { unreachable!("another node leads") };
         follower.last_contact = now;
         Some((follower, &mut self.node))
     }
 
-    /// The leader for which a response of `term` is meant, if this node still is that leader.
+    /// Returns the leader state if this node leads `term`, the term of a response from `peer`. A newer term
+    /// is adopted first, which deposes this node.
     fn leader_of_term(
         &mut self,
         now: Mono,
@@ -388,26 +422,35 @@ impl Raft {
     /// It also runs before each proposal: after a pause of the process, the last tick may be long ago.
     fn check_quorum(&mut self, now: Mono, out: &mut Vec<Effect>) {
         seeded_bug!(self.node.faults, StaysLeaderAlone => return);
+        let Some(leader) = self.as_leader() else { return };
+
         let needed = self.node.majority();
-        let reachable = self.as_leader().map(|leader| leader.reachable_voters(&self.node, now));
-        let Some(reachable) = reachable.filter(|reachable| *reachable < needed) else { return };
-        let why = StepDown::NoMajority { reachable, needed };
-        out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why }));
-        self.become_unattached(now);
+        let reachable = leader.reachable_voters(&self.node, now);
+        if reachable < needed {
+            let why = StepDown::NoMajority { reachable, needed };
+            out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why }));
+            self.become_unattached(now);
+        }
     }
 
-    /// A leader that has committed its own removal starts its successor's election, so that no timeout is needed.
+    /// Steps down once this leader's removal from the voters is committed. It first tries to transfer its
+    /// leadership, so that the others need not wait for an election timeout.
     fn step_down_if_removed(&mut self, now: Mono, out: &mut Vec<Effect>) {
-        if let Role::Leader(leader) = &mut self.role
-            && !self.node.is_admitted()
-            && leader.leave(&self.node, now, out)
-        {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let is_removed = !self.node.is_admitted();
+        if !is_removed {
+            return;
+        }
+
+        let may_step_down = leader.leave(&self.node, now, out);
+        if may_step_down {
             out.push(Effect::Event(RaftEvent::SteppedDown { term: self.term(), why: StepDown::Removed }));
             self.become_unattached(now);
         }
     }
 
-    /// Sets the controllers that the transport reaches. A leader also replicates to those that are not voters.
+    /// Sets the controllers that the transport reaches. A leader also replicates to those that are not
+    /// voters.
     pub fn set_connected(&mut self, now: Mono, connected: &Endpoints) {
         if self.node.connected != *connected {
             self.node.connected.clone_from(connected);
@@ -417,15 +460,22 @@ impl Raft {
         }
     }
 
-    /// Tells a new node how much of its log an earlier process knew to be committed. Raft itself needs no such
-    /// memory. But a leader whose quorum was restored or wiped would overwrite what may be the last copy.
+    /// Protects the entries below `end`, which this node knew to be committed before its restart. It halts
+    /// if a leader contradicts them.
+    ///
+    /// Raft itself does not need to remember the commit offset. But a leader whose quorum was restored or
+    /// wiped would overwrite what may be the last copy.
     pub fn protect_committed(&mut self, end: MetadataOffset) {
         let node = &mut self.node;
-        let with_voters = node.hard.voters.as_ref().map_or(end, |set| end.max(set.offset.next()));
-        node.committed_before_start = with_voters.min(node.view.end());
+        // The voter set that is stored with the vote is committed too, and so is everything before it.
+        let committed = match &node.hard.voters {
+            Some(set) => end.max(set.offset.next()),
+            None => end,
+        };
+        node.committed_before_start = committed.min(node.view.end());
     }
 
-    /// Keeps this node out of the first election of a cluster. For a node whose log is empty because it was
+    /// Keeps this node out of the first election of a cluster. Call it if the log is empty because it was
     /// damaged: if every voter is in that state, they must not replace the cluster by an empty one.
     pub fn forbid_bootstrap(&mut self) {
         self.node.may_bootstrap = false;
@@ -436,4 +486,20 @@ impl Raft {
     pub fn plant(&mut self, bug: SeededBug) {
         self.node.faults.planted = Some(bug);
     }
+}
+
+/// Checks that a static voter set in the log has the configured ids. A dynamic set may differ from the
+/// configuration, because voters are added and removed while the quorum runs.
+fn check_static_voters(node: &Node) -> Result<(), ConfigError> {
+    let Some(latest) = node.latest_voters() else { return Ok(()) };
+
+    // A node that is not admitted may still be copying the log, and have only the sets from before it joined.
+    let must_match = !latest.voters.is_dynamic() && node.is_admitted();
+    if must_match && node.voters() != node.config.voters {
+        return Err(ConfigError::OtherVoters {
+            configured: node.config.voters.iter().map(|id| id.0).collect(),
+            founded: latest.voters.ids().map(|id| id.0).collect(),
+        });
+    }
+    Ok(())
 }

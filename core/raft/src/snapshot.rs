@@ -1,4 +1,8 @@
-//! Chunked snapshot transfer to a voter whose log ends before the leader's starts (section 7 of the Raft paper).
+//! Sends a snapshot to a follower whose log ends before the leader's starts (section 7 of the Raft paper).
+//!
+//! The leader sends one chunk at a time, and each response names the byte that the follower needs next. After
+//! the last chunk, the follower's runtime validates and installs the snapshot. The follower then responds
+//! with `done`, and replication continues from the snapshot's end.
 
 use std::cmp::Ordering;
 
@@ -17,8 +21,17 @@ use crate::step::{Broken, Effect};
 /// An unacknowledged chunk is resent after this many heartbeats.
 const RESEND_HEARTBEATS: u32 = 2;
 
+/// What a follower reports about a snapshot.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DownloadStatus {
+    /// The position of the next byte that it needs.
+    pub(crate) next_position: u64,
+    /// Whether it has installed the snapshot, or already had its entries.
+    pub(crate) done: bool,
+}
+
 impl Leader {
-    /// Sends the next chunk of the newest snapshot.
+    /// Sends the next chunk of the newest snapshot, unless a recent chunk still awaits its response.
     pub(crate) fn send_snapshot_chunk(
         &mut self,
         node: &Node,
@@ -29,29 +42,33 @@ impl Leader {
     ) -> Result<(), Broken> {
         let term = node.term();
         let chunk_bytes = node.config.limits.snapshot_chunk_bytes;
-        let resend = node.config.timers.heartbeat * RESEND_HEARTBEATS;
+        let resend_after = node.config.timers.heartbeat * RESEND_HEARTBEATS;
+
         let progress = self.progress.get_mut(&to).expect("snapshots go to followers");
         progress.last_sent = now;
         if let Some(sending) = &progress.snapshot
-            && sending.sent != Mono(0)
-            && now.since(sending.sent) < resend
+            && sending.sent != SnapshotSend::NOT_SENT
+            && now.since(sending.sent) < resend_after
         {
             return Ok(());
         }
+
         let newest = log
             .snapshot()
             .ok_or_else(|| LogReadError(format!("the log starts at {} without a snapshot", log.start())))?;
         let sending = match &mut progress.snapshot {
             Some(sending) if sending.info == newest => sending,
-            other => {
+            // No transfer is running, or a newer snapshot has replaced the one that was being sent.
+            slot => {
                 out.push(Effect::Event(RaftEvent::SendingSnapshot {
                     to,
                     end: newest.end,
                     size: newest.size,
                 }));
-                other.insert(SnapshotSend { info: newest, position: 0, sent: Mono(0) })
+                slot.insert(SnapshotSend { info: newest, position: 0, sent: SnapshotSend::NOT_SENT })
             }
         };
+
         let chunk = log.snapshot_chunk(sending.info.end, sending.position, chunk_bytes)?;
         sending.sent = now;
         self.sequence += 1;
@@ -67,6 +84,7 @@ impl Leader {
         Ok(())
     }
 
+    /// Sends the chunk that the follower needs next, or returns to sending entries if it is done.
     pub(crate) fn handle_snapshot_response(
         &mut self,
         node: &Node,
@@ -76,66 +94,83 @@ impl Leader {
         response: &SnapshotResponse,
         out: &mut Vec<Effect>,
     ) -> Result<(), Broken> {
-        // It may have been removed since the request.
+        // The follower may have been removed since the request.
         let Some(progress) = self.progress.get_mut(&from) else { return Ok(()) };
         progress.set_directory(response.directory, now);
         progress.record_response(response.sequence, response.sent_at);
-        let Some(sending) = progress.snapshot.as_mut().filter(|it| it.info.end == response.end) else {
+
+        let Some(sending) = &mut progress.snapshot else { return Ok(()) };
+        let is_for_other_snapshot = sending.info.end != response.end;
+        if is_for_other_snapshot {
             return Ok(());
-        };
+        }
+
         if response.done {
             progress.snapshot = None;
             progress.probe(response.end.min(node.view.end()));
             return self.replicate_to(node, now, log, from, IfEmpty::SendHeartbeat, out);
         }
         if response.next_position >= sending.info.size {
-            // The follower is installing the snapshot. It responds to a later chunk with `done`.
+            // The follower has every byte and is installing the snapshot. If no `done` arrives in time, the
+            // first chunk is sent again. That prompts another `done`, or restarts a rejected transfer.
             sending.position = 0;
             sending.sent = now;
             return Ok(());
         }
+
         sending.position = response.next_position;
-        sending.sent = Mono(0);
+        sending.sent = SnapshotSend::NOT_SENT;
         self.send_snapshot_chunk(node, now, log, from, out)
     }
 }
 
 impl Follower {
-    /// Stores a chunk. Returns the next byte that it needs, and whether it needs the snapshot no longer.
+    /// Stores a chunk if it is the next one, and has the runtime install the snapshot after the last.
     pub(crate) fn receive_snapshot(
         &mut self,
         node: &mut Node,
         request: &SnapshotRequest,
         out: &mut Vec<Effect>,
-    ) -> (u64, bool) {
-        if request.sequence > self.sequence {
+    ) -> DownloadStatus {
+        let is_newest_request = request.sequence > self.sequence;
+        if is_newest_request {
             self.sequence = request.sequence;
             self.sent_at = request.sent_at;
             self.leader_committed = None;
         }
+
         let info = &request.info;
-        if self.covers(node, info, out) {
-            return (info.size, true);
+        let is_covered = self.commit_if_covered(node, info, out);
+        if is_covered {
+            return DownloadStatus { next_position: info.size, done: true };
         }
-        let mut position =
-            self.receiving.take().filter(|(known, _)| known == info).map_or(0, |(_, next)| next);
-        if request.position == position && position < info.size {
+
+        let mut position = match self.receiving.take() {
+            Some((receiving, next_position)) if receiving == *info => next_position,
+            _ => 0,
+        };
+        let is_next_chunk = request.position == position && position < info.size;
+        if is_next_chunk {
             out.push(Effect::WriteSnapshot { info: info.clone(), position, chunk: request.chunk.clone() });
             position += request.chunk.len() as u64;
             if position >= info.size {
                 out.push(Effect::InstallSnapshot(info.clone()));
             }
         }
+
         self.receiving = Some((info.clone(), position));
-        (position, false)
+        DownloadStatus { next_position: position, done: false }
     }
 
-    /// Whether the log already covers a snapshot. A log that contains the snapshot's last entry matches the
-    /// leader's up to there. It is kept because later entries may have been acknowledged.
-    fn covers(&mut self, node: &mut Node, info: &SnapshotInfo, out: &mut Vec<Effect>) -> bool {
+    /// Returns whether this node already has the snapshot's entries, and commits them if so.
+    ///
+    /// A log that contains the snapshot's last entry matches the leader's up to there. It is kept because
+    /// later entries may have been acknowledged.
+    fn commit_if_covered(&mut self, node: &mut Node, info: &SnapshotInfo, out: &mut Vec<Effect>) -> bool {
         if info.end <= node.committed {
             return true;
         }
+
         seeded_bug!(node.faults, SnapshotDropsEntries => return false);
         let has_last_entry = info.end > node.view.start()
             && node.view.term_before(info.end) == Some(info.last_term)
@@ -147,36 +182,47 @@ impl Follower {
         has_last_entry
     }
 
+    /// Reports to the leader that the snapshot is installed.
     pub(crate) fn acknowledge_snapshot(&mut self, node: &Node, info: &SnapshotInfo, out: &mut Vec<Effect>) {
         self.receiving = None;
         self.verified = info.end;
-        let message = node.snapshot_response(info, info.size, true, self.sequence, self.sent_at);
+
+        let download = DownloadStatus { next_position: info.size, done: true };
+        let message = node.snapshot_response(info, download, self.sequence, self.sent_at);
         out.push(Effect::Send { to: self.leader, message });
     }
 
+    /// Forgets a snapshot that failed validation, so that its transfer starts again from the first byte.
     pub(crate) fn discard_snapshot(&mut self, info: &SnapshotInfo) {
-        self.receiving.take_if(|(known, _)| known == info);
+        if self.receiving.as_ref().is_some_and(|(receiving, _)| receiving == info) {
+            self.receiving = None;
+        }
     }
 }
 
 impl Node {
     /// Whether a snapshot and the committed entries cannot be parts of one log, whose terms never fall.
     pub(crate) fn is_contradicted_by(&self, snapshot: &SnapshotInfo) -> bool {
-        let known = snapshot.end.clamp(self.view.start(), self.known_committed().max(self.view.start()));
-        let Some(term) = self.view.term_before(known) else { return false };
-        match snapshot.end.cmp(&known) {
+        // Compare with the committed entry of known term that is nearest to the snapshot's last entry.
+        let log_start = self.view.start();
+        let committed = self.known_committed().max(log_start);
+        let nearest_end = snapshot.end.clamp(log_start, committed);
+        let Some(term) = self.view.term_before(nearest_end) else { return false };
+
+        match snapshot.end.cmp(&nearest_end) {
             Ordering::Less => snapshot.last_term > term,
             Ordering::Equal => snapshot.last_term != term,
             Ordering::Greater => snapshot.last_term < term,
         }
     }
 
-    /// The snapshot has replaced the log and the state.
+    /// Continues from the snapshot's end, after the runtime has replaced the log and the state by it.
     pub(crate) fn install_snapshot(&mut self, info: &SnapshotInfo, out: &mut Vec<Effect>) {
         self.view.install(info);
         self.committed = info.end;
         self.durable = info.end;
         self.hard.voters = Some(info.voters.clone());
+
         out.push(Effect::SaveVote(self.hard.clone()));
         out.push(Effect::Event(RaftEvent::InstalledSnapshot { end: info.end, last_term: info.last_term }));
     }
@@ -184,20 +230,16 @@ impl Node {
     pub(crate) fn snapshot_response(
         &self,
         info: &SnapshotInfo,
-        next_position: u64,
-        done: bool,
+        download: DownloadStatus,
         sequence: u64,
         sent_at: Mono,
     ) -> Message {
-        let term = self.term();
-        let end = info.end;
-        let directory = self.config.directory;
         Message::SnapshotResponse(SnapshotResponse {
-            term,
-            end,
-            next_position,
-            done,
-            directory,
+            term: self.term(),
+            end: info.end,
+            next_position: download.next_position,
+            done: download.done,
+            directory: self.config.directory,
             sequence,
             sent_at,
         })

@@ -1,4 +1,7 @@
 //! Raft's in-memory view of its log: bounds, term ranges, voter sets and uncommitted entries.
+//!
+//! The runtime writes the log only after a step has returned its effects. The view changes at once, so the
+//! rest of the step sees the new entries. No function here writes to the disk.
 
 use std::collections::VecDeque;
 
@@ -6,15 +9,19 @@ use minikafka_model::{MetadataOffset, Term};
 
 use crate::{Entry, LogEnd, LogReadError, Payload, RaftLog, SnapshotInfo, VotersAt};
 
+/// The size of each read while the log is scanned at start-up.
 const READ_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone)]
 pub(crate) struct View {
+    /// The offset of the first entry. Earlier entries are only in the snapshot.
     start: MetadataOffset,
+    /// The offset after the last entry.
     end: MetadataOffset,
     /// Term of the entry before `start`: the snapshot's.
     before_start: Term,
-    /// First offset of each run of entries of one term, ascending.
+    /// The first offset and the term of each run of entries of one term, ascending. After a trim, the first
+    /// run may begin before `start`.
     spans: VecDeque<(MetadataOffset, Term)>,
     /// Voter sets of the snapshot and of the log, ascending.
     voters: VecDeque<VotersAt>,
@@ -24,36 +31,45 @@ pub(crate) struct View {
 }
 
 impl View {
+    /// Builds the view by scanning the entire log.
     pub(crate) fn read(log: &dyn RaftLog) -> Result<View, LogReadError> {
         let snapshot = log.snapshot();
         let mut view = View {
             start: log.start(),
             end: log.start(),
-            before_start: snapshot.as_ref().map_or(Term(0), |s| s.last_term),
+            before_start: snapshot.as_ref().map_or(Term(0), |snapshot| snapshot.last_term),
             spans: VecDeque::new(),
-            voters: snapshot.map(|s| s.voters).into_iter().collect(),
+            voters: snapshot.map(|snapshot| snapshot.voters).into_iter().collect(),
             tail: VecDeque::new(),
         };
+
         while view.end < log.end() {
             let entries = log.entries(view.end, READ_BYTES)?;
             if entries.is_empty() {
                 return Err(LogReadError(format!("no entry at {} of {}", view.end, log.end())));
             }
-            entries.iter().for_each(|entry| view.track(entry));
+            for entry in &entries {
+                view.track(entry);
+            }
         }
         Ok(view)
     }
 
+    /// Advances the end past `entry`, and records the term or voter set that it introduces.
     fn track(&mut self, entry: &Entry) {
         debug_assert_eq!(entry.offset, self.end, "entries come in order");
-        if self.spans.back().is_none_or(|(_, term)| *term != entry.term) {
+        let starts_term = self.spans.back().is_none_or(|(_, term)| *term != entry.term);
+        if starts_term {
             self.spans.push_back((entry.offset, entry.term));
         }
+
+        // The log may overlap the snapshot, so a set in it may be no newer than the snapshot's.
         if let Payload::Voters(voters) = &entry.payload
             && self.voters.back().is_none_or(|known| known.offset < entry.offset)
         {
             self.voters.push_back(VotersAt { offset: entry.offset, voters: voters.clone() });
         }
+
         self.end = entry.offset.next();
     }
 
@@ -64,6 +80,7 @@ impl View {
         }
     }
 
+    /// Removes the entries from `to` on.
     pub(crate) fn truncate(&mut self, to: MetadataOffset) {
         assert!(
             (self.start..=self.end).contains(&to),
@@ -71,37 +88,45 @@ impl View {
             self.start,
             self.end
         );
+
         self.end = to;
         self.spans.retain(|(first, _)| *first < to);
         self.voters.retain(|set| set.offset < to);
         self.tail.retain(|entry| entry.offset < to);
     }
 
-    /// Entries below are committed and on their way to the disk of a majority: they are read from the log
-    /// from now on.
+    /// Drops the in-memory copies of the entries below `offset`, which must be committed and durable. Later
+    /// reads get them from the log.
     pub(crate) fn forget_tail_below(&mut self, offset: MetadataOffset) {
         while self.tail.front().is_some_and(|entry| entry.offset < offset) {
             self.tail.pop_front();
         }
     }
 
+    /// Advances the log start, after the runtime has deleted entries that a snapshot covers.
     pub(crate) fn trim(&mut self, start: MetadataOffset) {
         if start <= self.start || start > self.end {
             return;
         }
+
         self.before_start = self.term_before(start).unwrap_or(self.before_start);
         self.start = start;
+
+        // A run ends where the next one begins. Drop those that have no entry left.
         while self.spans.get(1).is_some_and(|(first, _)| *first <= start) {
             self.spans.pop_front();
         }
         if self.end == start {
             self.spans.clear();
         }
+
+        // Keep the newest set from before the start, because it applies until the next one.
         while self.voters.get(1).is_some_and(|set| set.offset < start) {
             self.voters.pop_front();
         }
     }
 
+    /// Resets the view to an empty log that starts at the snapshot's end.
     pub(crate) fn install(&mut self, info: &SnapshotInfo) {
         *self = View {
             start: info.end,
@@ -136,8 +161,12 @@ impl View {
         if offset < self.start || offset > self.end {
             return None;
         }
-        let last = MetadataOffset(offset.0 - 1);
-        self.spans.iter().rev().find(|(first, _)| *first <= last).map(|(_, term)| *term)
+        self.run_before(offset).map(|(_, term)| term)
+    }
+
+    /// The first offset and the term of the run that contains the entry before `offset`.
+    fn run_before(&self, offset: MetadataOffset) -> Option<(MetadataOffset, Term)> {
+        self.spans.iter().rev().find(|(first, _)| *first < offset).copied()
     }
 
     /// The CRC-32 of the entry before `offset`, if that is in the log and can be read.
@@ -145,24 +174,23 @@ impl View {
         if offset <= self.start || offset > self.end {
             return None;
         }
-        let entries = self.entries(log, MetadataOffset(offset.0 - 1), 1).ok()?;
-        Some(crc32fast::hash(&entries.first()?.payload.content()))
+        let entry = self.entry_at(log, MetadataOffset(offset.0 - 1)).ok().flatten()?;
+        Some(crc32fast::hash(&entry.payload.content()))
     }
 
-    /// First offset of the run that the entry before `offset` belongs to.
+    /// The first offset in the log that has the same term as the entry before `offset`.
     pub(crate) fn run_start(&self, offset: MetadataOffset) -> MetadataOffset {
-        let last = MetadataOffset(offset.0 - 1);
-        self.spans
-            .iter()
-            .rev()
-            .find(|(first, _)| *first <= last)
-            .map_or(self.start, |(first, _)| (*first).max(self.start))
+        match self.run_before(offset) {
+            Some((first, _)) => first.max(self.start),
+            None => self.start,
+        }
     }
 
-    /// End of the last run of this term, if there is one.
+    /// The offset after the last entry of `term`; `None` if the log has no entry of that term.
     pub(crate) fn end_of_term(&self, term: Term) -> Option<MetadataOffset> {
-        let at = self.spans.iter().position(|(_, t)| *t == term)?;
-        Some(self.spans.get(at + 1).map_or(self.end, |(first, _)| *first))
+        let index = self.spans.iter().position(|(_, run_term)| *run_term == term)?;
+        let next_run = self.spans.get(index + 1);
+        Some(next_run.map_or(self.end, |(first, _)| *first))
     }
 
     /// The set before the last, or the only one.
@@ -179,7 +207,18 @@ impl View {
         self.voters.iter().rev().find(|set| set.offset < end)
     }
 
-    /// Entries from `from` on, from memory where they are there, else from the log.
+    pub(crate) fn entry_at(
+        &self,
+        log: &dyn RaftLog,
+        offset: MetadataOffset,
+    ) -> Result<Option<Entry>, LogReadError> {
+        // A read returns its first entry whatever the limit.
+        let max_bytes = 1;
+        Ok(self.entries(log, offset, max_bytes)?.into_iter().next())
+    }
+
+    /// Reads the entry at `from`, and as many later ones as fit in `max_bytes`. They come either all from the
+    /// in-memory tail or all from the log, so a read from the log stops where the tail begins.
     pub(crate) fn entries(
         &self,
         log: &dyn RaftLog,
@@ -187,19 +226,24 @@ impl View {
         max_bytes: usize,
     ) -> Result<Vec<Entry>, LogReadError> {
         let Some(first) = self.tail.front().filter(|first| first.offset <= from) else {
-            let upto = self.tail.front().map_or(self.end, |first| first.offset);
+            let tail_start = self.tail.front().map_or(self.end, |first| first.offset);
             let mut entries = log.entries(from, max_bytes)?;
-            entries.retain(|entry| entry.offset < upto);
+            entries.retain(|entry| entry.offset < tail_start);
             return Ok(entries);
         };
+
         let skip = (from.0 - first.offset.0) as usize;
+        let mut entries = Vec::new();
         let mut bytes = 0;
-        let fits = |entry: &&Entry| {
-            let first = bytes == 0;
+        for entry in self.tail.iter().skip(skip) {
+            // With the extra byte, an entry without content also counts towards the limit.
             bytes += entry.payload.len() + 1;
-            first || bytes <= max_bytes
-        };
-        Ok(self.tail.iter().skip(skip).take_while(fits).cloned().collect())
+            if bytes > max_bytes && !entries.is_empty() {
+                break;
+            }
+            entries.push(entry.clone());
+        }
+        Ok(entries)
     }
 
     /// Payload bytes of the entries at the end that are still in memory, from `from` on.

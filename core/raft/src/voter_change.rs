@@ -58,6 +58,8 @@ pub enum VoterChangeError {
 }
 
 impl Leader {
+    /// Appends and replicates the changed voter set. A change that is not allowed is ignored: the runtime
+    /// gets the reason beforehand, from `Raft::check_voter_change`.
     pub(crate) fn change_voters(
         &mut self,
         node: &mut Node,
@@ -74,6 +76,7 @@ impl Leader {
         Ok(())
     }
 
+    /// The voter set that `change` would produce, or the reason why it is not allowed.
     pub(crate) fn voters_after(
         &self,
         node: &Node,
@@ -85,37 +88,46 @@ impl Leader {
         }
         check_own_commit(node)?;
         let mut voters = committed_voters(node)?.clone();
+
         match *change {
             VoterChange::SetEndpoints(ref endpoints) => {
                 assert!(voters.ids().eq(endpoints.keys().copied()), "each voter has one endpoint");
-                return Ok(VoterSet(voters.0, endpoints.clone()));
+                let VoterSet(directories, _) = voters;
+                return Ok(VoterSet(directories, endpoints.clone()));
             }
             _ if !voters.is_dynamic() => return Err(VoterChangeError::Static),
             VoterChange::Add { id, directory } => {
                 if voters.directory(id).is_some() {
                     return Err(VoterChangeError::Duplicate(id));
                 }
-                let observer =
-                    self.progress.get(&id).and_then(|it| it.directory).zip(node.connected.get(&id));
-                let (found, endpoint) = observer.ok_or(VoterChangeError::NotConnected(id))?;
+
+                // The observer's responses supply its directory id, and its connection the endpoint.
+                let found = self.progress.get(&id).and_then(|progress| progress.directory);
+                let found = found.ok_or(VoterChangeError::NotConnected(id))?;
+                let endpoint = node.connected.get(&id).ok_or(VoterChangeError::NotConnected(id))?;
                 check_directory(id, found, directory)?;
+
                 voters.insert(id, found, endpoint.clone());
                 if !self.is_in_sync(node, now, &voters, id) {
                     return Err(VoterChangeError::Lagging(id));
                 }
             }
             VoterChange::Remove { id, directory } => {
-                check_directory(id, voters.directory(id).ok_or(VoterChangeError::NotFound(id))?, directory)?;
+                let found = voters.directory(id).ok_or(VoterChangeError::NotFound(id))?;
+                check_directory(id, found, directory)?;
                 if voters.ids().len() == 1 {
                     return Err(VoterChangeError::LastVoter(id));
                 }
                 voters.remove(id);
             }
         }
+
         self.check_majority(node, now, &voters)?;
         Ok(voters)
     }
 
+    /// Checks that a majority of the new set is in sync.
+    ///
     /// The new set applies at once, and nothing can undo it without a majority of its own:
     ///
     /// 1. Voter 3 of 1, 2 and 3 is dead. The operator removes voter 2.
@@ -123,7 +135,8 @@ impl Leader {
     fn check_majority(&self, node: &Node, now: Mono, voters: &VoterSet) -> Result<(), VoterChangeError> {
         let unavailable: Vec<i32> =
             voters.ids().filter(|id| !self.is_in_sync(node, now, voters, *id)).map(|id| id.0).collect();
-        if 2 * unavailable.len() < voters.ids().len() {
+        let available = voters.ids().len() - unavailable.len();
+        if available > unavailable.len() {
             return Ok(());
         }
         Err(VoterChangeError::NoMajority { voters: voters.ids().map(|id| id.0).collect(), unavailable })
@@ -131,7 +144,9 @@ impl Leader {
 
     /// Whether this member of `voters` would acknowledge a new entry promptly.
     fn is_in_sync(&self, node: &Node, now: Mono, voters: &VoterSet, id: ControllerId) -> bool {
+        // The leader tracks no progress for itself, and is always in sync.
         let Some(progress) = self.progress.get(&id) else { return id == node.config.id };
+
         let is_recent = |at: Mono| now.since(at) < node.config.timers.election_timeout().min;
         let is_responding = !progress.probing && progress.contact.is_some_and(is_recent);
         let has_caught_up = progress.received >= node.committed || progress.caught_up.is_some_and(is_recent);
@@ -139,6 +154,8 @@ impl Leader {
     }
 }
 
+/// Checks that the leader has committed an entry of its own term.
+///
 /// An earlier leader may have appended a change that this log lacks:
 ///
 /// 1. Voter 1 of 1 to 4 appends the removal of 4, and is cut off before anyone has it.
@@ -152,6 +169,8 @@ fn check_own_commit(node: &Node) -> Result<(), VoterChangeError> {
     if has_committed { Ok(()) } else { Err(VoterChangeError::NewLeader) }
 }
 
+/// The latest voter set, or an error if it is not committed yet.
+///
 /// Two changes together allow majorities that do not overlap:
 ///
 /// 1. Voter 1 of 1, 2 and 3 is cut off. It removes 2 and then 3, and commits alone.
@@ -162,6 +181,7 @@ fn committed_voters(node: &Node) -> Result<&VoterSet, VoterChangeError> {
     if latest.offset < node.committed { Ok(&latest.voters) } else { Err(VoterChangeError::ChangePending) }
 }
 
+/// Checks that the controller has the directory id that the request names, if it names one.
 fn check_directory(
     id: ControllerId,
     found: DirectoryId,

@@ -8,8 +8,11 @@ use minikafka_model::{ControllerId, DirectoryId, MetadataOffset, Uuid};
 
 use crate::payload_error::PayloadError;
 
+// The first byte of an encoded set. Only the dynamic version has endpoints.
 const STATIC_VERSION: u8 = 1;
 const DYNAMIC_VERSION: u8 = 2;
+
+const UUID_BYTES: usize = 16;
 
 /// `host:port` of some controllers.
 pub type Endpoints = BTreeMap<ControllerId, String>;
@@ -29,34 +32,48 @@ impl VoterSet {
         !self.endpoints().is_empty()
     }
 
+    /// The ids of the voters, in ascending order.
     pub fn ids(&self) -> impl ExactSizeIterator<Item = ControllerId> {
-        self.0.keys().copied()
+        self.directories().keys().copied()
     }
 
-    /// The directory of one voter.
+    /// The directory id of a voter; `None` if `id` is not a voter.
     pub fn directory(&self, id: ControllerId) -> Option<DirectoryId> {
-        self.0.get(&id).copied()
+        self.directories().get(&id).copied()
     }
 
+    fn directories(&self) -> &BTreeMap<ControllerId, DirectoryId> {
+        &self.0
+    }
+
+    /// The `host:port` of each voter. Empty in a static set.
     pub fn endpoints(&self) -> &Endpoints {
         &self.1
     }
 
     pub(crate) fn insert(&mut self, id: ControllerId, directory: DirectoryId, endpoint: String) {
-        self.0.insert(id, directory);
-        self.1.insert(id, endpoint);
+        let VoterSet(directories, endpoints) = self;
+        directories.insert(id, directory);
+        endpoints.insert(id, endpoint);
+    }
+
+    pub(crate) fn set_directory(&mut self, id: ControllerId, directory: DirectoryId) {
+        let VoterSet(directories, _) = self;
+        directories.insert(id, directory);
     }
 
     pub(crate) fn remove(&mut self, id: ControllerId) {
-        self.0.remove(&id);
-        self.1.remove(&id);
+        let VoterSet(directories, endpoints) = self;
+        directories.remove(&id);
+        endpoints.remove(&id);
     }
 
-    /// A version byte, then each voter's id, directory id and, in a dynamic set, endpoint after its length.
+    /// Encodes a version byte, and then each voter's id and directory id. In a dynamic set, each voter also
+    /// has a length-prefixed endpoint.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(if self.is_dynamic() { DYNAMIC_VERSION } else { STATIC_VERSION });
-        for (id, directory) in &self.0 {
+        for (id, directory) in self.directories() {
             out.put_i32(id.0);
             out.put_slice(&directory.0.to_bytes());
             if let Some(endpoint) = self.endpoints().get(id) {
@@ -70,32 +87,40 @@ impl VoterSet {
     /// Decodes the output of [`VoterSet::encode`].
     ///
     /// # Errors
-    /// Another version, or a length that does not fit.
+    /// The version is unknown, the bytes are incomplete or malformed, or the set is empty.
     pub fn decode(bytes: &[u8]) -> Result<VoterSet, PayloadError> {
         VoterSet::read(bytes).ok_or(PayloadError::BadVoterSet(bytes.len()))
     }
 
+    /// Parses an encoded set. `None` if it is malformed or has no voter.
     fn read(mut rest: &[u8]) -> Option<VoterSet> {
-        let version = rest.try_get_u8().ok().filter(|it| [STATIC_VERSION, DYNAMIC_VERSION].contains(it))?;
+        let version = rest.try_get_u8().ok()?;
+        if !matches!(version, STATIC_VERSION | DYNAMIC_VERSION) {
+            return None;
+        }
+
         let mut directories = BTreeMap::new();
         let mut endpoints = Endpoints::new();
         while !rest.is_empty() {
             let id = ControllerId(rest.try_get_i32().ok()?);
-            let directory = Uuid::from_bytes(rest.split_off(..16)?.try_into().ok()?);
+            let directory = Uuid::from_bytes(rest.split_off(..UUID_BYTES)?.try_into().ok()?);
             directories.insert(id, DirectoryId(directory));
             if version == DYNAMIC_VERSION {
                 let length = rest.try_get_u32().ok()? as usize;
-                endpoints.insert(id, str::from_utf8(rest.split_off(..length)?).ok()?.to_owned());
+                let endpoint = str::from_utf8(rest.split_off(..length)?).ok()?;
+                endpoints.insert(id, endpoint.to_owned());
             }
         }
-        (!directories.is_empty()).then_some(VoterSet(directories, endpoints))
+
+        if directories.is_empty() { None } else { Some(VoterSet(directories, endpoints)) }
     }
 }
 
 impl fmt::Display for VoterSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, (id, directory)) in self.0.iter().enumerate() {
-            write!(f, "{}{id}={directory}", if i == 0 { "" } else { " " })?;
+        for (index, (id, directory)) in self.directories().iter().enumerate() {
+            let separator = if index == 0 { "" } else { " " };
+            write!(f, "{separator}{id}={directory}")?;
             if let Some(endpoint) = self.endpoints().get(id) {
                 write!(f, "@{endpoint}")?;
             }
