@@ -8,14 +8,14 @@ use minikafka_model::{ControllerId, DirectoryId};
 /// A range from which a waiting time is drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span {
-    /// Shortest.
+    /// The shortest time, inclusive.
     pub min: Duration,
-    /// Longest.
+    /// The longest time, inclusive.
     pub max: Duration,
 }
 
 impl Span {
-    /// From milliseconds.
+    /// Creates a span from its bounds in milliseconds.
     pub const fn millis(min: u64, max: u64) -> Span {
         Span { min: Duration::from_millis(min), max: Duration::from_millis(max) }
     }
@@ -64,7 +64,7 @@ impl Default for Timers {
     }
 }
 
-/// Bounds of memory and of messages.
+/// Limits on memory use and on the size of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum payload bytes in one append request. A larger entry is sent alone.
@@ -73,7 +73,7 @@ pub struct Limits {
     pub in_flight: usize,
     /// Bytes of a snapshot in one message.
     pub snapshot_chunk_bytes: usize,
-    /// Payload bytes proposed and not yet durable here or not yet committed; beyond it proposals are refused.
+    /// Maximum payload bytes that the leader has appended and not committed. Beyond it proposals are refused.
     pub uncommitted_bytes: usize,
 }
 
@@ -98,9 +98,9 @@ pub struct RaftConfig {
     /// The configured voters (`controller.quorum.voters`), this node among them, or none if it joins a
     /// quorum. The voter set in the log replaces them.
     pub voters: BTreeSet<ControllerId>,
-    /// Waiting times.
+    /// The heartbeat interval and the timeouts.
     pub timers: Timers,
-    /// Bounds.
+    /// The limits on memory use and on the size of messages.
     pub limits: Limits,
     /// Seed of this node's random waiting times. Must differ from node to node and from start to start.
     pub seed: u64,

@@ -6,10 +6,15 @@ use minikafka_model::{ControllerId, MetadataOffset, Term};
 use crate::payload_error::PayloadError;
 use crate::voter_set::{VoterSet, VotersAt};
 
+// The codes of the payload kinds, on disk and on the wire.
+const KIND_NO_OP: u8 = 0;
+const KIND_VOTERS: u8 = 1;
+const KIND_COMMAND: u8 = 2;
+
 /// One entry of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its position.
+    /// The entry's position in the log. The first entry has offset 0.
     pub offset: MetadataOffset,
     /// The term of the leader that wrote it.
     pub term: Term,
@@ -29,12 +34,12 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// Number of this kind on disk and on the wire.
+    /// The code that identifies this variant on disk and on the wire.
     pub const fn kind(&self) -> u8 {
         match self {
-            Payload::NoOp => 0,
-            Payload::Voters(_) => 1,
-            Payload::Command(_) => 2,
+            Payload::NoOp => KIND_NO_OP,
+            Payload::Voters(_) => KIND_VOTERS,
+            Payload::Command(_) => KIND_COMMAND,
         }
     }
 
@@ -53,15 +58,15 @@ impl Payload {
     /// The kind is unknown or the content does not fit it.
     pub fn from_parts(kind: u8, content: Bytes) -> Result<Payload, PayloadError> {
         match kind {
-            0 if content.is_empty() => Ok(Payload::NoOp),
-            0 => Err(PayloadError::BadNoOp(content.len())),
-            1 => VoterSet::decode(&content).map(Payload::Voters),
-            2 => Ok(Payload::Command(content)),
+            KIND_NO_OP if content.is_empty() => Ok(Payload::NoOp),
+            KIND_NO_OP => Err(PayloadError::BadNoOp(content.len())),
+            KIND_VOTERS => VoterSet::decode(&content).map(Payload::Voters),
+            KIND_COMMAND => Ok(Payload::Command(content)),
             other => Err(PayloadError::UnknownKind(other)),
         }
     }
 
-    /// Bytes of content, for bounds.
+    /// The size of the content in bytes, as the size limits count it. A voter set's version byte is left out.
     pub fn len(&self) -> usize {
         match self {
             Payload::NoOp => 0,

@@ -23,7 +23,7 @@ pub enum RaftEvent {
     /// This node leads.
     Elected {
         term: Term,
-        /// Its voters.
+        /// The voters that voted for it.
         votes: Vec<ControllerId>,
     },
     /// This node stepped down as leader.
@@ -39,7 +39,7 @@ pub enum RaftEvent {
     LeaderLost {
         leader: ControllerId,
         term: Term,
-        /// Closed by its process, as opposed to silent.
+        /// True if the leader closed the connection, and false if the election timer expired.
         closed: bool,
     },
     /// This node refused a vote.
@@ -55,9 +55,9 @@ pub enum RaftEvent {
     },
     /// Entries that never were committed were removed, because the leader has others.
     Truncated {
-        /// Old end.
+        /// The log end offset before the truncation.
         from: MetadataOffset,
-        /// New end.
+        /// The log end offset after the truncation.
         to: MetadataOffset,
         leader: ControllerId,
     },
@@ -85,7 +85,7 @@ pub enum RaftEvent {
         /// The voter that receives the snapshot.
         to: ControllerId,
         end: MetadataOffset,
-        /// Its bytes.
+        /// The size of the snapshot in bytes.
         size: u64,
     },
     /// The state was replaced by a snapshot of the leader.
@@ -141,7 +141,7 @@ impl RaftEvent {
     }
 }
 
-fn ids(list: &[ControllerId]) -> String {
+fn comma_separated(list: &[ControllerId]) -> String {
     list.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -158,7 +158,7 @@ impl fmt::Display for RaftEvent {
                 write!(f, "started an election in term {term} for a leadership transfer")
             }
             RaftEvent::Elected { term, votes } => {
-                write!(f, "was elected leader of term {term} by the voters {}", ids(votes))
+                write!(f, "was elected leader of term {term} by the voters {}", comma_separated(votes))
             }
             RaftEvent::SteppedDown { term, why: StepDown::NewerTerm { peer, term: newer } } => {
                 write!(f, "stepped down as leader of term {term}: controller {peer} is at term {newer}")

@@ -1,6 +1,12 @@
 //! A sans-io Raft for the metadata log: pre-vote, check-quorum, leadership transfer, snapshots and voter
 //! changes.
 //!
+//! The controllers use it to elect the active controller and to agree on one log. It does not look inside
+//! their commands. `docs/guide/5-fencing-and-quorum.md` explains why the cluster needs it. Read `raft.rs`
+//! first: it passes each input to the node's current role.
+//!
+//! # Driving a node
+//!
 //! [`Raft`] is driven in a loop by its owner:
 //!
 //! 1. call [`Raft::step`] with the time, a read-only view of the log ([`RaftLog`]) and one [`Input`];
@@ -9,6 +15,18 @@
 //!    `step`;
 //! 3. after one or more `Sync` effects, make the log durable once and report [`Input::Persisted`];
 //! 4. call `step` with [`Input::Tick`] no later than [`Raft::deadline`].
+//!
+//! # One proposal, step by step
+//!
+//! 1. `raft.rs` receives [`Input::Propose`], and checks that this node leads and still reaches a majority.
+//! 2. `leader.rs` appends the entry, and sends each follower an [`AppendRequest`]. `progress.rs` holds each
+//!    follower's position.
+//! 3. `follower.rs` checks that the preceding entry matches the leader's, and appends the new one. It
+//!    responds at once, and again when [`Input::Persisted`] reports that the entry is durable.
+//! 4. `leader.rs` finds that a majority has the entry durably, and `node.rs` emits [`Effect::Committed`].
+//! 5. The followers learn the new commit offset from the leader's next request.
+//!
+//! # Reading the code
 //!
 //! Positions follow Kafka's conventions: an *end* is exclusive, entry 0 is the first one, and "committed end"
 //! is what Kafka calls the high watermark of the metadata log. The rules for voters whose directory was

@@ -5,7 +5,7 @@ use minikafka_model::{MetadataOffset, Term};
 
 use crate::{Entry, VoterSet};
 
-/// The log or a snapshot could not be read. Raft halts: a controller without its log is no voter.
+/// The log or a snapshot could not be read. Raft halts, because a voter cannot work without its log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the metadata log cannot be read: {0}")]
 pub struct LogReadError(pub String);
@@ -46,7 +46,7 @@ pub struct SnapshotInfo {
     pub end: MetadataOffset,
     /// Term of the last entry it contains.
     pub last_term: Term,
-    /// Bytes.
+    /// The size of the snapshot in bytes.
     pub size: u64,
     /// The voter set as of `end`, with its offset.
     pub voters: crate::VotersAt,

@@ -48,17 +48,18 @@ impl Message {
     /// The term that the message carries.
     pub fn term(&self) -> Term {
         match self {
-            Message::VoteRequest(m) => m.term,
-            Message::VoteResponse(m) => m.term,
-            Message::AppendRequest(m) => m.term,
-            Message::AppendResponse(m) => m.term,
-            Message::SnapshotRequest(m) => m.term,
-            Message::SnapshotResponse(m) => m.term,
+            Message::VoteRequest(request) => request.term,
+            Message::VoteResponse(response) => response.term,
+            Message::AppendRequest(request) => request.term,
+            Message::AppendResponse(response) => response.term,
+            Message::SnapshotRequest(request) => request.term,
+            Message::SnapshotResponse(response) => response.term,
             Message::TimeoutNow { term } => *term,
         }
     }
 }
 
+/// A candidate's request for a vote or pre-vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteRequest {
     /// The term the candidate would lead.
@@ -83,7 +84,7 @@ pub struct VoteResponse {
     pub term: Term,
     /// Whether the request was a pre-vote.
     pub pre_vote: bool,
-    /// `None` is a grant.
+    /// Why the vote was refused; `None` if it was granted.
     pub refusal: Option<VoteRefusal>,
     /// The voter's directory id.
     pub directory: DirectoryId,
@@ -132,7 +133,7 @@ impl VoteRefusal {
 
     /// Parses a reason code.
     pub fn from_word(word: &str) -> Option<VoteRefusal> {
-        VoteRefusal::ALL.iter().find(|(_, w)| *w == word).map(|(refusal, _)| *refusal)
+        VoteRefusal::ALL.iter().find(|(_, code)| *code == word).map(|(refusal, _)| *refusal)
     }
 }
 
@@ -209,7 +210,7 @@ pub struct SnapshotResponse {
     pub end: MetadataOffset,
     /// The next byte wanted.
     pub next_position: u64,
-    /// It is installed, and durable.
+    /// Whether the follower has installed the snapshot durably, or already had its entries.
     pub done: bool,
     /// The follower's directory.
     pub directory: DirectoryId,

@@ -17,10 +17,11 @@ impl Random {
         Random(SplitMix64::seed_from_u64(seed))
     }
 
-    /// A time from the span, both ends included.
+    /// Draws a duration from the span, in microseconds and with both ends included.
     pub(crate) fn draw(&mut self, span: Span) -> Duration {
         let min = span.min.as_micros() as u64;
         let max = span.max.as_micros() as u64;
-        Duration::from_micros(min + self.0.next_u64() % (max.saturating_sub(min) + 1))
+        let choices = max.saturating_sub(min) + 1;
+        Duration::from_micros(min + self.0.next_u64() % choices)
     }
 }

@@ -13,7 +13,7 @@ pub enum RoleName {
     PreCandidate,
     /// Running an election.
     Candidate,
-    /// Leads.
+    /// Accepts proposals and replicates the log.
     Leader,
 }
 
@@ -51,7 +51,7 @@ pub struct Status {
     pub log_end: MetadataOffset,
     /// The end of the durable part of the log.
     pub durable: MetadataOffset,
-    /// One for each voter. The numbers are known only to the leader (and everyone's own to itself).
+    /// One for each voter. The leader knows the progress of all voters, and any other node only its own.
     pub voters: Vec<VoterStatus>,
     /// On the leader: the controllers that copy the log without a vote.
     pub observers: Vec<VoterStatus>,

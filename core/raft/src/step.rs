@@ -18,9 +18,9 @@ pub enum Input {
     },
     /// Proposes one entry per payload, in order. The same step returns `Proposed` or `Refused`.
     Propose {
-        /// Names the caller.
+        /// Identifies the proposal in the `Proposed` or `Refused` effect.
         ticket: Ticket,
-        /// One entry each.
+        /// The commands, each of which becomes one entry.
         payloads: Vec<Bytes>,
     },
     /// Appends a new voter set, unless [`Raft::check_voter_change`](crate::Raft::check_voter_change) fails.
@@ -76,7 +76,7 @@ pub enum Effect {
     },
     /// Everything before `end` is committed and may be applied.
     Committed {
-        /// Exclusive.
+        /// The offset after the last committed entry.
         end: MetadataOffset,
     },
     /// Role, term or known leader changed.
@@ -94,9 +94,9 @@ pub enum Effect {
     Proposed {
         /// Identifies the proposal.
         ticket: Ticket,
-        /// First entry.
+        /// The offset of the proposal's first entry.
         first: MetadataOffset,
-        /// Exclusive end.
+        /// The offset after its last entry.
         end: MetadataOffset,
         /// The leader's term.
         term: Term,
