@@ -1,7 +1,7 @@
 //! Counts the bytes that a fetch could read while it waits for `fetch.min.bytes`.
 //!
-//! Each wake-up adds the distance between two positions in the segment. Reading the records instead would make
-//! the work grow with the square of the wait.
+//! Each wake-up adds the distance between two positions in the segment. Reading the records instead would
+//! make the work grow with the square of the wait.
 
 use minikafka_model::Offset;
 
@@ -13,27 +13,31 @@ pub enum AvailableBytes {
     /// The log has not been looked at yet.
     #[default]
     Uncounted,
-    /// So many lie between the fetch offset and `end`.
+    /// The fetch could read `bytes` between its fetch offset and `end`.
     Counted { bytes: usize, end: Offset },
     /// Only a read can tell: the records are old, continue in another segment, or are damaged.
     Unknown,
 }
 
 impl AvailableBytes {
-    /// Adds what has become readable. `plan` is that of the same fetch each time.
+    /// Adds what has become readable since the last call. Every `plan` must be for the same fetch.
     pub fn update(&mut self, plan: &ReadPlan) {
         *self = self.count(plan).unwrap_or(AvailableBytes::Unknown);
     }
 
+    /// The count up to the end of `plan`, or `None` if only a read can tell.
     fn count(self, plan: &ReadPlan) -> Option<AvailableBytes> {
         let Plan::Consumer { ref reader, from, upto, limit } = plan.0 else { return None };
+
         let bytes = match self {
             // The limit does not apply yet, because a first batch above it counts in full, as in Kafka.
             AvailableBytes::Uncounted => plan.recent_size()?,
             AvailableBytes::Counted { end, .. } if end == upto => return Some(self),
             AvailableBytes::Counted { bytes, end } if end < upto && reader.is_in_one_segment(from..upto) => {
-                let all = bytes + reader.size_of(end..upto).ok()?;
-                all.min(limit.max_bytes.max(1)).max(bytes)
+                let total = bytes + reader.size_of(end..upto).ok()?;
+                let within_limit = total.min(limit.max_bytes.max(1));
+                // The first count may have exceeded the limit, and a count never decreases.
+                within_limit.max(bytes)
             }
             AvailableBytes::Counted { .. } | AvailableBytes::Unknown => return None,
         };

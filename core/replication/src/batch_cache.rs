@@ -19,6 +19,7 @@ const MIN_BATCH_CHARGE: usize = 4 << 10;
 /// The cache budget for all leaders on a broker. Clones share it.
 #[derive(Debug, Clone)]
 pub struct BatchCacheBudget {
+    /// The bytes that no cache has taken.
     left: Arc<AtomicUsize>,
 }
 
@@ -28,9 +29,10 @@ impl BatchCacheBudget {
         BatchCacheBudget { left: Arc::new(AtomicUsize::new(bytes)) }
     }
 
+    /// Reserves `bytes`. Returns false, and reserves nothing, if fewer are left.
     fn take(&self, bytes: usize) -> bool {
-        let left = |left: usize| left.checked_sub(bytes);
-        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
+        let subtract = |left: usize| left.checked_sub(bytes);
+        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
     }
 
     fn release(&self, bytes: usize) {
@@ -46,6 +48,7 @@ impl Default for BatchCacheBudget {
 }
 
 impl PartialEq for BatchCacheBudget {
+    /// Two values are equal if they are clones of the same budget.
     fn eq(&self, other: &BatchCacheBudget) -> bool {
         Arc::ptr_eq(&self.left, &other.left)
     }
@@ -55,12 +58,15 @@ impl Eq for BatchCacheBudget {}
 
 #[derive(Debug)]
 struct CachedBatch {
+    /// The offset of the first record.
     base: Offset,
+    /// The offset after the last record.
     next: Offset,
     bytes: Bytes,
 }
 
 impl CachedBatch {
+    /// The bytes that this batch counts against the partition's limit and the budget.
     fn charged(&self) -> usize {
         self.bytes.len().max(MIN_BATCH_CHARGE)
     }
@@ -71,6 +77,7 @@ impl CachedBatch {
 pub(crate) struct BatchCache {
     epoch: LeaderEpoch,
     batches: VecDeque<CachedBatch>,
+    /// The bytes that `batches` have taken from the budget.
     charged: usize,
     budget: BatchCacheBudget,
 }
@@ -80,7 +87,8 @@ impl BatchCache {
         BatchCache { epoch, batches: VecDeque::new(), charged: 0, budget: budget.clone() }
     }
 
-    /// Caches an appended batch. If it does not fit, the cache is cleared and reads fall back to the log.
+    /// Caches an appended batch. If it does not fit, the cache is cleared, because it must have no gap.
+    /// Reads then fall back to the log.
     pub(crate) fn appended(&mut self, batch: &Batch<Assigned>) {
         let header = batch.header();
         let cached = CachedBatch {
@@ -88,13 +96,24 @@ impl BatchCache {
             next: header.next_offset(),
             bytes: batch.bytes().clone(),
         };
+
         let bytes = cached.charged();
-        if self.charged + bytes > MAX_PARTITION_BYTES || !self.budget.take(bytes) {
-            self.drop_below(Offset(i64::MAX));
+        if self.charged + bytes > MAX_PARTITION_BYTES {
+            self.clear();
             return;
         }
-        self.charged += bytes;
-        self.batches.push_back(cached);
+
+        let is_reserved = self.budget.take(bytes);
+        if is_reserved {
+            self.charged += bytes;
+            self.batches.push_back(cached);
+        } else {
+            self.clear();
+        }
+    }
+
+    fn clear(&mut self) {
+        self.drop_below(Offset(i64::MAX));
     }
 
     /// Evicts the batches below an offset that is fully replicated.
@@ -109,16 +128,19 @@ impl BatchCache {
     /// Returns the same batches as a log read at `from`, or `None` on a cache miss.
     pub(crate) fn read(&self, from: Offset, limit: ReadLimit) -> Option<ReadBatches> {
         let first = self.batches.partition_point(|cached| cached.next <= from);
-        if self.batches.get(first)?.base > from {
+        let is_before_cache = from < self.batches.get(first)?.base;
+        if is_before_cache {
             return None;
         }
+
         let mut read = ReadBatches::default();
         let mut left = limit.max_bytes;
         for cached in self.batches.range(first..) {
-            let fits = cached.bytes.len() <= left || (limit.at_least_one && read.batches.is_empty());
-            if !fits {
+            let may_exceed_limit = limit.at_least_one && read.batches.is_empty();
+            if cached.bytes.len() > left && !may_exceed_limit {
                 break;
             }
+
             left = left.saturating_sub(cached.bytes.len());
             read.batches.push(cached.bytes.clone());
             read.end = Some(cached.next);

@@ -1,4 +1,5 @@
-//! A consumer's fetch.
+//! Serves a consumer's fetch of one partition. The replica checks the leader epoch and the fetch offset, and
+//! plans a read of committed records. A fetch with nothing to read can be parked until there are some.
 
 use minikafka_model::{LeaderEpoch, Offset, Ticket, seeded_bug};
 
@@ -24,6 +25,7 @@ pub struct ConsumerFetch {
     pub limit: ReadLimit,
 }
 
+/// The outcome of a consumer's fetch of one partition.
 #[derive(Debug)]
 pub enum ConsumerFetchResult {
     /// Committed records are available. Run the plan after releasing the lock.
@@ -47,7 +49,7 @@ pub enum ConsumerFetchResult {
 }
 
 impl Replica {
-    /// One partition of a `read_uncommitted` consumer's fetch.
+    /// Plans one partition of a `read_uncommitted` consumer's fetch.
     pub fn consumer_fetch(&self, fetch: &ConsumerFetch) -> ConsumerFetchResult {
         self.consumer_fetch_with(fetch, Isolation::ReadUncommitted)
     }
@@ -55,12 +57,14 @@ impl Replica {
     /// Plans a consumer's fetch on a leader or, if the request allows it, on a follower.
     pub fn consumer_fetch_with(&self, fetch: &ConsumerFetch, isolation: Isolation) -> ConsumerFetchResult {
         let replica = match self.readable_state(fetch.leader_epoch, fetch.follower_may_serve) {
-            Ok(replica) if !self.is_leader() && replica.would_mislead(fetch.position) => {
-                return ConsumerFetchResult::Refused(NotServed::NotLeader);
-            }
             Ok(replica) => replica,
             Err(error) => return ConsumerFetchResult::Refused(error),
         };
+        if !self.is_leader() && replica.would_mislead(fetch.position) {
+            return ConsumerFetchResult::Refused(NotServed::NotLeader);
+        }
+
+        // If this log is shortened or outdated, a more complete replica may be about to take over.
         let may_be_replaced = replica.awaits_followers();
         seeded_bug!(replica.config, ReadWhileAwaitingFollowers => let may_be_replaced = false);
         if may_be_replaced {
@@ -79,23 +83,28 @@ impl Replica {
             }
             FetchPosition::OutOfRange => return ConsumerFetchResult::OutOfRange(bounds),
         }
+
         let upto = replica.readable_end(isolation);
         seeded_bug!(replica.config, ReadAboveHighWatermark => let upto = bounds.log_end);
         if fetch.position >= upto {
             return ConsumerFetchResult::Empty { bounds };
         }
+
         let plan =
             Plan::Consumer { reader: replica.log.reader(), from: fetch.position, upto, limit: fetch.limit };
         ConsumerFetchResult::Read { plan: ReadPlan(plan), bounds }
     }
 
-    /// Parks a consumer fetch until the high watermark passes `position`, the log is shortened at either end, or
-    /// the role changes. That is signalled by
-    /// [`Effect::WakeFetch`](crate::Effect::WakeFetch). Returns false if the caller should retry immediately.
+    /// Parks a consumer fetch until the high watermark passes `position`, the log is shortened at either end,
+    /// or the role changes. [`Effect::WakeFetch`](crate::Effect::WakeFetch) signals that. Returns false if
+    /// the fetch was not parked, and the caller should retry it immediately.
     pub fn park(&mut self, ticket: Ticket, position: Offset) -> bool {
-        let Some(online) = self.online_mut().filter(|online| position >= online.state.high_watermark) else {
+        let Some(online) = self.online_mut() else { return false };
+        let has_committed_records = position < online.state.high_watermark;
+        if has_committed_records {
             return false;
-        };
+        }
+
         online.state.parked_consumers.insert((position, ticket));
         true
     }
@@ -113,9 +122,11 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// Whether a follower must send the consumer to the leader. One that sends no leader epoch keeps fetching
-    /// from a former leader. If that has lost records, OFFSET_OUT_OF_RANGE would reset a valid position, and
-    /// an empty response would tell the consumer that it has read the entire partition.
+    /// Whether this follower may lack committed records, and must therefore send the consumer to the leader.
+    ///
+    /// A consumer that sends no leader epoch keeps fetching from a former leader. If that replica has lost
+    /// records, OFFSET_OUT_OF_RANGE would reset a valid position, and an empty response would tell the
+    /// consumer that it has read the entire partition.
     fn would_mislead(&self, position: Offset) -> bool {
         let may_lack_position = !self.in_isr && position >= self.high_watermark;
         seeded_bug!(self.config, LaggingFollowerResetsConsumer => let may_lack_position = false);
@@ -123,6 +134,8 @@ impl ReplicaState {
         self.is_older_copy || may_lack_position
     }
 
+    /// The first offset that a consumer may not read.
+    ///
     /// Consumers stop at the high watermark. An election can remove a record above it and give its offset to
     /// another. A consumer that had read the first would have seen a write that never happened, and would
     /// skip the second.

@@ -29,14 +29,18 @@ impl Replica {
         role.as_follower_mut()?.restart_fetch(state)
     }
 
-    /// Like [`Replica::restart_fetch`], but changes nothing unless the replica follows `leader`. The fetcher of an
-    /// earlier leader may connect late, and must not invalidate the current one's generation.
+    /// Like [`Replica::restart_fetch`], but changes nothing unless the replica follows `leader`. The fetcher
+    /// of an earlier leader may connect late, and must not invalidate the current one's generation.
     pub fn restart_fetch_from(&mut self, leader: BrokerId) -> Option<FetchState> {
         let Online { role, state } = self.online_mut()?;
-        role.as_follower_mut().filter(|follower| follower.leader == Some(leader))?.restart_fetch(state)
+        let follower = role.as_follower_mut()?;
+        if follower.leader != Some(leader) {
+            return None;
+        }
+        follower.restart_fetch(state)
     }
 
-    /// Applies the leader's fetch response.
+    /// Applies the leader's fetch response, and returns what the fetcher does next with this partition.
     pub fn fetched(&mut self, now: Now, fetched: Fetched, out: &mut Vec<Effect>) -> Next {
         self.run_as_follower(now.mono, out, |follower, replica, out| {
             follower.handle_fetch_response(replica, now, fetched, out)
@@ -45,8 +49,8 @@ impl Replica {
 }
 
 impl Follower {
-    /// Applies a response only if its request is still current (KAFKA-13207, KAFKA-18991). A response from the
-    /// previous leader can arrive after an election, and would add records that the new leader never had.
+    /// Applies a response only if its request is still current (KAFKA-13207, KAFKA-18991). A response from
+    /// the previous leader can arrive after an election, and would add records that the new leader never had.
     fn handle_fetch_response(
         &mut self,
         replica: &mut ReplicaState,
@@ -57,29 +61,52 @@ impl Follower {
         let Fetched { generation, answer: response } = fetched;
         let is_current = generation == replica.fetch_generation;
         seeded_bug!(replica.config, StaleAnswerApplied => let is_current = true);
-        if !is_current || !matches!(self.phase, Phase::Fetching) || self.leader.is_none() {
+        let expects_response = matches!(self.phase, Phase::Fetching) && self.leader.is_some();
+        if !is_current || !expects_response {
             return Ok(Next::Ignore);
         }
+
         match response {
             FetchResponse::Data { records, high_watermark, log_start } => {
-                replica.drop_unverifiable_tail(log_start, now.wall, out)?;
-                let (batches, invalid) = valid_prefix(replica, records);
-                let is_complete = invalid.is_none();
-                out.extend(invalid.map(Effect::Emit));
-                let is_old = replica.predates_assignment || replica.is_older_copy;
-                seeded_bug!(replica.config, OlderCopyContinuedOverGap => let is_old = replica.predates_assignment);
-                if is_old && skips_records(replica.log.end_offset(), &batches) {
-                    replica.discard_old_log(log_start, now.wall, out)?;
-                    return Ok(self.fetch_again(replica));
-                }
-                let next = self.append(replica, now, Received { batches, high_watermark, log_start }, out)?;
-                Ok(if is_complete { next } else { self.back_off(replica, now.mono) })
+                self.handle_records(replica, now, records, high_watermark, log_start, out)
             }
             FetchResponse::Diverging(divergence) => {
                 self.truncate_to_common_prefix(replica, now, divergence, out)
             }
             FetchResponse::Error(code) => Ok(self.handle_fetch_error(replica, now.mono, code, out)),
         }
+    }
+
+    /// Appends the valid batches of a response, and backs off if an invalid one follows them.
+    /// `high_watermark` and `log_start` are the leader's.
+    fn handle_records(
+        &mut self,
+        replica: &mut ReplicaState,
+        now: Now,
+        records: Vec<Bytes>,
+        high_watermark: Offset,
+        log_start: Offset,
+        out: &mut Vec<Effect>,
+    ) -> Result<Next, LogError> {
+        replica.drop_unverifiable_tail(log_start, now.wall, out)?;
+
+        let (batches, invalid) = valid_prefix(replica, records);
+        let all_are_valid = invalid.is_none();
+        if let Some(event) = invalid {
+            out.push(Effect::Emit(event));
+        }
+
+        // An older copy, or a log from an earlier assignment, must not be continued with compacted records.
+        // The tombstones and transaction markers that its own records need may be gone.
+        let is_old = replica.predates_assignment || replica.is_older_copy;
+        seeded_bug!(replica.config, OlderCopyContinuedOverGap => let is_old = replica.predates_assignment);
+        if is_old && skips_records(replica.log.end_offset(), &batches) {
+            replica.discard_old_log(log_start, now.wall, out)?;
+            return Ok(self.fetch_again(replica));
+        }
+
+        let next = self.append(replica, now, Received { batches, high_watermark, log_start }, out)?;
+        Ok(if all_are_valid { next } else { self.back_off(replica, now.mono) })
     }
 
     /// Appends up to the first batch of a new epoch, and holds the rest until `leader-epoch-checkpoint` has
@@ -92,29 +119,37 @@ impl Follower {
         out: &mut Vec<Effect>,
     ) -> Result<Next, LogError> {
         let last_epoch = replica.log.last_epoch();
-        let log_end = replica.log.end_offset();
-        let known = received.batches.iter().take_while(|it| it.header().leader_epoch <= last_epoch).count();
-        let batches: Vec<Batch<Replicated>> = received.batches.drain(..known).collect();
+        let has_known_epoch = |batch: &Batch<Replicated>| batch.header().leader_epoch <= last_epoch;
+        let appendable = received.batches.iter().take_while(|batch| has_known_epoch(batch)).count();
+        let batches: Vec<Batch<Replicated>> = received.batches.drain(..appendable).collect();
+
+        let previous_end = replica.log.end_offset();
         let result = replica.log.append_fetched(&batches, received.high_watermark, now.wall);
         self.cannot_append = result.as_ref().is_err_and(LogError::is_resource_exhaustion);
         let appended = match result {
             Ok(appended) => appended,
+            // Only this append has failed, as on a full disk. The log stays usable, so the fetch is retried.
             Err(error) if error.reach() == Reach::Call => {
                 let reason = error.to_string();
                 let at = replica.log.end_offset();
                 out.push(Effect::Emit(ReplicaEvent::BadReplicaData { reason, at }));
                 seeded_bug!(replica.config, FailedAppendIgnoresOffsets => return Ok(self.back_off(replica, now.mono)));
-                // The log was restarted at the base of a batch that spans the leader's log start.
-                if at < log_end {
-                    replica.restart_log_at(log_end, now.wall, out)?;
+
+                // The log end moves back if the log was restarted at the base of a batch that spans the
+                // leader's log start. Undo that, since the batch was not appended.
+                if at < previous_end {
+                    replica.restart_log_at(previous_end, now.wall, out)?;
                 }
-                // The leader's log start is what frees a full disk.
+
+                // A higher log start lets segments be deleted, which is what frees a full disk.
                 self.adopt_leader_offsets(replica, &received, out)?;
                 return Ok(self.back_off(replica, now.mono));
             }
             Err(error) => return Err(error),
         };
-        if replica.after_append(appended, out).is_some() {
+
+        let sync_from = replica.after_append(appended, out);
+        if sync_from.is_some() {
             replica.flush(out)?;
         }
         self.adopt_leader_offsets(replica, &received, out)?;
@@ -122,8 +157,9 @@ impl Follower {
         let Some(new_epoch) = received.batches.front().and_then(|batch| batch.header().leader_epoch) else {
             return Ok(self.fetch_state(replica).map_or(Next::Stop, Next::Ask));
         };
+
         invariant!("I8", new_epoch <= replica.leader_epoch, "a batch of the future leader epoch {new_epoch}");
-        // This effect's checkpoint includes the change.
+        // `write_epochs` builds its own checkpoint, so the one that `assign_epoch` returns is not needed.
         let _ = replica.log.assign_epoch(new_epoch, replica.log.end_offset());
         out.push(replica.write_epochs());
         self.phase = Phase::Held(received);
@@ -142,6 +178,7 @@ impl Follower {
             return Ok(Next::Ignore);
         }
         let Some(received) = self.take_held() else { return Ok(Next::Ignore) };
+
         Ok(match self.append(replica, now, received, out)? {
             // Pipelined responses that arrived in the meantime were dropped, so fetch them again.
             Next::Ask(_) => self.fetch_again(replica),
@@ -156,22 +193,27 @@ impl Follower {
     fn adopt_leader_offsets(
         &mut self,
         replica: &mut ReplicaState,
-        leaders: &Received,
+        received: &Received,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        self.leader_high_watermark = Some(leaders.high_watermark);
-        let committed = leaders.high_watermark.min(replica.log.end_offset());
+        self.leader_high_watermark = Some(received.high_watermark);
+        let committed = received.high_watermark.min(replica.log.end_offset());
         replica.high_watermark = replica.high_watermark.max(committed);
         replica.log.forget_stable_transactions(replica.high_watermark);
-        let log_start = leaders.log_start.min(replica.high_watermark);
+
+        let log_start = received.log_start.min(replica.high_watermark);
         if log_start > replica.log.start_offset() {
-            out.extend(replica.log.advance_start(log_start)?.map(Effect::SaveEpochs));
+            let checkpoint = replica.log.advance_start(log_start)?;
+            out.extend(checkpoint.map(Effect::SaveEpochs));
         }
+
         replica.assert_offset_order();
         replica.wake_consumers_below_high_watermark(out);
         Ok(())
     }
 
+    /// Decides how to go on after the leader has refused a fetch. The fetch generation ends, so responses
+    /// that are still in flight are ignored.
     fn handle_fetch_error(
         &mut self,
         replica: &mut ReplicaState,
@@ -183,12 +225,15 @@ impl Follower {
         let leader_epoch = replica.leader_epoch;
         let event =
             |reason| Effect::Emit(ReplicaEvent::fetch_error(code, reason, Some(leader), leader_epoch));
+
         match code {
+            // The leader's log bounds will show whether this log ends above or below them.
             ErrorCode::OffsetOutOfRange => {
                 self.phase = Phase::ListingOffsets;
                 replica.fetch_generation += 1;
                 Next::AskBounds { leader, leader_epoch, generation: replica.fetch_generation }
             }
+            // This follower's leader epoch is stale, so retries are futile until newer metadata arrives.
             ErrorCode::FencedLeaderEpoch => {
                 self.phase = Phase::Fenced;
                 replica.fetch_generation += 1;
@@ -212,11 +257,13 @@ impl Follower {
     }
 }
 
-/// Returns the valid batches at the start of a response, and an event if an invalid one follows. Valid batches
-/// are complete and in order, and their epochs neither decrease nor exceed the leader's (KAFKA-18723).
+/// Returns the valid batches at the start of a response, and an event if an invalid one follows. Valid
+/// batches are complete and in order, and their epochs neither decrease nor exceed the leader's
+/// (KAFKA-18723).
 ///
-/// Gaps are accepted under any cleanup policy, because the topic may have been compacted earlier. The leader
-/// checks them against its extent, and no response of a generation is skipped.
+/// Gaps between offsets are accepted under any cleanup policy, because the topic may have been compacted
+/// earlier. They do not hide a loss: the leader checks the gaps in its own log, and the follower skips no
+/// response of a generation.
 fn valid_prefix(
     replica: &ReplicaState,
     records: Vec<Bytes>,
@@ -224,15 +271,17 @@ fn valid_prefix(
     let mut valid = VecDeque::new();
     let mut log_end = replica.log.end_offset();
     let mut last_epoch = replica.log.last_epoch();
+
     for bytes in records.into_iter().flat_map(split_batches) {
         // After a full truncation the log may start inside a batch. Accept that entire batch.
         let may_overlap = valid.is_empty() && replica.log.is_empty();
-        let checked =
-            bytes.and_then(Batch::from_leader).map_err(|error| error.to_string()).and_then(|batch| {
-                check_offsets(batch.header(), log_end, may_overlap)?;
-                check_epoch(batch.header(), last_epoch, replica.leader_epoch)?;
-                Ok(batch)
-            });
+        let parsed = bytes.and_then(Batch::from_leader).map_err(|error| error.to_string());
+        let checked = parsed.and_then(|batch| {
+            check_offsets(batch.header(), log_end, may_overlap)?;
+            check_epoch(batch.header(), last_epoch, replica.leader_epoch)?;
+            Ok(batch)
+        });
+
         match checked {
             Ok(batch) => {
                 log_end = batch.header().next_offset();
@@ -245,6 +294,7 @@ fn valid_prefix(
     (valid, None)
 }
 
+/// A batch must start at or after the log end. With `may_overlap`, it is enough that its last record does.
 fn check_offsets(batch: &BatchHeader, log_end: Offset, may_overlap: bool) -> Result<(), String> {
     if batch.base_offset >= log_end || (may_overlap && batch.last_offset() >= log_end) {
         return Ok(());
@@ -252,6 +302,7 @@ fn check_offsets(batch: &BatchHeader, log_end: Offset, may_overlap: bool) -> Res
     Err(format!("the batch starts at {}, below the log end", batch.base_offset))
 }
 
+/// A batch's epoch must lie between that of the `last` batch, if any, and the `current` leader epoch.
 fn check_epoch(batch: &BatchHeader, last: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), String> {
     match batch.leader_epoch {
         None => Err("the batch has no leader epoch".to_owned()),
@@ -267,8 +318,16 @@ pub(crate) fn skips_records<'a>(
     mut end: Offset,
     batches: impl IntoIterator<Item = &'a Batch<Replicated>>,
 ) -> bool {
-    batches.into_iter().map(Batch::header).any(|header| {
-        let expected = std::mem::replace(&mut end, header.next_offset());
-        header.base_offset > expected || header.count <= header.last_offset_delta
-    })
+    for batch in batches {
+        let header = batch.header();
+        let has_gap_before = header.base_offset > end;
+        // A batch without gaps has `last_offset_delta + 1` records.
+        let has_gap_inside = header.count <= header.last_offset_delta;
+        end = header.next_offset();
+
+        if has_gap_before || has_gap_inside {
+            return true;
+        }
+    }
+    false
 }

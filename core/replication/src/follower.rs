@@ -25,7 +25,8 @@ pub struct FetchState {
     /// The epoch of its last batch.
     pub last_epoch: Option<LeaderEpoch>,
     pub log_start: Offset,
-    /// During a repair: where the committed records of its set-aside log end, and the epoch of the last one.
+    /// A repair sets the damaged log aside and fetches a new one. While the new log is behind, this has the
+    /// epoch of the old log's last committed record, and the offset after that record.
     pub set_aside: Option<(LeaderEpoch, Offset)>,
     /// Responses from another generation are ignored. Every truncation, error, epoch change and reconnect
     /// increments it.
@@ -91,8 +92,10 @@ pub enum Next {
     Ignore,
 }
 
+/// The follower role of a replica.
 #[derive(Debug)]
 pub(crate) struct Follower {
+    /// The broker to fetch from; `None` while there is no leader.
     pub(crate) leader: Option<BrokerId>,
     pub(crate) phase: Phase,
     /// The last high watermark that the leader reported in this epoch.
@@ -105,6 +108,7 @@ pub(crate) struct Follower {
     pub(crate) cannot_append: bool,
 }
 
+/// What a follower is waiting for.
 #[derive(Debug)]
 pub(crate) enum Phase {
     /// Waiting for a fetch response.
@@ -147,6 +151,7 @@ impl Follower {
     }
 
     /// The next request in the current generation. It reports the log end and the epoch of the last batch.
+    /// `None` if there is no leader.
     pub(crate) fn fetch_state(&self, replica: &ReplicaState) -> Option<FetchState> {
         Some(FetchState {
             leader: self.leader?,
@@ -165,6 +170,7 @@ impl Follower {
         if self.leader.is_none() || matches!(self.phase, Phase::Fenced) || !replica.may_fetch() {
             return None;
         }
+
         self.drop_held(replica);
         self.phase = Phase::Fetching;
         replica.fetch_generation += 1;
@@ -176,6 +182,7 @@ impl Follower {
         self.restart_fetch(replica).map_or(Next::Stop, Next::Ask)
     }
 
+    /// Fetches after `delay`, in a new generation.
     pub(crate) fn fetch_after(&mut self, replica: &mut ReplicaState, now: Mono, delay: Duration) -> Next {
         self.restart_fetch(replica).map_or(Next::Stop, |fetch| Next::AskAt(fetch, now.after(delay)))
     }
@@ -185,7 +192,8 @@ impl Follower {
         self.fetch_after(replica, now, replica.config.fetch_backoff)
     }
 
-    /// Takes the batches that wait for their epoch's checkpoint, if any.
+    /// Takes the batches that wait for their epoch's checkpoint, and returns to `Phase::Fetching`. In any
+    /// other phase than `Phase::Held`, it changes nothing.
     pub(crate) fn take_held(&mut self) -> Option<Received> {
         match std::mem::replace(&mut self.phase, Phase::Fetching) {
             Phase::Held(received) => Some(received),
@@ -198,7 +206,8 @@ impl Follower {
 
     /// Discards the held batches and their epoch history entry.
     pub(crate) fn drop_held(&mut self, replica: &mut ReplicaState) {
-        if self.take_held().is_some() {
+        let had_batches = self.take_held().is_some();
+        if had_batches {
             replica.log.drop_empty_epochs();
         }
     }

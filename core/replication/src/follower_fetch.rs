@@ -1,5 +1,5 @@
-//! The leader's side of a follower's fetch. The fetch doubles as the acknowledgement: a follower that fetches
-//! from offset N has everything below N.
+//! The leader's side of a follower's fetch. The fetch doubles as the acknowledgement: a follower that
+//! fetches from offset N has everything below N.
 
 use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset, seeded_bug};
 
@@ -36,14 +36,15 @@ pub struct FollowerFetch {
     pub cannot_append: bool,
     /// See [`FetchState::set_aside`](crate::FetchState::set_aside).
     pub set_aside: Option<(LeaderEpoch, Offset)>,
-    /// Sent offsets: the high watermark and log start offset last sent on this stream.
+    /// The high watermark and log start offset last sent on this stream.
     pub told: Option<(Offset, Offset)>,
-    /// Whether a change to only the sent offsets may be delayed until there are records to send.
+    /// Whether a new high watermark or log start offset may be delayed until there are records to send.
     pub marks_may_wait: bool,
     /// The read limit. Zero bytes only records the follower's progress.
     pub limit: ReadLimit,
 }
 
+/// The outcome of a follower's fetch of one partition.
 #[derive(Debug)]
 pub enum FollowerFetchResult {
     /// Records are available. Run the plan after releasing the lock.
@@ -62,7 +63,7 @@ pub enum FollowerFetchResult {
     },
     /// Nothing to send now: [`Effect::WakeStream`] will come.
     Parked {
-        /// Unsent offsets: the high watermark or the log start moved, and may wait.
+        /// Whether the high watermark or the log start has moved, and has yet to be sent.
         untold: bool,
     },
     /// The logs diverge: the follower must truncate and fetch again.
@@ -84,13 +85,18 @@ impl Replica {
         let served = self.run(out, |role, replica, out| {
             let checked = replica.check_leader_epoch(Some(fetch.leader_epoch));
             seeded_bug!(replica.config, FetchNotFenced => let checked = Ok(()));
-            if checked.is_err() {
+            if let Err(error) = checked {
                 out.push(fencing_event(replica, fetch, Reason::LeaderEpochsDiffer));
+                return Ok(FollowerFetchResult::Refused(error));
             }
-            let leader = checked.and_then(|()| role.as_leader_mut().ok_or(NotServed::NotLeader));
-            Ok(leader.and_then(|leader| leader.serve_follower(replica, now, fetch, out)))
+            let Some(leader) = role.as_leader_mut() else {
+                return Ok(FollowerFetchResult::Refused(NotServed::NotLeader));
+            };
+
+            let result = leader.serve_follower(replica, now, fetch, out);
+            Ok(result.unwrap_or_else(FollowerFetchResult::Refused))
         });
-        served.unwrap_or_else(|| Err(self.unavailable_error())).unwrap_or_else(FollowerFetchResult::Refused)
+        served.unwrap_or_else(|| FollowerFetchResult::Refused(self.unavailable_error()))
     }
 
     /// Returns the log start and end offsets together, for a follower that is out of range.
@@ -103,11 +109,14 @@ impl Replica {
         if !self.is_leader() {
             return Err(NotServed::NotLeader);
         }
+
         Ok(LeaderBounds { log_start: replica.log.start_offset(), log_end: replica.log.end_offset() })
     }
 }
 
 impl Leader {
+    /// Checks a fetch, records the follower's progress and decides what to send.
+    ///
     /// The fetch offset counts only if the follower's log is a prefix of this one (KAFKA-13141). A follower
     /// with a leftover tail from an old epoch has a high offset but not this leader's records. Counting it
     /// would commit records that it does not have.
@@ -119,12 +128,15 @@ impl Leader {
         out: &mut Vec<Effect>,
     ) -> Result<FollowerFetchResult, NotServed> {
         self.check_follower(replica, fetch, out)?;
+        // A leader with a damaged log looks for a follower that can take over.
         self.consider_successor(replica, now, fetch, out);
+
         let position = replica.validate_fetch_position(fetch.position, fetch.last_epoch);
-        // A damaged leader makes nobody truncate. The follower may hold the only copy of what it has lost.
+        // A damaged leader makes nobody truncate. The follower may hold the only copy of the lost records.
         if replica.has_lost_tail() || (replica.is_read_only() && position != FetchPosition::Valid) {
             return Err(NotServed::Offline);
         }
+
         Ok(match position {
             FetchPosition::Valid => {
                 self.update_follower_state(replica, now, fetch, out);
@@ -139,8 +151,8 @@ impl Leader {
         })
     }
 
-    /// The sender must be an assigned replica in its newest incarnation (KIP-903). A delayed fetch from before
-    /// a restart describes a log that may no longer exist.
+    /// The sender must be an assigned replica in its newest incarnation (KIP-903). A delayed fetch from
+    /// before a restart describes a log that may no longer exist.
     fn check_follower(
         &self,
         replica: &ReplicaState,
@@ -152,9 +164,12 @@ impl Leader {
             .followers
             .get(&fetch.broker)
             .ok_or(NotServed::UnknownEpoch { ours: replica.leader_epoch })?;
+
         seeded_bug!(replica.config, JoinWithoutBrokerEpoch => return Ok(()));
         let registered = replica.brokers.get(&fetch.broker).map(|broker| broker.epoch);
-        if Some(fetch.broker_epoch) < registered.max(progress.broker_epoch) {
+        let newest_known = registered.max(progress.broker_epoch);
+        let is_earlier_incarnation = newest_known.is_some_and(|newest| fetch.broker_epoch < newest);
+        if is_earlier_incarnation {
             out.push(fencing_event(replica, fetch, Reason::EarlierLife));
             return Err(NotServed::NotLeader);
         }
@@ -171,16 +186,22 @@ impl Leader {
     ) {
         let log_end = replica.log.end_offset();
         self.samples.record(now, log_end, replica.config.lag_time_max);
+
+        // A fetch that is served again after a wake-up says nothing new about the follower.
         let Some(acknowledged) = fetch.acknowledged else { return };
         let progress = self.followers.get_mut(&fetch.broker).expect("only assigned followers are served");
         progress.set_broker_epoch(fetch.broker_epoch);
         let before = *progress;
+
         // Within one incarnation and leader epoch a valid log only grows. A late request from an old stream
         // must not lower the offset.
         progress.acknowledged = before.acknowledged.max(Some(acknowledged));
         progress.log_start = Some(fetch.log_start);
         progress.record_fetch(now, acknowledged..fetch.position, log_end);
         progress.cannot_append = fetch.cannot_append && acknowledged < log_end;
+
+        // Only a member counts as caught up for reaching a sampled, earlier log end. Otherwise the high
+        // watermark would wait for a new replica as soon as it had copied the first records of a young log.
         let is_member = self.isr.maximal_contains(fetch.broker);
         seeded_bug!(replica.config, NewReplicaCreditedWithPast => let is_member = true);
         if is_member {
@@ -192,6 +213,7 @@ impl Leader {
             // A DeleteRecords request may be waiting for the low watermark.
             replica.wake_all_consumers(out);
         }
+        // The high watermark stops waiting for a follower outside the ISR once it cannot append.
         if after.acknowledged != before.acknowledged || after.cannot_append {
             self.maybe_increment_high_watermark(replica, now, out);
         }
@@ -212,25 +234,31 @@ impl Leader {
         let bounds = replica.bounds();
         let from = fetch.position;
         let limit = fetch.limit;
+
         if from < bounds.log_end {
-            if limit.max_bytes == 0 && !limit.at_least_one {
+            let may_read = limit.max_bytes > 0 || limit.at_least_one;
+            if !may_read {
                 return FollowerFetchResult::Later;
             }
+
             let plan = match self.batch_cache.read(from, limit) {
                 Some(cached) => Plan::BatchCache(cached),
                 None => Plan::Log { reader: replica.log.reader(), from, upto: bounds.log_end, limit },
             };
             return FollowerFetchResult::Read { plan: ReadPlan(plan), bounds };
         }
+
         let offsets_changed = fetch.told != Some((bounds.high_watermark, bounds.log_start));
         if offsets_changed && !fetch.marks_may_wait {
             return FollowerFetchResult::News { bounds };
         }
+
         self.park_stream(fetch.broker, fetch.stream, out);
         FollowerFetchResult::Parked { untold: offsets_changed }
     }
 }
 
+/// Reports a fetch that was refused because of its leader epoch or broker epoch.
 fn fencing_event(replica: &ReplicaState, fetch: &FollowerFetch, reason: Reason) -> Effect {
     Effect::Emit(ReplicaEvent::Fencing {
         reason,

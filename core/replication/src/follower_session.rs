@@ -35,6 +35,7 @@ impl Default for FetchLimits {
     }
 }
 
+/// The state of one partition in the session.
 #[derive(Debug)]
 enum Entry {
     /// To be listed in the next request.
@@ -53,13 +54,18 @@ enum Entry {
 pub struct FollowerSession {
     limits: FetchLimits,
     entries: BTreeMap<TopicPartition, Entry>,
-    /// Includes every partition with an unsent fetch state, so that idle partitions cost nothing per request.
+    /// Every partition with an unsent fetch state, and possibly others. A request is built from this set, so
+    /// that idle partitions cost nothing.
     unsent: BTreeSet<TopicPartition>,
+    /// Removed partitions that the leader's session still has. The next request lists them.
     forgotten: BTreeSet<TopicPartition>,
     /// Partitions already sent to the leader.
     known: BTreeSet<TopicPartition>,
+    /// The sequence number of the next request.
     next_sequence: u64,
+    /// Whether requests are sent even if no partition is being fetched.
     keep_alive: bool,
+    /// The number of requests in flight.
     outstanding: usize,
 }
 
@@ -80,17 +86,25 @@ impl FollowerSession {
 
     /// Adds a partition or replaces its fetch state.
     pub fn add(&mut self, partition: TopicPartition, fetch: FetchState) {
-        if self.forgotten.remove(&partition) {
+        let removal_was_unsent = self.forgotten.remove(&partition);
+        if removal_was_unsent {
             // The leader still has it, and must learn of the next removal.
             self.known.insert(partition);
         }
+
         self.entries.insert(partition, Entry::New(fetch));
         self.unsent.insert(partition);
     }
 
     /// Stops fetching a partition.
     pub fn remove(&mut self, partition: TopicPartition) {
-        if self.entries.remove(&partition).is_some() && self.known.remove(&partition) {
+        let was_in_session = self.entries.remove(&partition).is_some();
+        if !was_in_session {
+            return;
+        }
+
+        let leader_has_it = self.known.remove(&partition);
+        if leader_has_it {
             self.forgotten.insert(partition);
         }
     }
@@ -115,28 +129,19 @@ impl FollowerSession {
     /// state; the leader then completes the oldest.
     pub fn next_request(&mut self, now: Mono) -> Option<SessionRequest> {
         let limit = self.limits.max_outstanding.max(1);
-        if self.outstanding > limit || (self.outstanding == limit && !self.has_changes(now)) {
+        let may_send = self.outstanding < limit || (self.outstanding == limit && self.has_changes(now));
+        if !may_send {
             return None;
         }
-        let mut partitions = Vec::new();
-        self.unsent.retain(|partition| {
-            let Some(entry) = self.entries.get_mut(partition) else { return false };
-            let fetch = match entry {
-                Entry::New(fetch) => *fetch,
-                Entry::NotBefore(fetch, at) if *at <= now => *fetch,
-                Entry::NotBefore(..) => return true,
-                Entry::Sent { .. } | Entry::Idle => return false,
-            };
-            *entry = Entry::Sent { generation: fetch.generation };
-            self.known.insert(*partition);
-            partitions.push((*partition, fetch));
-            false
-        });
+
+        let partitions = self.take_due_fetches(now);
         let forgotten: Vec<TopicPartition> = std::mem::take(&mut self.forgotten).into_iter().collect();
-        let any_sent = self.entries.values().any(|entry| matches!(entry, Entry::Sent { .. }));
-        if !any_sent && !self.keep_alive && forgotten.is_empty() {
+        let is_fetching = self.entries.values().any(|entry| matches!(entry, Entry::Sent { .. }));
+        let is_needed = is_fetching || self.keep_alive || !forgotten.is_empty();
+        if !is_needed {
             return None;
         }
+
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.outstanding += 1;
@@ -150,6 +155,27 @@ impl FollowerSession {
             max_partition_bytes: self.limits.max_partition_bytes,
             max_outstanding: limit,
         })
+    }
+
+    /// Returns the unsent fetch states that are due, and marks them as sent. Only the partitions that are
+    /// still backing off remain in `unsent`.
+    fn take_due_fetches(&mut self, now: Mono) -> Vec<(TopicPartition, FetchState)> {
+        let mut due = Vec::new();
+        self.unsent.retain(|partition| {
+            let Some(entry) = self.entries.get_mut(partition) else { return false };
+            let fetch = match entry {
+                Entry::New(fetch) => *fetch,
+                Entry::NotBefore(fetch, at) if *at <= now => *fetch,
+                Entry::NotBefore(..) => return true,
+                Entry::Sent { .. } | Entry::Idle => return false,
+            };
+
+            *entry = Entry::Sent { generation: fetch.generation };
+            self.known.insert(*partition);
+            due.push((*partition, fetch));
+            false
+        });
+        due
     }
 
     /// Records that a response is complete.
@@ -168,6 +194,7 @@ impl FollowerSession {
         }
     }
 
+    /// Whether a request sent at `now` would report a removed partition or a new fetch state.
     fn has_changes(&self, now: Mono) -> bool {
         let due = |entry: &Entry| match entry {
             Entry::New(_) => true,
@@ -185,6 +212,7 @@ impl FollowerSession {
     pub fn next(&mut self, partition: TopicPartition, next: Next) {
         let Some(entry) = self.entries.get_mut(&partition) else { return };
         self.unsent.insert(partition);
+
         match next {
             Next::Ask(fetch) => *entry = Entry::New(fetch),
             Next::AskAt(fetch, at) => *entry = Entry::NotBefore(fetch, at),

@@ -1,8 +1,11 @@
 //! The leader side of a fetch session. It keeps each partition's fetch state and a ready list, so the cost of
 //! a response depends only on the partitions that changed.
 //!
-//! A follower may keep several requests in flight. Each partition then has a *window* of reads that were sent and
-//! are not acknowledged yet:
+//! The runtime builds a response one partition at a time. `next_turn` selects a partition, its replica serves
+//! the fetch, and `record_served` takes the outcome. `finish` then decides whether the response is sent.
+//!
+//! A follower may keep several requests in flight. Each partition then has a *window* of reads that were sent
+//! and are not acknowledged yet:
 //!
 //! ```text
 //!            acknowledged                 position          log end
@@ -10,7 +13,8 @@
 //!   (appended)    | read 1 | read 2 | read 3 |    not sent     |
 //! ```
 //!
-//! The position only says where to read next. A new generation or stream starts again at the follower's log end.
+//! The position only says where to read next. A new stream starts again at the follower's log end. So does a
+//! new *generation*, which the follower begins after a truncation, an error or an epoch change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,6 +31,9 @@ use crate::seeded::SeededBug;
 /// How long a high watermark update waits to be sent along with records. Under load it needs no response of
 /// its own. On an idle partition it is sent after this delay (Kafka takes `replica.fetch.wait.max.ms`).
 const OFFSET_UPDATE_DELAY: Duration = Duration::from_millis(10);
+
+/// The limit of a fetch that reads nothing. It still reports the follower's progress to the replica.
+const NO_RECORDS: ReadLimit = ReadLimit { max_bytes: 0, at_least_one: false };
 
 /// One request of a follower's stream. It lists only what has changed since the request before.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,17 +89,21 @@ enum EntryState {
     Suspended,
 }
 
+/// One partition of the session.
 #[derive(Debug)]
 struct Entry {
+    /// The latest fetch state from the follower. Its position is the acknowledged offset.
     fetch: FetchState,
     /// The offset of the next read: the requested offset plus the records in flight.
     position: Offset,
+    /// The epoch of the batch before `position`.
     last_epoch: Option<LeaderEpoch>,
     /// End offsets of unacknowledged reads, oldest first. Bounded by the window.
     in_flight: VecDeque<Offset>,
-    /// Whether the follower has acknowledged a read of this generation. Before that, it may discard what follows
-    /// the first: for its throttle, or while it checkpoints a new epoch.
+    /// Whether the follower has acknowledged a read of this generation. Until then it may discard every read
+    /// after the first, because it is throttled or is checkpointing a new epoch.
     verified: bool,
+    /// The high watermark and the log start offset that were last sent.
     sent_offsets: Option<(Offset, Offset)>,
     offset_update: OffsetUpdate,
     /// Whether the replica has yet to see the latest fetch state.
@@ -103,6 +114,7 @@ struct Entry {
 /// Whether the follower knows the high watermark and the log start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OffsetUpdate {
+    /// No change is waiting to be sent.
     Sent,
     /// They changed, and will be sent with the next records.
     Delayed,
@@ -111,9 +123,52 @@ enum OffsetUpdate {
 }
 
 impl Entry {
+    /// An entry with nothing in flight, which reads from the follower's log end.
+    fn new(fetch: FetchState) -> Entry {
+        Entry {
+            fetch,
+            position: fetch.position,
+            last_epoch: fetch.last_epoch,
+            in_flight: VecDeque::new(),
+            verified: false,
+            sent_offsets: None,
+            offset_update: OffsetUpdate::Due,
+            updated: true,
+            state: EntryState::Parked,
+        }
+    }
+
+    /// Whether `fetch` acknowledges no more than this entry has sent, in the same generation.
+    fn is_continued_by(&self, fetch: &FetchState) -> bool {
+        self.fetch.generation == fetch.generation && fetch.position <= self.position
+    }
+
+    /// Removes the reads that the follower has appended from the window. The read position stays, because
+    /// later reads may still be on their way.
+    fn acknowledge(&mut self, fetch: FetchState) {
+        self.fetch = fetch;
+        while self.in_flight.front().is_some_and(|end| *end <= fetch.position) {
+            self.in_flight.pop_front();
+            self.verified = true;
+        }
+
+        self.updated = true;
+        let waited_for_follower = matches!(self.state, EntryState::Sent | EntryState::Suspended);
+        if waited_for_follower {
+            self.state = EntryState::Parked;
+        }
+    }
+
+    /// Records that the current response carries this high watermark and log start offset.
+    fn record_sent_offsets(&mut self, bounds: Bounds) {
+        self.sent_offsets = Some((bounds.high_watermark, bounds.log_start));
+        self.offset_update = OffsetUpdate::Sent;
+    }
+
     /// Whether the in-flight limit is reached: one read until the follower has appended it, then `window`.
     fn is_at_limit(&self, window: usize) -> bool {
-        self.in_flight.len() >= if self.verified { window } else { 1 }
+        let limit = if self.verified { window } else { 1 };
+        self.in_flight.len() >= limit
     }
 }
 
@@ -133,16 +188,16 @@ pub enum Served {
     },
     /// Nothing was read: the next batch does not fit in the response, or the log changed during the read.
     Nothing,
-    /// As [`FollowerFetchResult::Later`].
+    /// There are records, but the read limit was zero ([`FollowerFetchResult::Later`]).
     Later,
-    /// As [`FollowerFetchResult::News`].
+    /// There is only a new high watermark or log start offset to send ([`FollowerFetchResult::News`]).
     News {
         /// The log bounds to send.
         bounds: Bounds,
     },
-    /// As [`FollowerFetchResult::Parked`].
+    /// There is nothing to send until the replica wakes the partition ([`FollowerFetchResult::Parked`]).
     Parked {
-        /// Unsent offsets: the high watermark or log start offset changed since it was last sent.
+        /// Whether the high watermark or log start offset changed since it was last sent.
         untold: bool,
     },
     /// Diverging, out of range or rejected: the follower must send a new fetch state.
@@ -179,46 +234,58 @@ pub struct LeaderSession {
     stream: StreamId,
     follower: BrokerId,
     broker_epoch: BrokerEpoch,
+    /// The leader's limit on unacknowledged reads per partition.
     max_window: usize,
     entries: BTreeMap<TopicPartition, Entry>,
+    /// The ready list: partitions that may have something to send, in the order in which they are served.
     ready: VecDeque<TopicPartition>,
     /// Partitions with a new fetch state. They are served even if the response is full.
     updated: VecDeque<TopicPartition>,
-    /// Partitions with a delayed offset update, and the deadline for sending it.
+    /// Partitions with a delayed offset update.
     delayed_updates: Vec<TopicPartition>,
+    /// When those updates must be sent, even without records.
     updates_due_at: Option<Mono>,
+    /// The requests without a response, oldest first.
     requests: VecDeque<PendingRequest>,
+    /// The sequence number that the next request must have.
     next_sequence: u64,
+    /// The follower's limit on in-flight requests, from its latest request.
     max_outstanding: usize,
+    /// The response that is being built for the oldest request.
     response: PartialResponse,
-    /// The partitions with records that did not fit in the last response.
+    /// The number of partitions with records that did not fit in the last response.
     queued: usize,
-    /// One read of each of the last two responses, oldest first.
+    /// The `last_read` of each of the last two responses, oldest first.
     recent_reads: [Option<(TopicPartition, Offset)>; 2],
     seeded: Option<SeededBug>,
 }
 
+/// A request that waits for its response, with the limits from its `SessionRequest`.
 #[derive(Debug, Clone, Copy)]
 struct PendingRequest {
     sequence: u64,
     max_wait: Duration,
-    /// The wait starts again when it becomes the oldest, so an idle stream keeps its other requests.
+    /// When the request completes even with nothing to send. The wait starts again when the request becomes
+    /// the oldest, so that the requests of an idle stream do not all expire together.
     deadline: Mono,
     max_bytes: usize,
     max_partition_bytes: usize,
 }
 
+/// What a response holds so far. The runtime has its contents.
 #[derive(Debug, Default)]
 struct PartialResponse {
+    /// The size of its records.
     bytes: usize,
     /// No more records fit in.
     full: bool,
+    /// The number of results in it: records, offset updates and errors.
     partitions: usize,
     /// Partitions whose next batch did not fit. They go first in the next response, where no limit applies.
     skipped: Vec<TopicPartition>,
     /// Partitions that have records in it and space in their window. They go last in the next response.
     served: Vec<TopicPartition>,
-    /// The partition and the end of its last read.
+    /// The partition and the end offset of the last read in this response.
     last_read: Option<(TopicPartition, Offset)>,
 }
 
@@ -281,6 +348,7 @@ impl LeaderSession {
             return Err(SessionError::TooMany(LeaderSession::MAX_REQUESTS));
         }
         self.next_sequence += 1;
+
         for partition in request.forgotten {
             self.entries.remove(&partition);
         }
@@ -290,6 +358,7 @@ impl LeaderSession {
         if self.entries.len() > LeaderSession::MAX_PARTITIONS {
             return Err(SessionError::TooManyPartitions(LeaderSession::MAX_PARTITIONS));
         }
+
         self.requests.push_back(PendingRequest {
             sequence: request.sequence,
             max_wait: request.max_wait,
@@ -301,40 +370,18 @@ impl LeaderSession {
         Ok(())
     }
 
+    /// How many unacknowledged reads a partition may have.
     fn window(&self) -> usize {
         self.max_outstanding.min(self.max_window)
     }
 
+    /// Stores a fetch state from the follower, and queues the partition so that its replica sees it.
     fn set_fetch_state(&mut self, partition: TopicPartition, fetch: FetchState) {
-        let continues =
-            |entry: &Entry| entry.fetch.generation == fetch.generation && fetch.position <= entry.position;
         match self.entries.get_mut(&partition) {
-            Some(entry) if continues(entry) => {
-                // The same generation only acknowledges appended records, so keep the read position.
-                entry.fetch = fetch;
-                while entry.in_flight.front().is_some_and(|end| *end <= fetch.position) {
-                    entry.in_flight.pop_front();
-                    entry.verified = true;
-                }
-                entry.updated = true;
-                if matches!(entry.state, EntryState::Sent | EntryState::Suspended) {
-                    entry.state = EntryState::Parked;
-                }
-            }
+            Some(entry) if entry.is_continued_by(&fetch) => entry.acknowledge(fetch),
             _ => {
-                let entry = Entry {
-                    fetch,
-                    position: fetch.position,
-                    last_epoch: fetch.last_epoch,
-                    in_flight: VecDeque::new(),
-                    verified: false,
-                    sent_offsets: None,
-                    offset_update: OffsetUpdate::Due,
-                    updated: true,
-                    state: EntryState::Parked,
-                };
-                // An older entry in the ready list is skipped when it is reached.
-                self.entries.insert(partition, entry);
+                // If a replaced entry is in the ready list, `next_ready` skips it.
+                self.entries.insert(partition, Entry::new(fetch));
             }
         }
         self.updated.push_back(partition);
@@ -360,26 +407,31 @@ impl LeaderSession {
         if self.updates_due_at.is_some_and(|at| at <= now) {
             self.release_delayed_updates();
         }
-        let left = if self.response.full { 0 } else { request.max_bytes.saturating_sub(self.response.bytes) };
-        // The first batch of a response may exceed both limits (KIP-74).
-        let at_least_one = self.response.bytes == 0;
-        let max_bytes = if left == 0 { 0 } else { left.min(request.max_partition_bytes) };
-        let limit = ReadLimit { max_bytes, at_least_one: at_least_one && max_bytes > 0 };
-        let partition = self.next_partition(left > 0)?;
-        let stream = self.stream;
-        let broker = self.follower;
-        let broker_epoch = self.broker_epoch;
+
+        let bytes_left =
+            if self.response.full { 0 } else { request.max_bytes.saturating_sub(self.response.bytes) };
+        let partition = self.next_partition(bytes_left > 0)?;
         let window = self.window();
         let entry = self.entries.get_mut(&partition)?;
-        let acknowledged = entry.updated.then_some(entry.fetch.position);
+
+        let max_bytes = bytes_left.min(request.max_partition_bytes);
+        let limit = if max_bytes == 0 || entry.is_at_limit(window) {
+            NO_RECORDS
+        } else {
+            // The first batch of a response may exceed both limits (KIP-74).
+            ReadLimit { max_bytes, at_least_one: self.response.bytes == 0 }
+        };
+
+        // Only the offset that the follower has reported counts: the records in flight may never arrive.
+        let acknowledged = if entry.updated { Some(entry.fetch.position) } else { None };
         seeded_bug!(self.seeded, SentCountsAsAcknowledged => let acknowledged = acknowledged.and(Some(entry.position)));
         entry.updated = false;
-        let full = entry.is_at_limit(window);
         entry.state = EntryState::Serving { woken: false };
+
         let fetch = FollowerFetch {
-            broker,
-            broker_epoch,
-            stream,
+            broker: self.follower,
+            broker_epoch: self.broker_epoch,
+            stream: self.stream,
             leader_epoch: entry.fetch.leader_epoch,
             position: entry.position,
             last_epoch: entry.last_epoch,
@@ -389,11 +441,12 @@ impl LeaderSession {
             set_aside: entry.fetch.set_aside,
             told: entry.sent_offsets,
             marks_may_wait: entry.offset_update != OffsetUpdate::Due,
-            limit: if full { ReadLimit { max_bytes: 0, at_least_one: false } } else { limit },
+            limit,
         };
         Some((partition, fetch))
     }
 
+    /// Ends the delay of the offset updates that are still unsent, and wakes their partitions.
     fn release_delayed_updates(&mut self) {
         self.updates_due_at = None;
         for partition in std::mem::take(&mut self.delayed_updates) {
@@ -401,6 +454,7 @@ impl LeaderSession {
             if entry.offset_update != OffsetUpdate::Delayed {
                 continue;
             }
+
             entry.offset_update = OffsetUpdate::Due;
             if entry.state == EntryState::Parked {
                 entry.state = EntryState::Ready;
@@ -409,15 +463,20 @@ impl LeaderSession {
         }
     }
 
+    /// Takes the next partition to serve. Without space in the response, only partitions with a new fetch
+    /// state are served, so that their acknowledgements still reach the replicas.
+    ///
     /// Partitions that have waited go before those that the last response served, so none starves (KIP-74).
-    fn next_partition(&mut self, bytes_left: bool) -> Option<TopicPartition> {
-        if !bytes_left {
+    fn next_partition(&mut self, has_space: bool) -> Option<TopicPartition> {
+        if !has_space {
             return self.next_updated();
         }
         seeded_bug!(self.seeded, OversizedBatchWaits => return self.next_updated().or_else(|| self.next_ready()));
         self.next_ready().or_else(|| self.next_updated())
     }
 
+    /// Takes the next partition whose replica has yet to see its fetch state. Partitions that were removed or
+    /// served since they were queued are dropped.
     fn next_updated(&mut self) -> Option<TopicPartition> {
         while let Some(partition) = self.updated.pop_front() {
             if let Some(entry) = self.entries.get_mut(&partition)
@@ -433,6 +492,8 @@ impl LeaderSession {
         None
     }
 
+    /// Takes the next partition from the ready list. Partitions that were removed or have changed state since
+    /// they were queued are dropped.
     fn next_ready(&mut self) -> Option<TopicPartition> {
         while let Some(partition) = self.ready.pop_front() {
             if self.entries.get(&partition).is_some_and(|entry| entry.state == EntryState::Ready) {
@@ -446,7 +507,9 @@ impl LeaderSession {
     /// [`LeaderSession::wake`] it gets the same fetch again, including the acknowledgement.
     pub fn postpone(&mut self, partition: TopicPartition, fetch: &FollowerFetch) {
         if let Some(entry) = self.entries.get_mut(&partition) {
-            entry.updated |= fetch.acknowledged.is_some();
+            if fetch.acknowledged.is_some() {
+                entry.updated = true;
+            }
             entry.state = EntryState::Parked;
         }
     }
@@ -457,45 +520,46 @@ impl LeaderSession {
         let window = self.window();
         let Some(entry) = self.entries.get_mut(&partition) else { return false };
         let EntryState::Serving { woken } = entry.state else { return false };
-        let mut responds = true;
+
         match served {
             Served::Records { bytes, end, last_epoch, bounds } => {
                 self.response.bytes += bytes;
                 self.response.last_read = Some((partition, end));
+
                 entry.position = end;
                 entry.last_epoch = Some(last_epoch);
                 entry.in_flight.push_back(end);
-                entry.sent_offsets = Some((bounds.high_watermark, bounds.log_start));
-                entry.offset_update = OffsetUpdate::Sent;
+                entry.record_sent_offsets(bounds);
                 entry.state = EntryState::Sent;
                 if !entry.is_at_limit(window) {
                     self.response.served.push(partition);
                 }
             }
+            // If its window is full, the partition waits for an acknowledgement. Otherwise the response was
+            // full, and it is served in the next one.
             Served::Later => {
-                responds = false;
                 entry.state = if entry.is_at_limit(window) { EntryState::Sent } else { EntryState::Ready };
             }
+            // The next batch did not fit. The partition stays out of the ready list until `finish`.
             Served::Nothing if self.response.bytes > 0 => {
                 entry.state = EntryState::Ready;
                 self.response.skipped.push(partition);
+
+                // If the batch exceeded only the limit per partition, other partitions can still be read.
                 self.response.full = self.requests.front().is_some_and(|request| {
-                    request.max_bytes.saturating_sub(self.response.bytes) < request.max_partition_bytes
+                    let bytes_left = request.max_bytes.saturating_sub(self.response.bytes);
+                    bytes_left < request.max_partition_bytes
                 });
                 return false;
             }
             // Limits do not apply to an empty response, so the log changed. Retry.
-            Served::Nothing => {
-                responds = false;
-                entry.state = EntryState::Ready;
-            }
+            Served::Nothing => entry.state = EntryState::Ready,
             Served::News { bounds } => {
-                entry.sent_offsets = Some((bounds.high_watermark, bounds.log_start));
-                entry.offset_update = OffsetUpdate::Sent;
+                entry.record_sent_offsets(bounds);
+                // The replica has not parked the stream and would not wake it, so it needs another turn.
                 entry.state = EntryState::Ready;
             }
             Served::Parked { untold: offsets_changed } => {
-                responds = false;
                 if !offsets_changed {
                     entry.offset_update = OffsetUpdate::Sent;
                 } else if entry.offset_update == OffsetUpdate::Sent {
@@ -509,8 +573,15 @@ impl LeaderSession {
         if entry.state == EntryState::Ready {
             self.ready.push_back(partition);
         }
-        self.response.partitions += usize::from(responds);
-        responds
+
+        let is_in_response = match served {
+            Served::Records { .. } | Served::News { .. } | Served::Ended => true,
+            Served::Nothing | Served::Later | Served::Parked { .. } => false,
+        };
+        if is_in_response {
+            self.response.partitions += 1;
+        }
+        is_in_response
     }
 
     /// The generation in which this partition was last served.
@@ -518,37 +589,49 @@ impl LeaderSession {
         self.entries.get(&partition).map(|entry| entry.fetch.generation)
     }
 
-    /// Returns the sequence number of the oldest request if it should complete now: there is something to
-    /// send, its wait has expired, or an extra request has arrived.
+    /// Completes the oldest request and returns its sequence number, if there is something to send, its wait
+    /// has expired, or an extra request has arrived. `None` means that no response is to be sent yet.
     pub fn finish(&mut self, now: Mono) -> Option<u64> {
         let request = self.requests.front()?;
         if !self.delayed_updates.is_empty() {
             self.updates_due_at.get_or_insert(now.after(OFFSET_UPDATE_DELAY));
         }
-        if self.response.partitions == 0
-            && now < request.deadline
-            && self.requests.len() <= self.max_outstanding
-        {
+
+        let has_results = self.response.partitions > 0;
+        let has_expired = now >= request.deadline;
+        let has_extra_request = self.requests.len() > self.max_outstanding;
+        let is_due = has_results || has_expired || has_extra_request;
+        if !is_due {
             return None;
         }
+
         let sequence = request.sequence;
         self.requests.pop_front();
         if let Some(next) = self.requests.front_mut() {
             next.deadline = now.after(next.max_wait);
         }
+        self.start_next_response();
+        Some(sequence)
+    }
+
+    /// Resets the response and orders the ready list so that no partition starves: those whose batch did not
+    /// fit go first, and those that were just served go last.
+    fn start_next_response(&mut self) {
         let PartialResponse { skipped, served, last_read, .. } = std::mem::take(&mut self.response);
-        self.recent_reads = [self.recent_reads[1], last_read];
+        let [_, previous_read] = self.recent_reads;
+        self.recent_reads = [previous_read, last_read];
+
         for partition in skipped.into_iter().rev() {
             self.ready.push_front(partition);
         }
         self.queued = self.ready.len();
+
         for partition in served {
             if let Some(entry) = self.entries.get_mut(&partition) {
                 entry.state = EntryState::Ready;
                 self.ready.push_back(partition);
             }
         }
-        Some(sequence)
     }
 
     /// After a response: how many partitions have records that did not fit in it.
@@ -558,16 +641,16 @@ impl LeaderSession {
 
     /// After a response: whether the one before it still waits for its acknowledgement.
     pub fn responses_overlap(&self) -> bool {
-        self.recent_reads[0].is_some_and(|(partition, end)| {
-            self.entries.get(&partition).is_some_and(|entry| entry.in_flight.contains(&end))
-        })
+        let [previous_read, _] = self.recent_reads;
+        let Some((partition, end)) = previous_read else { return false };
+        self.entries.get(&partition).is_some_and(|entry| entry.in_flight.contains(&end))
     }
 
     /// Whether [`LeaderSession::next_turn`] has a partition to serve.
     #[deprecated(note = "call `next_turn`, which returns `None` if there is none")]
     pub fn has_turns(&self) -> bool {
-        let nothing = self.updated.is_empty() && self.ready.is_empty();
-        !(self.requests.is_empty() || nothing)
+        let has_partitions = !self.updated.is_empty() || !self.ready.is_empty();
+        !self.requests.is_empty() && has_partitions
     }
 
     /// When the waiting request expires or a delayed high watermark is due, whichever is first.

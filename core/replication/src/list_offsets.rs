@@ -1,4 +1,5 @@
-//! ListOffsets and OffsetForLeaderEpoch.
+//! Looks up offsets in one partition. ListOffsets finds the start of the log, its readable end or a record by
+//! timestamp. OffsetForLeaderEpoch finds where a leader epoch ends.
 
 use minikafka_model::{LeaderEpoch, Offset, WallMs, seeded_bug};
 use minikafka_storage::{LogError, LogReader, TimeHit};
@@ -8,7 +9,8 @@ use crate::read::Isolation;
 use crate::replica::Replica;
 use crate::seeded::SeededBug;
 
-/// The offset that a ListOffsets request looks for.
+/// The offset that a ListOffsets request looks for. The negative numbers are the special values of the
+/// request's timestamp field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// -2 and -4: the log start offset.
@@ -36,8 +38,9 @@ pub enum ListOffsetsResult {
     },
     /// No committed record matches.
     NotFound,
-    /// OFFSET_NOT_AVAILABLE (78): the result could be lower than one the previous leader returned (KIP-207). The
-    /// high watermark has not reached the start of this leader's epoch, or a follower may have more records.
+    /// OFFSET_NOT_AVAILABLE (78): the result could be lower than one the previous leader returned (KIP-207).
+    /// The high watermark has not reached the start of this leader's epoch, or a follower may have more
+    /// records.
     NotAvailable,
     /// The replica cannot serve the request.
     Refused(NotServed),
@@ -78,15 +81,20 @@ impl Replica {
             Ok(replica) => replica,
             Err(error) => return ListOffsetsResult::Refused(error),
         };
+
+        // If this log is shortened or outdated, a more complete replica may be about to take over.
         let may_be_replaced = replica.awaits_followers();
         seeded_bug!(replica.config, OffsetsWhileAwaitingFollowers => let may_be_replaced = false);
         if may_be_replaced {
             return ListOffsetsResult::NotAvailable;
         }
 
+        // A new leader's high watermark may be lower than one that the previous leader has reported. Clients
+        // must not see the latest offset go back (KIP-207).
         let behind_epoch_start =
             self.as_leader().is_some_and(|(leader, _)| replica.high_watermark < leader.leadership_start);
         let upto = replica.readable_end(isolation);
+
         let at_or_after = match spec {
             OffsetSpec::Earliest => {
                 let offset = replica.log.start_offset();
@@ -112,13 +120,20 @@ impl Replica {
     /// The first offset of each epoch of the log, if this replica has led without a gap from `since` on and
     /// has not lost the end of its log.
     pub fn epoch_starts(&self, since: LeaderEpoch) -> Option<Vec<(LeaderEpoch, Offset)>> {
-        let replica = self.state().filter(|it| self.leader_since() == Some(since) && !it.has_lost_tail())?;
-        Some(replica.log.epochs().entries().iter().map(|it| (it.epoch, it.start)).collect())
+        let replica = self.state()?;
+        if self.leader_since() != Some(since) || replica.has_lost_tail() {
+            return None;
+        }
+
+        let entries = replica.log.epochs().entries();
+        Some(entries.iter().map(|entry| (entry.epoch, entry.start)).collect())
     }
 
-    /// OffsetForLeaderEpoch for one partition.
+    /// OffsetForLeaderEpoch for one partition: where `epoch` ends in the leader's log. `leader_epoch` is the
+    /// epoch that the client believes to be current.
     pub fn end_of_epoch(&self, leader_epoch: Option<LeaderEpoch>, epoch: LeaderEpoch) -> EpochEndResult {
-        match self.readable_state(leader_epoch, false) {
+        let follower_may_serve = false;
+        match self.readable_state(leader_epoch, follower_may_serve) {
             Err(error) => EpochEndResult::Refused(error),
             Ok(replica) if replica.has_lost_tail() => EpochEndResult::Refused(NotServed::Offline),
             Ok(replica) => {
@@ -132,10 +147,11 @@ impl Replica {
 #[derive(Debug, Clone)]
 pub struct OffsetLookup {
     reader: LogReader,
-    /// None: the record with the largest timestamp.
+    /// The timestamp to look for. `None` looks for the record with the largest timestamp.
     at_or_after: Option<WallMs>,
     /// The high watermark or the last stable offset.
     upto: Offset,
+    /// Whether the high watermark is still below the offset at which this replica began to lead.
     behind_epoch_start: bool,
 }
 
@@ -151,11 +167,13 @@ impl OffsetLookup {
             None => self.reader.max_timestamp(),
         };
         let found: Option<TimeHit> = match found {
+            // The log has changed since the snapshot was taken. The client can retry.
             Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
                 return Ok(ListOffsetsResult::NotAvailable);
             }
             found => found?,
         };
+
         Ok(match found {
             Some(hit) if hit.offset < self.upto => ListOffsetsResult::At {
                 offset: hit.offset,
