@@ -1,5 +1,8 @@
 //! Decides when a broker gives up, because a second cluster has taken the place of its controllers.
 //!
+//! Controllers that all start with empty disks *found* a new cluster under the configured cluster id. A
+//! *foreign* controller belongs to another founding than the broker does.
+//!
 //! One controller of another founding proves nothing: it may have lost its disk, while the quorum works on.
 
 use std::collections::BTreeSet;
@@ -10,8 +13,10 @@ use minikafka_model::Mono;
 /// The controllers of other foundings that a broker has reached since one of its own last responded.
 #[derive(Debug)]
 pub struct ForeignControllers<Address> {
-    /// Long enough to try every controller.
+    /// How long foreign controllers must be a majority before the broker exits. It is long enough to try
+    /// every controller.
     timeout: Duration,
+    /// The foreign controllers.
     addresses: BTreeSet<Address>,
     /// When they became a majority.
     majority_since: Option<Mono>,
@@ -22,17 +27,24 @@ impl<Address: Ord> ForeignControllers<Address> {
         ForeignControllers { timeout: session_timeout / 2, addresses: BTreeSet::new(), majority_since: None }
     }
 
-    /// A controller of the broker's own founding has responded. It need not be active.
+    /// Forgets the foreign controllers. Call it when a controller of the broker's own founding responds,
+    /// whether or not it is the active one.
     pub fn clear(&mut self) {
         self.addresses.clear();
         self.majority_since = None;
     }
 
-    /// Records the refusal by one of `known` controllers, and returns whether the broker must exit.
+    /// Records that the controller at `address` is foreign, and returns whether the broker must exit. `known`
+    /// is the number of controllers that the broker knows.
     pub fn record(&mut self, now: Mono, address: Address, known: usize) -> bool {
         self.addresses.insert(address);
         let is_majority = self.addresses.len() > known / 2;
-        is_majority && now.since(*self.majority_since.get_or_insert(now)) >= self.timeout
+        if !is_majority {
+            return false;
+        }
+
+        let majority_since = *self.majority_since.get_or_insert(now);
+        now.since(majority_since) >= self.timeout
     }
 }
 

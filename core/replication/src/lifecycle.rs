@@ -1,4 +1,8 @@
 //! The broker lifecycle: registration, heartbeats, unfencing and controlled shutdown (KIP-631).
+//!
+//! A starting broker registers with the active controller and receives a broker epoch. It then renews its
+//! session with heartbeats, which also carry its requests to be unfenced and to shut down. This state machine
+//! decides what to send and when. The runtime sends it, and passes the responses back.
 
 use std::time::Duration;
 
@@ -35,6 +39,7 @@ impl Default for LifecycleConfig {
 const SHUTDOWN_HEARTBEAT: Duration = Duration::from_millis(50);
 /// The backoff after a heartbeat that reached no active controller.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// The least time that a heartbeat gets for its response.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A broker heartbeat request.
@@ -99,8 +104,8 @@ pub enum ShutDown {
 pub enum LifecycleEffect {
     /// Send a registration and pass the response and attempt number to [`BrokerLifecycle::registered`].
     Register { attempt: u64 },
-    /// Send a heartbeat and pass the response to [`BrokerLifecycle::handle_heartbeat_response`]. At most one is in
-    /// flight.
+    /// Send a heartbeat and pass the response to [`BrokerLifecycle::handle_heartbeat_response`]. At most one
+    /// is in flight.
     SendHeartbeat(Heartbeat),
     /// The applied metadata contains this incarnation's registration, so replicas may now take their roles
     /// (see [`BrokerLifecycle::sees_itself`]). Emitted once.
@@ -132,36 +137,55 @@ pub enum LifecycleEffect {
 #[derive(Debug)]
 pub struct BrokerLifecycle {
     config: LifecycleConfig,
+    /// When the broker started, from which the registration timeout counts.
     started: Mono,
     phase: Phase,
+    /// The number of registration requests sent so far.
     attempt: u64,
+    /// The last error code with which a controller refused the registration.
     last_code: Option<ErrorCode>,
+    /// How far the broker has applied the metadata.
     metadata_offset: Option<MetadataOffset>,
+    /// The registration of this broker id in that metadata. It may be an earlier incarnation's.
     own: Option<OwnRegistration>,
+    /// Whether the broker can serve, and so wants to be unfenced.
     ready: bool,
+    /// Whether the controller last reported the broker as fenced or unregistered. A broker starts fenced.
     fenced: bool,
+    /// Whether a heartbeat waits for its response. No other is sent meanwhile.
     heartbeat_in_flight: bool,
-    /// Whether the state changed while a heartbeat was in flight.
+    /// Whether the state changed while a heartbeat was in flight, so that the next must follow at once.
     heartbeat_again: bool,
+    /// When the next registration attempt or heartbeat is due.
     next: Mono,
+    /// Set once a controlled shutdown has been requested.
     stopping: Option<Stopping>,
-    /// Outlasts [`Phase::Registered`], because a broker serves for a moment after its lifecycle has ended.
+    /// The broker epoch of this process. It outlasts [`Phase::Registered`], because a broker serves for a
+    /// moment after its lifecycle has ended.
     registered_as: Option<BrokerEpoch>,
+    /// When the latest heartbeat was sent.
     last_heartbeat: Mono,
+    /// See [`BrokerLifecycle::responds_until`].
     responds_until: Mono,
     bug: Option<SeededBug>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
+    /// No registration has been accepted yet.
     Registering,
+    /// The broker sends heartbeats with this epoch.
     Registered(BrokerEpoch),
+    /// The broker has given up registering, or may shut down. It sends nothing more.
     Ended,
 }
 
+/// A controlled shutdown in progress.
 #[derive(Debug, Clone, Copy)]
 struct Stopping {
+    /// When it was requested.
     since: Mono,
+    /// When a heartbeat last succeeded, or `since` if none has yet.
     last_response: Mono,
 }
 
@@ -189,14 +213,16 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Plants a bug. It has no effect without the `seeded-bugs` feature.
+    /// Enables a seeded bug. It has no effect without the `seeded-bugs` feature.
     pub fn seed_bug(&mut self, bug: SeededBug) {
         self.bug = Some(bug);
     }
 
-    /// From this time on, responses to clients must wait. It passes only if the process is frozen until its session
-    /// ends, after which it can be replaced. The writes that arrived meanwhile would otherwise be acknowledged
-    /// before anything shows the successor.
+    /// The time from which responses to clients must wait.
+    ///
+    /// Heartbeats keep moving it ahead, so it is reached if the process is frozen until its session ends.
+    /// Another process can then have replaced this one. Without the wait, the writes that arrived during the
+    /// freeze would be acknowledged before this process could learn of its successor.
     ///
     /// The wait ends with the next heartbeat, also if that fails: a leader serves without controllers.
     pub fn responds_until(&self) -> Mono {
@@ -204,15 +230,20 @@ impl BrokerLifecycle {
         self.responds_until
     }
 
-    /// How long the heartbeat in flight may take: long enough to find another controller, and short enough to retry
-    /// within the session, and to fail before responses have to wait for it.
+    /// How long the heartbeat in flight may take. That is long enough to find another controller, and short
+    /// enough to retry within the session.
     pub fn heartbeat_timeout(&self) -> Duration {
-        let usual = self.config.session_timeout / 2;
-        let left = self.responds_until.since(self.last_heartbeat);
-        let timeout = if left.is_zero() { usual } else { usual.min(left * 3 / 4) };
+        let mut timeout = self.config.session_timeout / 2;
+
+        // Unless responses to clients already wait, the heartbeat should fail before they have to.
+        let until_responses_wait = self.responds_until.since(self.last_heartbeat);
+        if !until_responses_wait.is_zero() {
+            timeout = timeout.min(until_responses_wait * 3 / 4);
+        }
         timeout.max(MIN_HEARTBEAT_TIMEOUT)
     }
 
+    /// Extends `responds_until` from `awake_at`, a time at which the process is known to have been running.
     fn keep_responding(&mut self, awake_at: Mono) {
         let longest_gap = self.config.session_timeout.max(2 * self.config.heartbeat_interval);
         self.responds_until = self.responds_until.max(awake_at.after(longest_gap));
@@ -234,10 +265,12 @@ impl BrokerLifecycle {
     /// Whether the applied metadata contains this incarnation's registration. Until then no replica takes a
     /// role, because older metadata describes a previous incarnation (KAFKA-10527).
     pub fn sees_itself(&self) -> bool {
-        matches!((self.phase, self.own), (Phase::Registered(epoch), Some(own)) if own.broker_epoch == epoch)
+        let Phase::Registered(epoch) = self.phase else { return false };
+        self.own.is_some_and(|own| own.broker_epoch == epoch)
     }
 
-    /// Checks the registration in committed metadata, before the replicas act on it. Otherwise:
+    /// Fails if `registered`, the epoch of this broker id in committed metadata, belongs to a later process.
+    /// Call it before the replicas act on that metadata. Otherwise:
     ///
     /// 1. Broker 1 freezes and is fenced. A replacement registers, and is elected.
     /// 2. The old process wakes up, reads that broker 1 leads, and acknowledges writes that nobody else has.
@@ -257,59 +290,74 @@ impl BrokerLifecycle {
 
     /// When [`BrokerLifecycle::tick`] has something to do.
     pub fn next_wake(&self) -> Option<Mono> {
-        let stop = self.stopping.map(|stopping| self.stop_limit(stopping));
-        let own = match self.phase {
-            Phase::Registering => Some(self.next.min(self.started.after(self.config.registration_timeout))),
+        let timer = match self.phase {
+            Phase::Registering => Some(self.next.min(self.registration_deadline())),
             Phase::Registered(_) if self.heartbeat_in_flight => None,
             Phase::Registered(_) => Some(self.next),
             Phase::Ended => return None,
         };
-        own.into_iter().chain(stop).min()
+        let shutdown = self.stopping.map(|stopping| self.shutdown_deadline(stopping));
+        [timer, shutdown].into_iter().flatten().min()
     }
 
-    fn stop_limit(&self, stopping: Stopping) -> Mono {
-        stopping
-            .since
-            .after(self.config.shutdown_timeout)
-            .min(stopping.last_response.after(self.config.session_timeout))
+    /// When a broker that is still not registered gives up.
+    fn registration_deadline(&self) -> Mono {
+        self.started.after(self.config.registration_timeout)
+    }
+
+    /// When a controlled shutdown proceeds without the controller's approval.
+    fn shutdown_deadline(&self, stopping: Stopping) -> Mono {
+        let timed_out_at = stopping.since.after(self.config.shutdown_timeout);
+        let no_controller_at = stopping.last_response.after(self.config.session_timeout);
+        timed_out_at.min(no_controller_at)
     }
 
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
         if let Some(stopping) = self.stopping
             && self.phase != Phase::Ended
-            && now >= self.stop_limit(stopping)
+            && now >= self.shutdown_deadline(stopping)
         {
             let timed_out = now >= stopping.since.after(self.config.shutdown_timeout);
-            self.end(if timed_out { ShutDown::TimedOut } else { ShutDown::NoController }, out);
+            let reason = if timed_out { ShutDown::TimedOut } else { ShutDown::NoController };
+            self.end(reason, out);
         }
+
         match self.phase {
-            Phase::Registering => {
-                if now >= self.started.after(self.config.registration_timeout) {
-                    self.phase = Phase::Ended;
-                    out.push(LifecycleEffect::GiveUp { last: self.last_code });
-                } else if now >= self.next {
-                    self.attempt += 1;
-                    self.next = now.after(self.config.heartbeat_interval);
-                    out.push(LifecycleEffect::Register { attempt: self.attempt });
-                }
-            }
-            Phase::Registered(broker_epoch) => {
-                if !self.heartbeat_in_flight && now >= self.next {
-                    self.heartbeat_in_flight = true;
-                    self.last_heartbeat = now;
-                    self.heartbeat_again = false;
-                    self.next = now.after(self.config.heartbeat_interval);
-                    out.push(LifecycleEffect::SendHeartbeat(Heartbeat {
-                        broker_epoch,
-                        metadata_offset: self.metadata_offset,
-                        want_fence: !self.ready,
-                        want_shut_down: self.stopping.is_some(),
-                    }));
-                }
-            }
+            Phase::Registering => self.maybe_register(now, out),
+            Phase::Registered(broker_epoch) => self.maybe_send_heartbeat(now, broker_epoch, out),
             Phase::Ended => {}
         }
+    }
+
+    /// Sends the next registration attempt if it is due, or gives up after the registration timeout.
+    fn maybe_register(&mut self, now: Mono, out: &mut Vec<LifecycleEffect>) {
+        if now >= self.registration_deadline() {
+            self.phase = Phase::Ended;
+            out.push(LifecycleEffect::GiveUp { last: self.last_code });
+        } else if now >= self.next {
+            self.attempt += 1;
+            self.next = now.after(self.config.heartbeat_interval);
+            out.push(LifecycleEffect::Register { attempt: self.attempt });
+        }
+    }
+
+    fn maybe_send_heartbeat(&mut self, now: Mono, broker_epoch: BrokerEpoch, out: &mut Vec<LifecycleEffect>) {
+        if self.heartbeat_in_flight || now < self.next {
+            return;
+        }
+
+        self.heartbeat_in_flight = true;
+        self.last_heartbeat = now;
+        self.heartbeat_again = false;
+        self.next = now.after(self.config.heartbeat_interval);
+
+        out.push(LifecycleEffect::SendHeartbeat(Heartbeat {
+            broker_epoch,
+            metadata_offset: self.metadata_offset,
+            want_fence: !self.ready,
+            want_shut_down: self.stopping.is_some(),
+        }));
     }
 
     /// Handles a registration response; `Err(None)` means that no controller responded. Responses to earlier
@@ -324,6 +372,7 @@ impl BrokerLifecycle {
         if self.phase != Phase::Registering {
             return;
         }
+
         match response {
             Ok(broker_epoch) => {
                 self.phase = Phase::Registered(broker_epoch);
@@ -334,6 +383,8 @@ impl BrokerLifecycle {
                     // The metadata arrived before the response.
                     out.push(LifecycleEffect::SeesItself);
                 }
+
+                // The first heartbeat is due at once.
                 self.tick(now, out);
             }
             Err(code) => {
@@ -343,7 +394,8 @@ impl BrokerLifecycle {
         }
     }
 
-    /// The broker has applied the metadata up to here.
+    /// Records that the broker has applied the metadata up to `offset`. `own` is the registration that this
+    /// metadata has for its broker id.
     pub fn metadata(
         &mut self,
         now: Mono,
@@ -354,6 +406,7 @@ impl BrokerLifecycle {
         let saw_itself = self.sees_itself();
         self.metadata_offset = self.metadata_offset.max(Some(offset));
         self.own = own;
+
         if !saw_itself && self.sees_itself() {
             out.push(LifecycleEffect::SeesItself);
             self.heartbeat_now(now, out);
@@ -375,6 +428,7 @@ impl BrokerLifecycle {
         if self.stopping.is_some() || self.phase == Phase::Ended {
             return;
         }
+
         self.stopping = Some(Stopping { since: now, last_response: now });
         match self.phase {
             Phase::Registered(_) => self.heartbeat_now(now, out),
@@ -390,28 +444,14 @@ impl BrokerLifecycle {
         out: &mut Vec<LifecycleEffect>,
     ) {
         self.heartbeat_in_flight = false;
-        match response {
-            // The controller renewed the session at that time or later, so it lasts at least as long there.
-            Ok(_) => self.keep_responding(self.last_heartbeat),
-            Err(Some(ErrorCode::StaleBrokerEpoch)) => {}
-            Err(_) if now < self.responds_until => self.keep_responding(now),
-            Err(_) if self.last_heartbeat >= self.responds_until => self.keep_responding(self.last_heartbeat),
-            // It may have failed only because of the freeze.
-            Err(_) => {}
-        }
+        self.update_responds_until(now, response);
         if self.phase == Phase::Ended {
             return;
         }
+
         match response {
             Ok(response) => {
-                if response.fenced != self.fenced {
-                    self.fenced = response.fenced;
-                    out.push(if response.fenced {
-                        LifecycleEffect::Fenced
-                    } else {
-                        LifecycleEffect::Unfenced
-                    });
-                }
+                self.set_fenced(response.fenced, out);
                 if let Some(stopping) = &mut self.stopping {
                     stopping.last_response = now;
                     if response.should_shut_down {
@@ -421,12 +461,10 @@ impl BrokerLifecycle {
                     self.next = self.next.min(now.after(SHUTDOWN_HEARTBEAT));
                 }
             }
-            // The operator has unregistered it, so a quick retry cannot help.
+            // The operator has unregistered this broker, so a quick retry cannot help.
             Err(Some(code @ ErrorCode::BrokerIdNotRegistered)) => {
                 out.push(LifecycleEffect::HeartbeatRefused { code });
-                if !std::mem::replace(&mut self.fenced, true) {
-                    out.push(LifecycleEffect::Fenced);
-                }
+                self.set_fenced(true, out);
             }
             Err(code) => {
                 self.next = self.next.min(now.after(RETRY_BACKOFF));
@@ -435,8 +473,34 @@ impl BrokerLifecycle {
                 }
             }
         }
+
         if self.heartbeat_again {
             self.heartbeat_now(now, out);
+        }
+    }
+
+    /// Decides whether the outcome of a heartbeat lets the broker go on responding to clients.
+    fn update_responds_until(&mut self, now: Mono, response: Result<HeartbeatResponse, Option<ErrorCode>>) {
+        let sent_at = self.last_heartbeat;
+        match response {
+            // The controller renewed the session at `sent_at` or later, so it lasts at least as long there.
+            Ok(_) => self.keep_responding(sent_at),
+            // Another process may have replaced this one.
+            Err(Some(ErrorCode::StaleBrokerEpoch)) => {}
+            // The process has not been frozen for a session, and a leader serves without controllers.
+            Err(_) if now < self.responds_until => self.keep_responding(now),
+            // The heartbeat was sent after the freeze, so the broker has tried to learn of a successor.
+            Err(_) if sent_at >= self.responds_until => self.keep_responding(sent_at),
+            // The heartbeat was in flight during the freeze, and may have failed only because of that.
+            Err(_) => {}
+        }
+    }
+
+    /// Records whether the broker is fenced, and reports a change to the runtime.
+    fn set_fenced(&mut self, fenced: bool, out: &mut Vec<LifecycleEffect>) {
+        if fenced != self.fenced {
+            self.fenced = fenced;
+            out.push(if fenced { LifecycleEffect::Fenced } else { LifecycleEffect::Unfenced });
         }
     }
 
@@ -445,6 +509,7 @@ impl BrokerLifecycle {
         if !matches!(self.phase, Phase::Registered(_)) {
             return;
         }
+
         if self.heartbeat_in_flight {
             self.heartbeat_again = true;
         } else {
@@ -453,9 +518,10 @@ impl BrokerLifecycle {
         }
     }
 
-    fn end(&mut self, why: ShutDown, out: &mut Vec<LifecycleEffect>) {
+    /// Ends the lifecycle, and tells the runtime that the process may exit.
+    fn end(&mut self, reason: ShutDown, out: &mut Vec<LifecycleEffect>) {
         self.phase = Phase::Ended;
-        out.push(LifecycleEffect::ShutDownNow(why));
+        out.push(LifecycleEffect::ShutDownNow(reason));
     }
 }
 
