@@ -10,12 +10,12 @@ pub enum Severity {
     /// The files are intact, but a crash has cut off committed records. The replica leads with them only if
     /// no follower has more.
     Shortened,
-    /// The files may be an older copy, or the controllers may be. As with a shortened log, but a follower
-    /// with a later leader epoch has more whatever its length: that epoch's leader has replaced the end of
-    /// this log.
+    /// The files, or the controllers' metadata, may be an older copy. The log is treated like a shortened
+    /// one, except that a follower with a later leader epoch counts as more complete whatever its length:
+    /// that epoch's leader has replaced the end of this log.
     Outdated,
-    /// The files were restored after the source of a repair was lost, and that source may have committed more.
-    /// The replica leads with them only if the operator accepts that.
+    /// The files were restored after the source of a repair was lost, and that source may have committed
+    /// more. The replica leads with them only if the operator accepts that.
     Restored,
     /// The log end is known, but the files must not be changed.
     ReadOnly,
@@ -38,5 +38,6 @@ pub struct ReplicaDamage {
     pub reason: String,
     /// What the replica can still do.
     pub severity: Severity,
+    /// The leader epoch in which damage was first found. The replica does not fetch in a later one.
     pub(crate) found_in: LeaderEpoch,
 }

@@ -40,7 +40,8 @@ impl Replica {
         self.state().is_some_and(|replica| replica.is_older_copy)
     }
 
-    /// Whether this replica leads, and either may write or will within seconds, unless it hands over.
+    /// Whether this replica leads with a log that is writable or is expected to be. A shortened or outdated
+    /// log becomes writable within seconds, unless a follower with a more complete one takes over.
     pub fn expects_writes(&self) -> bool {
         let Some((_, replica)) = self.as_leader() else { return false };
         seeded_bug!(replica.config, NotCoordinatorWhileAwaitingFollowers => return !replica.is_read_only());
@@ -50,28 +51,45 @@ impl Replica {
     /// Forgets damage that retention or DeleteRecords has removed from the log. Returns whether it did.
     pub fn clear_deleted_damage(&mut self, out: &mut Vec<Effect>) -> bool {
         let cleared = self.run(out, |_, replica, _| {
-            let start = replica.log.start_offset();
-            Ok(replica.damage.take_if(|it| {
-                // Damage that begins below the log start can extend beyond it.
-                matches!(it.severity, Severity::Unreadable(at) if at < start)
-                    && replica.log.reader().verify(start, 1).is_ok()
-            }))
+            let log_start = replica.log.start_offset();
+            let Some(damage) = &replica.damage else { return Ok(false) };
+            let Severity::Unreadable(damaged_at) = damage.severity else { return Ok(false) };
+            if damaged_at >= log_start {
+                return Ok(false);
+            }
+
+            // Damage that begins below the log start can extend beyond it.
+            let is_first_batch_intact = replica.log.reader().verify(log_start, 1).is_ok();
+            if is_first_batch_intact {
+                replica.damage = None;
+            }
+            Ok(is_first_batch_intact)
         });
-        cleared.flatten().inspect(|_| out.push(Effect::AskChanged)).is_some()
+
+        let is_cleared = cleared.unwrap_or(false);
+        if is_cleared {
+            // The damage may have kept the replica from fetching.
+            out.push(Effect::AskChanged);
+        }
+        is_cleared
     }
 
     /// Takes a shortened, outdated or restored log as it is. A leader starts to accept writes.
     pub fn accept_log_end(&mut self, out: &mut Vec<Effect>) {
         self.run(out, |role, replica, out| {
-            let intact = |it: &mut ReplicaDamage| {
-                matches!(it.severity, Severity::Shortened | Severity::Outdated | Severity::Restored)
-            };
-            if replica.damage.take_if(intact).is_none() {
+            let has_intact_files = replica.damage.as_ref().is_some_and(|damage| {
+                matches!(damage.severity, Severity::Shortened | Severity::Outdated | Severity::Restored)
+            });
+            if !has_intact_files {
                 return Ok(());
             }
+
+            replica.damage = None;
             replica.maybe_trust_older_copy();
+
             if let Some(leader) = role.as_leader() {
-                // The checkpoint written below includes the change.
+                // A leader accepts writes once the start of its epoch is on disk. `write_epochs` builds its
+                // own checkpoint, so the one that `assign_epoch` returns is not needed.
                 let _ = replica.log.assign_epoch(replica.leader_epoch, leader.epoch_start);
                 out.push(replica.write_epochs());
             }
@@ -87,7 +105,8 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// A read-only replica is in the ISR only until it has a successor, which proves nothing about its log.
+    /// Stops treating the log as an older copy once the replica is in sync. For a read-only replica, being in
+    /// the ISR proves nothing about its log: it stays there only until it has a successor.
     pub(crate) fn maybe_trust_older_copy(&mut self) {
         let is_in_sync = self.in_isr && !self.is_read_only();
         seeded_bug!(self.config, OlderCopyTrustedInIsr => let is_in_sync = self.in_isr);
@@ -96,7 +115,8 @@ impl ReplicaState {
         }
     }
 
-    /// `leader` is this replica's role, if it leads.
+    /// Records and reports damage, unless damage at least as severe is known. If the log is then read-only,
+    /// the replica stops fetching and writing. `leader` is this replica's role, if it leads.
     pub(crate) fn mark_damaged(
         &mut self,
         leader: Option<&mut Leader>,
@@ -107,9 +127,12 @@ impl ReplicaState {
         if self.damage.as_ref().is_some_and(|known| known.severity >= severity) {
             return;
         }
+
         let found_in = self.damage.as_ref().map_or(self.leader_epoch, |known| known.found_in);
         self.damage = Some(ReplicaDamage { reason: reason.clone(), severity, found_in });
+
         if self.is_read_only() {
+            // Responses to the fetches in flight must not be appended.
             self.fetch_generation += 1;
             if let Some(leader) = leader {
                 leader.accepts_writes = false;
@@ -117,6 +140,7 @@ impl ReplicaState {
             }
             out.push(Effect::AskChanged);
         }
+
         out.push(Effect::LogFailed { error: reason, reach: Reach::Replica });
     }
 }

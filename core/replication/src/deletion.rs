@@ -24,35 +24,44 @@ impl Replica {
     /// Deletes the records below an offset, which must not exceed the high watermark. `None` deletes all
     /// committed records.
     pub fn delete_records(&mut self, below: Option<Offset>, out: &mut Vec<Effect>) -> Deletion {
-        self.run(out, |role, replica, out| {
+        let deletion = self.run(out, |role, replica, out| {
             if replica.is_read_only() {
                 return Ok(Deletion::Refused(NotServed::Offline));
             }
             let Some(leader) = role.as_leader_mut() else {
                 return Ok(Deletion::Refused(NotServed::NotLeader));
             };
-            if !replica.log.config().delete {
+            let policy_allows_deletion = replica.log.config().delete;
+            if !policy_allows_deletion {
                 return Ok(Deletion::Compacted);
             }
+
             let below = below.unwrap_or(replica.high_watermark);
             if below < Offset::ZERO || below > replica.high_watermark {
                 return Ok(Deletion::OutOfRange);
             }
-            out.extend(replica.log.advance_start(below)?.map(Effect::SaveEpochs));
+
+            if let Some(checkpoint) = replica.log.advance_start(below)? {
+                out.push(Effect::SaveEpochs(checkpoint));
+            }
+            // Followers learn the new log start from a fetch response.
             leader.wake_streams(out);
             Ok(Deletion::Begun(below))
-        })
-        .unwrap_or(Deletion::Refused(NotServed::Offline))
+        });
+        deletion.unwrap_or(Deletion::Refused(NotServed::Offline))
     }
 
     /// The lowest log start offset among the leader and its live followers. `None` if this replica is not the
     /// leader or a live follower has not reported its offset.
     pub fn low_watermark(&self) -> Option<Offset> {
         let (leader, replica) = self.as_leader()?;
-        leader
-            .followers
-            .iter()
-            .filter(|(id, _)| replica.is_eligible(**id))
-            .try_fold(replica.log.start_offset(), |low, (_, progress)| Some(low.min(progress.log_start?)))
+
+        let mut lowest = replica.log.start_offset();
+        for (follower, progress) in &leader.followers {
+            if replica.is_eligible(*follower) {
+                lowest = lowest.min(progress.log_start?);
+            }
+        }
+        Some(lowest)
     }
 }

@@ -26,8 +26,8 @@ pub enum ReplicaEvent {
         high_watermark: Offset,
         /// The committed ISR.
         isr: BTreeSet<BrokerId>,
-        /// Whether the replica may lack committed records. Those from `epoch_start` are lost, and its records
-        /// from `high_watermark` may differ from the committed ones.
+        /// Whether the replica may lack committed records. Those from `epoch_start` are lost, and its
+        /// records from `high_watermark` may differ from the committed ones.
         unclean: bool,
         /// Whether it will hand over to a follower that has more records.
         #[serde(skip)]
@@ -109,9 +109,11 @@ pub enum ReplicaEvent {
         reason: Reason,
         /// The broker that sent the request.
         broker: BrokerId,
+        /// The leader epoch in the request.
         their_epoch: LeaderEpoch,
         /// This replica's leader epoch.
         our_epoch: LeaderEpoch,
+        /// The broker epoch in the request.
         broker_epoch: BrokerEpoch,
     },
     /// The log was truncated.
@@ -183,7 +185,8 @@ pub enum IsrDecision {
 }
 
 impl IsrDecision {
-    /// Classifies a change. `committed` is the ISR in the latest metadata.
+    /// Classifies a change by whether it is the one that the leader has pending. `isr` is the leader's state
+    /// before the change, and `committed` is the ISR that the controller has committed.
     pub(crate) fn of(isr: &Isr, committed: &BTreeSet<BrokerId>) -> IsrDecision {
         match isr.state() {
             IsrState::Growing { .. } if isr.proposed() == *committed => IsrDecision::ExpandConfirmed,
@@ -203,7 +206,8 @@ impl IsrDecision {
 }
 
 impl ReplicaEvent {
-    /// Whether the event depends on the ability to change the ISR.
+    /// Whether the event is an ISR proposal, or a failed write that an ISR change could have avoided. Such
+    /// changes need a controller, so the broker notes on these events if the controllers do not respond.
     pub const fn is_about_isr(&self) -> bool {
         matches!(
             self,
@@ -224,15 +228,27 @@ impl ReplicaEvent {
     }
 }
 
+/// Displays broker ids separated by commas: `1,2,3`.
 struct Members<'a>(&'a BTreeSet<BrokerId>);
 
 impl fmt::Display for Members<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (n, member) in self.0.iter().enumerate() {
-            write!(f, "{}{member}", if n == 0 { "" } else { "," })?;
+        for (index, member) in self.0.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "," };
+            write!(f, "{separator}{member}")?;
         }
         Ok(())
     }
+}
+
+/// Writes one entry of the list of out-of-sync replicas in the "Shrinking ISR" message.
+fn write_lagging_replica(f: &mut fmt::Formatter<'_>, replica: &LaggingReplica) -> fmt::Result {
+    let end = replica.log_end.map_or_else(|| "unknown".to_owned(), |end| end.to_string());
+    write!(f, " (brokerId: {}, endOffset: {end}", replica.broker)?;
+    if let Some(ms) = replica.caught_up_ms_ago {
+        write!(f, ", last caught up {ms} ms ago")?;
+    }
+    f.write_str(")")
 }
 
 impl fmt::Display for ReplicaEvent {
@@ -284,12 +300,10 @@ impl fmt::Display for ReplicaEvent {
                     Members(from),
                     Members(to)
                 )?;
-                behind.iter().try_for_each(|it| {
-                    let end = it.log_end.map_or_else(|| "unknown".to_owned(), |end| end.to_string());
-                    write!(f, " (brokerId: {}, endOffset: {end}", it.broker)?;
-                    it.caught_up_ms_ago.map_or(Ok(()), |ms| write!(f, ", last caught up {ms} ms ago"))?;
-                    f.write_str(")")
-                })
+                for replica in behind {
+                    write_lagging_replica(f, replica)?;
+                }
+                Ok(())
             }
             ReplicaEvent::IsrExpand { from, to, follower_log_end, high_watermark, .. } => write!(
                 f,
@@ -369,7 +383,7 @@ impl fmt::Display for ReplicaEvent {
             ReplicaEvent::Refusal { few, .. } => {
                 write!(f, "Refused a write with NOT_ENOUGH_REPLICAS: {few}")
             }
-            ReplicaEvent::Timeout(late) => write!(f, "A write timed out: {late}"),
+            ReplicaEvent::Timeout(uncommitted) => write!(f, "A write timed out: {uncommitted}"),
             ReplicaEvent::Offline { reason } => write!(f, "The replica is offline: {reason}"),
         }
     }

@@ -27,8 +27,15 @@ impl Replica {
     pub fn log_synced(&mut self, now: Mono, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, out| {
             let Some(awaited) = replica.awaiting_sync.take() else { return };
-            let rest = awaited.start.max(replica.log.recovery_point())..awaited.end;
-            replica.awaiting_sync = Some(rest).filter(|rest| !rest.is_empty());
+
+            // Records that were appended during the sync may have to wait for the next one.
+            let synced_end = replica.log.recovery_point();
+            let unsynced = awaited.start.max(synced_end)..awaited.end;
+            if !unsynced.is_empty() {
+                replica.awaiting_sync = Some(unsynced);
+            }
+
+            // An `acks=1` write waits only for the sync. An `acks=all` write waits for the high watermark.
             for (ticket, written) in leader.purgatory.take_synced(replica.flushed_end()) {
                 out.push(Effect::Produced { ticket, done: ProduceDone::Committed(written) });
             }
@@ -49,7 +56,10 @@ impl ReplicaState {
         if !self.group_commit {
             return self.flush(out);
         }
-        self.awaiting_sync = Some(from.min(self.flushed_end())..self.log.end_offset());
+
+        // Earlier records may still be waiting for their sync.
+        let first_unsynced = from.min(self.flushed_end());
+        self.awaiting_sync = Some(first_unsynced..self.log.end_offset());
         out.push(Effect::SyncDue(SyncUpto::End));
         Ok(())
     }
@@ -57,8 +67,8 @@ impl ReplicaState {
     /// Syncs the log before it returns.
     pub(crate) fn flush(&mut self, out: &mut Vec<Effect>) -> Result<(), LogError> {
         match self.log.sync() {
-            // The append synced the directory, and the records are synced first. Only files that recovery can
-            // rebuild remain.
+            // A lack of space or file descriptors does not endanger the records: they are synced first, and
+            // the append has synced the directory. Only files that recovery can rebuild are left for a retry.
             Err(error) if error.is_resource_exhaustion() => out.push(Effect::SyncDue(SyncUpto::End)),
             result => result?,
         }

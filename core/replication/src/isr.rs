@@ -17,7 +17,9 @@ use crate::invariant::invariant;
 /// The in-sync replicas as the leader knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Isr {
+    /// The members, including the leader, that the controller is last known to have committed.
     committed: BTreeSet<BrokerId>,
+    /// The version of `committed`, on which a proposal builds.
     partition_epoch: PartitionEpoch,
     state: IsrState,
 }
@@ -91,10 +93,13 @@ impl Isr {
 
     /// How many members the maximal ISR has.
     pub fn maximal_len(&self) -> usize {
-        self.committed.len() + usize::from(matches!(self.state, IsrState::Growing { .. }))
+        match self.state {
+            IsrState::Growing { .. } => self.committed.len() + 1,
+            IsrState::Committed | IsrState::Shrinking { .. } => self.committed.len(),
+        }
     }
 
-    /// The ISR that the pending change proposes.
+    /// The ISR that the pending change proposes, or the committed one if no change is pending.
     pub fn proposed(&self) -> BTreeSet<BrokerId> {
         match &self.state {
             IsrState::Committed => self.committed.clone(),

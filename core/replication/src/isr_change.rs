@@ -36,17 +36,21 @@ impl Replica {
 
     /// Postpones an ISR check that is overdue by a whole interval. Call it before a tick.
     ///
-    /// The leader itself has then been paused, or has waited for its disk, and could take no fetch. Its followers
-    /// would all seem to lag. The next check is made however late it is, so that a slow leader still shrinks its ISR.
+    /// The leader itself has then been paused, or has waited for its disk, and could serve no fetch. Its
+    /// followers would all seem to lag. The next check is made however late it is, so that a slow leader
+    /// still shrinks its ISR.
     pub fn postpone_late_isr_check(&mut self, now: Mono) {
         let Some(Online { role, state }) = self.online_mut() else { return };
         let Some(leader) = role.as_leader_mut() else { return };
+
+        // The same pause would make followers look like stragglers.
         if let Some(limit) = state.config.straggler_wait {
             leader.watched_writes.postpone_after_pause(now, limit);
         }
 
         let interval = state.config.isr_check_interval();
-        if now.since(leader.next_isr_check) >= interval && !leader.is_isr_check_postponed {
+        let is_overdue = now.since(leader.next_isr_check) >= interval;
+        if is_overdue && !leader.is_isr_check_postponed {
             leader.next_isr_check = now.after(interval);
             leader.is_isr_check_postponed = true;
         }
@@ -65,9 +69,12 @@ impl Leader {
         }
         self.next_isr_check = now.after(replica.config.isr_check_interval());
         self.is_isr_check_postponed = false;
+
+        // Only one change may be pending at a time.
         if self.isr.in_flight() {
             return;
         }
+
         let mut out_of_sync = BTreeSet::new();
         for (follower, progress) in &mut self.followers {
             if self.isr.committed().contains(follower) {
@@ -77,6 +84,7 @@ impl Leader {
                 }
             }
         }
+
         if out_of_sync.is_empty() {
             self.maybe_expand_isr_with_parked(replica, now, out);
         } else {
@@ -92,10 +100,12 @@ impl Leader {
         follower: BrokerId,
         out: &mut Vec<Effect>,
     ) {
+        // A broker that is fenced or shutting down may not join (KIP-841), nor may a recent straggler.
         let is_barred = !replica.is_eligible(follower) || self.holds.contains(follower);
         if self.isr.in_flight() || self.isr.committed().contains(&follower) || is_barred {
             return;
         }
+
         // A parked stream can outlive its follower's assignment.
         let Some(progress) = self.followers.get(&follower) else { return };
         let Some(log_end) = progress.acknowledged else { return };
@@ -107,7 +117,7 @@ impl Leader {
 
         // Reaching the high watermark is not enough, because a new leader's may be stale (KAFKA-7128):
         //
-        // 1. Leader 1 commits up to offset 10 and dies. Broker 2 has those records, but a high watermark of 5.
+        // 1. Leader 1 commits up to offset 10 and dies. Broker 2 has those records, but high watermark 5.
         // 2. Broker 2 is elected. Follower 3 reaches offset 5 and joins.
         // 3. Broker 2 dies. Broker 3 is elected, without the offsets from 5 to 9.
         //
@@ -115,8 +125,8 @@ impl Leader {
         let has_earlier_epochs = log_end >= self.epoch_start;
         seeded_bug!(replica.config, JoinWithoutEpochStart => let has_earlier_epochs = true);
 
-        // A follower that cannot append would leave again. It joins only to commit the records that it has, so
-        // that they can be deleted.
+        // A follower that cannot append would leave again. It joins only to commit the records that it has,
+        // so that they can be deleted.
         let is_useful =
             !progress.cannot_append || (self.is_under_min_isr(replica) && log_end > replica.high_watermark);
 
@@ -133,6 +143,7 @@ impl Leader {
         now: Mono,
         out: &mut Vec<Effect>,
     ) {
+        // A follower can have several parked streams. The list is sorted, so they are adjacent.
         let mut parked: Vec<BrokerId> = self.parked_streams.iter().map(|(id, _)| *id).collect();
         parked.dedup();
         for follower in parked {
@@ -140,8 +151,8 @@ impl Leader {
         }
     }
 
-    /// Proposes to remove a follower that cannot append without waiting for the lag time, if the others can
-    /// commit without it.
+    /// Proposes to remove a follower that has run out of disk space or file descriptors, if the others can
+    /// commit without it. It does not wait for `replica.lag.time.max.ms`.
     pub(crate) fn maybe_remove_full_follower(
         &mut self,
         replica: &ReplicaState,
@@ -150,11 +161,14 @@ impl Leader {
         out: &mut Vec<Effect>,
     ) {
         let isr = self.isr.committed();
-        if !self.isr.in_flight() && isr.contains(&follower) && isr.len() > replica.effective_min_isr() {
+        let others_can_commit = isr.len() > replica.effective_min_isr();
+        if !self.isr.in_flight() && isr.contains(&follower) && others_can_commit {
             self.propose_shrink(replica, now, [follower].into(), Reason::CannotAppend, out);
         }
     }
 
+    /// Marks the removal of `leaving` as pending and sends it to the controller. No other change may be
+    /// pending.
     pub(crate) fn propose_shrink(
         &mut self,
         replica: &ReplicaState,
@@ -168,9 +182,11 @@ impl Leader {
             !leaving.contains(&replica.broker_id),
             "the leader would remove itself from the ISR"
         );
+
         let behind = leaving.iter().map(|id| LaggingReplica::of(*id, &self.followers[id], now)).collect();
         self.isr.shrink(leaving);
         self.isr_proposed_at = now;
+
         out.push(Effect::Emit(ReplicaEvent::IsrShrink {
             reason,
             from: self.isr.committed().clone(),
@@ -182,6 +198,8 @@ impl Leader {
         out.push(Effect::ProposeIsr(self.pending_proposal(replica)));
     }
 
+    /// Marks the addition of `follower` as pending and sends it to the controller. No other change may be
+    /// pending. The high watermark waits for the follower from here on.
     pub(crate) fn propose_expansion(
         &mut self,
         replica: &ReplicaState,
@@ -195,8 +213,10 @@ impl Leader {
             self.followers.contains_key(&follower),
             "broker {follower} is not an assigned follower"
         );
+
         self.isr.grow(follower);
         self.isr_proposed_at = now;
+
         out.push(Effect::Emit(ReplicaEvent::IsrExpand {
             reason: Reason::CaughtUp,
             from: self.isr.committed().clone(),
@@ -210,6 +230,7 @@ impl Leader {
     /// The pending change, with the broker epoch at which each member was in sync.
     fn pending_proposal(&self, replica: &ReplicaState) -> IsrProposal {
         invariant!("I3", self.isr.in_flight(), "no ISR change is pending");
+
         let broker_epoch = |member: BrokerId| {
             if member == replica.broker_id {
                 replica.brokers.get(&member).map(|broker| broker.epoch)
@@ -224,6 +245,8 @@ impl Leader {
         }
     }
 
+    /// Commits, reverts, keeps or resends the pending change. A response to any other proposal is ignored.
+    ///
     /// A pending change ends only on proof of what the controller did. After a timeout it may have been
     /// committed, so going back to the old ISR could drop a replica that the controller can elect.
     fn handle_isr_response(
@@ -242,6 +265,7 @@ impl Leader {
         if !is_pending {
             return;
         }
+
         let rejected = |reason| {
             let wanted = proposed.clone();
             let partition_epoch = proposal.partition_epoch;
@@ -249,11 +273,11 @@ impl Leader {
         };
         match response {
             IsrResponse::Accepted { isr, leader_epoch, partition_epoch } => {
+                let is_changed = partition_epoch > proposal.partition_epoch;
                 // An equal partition epoch means that the ISR already matched the proposal (KAFKA-12751).
-                let is_decided = leader_epoch == replica.leader_epoch
-                    && (partition_epoch > proposal.partition_epoch
-                        || (partition_epoch == proposal.partition_epoch && isr == proposed));
-                if is_decided {
+                let already_matched = partition_epoch == proposal.partition_epoch && isr == proposed;
+
+                if leader_epoch == replica.leader_epoch && (is_changed || already_matched) {
                     let event = self.commit_isr(replica, isr, partition_epoch);
                     out.push(Effect::Emit(event));
                     self.maybe_increment_high_watermark(replica, now, out);
@@ -290,18 +314,23 @@ impl Leader {
         metadata: &PartitionMetadata,
         out: &mut Vec<Effect>,
     ) {
+        // A reassignment may have removed or added followers.
         self.followers.retain(|follower, _| metadata.replicas.contains(follower));
         for follower in metadata.replicas.iter().filter(|id| **id != replica.broker_id) {
             self.followers.entry(*follower).or_default();
         }
+
         if metadata.partition_epoch > self.isr.partition_epoch() {
             if self.isr.in_flight() {
                 out.push(Effect::WithdrawIsr);
             }
-            let changed = *self.isr.committed() != metadata.isr;
+            let members_changed = *self.isr.committed() != metadata.isr;
             let event = self.commit_isr(replica, metadata.isr.clone(), metadata.partition_epoch);
-            out.extend(changed.then_some(Effect::Emit(event)));
+            if members_changed {
+                out.push(Effect::Emit(event));
+            }
         }
+
         self.maybe_increment_high_watermark(replica, now, out);
         self.maybe_expand_isr_with_parked(replica, now, out);
         self.handle_stragglers(replica, now, out);
@@ -319,6 +348,7 @@ impl Leader {
             partition_epoch >= self.isr.partition_epoch(),
             "the ISR would go back to {partition_epoch}"
         );
+
         let reason = IsrDecision::of(&self.isr, &isr);
         self.isr = Isr::committed_at(isr.clone(), partition_epoch);
         ReplicaEvent::IsrCommitted {

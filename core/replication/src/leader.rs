@@ -21,6 +21,7 @@ use crate::verification::RecentMarkers;
 /// The maximum number of parked streams per follower.
 const MAX_PARKED_STREAMS: usize = 8;
 
+/// The leader role of a replica.
 #[derive(Debug)]
 pub(crate) struct Leader {
     /// The first epoch of this leadership, which lasts while this process leads each following epoch.
@@ -34,22 +35,27 @@ pub(crate) struct Leader {
     pub(crate) isr: Isr,
     /// Every other assigned replica, in the ISR or not.
     pub(crate) followers: BTreeMap<BrokerId, Progress>,
+    /// Where the log ended at recent times, which shows when a member was last caught up.
     pub(crate) samples: CaughtUpSamples,
     /// Throttled followers whose last fetch did not reach the log end, and followers that have not fetched
     /// since their registration changed or their hold ended.
     pub(crate) throttled: BTreeSet<BrokerId>,
+    /// The appended writes whose response waits for the high watermark or for a sync.
     pub(crate) purgatory: Purgatory,
-    /// The waiting writes that may reveal a straggler.
+    /// The waiting writes that may reveal a straggler: a follower that delays a write for longer than
+    /// `minikafka.replica.straggler.ms`.
     pub(crate) watched_writes: WatchedWrites,
     /// The stragglers that may not join the ISR yet.
     pub(crate) holds: Holds,
-    /// A straggler of other partitions, which leaves once no other ISR change is pending.
+    /// A straggler of other partitions, which leaves this ISR too once no other ISR change is pending.
     pub(crate) common_straggler: Option<BrokerId>,
+    /// The last transaction marker of recent producers, so that a late write cannot reopen a transaction.
     pub(crate) markers: RecentMarkers,
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) batch_cache: BatchCache,
     /// Follower streams that wait for this partition to change, in ascending order.
     pub(crate) parked_streams: Vec<(BrokerId, StreamId)>,
+    /// When the ISR is next checked for lagging members.
     pub(crate) next_isr_check: Mono,
     /// See [`Replica::postpone_late_isr_check`](crate::Replica::postpone_late_isr_check).
     pub(crate) is_isr_check_postponed: bool,
@@ -68,16 +74,20 @@ pub(crate) struct Leader {
 impl Leader {
     /// A new leader knows nothing about its followers' logs until they fetch in its epoch.
     pub(crate) fn new(replica: &ReplicaState, now: Mono, metadata: &PartitionMetadata) -> Leader {
-        let followers = metadata.replicas.iter().filter(|id| **id != replica.broker_id);
+        let followers = metadata
+            .replicas
+            .iter()
+            .filter(|id| **id != replica.broker_id)
+            .map(|id| (*id, Progress::at_epoch_start(metadata.isr.contains(id), now)))
+            .collect();
+
         Leader {
             since: metadata.leader_epoch,
             leadership_start: replica.log.end_offset(),
             epoch_start: replica.log.end_offset(),
             accepts_writes: false,
             isr: Isr::committed_at(metadata.isr.clone(), metadata.partition_epoch),
-            followers: followers
-                .map(|id| (*id, Progress::at_epoch_start(metadata.isr.contains(id), now)))
-                .collect(),
+            followers,
             samples: CaughtUpSamples::default(),
             throttled: BTreeSet::new(),
             purgatory: Purgatory::default(),
@@ -105,7 +115,7 @@ impl Leader {
         self.markers = std::mem::take(&mut previous.markers);
         self.holds = std::mem::take(&mut previous.holds);
 
-        // Every follower must report its log end again.
+        // Every follower must report its log end again, so its time to acknowledge a write starts over.
         self.watched_writes = std::mem::take(&mut previous.watched_writes);
         self.watched_writes.restart_waits();
     }
@@ -123,11 +133,13 @@ impl Leader {
         !self.accepts_writes && self.disk_full.is_none() && !replica.is_read_only()
     }
 
-    /// Counts the committed ISR only, because the controller may yet reject a pending addition.
+    /// Whether the ISR is below `min.insync.replicas`. Only the committed ISR counts, because the controller
+    /// may yet reject a pending addition.
     pub(crate) fn is_under_min_isr(&self, replica: &ReplicaState) -> bool {
         self.isr.committed().len() < replica.effective_min_isr()
     }
 
+    /// Completes every waiting write with the error `outcome`. Their records stay in the log.
     pub(crate) fn fail_waiting_writes(&mut self, outcome: fn(Written) -> ProduceDone, out: &mut Vec<Effect>) {
         for (ticket, written) in self.purgatory.take_all() {
             out.push(Effect::Produced { ticket, done: outcome(written) });
@@ -142,7 +154,9 @@ impl Leader {
         if let Err(at) = parked.binary_search(&(follower, stream)) {
             parked.insert(at, (follower, stream));
         }
-        if parked.iter().filter(|(id, _)| *id == follower).count() > MAX_PARKED_STREAMS
+
+        let streams_of_follower = parked.iter().filter(|(id, _)| *id == follower).count();
+        if streams_of_follower > MAX_PARKED_STREAMS
             && let Some(at) = parked.iter().position(|&(id, other)| id == follower && other != stream)
         {
             // The oldest stream is probably closed. If not, it fetches and parks again.
@@ -151,6 +165,7 @@ impl Leader {
         }
     }
 
+    /// Unparks every follower stream, so that its session serves this partition again.
     pub(crate) fn wake_streams(&mut self, out: &mut Vec<Effect>) {
         out.extend(self.parked_streams.drain(..).map(|(_, stream)| Effect::WakeStream { stream }));
     }

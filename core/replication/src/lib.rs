@@ -1,4 +1,6 @@
-//! Partition replication: leader and follower roles, the ISR, the high watermark and fetch sessions.
+//! Replicates a partition from its leader to its followers, and decides when a record is committed.
+//!
+//! Read `high_watermark.rs` first. It has the rule for committing, which most other rules exist to protect.
 //!
 //! The crate is synchronous and deterministic. Each input is a method call that takes the current time and
 //! produces [`Effect`]s, which the runtime performs in order after releasing the replica's lock. A
@@ -10,22 +12,34 @@
 //! - [`BrokerLifecycle`]: registration, heartbeats and controlled shutdown.
 //! - [`WriteWindow`]: how many writes of a connection overlap.
 //!
-//! To follow one write, read these files in order. `docs/guide` explains the same rules with experiments.
+//! # One write with `acks=all`
 //!
-//! | File | Rule |
-//! |---|---|
-//! | `produce.rs` | The leader checks a write, appends it and delays the response |
-//! | `follower_fetch.rs` | It serves a follower, and learns how far that has come |
-//! | `fetch_response.rs` | The follower appends |
-//! | `high_watermark.rs` | The leader commits |
-//! | `isr_change.rs` | It proposes to remove or add a follower |
-//! | `role_change.rs` | A replica becomes leader or follower |
-//! | `truncation.rs` | A follower removes what the new leader lacks |
+//! 1. [`Replica::produce`] (`produce.rs`) checks the batch and appends it to the leader's log. The write then
+//!    waits in `purgatory.rs`, and [`Effect::WakeStream`] wakes the followers' fetches.
+//! 2. Each follower's session (`leader_session.rs`) selects the partition, and [`Replica::follower_fetch`]
+//!    (`follower_fetch.rs`) plans the read.
+//! 3. On the follower, [`Replica::fetched`] (`fetch_response.rs`) appends the batch. `follower_session.rs`
+//!    builds the next fetch, which starts at the new log end.
+//! 4. The leader takes that fetch as the follower's acknowledgement (`follower_fetch.rs` again).
+//! 5. Once the entire ISR has the batch, `high_watermark.rs` commits it, and [`Effect::Produced`] completes
+//!    the write. Consumers can then read it (`consumer.rs`).
+//!
+//! `docs/guide/1-one-write.md` and `docs/guide/2-high-watermark.md` explain these steps with experiments.
+//!
+//! # When a broker fails
+//!
+//! | File | Rule | Chapter |
+//! |---|---|---|
+//! | `isr_change.rs` | The leader proposes to remove or add a follower | `docs/guide/3-isr.md` |
+//! | `role_change.rs` | A replica becomes leader or follower | `docs/guide/4-leader-epochs.md` |
+//! | `truncation.rs` | A follower removes what the new leader lacks | `docs/guide/4-leader-epochs.md` |
+//!
+//! # Conventions
 //!
 //! Lines with [`seeded_bug!`](minikafka_model::seeded_bug) break a rule for a test, and can be skipped.
 //!
 //! The rules are Kafka's (KIP-101, KIP-279, KIP-320, KIP-497, KIP-841, KIP-903, KIP-966). The invariants are
-//! listed in docs/internals/invariants.md.
+//! listed in `docs/internals/invariants.md`.
 
 mod available;
 mod batch_cache;
