@@ -30,7 +30,7 @@ pub enum NotServed {
 }
 
 impl NotServed {
-    /// The error code.
+    /// The Kafka error code for the response.
     pub const fn code(self) -> ErrorCode {
         match self {
             NotServed::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -61,9 +61,9 @@ impl fmt::Display for NotServed {
 pub enum Acks {
     /// 0: no response is sent.
     None,
-    /// 1: when the leader has it.
+    /// 1: the response is sent when the leader has the batch.
     Leader,
-    /// -1: when every in-sync replica has it.
+    /// -1: the response is sent when every in-sync replica has the batch.
     All,
 }
 
@@ -98,7 +98,7 @@ pub enum Produced {
 /// Why a batch was not appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProduceRefusal {
-    /// Not the leader (6), or offline (56).
+    /// NOT_LEADER_OR_FOLLOWER (6), or KAFKA_STORAGE_ERROR (56) if the log is offline or read-only.
     NotServed(NotServed),
     /// NOT_ENOUGH_REPLICAS (19).
     NotEnoughReplicas(TooFewReplicas),
@@ -116,7 +116,8 @@ pub enum ProduceRefusal {
         /// The storage error message.
         why: String,
     },
-    /// The producer's state: INVALID_PRODUCER_EPOCH (47), OUT_OF_ORDER_SEQUENCE_NUMBER (45).
+    /// INVALID_PRODUCER_EPOCH (47) or OUT_OF_ORDER_SEQUENCE_NUMBER (45): the batch does not follow its
+    /// producer's previous one.
     Producer {
         /// The idempotence check that failed.
         refusal: ProducerRefusal,
@@ -129,7 +130,7 @@ impl fmt::Display for ProduceRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ProduceRefusal::NotServed(refused) => refused.fmt(f),
-            ProduceRefusal::NotEnoughReplicas(few) => few.fmt(f),
+            ProduceRefusal::NotEnoughReplicas(details) => details.fmt(f),
             ProduceRefusal::Batch(refusal) => refusal.fmt(f),
             ProduceRefusal::LargerThanSegment { size, limit } => {
                 write!(f, "a batch of {size} bytes exceeds the segment size (segment.bytes={limit})")
@@ -165,11 +166,11 @@ impl fmt::Display for TooFewReplicas {
             self.needed,
             self.configured
         )?;
-        if self.missing.is_empty() {
-            Ok(())
-        } else {
-            write!(f, " Missing: {}.", LaggingReplicas(&self.missing))
+
+        if !self.missing.is_empty() {
+            write!(f, " Missing: {}.", LaggingReplicas(&self.missing))?;
         }
+        Ok(())
     }
 }
 
@@ -180,7 +181,8 @@ pub enum ProduceDone {
     Committed(Written),
     /// REQUEST_TIMED_OUT (7): it stays in the log and may still be committed.
     TimedOut(Written),
-    /// Not a result yet: the write expired before its timeout had started. See [`crate::Replica::resume_write`].
+    /// Not a result yet: a pipelined write reached its provisional deadline, but its real timeout counts from
+    /// the response to the request before it. [`crate::Replica::resume_write`] lets it wait again.
     ExpiredEarly(Written),
     /// NOT_LEADER_OR_FOLLOWER (6): another broker leads, or may have led in between.
     LeadershipLost(Written),
@@ -193,7 +195,7 @@ pub enum ProduceDone {
 }
 
 impl ProduceDone {
-    /// The error code.
+    /// The Kafka error code for the response.
     pub const fn code(&self) -> ErrorCode {
         match self {
             ProduceDone::Committed(_) => ErrorCode::None,

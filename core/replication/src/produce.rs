@@ -1,7 +1,7 @@
 //! A write on the leader: it is checked, appended and then acknowledged as its `acks` setting requires.
 //!
-//! The two errors of `acks=all` differ in what they leave behind. NOT_ENOUGH_REPLICAS comes before the append,
-//! so nothing is stored. REQUEST_TIMED_OUT comes after it, so the record may still be committed.
+//! The two errors of `acks=all` differ in what they leave behind. NOT_ENOUGH_REPLICAS comes before the
+//! append, so nothing is stored. REQUEST_TIMED_OUT comes after it, so the record may still be committed.
 
 use std::time::Duration;
 
@@ -50,6 +50,7 @@ impl Replica {
         self.append(now, produce, AppendOrigin::Client, out)
     }
 
+    /// Checks a write, appends it and decides when to respond. Only a leader accepts it.
     pub(crate) fn append(
         &mut self,
         now: Now,
@@ -58,24 +59,29 @@ impl Replica {
         out: &mut Vec<Effect>,
     ) -> Produced {
         let produced = self.run(out, |role, replica, out| {
-            let leader = role.as_leader_mut().ok_or(ProduceRefusal::NotServed(NotServed::NotLeader));
-            match leader.and_then(|leader| {
-                leader.check_writable(replica, now.mono, produce.acks, out).map(|()| leader)
-            }) {
-                Ok(leader) => leader.append_records(replica, now, produce, origin, out),
-                Err(refusal) => {
-                    if let Ok(batch) = &produce.batch {
-                        replica.log.batch_refused(batch.header());
-                    }
-                    Ok(Produced::Refused(refusal))
-                }
+            let refusal = match role.as_leader_mut() {
+                Some(leader) => match leader.check_writable(replica, now.mono, produce.acks, out) {
+                    Ok(()) => return leader.append_records(replica, now, produce, origin, out),
+                    Err(refusal) => refusal,
+                },
+                None => ProduceRefusal::NotServed(NotServed::NotLeader),
+            };
+
+            // The producer will retry this batch, and its next pipelined batch must not overtake it.
+            if let Ok(batch) = &produce.batch {
+                replica.log.batch_refused(batch.header());
             }
+            Ok(Produced::Refused(refusal))
         });
+
+        // There is no result if the replica has no log, or the log failed during this write.
         produced.unwrap_or_else(|| Produced::Refused(ProduceRefusal::NotServed(self.unavailable_error())))
     }
 
-    /// Records that a batch was refused with a retriable error before it reached this replica. A new producer's
-    /// next batch could otherwise become its first, and the retry would pass for a duplicate.
+    /// Records that a batch was refused with a retriable error before it reached this replica.
+    ///
+    /// A producer that the log does not know may start at any sequence. Without this record, its next
+    /// pipelined batch would be accepted as its first, ahead of the retry.
     pub fn batch_refused(&mut self, stamp: ProducerStamp) {
         if let Some(online) = self.online_mut() {
             online.state.log.batch_delayed(stamp);
@@ -89,7 +95,8 @@ impl Replica {
 }
 
 impl ReplicaState {
-    /// Stamps a batch with its offsets and the leader epoch.
+    /// Stamps a batch with its offsets, the leader epoch and, with `LogAppendTime`, the current time. Also
+    /// returns the position to report to the producer. Nothing is appended yet.
     pub(crate) fn assign(
         &self,
         now: Now,
@@ -98,6 +105,7 @@ impl ReplicaState {
     ) -> (Batch<Assigned>, Written) {
         let log_append_time = self.config.log_append_time.then_some(now.wall);
         let batch = batch.assign(base_offset, self.leader_epoch, log_append_time);
+
         let last_offset = batch.header().last_offset();
         let log_start_offset = self.log.start_offset();
         (batch, Written { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
@@ -120,16 +128,22 @@ impl Leader {
         if replica.is_read_only() {
             return Err(ProduceRefusal::NotServed(NotServed::Offline));
         }
+
+        // A new leader takes writes only once the start of its epoch is on disk.
         if !self.accepts_writes {
             return Err(match self.disk_full.clone() {
                 Some(why) => ProduceRefusal::NotWritten { why },
                 None => ProduceRefusal::NotServed(NotServed::NotLeader),
             });
         }
+
         if acks == Acks::All && self.is_under_min_isr(replica) {
             let details = self.describe_small_isr(replica, now);
-            if self.rejection_reported.replace(self.isr.partition_epoch()) != Some(self.isr.partition_epoch())
-            {
+
+            // One event per partition epoch, so that retries do not flood the event log.
+            let partition_epoch = self.isr.partition_epoch();
+            if self.rejection_reported != Some(partition_epoch) {
+                self.rejection_reported = Some(partition_epoch);
                 out.push(Effect::Emit(ReplicaEvent::Refusal {
                     reason: Reason::IsrTooSmall,
                     few: details.clone(),
@@ -157,6 +171,7 @@ impl Leader {
             Ok(batch) => batch,
             Err(invalid) => return refuse(ProduceRefusal::Batch(invalid)),
         };
+
         let size = batch.header().size;
         let limit = replica.log.config().segment_bytes as usize;
         let verdict = match origin {
@@ -167,6 +182,7 @@ impl Leader {
             AppendOrigin::Coordinator => ProducerVerdict::Accept,
         };
         seeded_bug!(replica.config, SequenceNotChecked => let verdict = ProducerVerdict::Accept);
+
         let log_start_offset = replica.log.start_offset();
         let written = match verdict {
             ProducerVerdict::Accept => {
@@ -189,7 +205,8 @@ impl Leader {
         };
 
         if origin == AppendOrigin::Coordinator {
-            // It waits for the high watermark by itself, whatever its `acks`.
+            // A coordinator waits for the high watermark by itself, so a straggler delays it whatever its
+            // `acks`.
             self.watch_write(replica, now.mono, written.last_offset);
         }
         Ok(self.acknowledge_or_delay(
@@ -203,6 +220,9 @@ impl Leader {
     }
 
     /// Appends batches that fit one segment and wakes the followers. A full disk refuses all of them.
+    ///
+    /// The inner error is such a refusal, which leaves the log as it was. The outer error means that the log
+    /// has failed.
     pub(crate) fn append_to_log(
         &mut self,
         replica: &mut ReplicaState,
@@ -210,7 +230,9 @@ impl Leader {
         batches: &[Batch<Assigned>],
         out: &mut Vec<Effect>,
     ) -> Result<Result<(), ProduceRefusal>, LogError> {
+        // A follower that reaches the present log end was caught up until this append.
         self.samples.record(now.mono, replica.log.end_offset(), replica.config.lag_time_max);
+
         let appended = match replica.log.append(batches, now.wall) {
             Ok(appended) => appended,
             Err(error) if error.reach() == Reach::Call => {
@@ -219,22 +241,29 @@ impl Leader {
             }
             Err(error) => return Err(error),
         };
+
         let log_end = replica.log.end_offset();
-        let assigned = batches.last().map(|it| it.header().next_offset());
+        let assigned = batches.last().map(|batch| batch.header().next_offset());
         invariant!("I7", Some(log_end) == assigned, "the log ends at {log_end}, not at {assigned:?}");
         self.disk_full = None;
+
         if !self.followers.is_empty() {
-            batches.iter().for_each(|batch| self.batch_cache.appended(batch));
+            for batch in batches {
+                self.batch_cache.appended(batch);
+            }
         }
-        if let Some(unsynced) = replica.after_append(appended, out) {
-            replica.flush_as_leader(unsynced, out)?;
+        if let Some(first_unsynced) = replica.after_append(appended, out) {
+            replica.flush_as_leader(first_unsynced, out)?;
         }
+
         self.wake_streams(out);
         // A leader that is alone in its ISR commits at once.
         self.maybe_increment_high_watermark(replica, now.mono, out);
         Ok(Ok(()))
     }
 
+    /// Completes an appended write, or puts it in the purgatory to wait.
+    ///
     /// `acks=all` waits for the high watermark. `acks=1` does not, so its record is lost if the leader dies
     /// before the next leader has fetched it.
     pub(crate) fn acknowledge_or_delay(
@@ -253,6 +282,7 @@ impl Leader {
                 self.purgatory.await_commit(ticket, written, deadline);
                 self.watch_write(replica, now, written.last_offset);
             }
+            // `flush.messages` requires a sync before this write is acknowledged.
             Acks::Leader if written.last_offset >= replica.flushed_end() => {
                 self.purgatory.await_sync(ticket, written, deadline.after(SYNC_GRACE));
             }
@@ -264,22 +294,22 @@ impl Leader {
     /// Fails expired writes with REQUEST_TIMED_OUT. Their records stay in the log: followers may have copied
     /// them, and a leader never truncates.
     pub(crate) fn expire_writes(&mut self, replica: &ReplicaState, now: Mono, out: &mut Vec<Effect>) {
+        // These pipelined writes had only a provisional deadline, so they are not reported as timeouts.
         for (ticket, written) in self.purgatory.take_expired_early(now) {
             out.push(Effect::Produced { ticket, done: ProduceDone::ExpiredEarly(written) });
         }
+
         let expired = self.purgatory.take_expired(now);
-        if let Some((_, written)) = expired.last() {
-            out.push(Effect::Emit(ReplicaEvent::Timeout(self.explain_uncommitted(
-                replica,
-                now,
-                written.last_offset,
-            ))));
+        if let Some((_, newest)) = expired.last() {
+            let explanation = self.explain_uncommitted(replica, now, newest.last_offset);
+            out.push(Effect::Emit(ReplicaEvent::Timeout(explanation)));
         }
         for (ticket, written) in expired {
             out.push(Effect::Produced { ticket, done: ProduceDone::TimedOut(written) });
         }
     }
 
+    /// The details of a NOT_ENOUGH_REPLICAS error: who is in the ISR, and how far behind the others are.
     fn describe_small_isr(&self, replica: &ReplicaState, now: Mono) -> TooFewReplicas {
         let outside = self.followers.iter().filter(|(id, _)| !self.isr.committed().contains(id));
         TooFewReplicas {
@@ -290,16 +320,21 @@ impl Leader {
         }
     }
 
+    /// Describes what keeps the record at `last_offset` from being committed: the ISR is too small, or
+    /// some of its members lack the record.
     fn explain_uncommitted(
         &self,
         replica: &ReplicaState,
         now: Mono,
         last_offset: Offset,
     ) -> UncommittedWrite {
-        let lacks_it = |progress: &Progress| progress.acknowledged.is_none_or(|end| end <= last_offset);
-        let lacking =
-            self.followers.iter().filter(|(id, it)| self.isr.maximal_contains(**id) && lacks_it(it));
+        let lacks_record = |progress: &Progress| progress.acknowledged.is_none_or(|end| end <= last_offset);
+        let lacking = self
+            .followers
+            .iter()
+            .filter(|(id, progress)| self.isr.maximal_contains(**id) && lacks_record(progress));
         let pending_for = self.isr.in_flight().then(|| now.since(self.isr_proposed_at));
+
         UncommittedWrite {
             reason: if self.is_under_min_isr(replica) { Reason::IsrTooSmall } else { Reason::MembersLackIt },
             last_offset,

@@ -8,12 +8,14 @@ use crate::outcome::Written;
 
 #[derive(Debug)]
 struct WaitingWrite {
+    /// Identifies the request that gets the response.
     ticket: Ticket,
     written: Written,
     deadline: Mono,
     /// A write with acks=1 waits only for the leader's sync.
     awaits_sync: bool,
-    /// Its timeout has not started, so its deadline is provisional.
+    /// The write was appended before the earlier requests of its connection had their responses. Its timeout
+    /// starts only after those, so `deadline` is provisional.
     is_early: bool,
 }
 
@@ -22,68 +24,85 @@ struct WaitingWrite {
 pub(crate) struct Purgatory {
     /// Ordered by last offset. Writes join at the back and commit from the front, except for retries.
     writes: VecDeque<WaitingWrite>,
-    /// No write expires before this. It is not raised when a write completes, because an early tick is harmless.
+    /// No write expires before this. It is not raised when a write completes, because an early tick is
+    /// harmless.
     earliest_deadline: Option<Mono>,
 }
 
 impl Purgatory {
+    /// Adds a write with acks=all, which waits for the high watermark.
     pub(crate) fn await_commit(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
         self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: false, is_early: false });
     }
 
+    /// Adds a write with acks=1, which waits for the sync that `flush.messages` requires.
     pub(crate) fn await_sync(&mut self, ticket: Ticket, written: Written, deadline: Mono) {
         self.insert(WaitingWrite { ticket, written, deadline, awaits_sync: true, is_early: false });
     }
 
+    /// Inserts a write in offset order, after those with the same last offset.
     fn insert(&mut self, write: WaitingWrite) {
-        self.earliest_deadline =
-            Some(self.next_deadline().map_or(write.deadline, |at| at.min(write.deadline)));
-        let later =
-            self.writes.iter().rev().take_while(|it| it.written.last_offset > write.written.last_offset);
-        self.writes.insert(self.writes.len() - later.count(), write);
+        self.earliest_deadline = match self.next_deadline() {
+            Some(earliest) => Some(earliest.min(write.deadline)),
+            None => Some(write.deadline),
+        };
+
+        // A new write belongs at the back. A retry has the offsets of its first copy, which may be earlier.
+        let last_offset = write.written.last_offset;
+        let later_writes =
+            self.writes.iter().rev().take_while(|other| other.written.last_offset > last_offset).count();
+        self.writes.insert(self.writes.len() - later_writes, write);
     }
 
+    /// Marks the deadline of a write with acks=all as provisional, if the write still waits.
     pub(crate) fn mark_early(&mut self, ticket: Ticket, last_offset: Offset) {
         if let Some(write) = self.awaiting_commit(ticket, last_offset) {
             write.is_early = true;
         }
     }
 
+    /// Raises the deadline of a write with acks=all, if the write still waits.
     pub(crate) fn postpone(&mut self, ticket: Ticket, last_offset: Offset, deadline: Mono) {
         if let Some(write) = self.awaiting_commit(ticket, last_offset) {
             write.deadline = write.deadline.max(deadline);
         }
     }
 
+    /// Finds the write with acks=all that has this ticket and last offset. A write and its retries share
+    /// their offsets, so the binary search can find several.
     fn awaiting_commit(&mut self, ticket: Ticket, last_offset: Offset) -> Option<&mut WaitingWrite> {
-        let first = self.writes.partition_point(|it| it.written.last_offset < last_offset);
-        let candidates =
-            self.writes.range_mut(first..).take_while(|it| it.written.last_offset == last_offset);
-        candidates.filter(|it| !it.awaits_sync).find(|it| it.ticket == ticket)
+        let first = self.writes.partition_point(|write| write.written.last_offset < last_offset);
+        let mut at_offset =
+            self.writes.range_mut(first..).take_while(|write| write.written.last_offset == last_offset);
+        at_offset.find(|write| !write.awaits_sync && write.ticket == ticket)
     }
 
+    /// Drops the writes of a cancelled request without completing them.
     pub(crate) fn remove(&mut self, ticket: Ticket) {
-        self.writes.retain(|it| it.ticket != ticket);
+        self.writes.retain(|write| write.ticket != ticket);
     }
 
     /// Takes the writes that end below the high watermark, in offset order.
     pub(crate) fn take_below(&mut self, high_watermark: Offset) -> impl Iterator<Item = (Ticket, Written)> {
-        let count = self.writes.partition_point(|it| it.written.last_offset < high_watermark);
-        self.writes.drain(..count).map(|it| (it.ticket, it.written))
+        let count = self.writes.partition_point(|write| write.written.last_offset < high_watermark);
+        self.writes.drain(..count).map(|write| (write.ticket, write.written))
     }
 
-    /// Takes the writes with acks=1 that end below `end`.
-    pub(crate) fn take_synced(&mut self, end: Offset) -> Vec<(Ticket, Written)> {
-        self.take_if(|it| it.awaits_sync && it.written.last_offset < end)
+    /// Takes the writes with acks=1 that end below `synced_end`.
+    pub(crate) fn take_synced(&mut self, synced_end: Offset) -> Vec<(Ticket, Written)> {
+        self.take_if(|write| write.awaits_sync && write.written.last_offset < synced_end)
     }
 
+    /// Takes the writes whose provisional deadline has passed. Call it before [`Purgatory::take_expired`],
+    /// which would take them too.
     pub(crate) fn take_expired_early(&mut self, now: Mono) -> Vec<(Ticket, Written)> {
-        self.take_if(|it| it.is_early && it.deadline <= now)
+        self.take_if(|write| write.is_early && write.deadline <= now)
     }
 
+    /// Takes the writes whose deadline has passed, and finds the earliest deadline of the rest.
     pub(crate) fn take_expired(&mut self, now: Mono) -> Vec<(Ticket, Written)> {
-        let expired = self.take_if(|it| it.deadline <= now);
-        self.earliest_deadline = self.writes.iter().map(|it| it.deadline).min();
+        let expired = self.take_if(|write| write.deadline <= now);
+        self.earliest_deadline = self.writes.iter().map(|write| write.deadline).min();
         expired
     }
 
@@ -92,20 +111,22 @@ impl Purgatory {
         self.take_if(|_| true)
     }
 
+    /// Removes the writes that `is_due` selects, and returns them in offset order.
     fn take_if(&mut self, is_due: impl Fn(&WaitingWrite) -> bool) -> Vec<(Ticket, Written)> {
-        let taken = self.writes.iter().filter(|it| is_due(it)).map(|it| (it.ticket, it.written)).collect();
-        self.writes.retain(|it| !is_due(it));
+        let due = self.writes.iter().filter(|write| is_due(write));
+        let taken = due.map(|write| (write.ticket, write.written)).collect();
+        self.writes.retain(|write| !is_due(write));
         taken
     }
 
-    /// The earliest time at which a write may expire.
+    /// The earliest time at which a write may expire, or `None` if no write waits.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
-        self.earliest_deadline.filter(|_| !self.writes.is_empty())
+        if self.writes.is_empty() { None } else { self.earliest_deadline }
     }
 
     /// The last offset of the newest write that waits for the high watermark.
     pub(crate) fn last_awaiting_commit(&self) -> Option<Offset> {
-        self.writes.iter().rfind(|it| !it.awaits_sync).map(|it| it.written.last_offset)
+        self.writes.iter().rfind(|write| !write.awaits_sync).map(|write| write.written.last_offset)
     }
 
     pub(crate) fn len(&self) -> usize {

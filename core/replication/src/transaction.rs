@@ -1,5 +1,9 @@
 //! A leader's rules for transactional writes and markers (KIP-98, KIP-890). Followers check nothing.
 //!
+//! A *marker* is the control batch with which the coordinator commits or aborts a transaction. Before a write
+//! opens a transaction in this partition, the leader takes a *guard* and verifies the transaction with the
+//! coordinator. The guard shows afterwards whether a marker has ended the transaction in the meantime.
+//!
 //! `v2` stands for transaction version 2, in which every marker raises the producer's epoch.
 
 use minikafka_model::batch::{BatchHeader, Marker, ProducerStamp};
@@ -16,7 +20,10 @@ use crate::read::Isolation;
 use crate::replica::{Online, Replica, Role};
 use crate::seeded::TransactionBug;
 use crate::state::ReplicaState;
-use crate::verification::VerificationGuard;
+use crate::verification::{GuardStatus, VerificationGuard};
+
+/// The coordinator epoch of a producer that has no marker in the partition.
+const NO_COORDINATOR_EPOCH: i32 = -1;
 
 /// Why a write or a marker was rejected. Nothing was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +44,7 @@ pub enum TransactionRefusal {
     /// A producer with an open transaction sent a batch outside it.
     #[error("producer {0} has an open transaction, but its batch is not transactional")]
     NotTransactional(ProducerId),
-    /// A version 2 marker would end the transaction after its own.
+    /// A version 2 marker arrived after the producer's next transaction had begun, and would end that one.
     #[error("the marker is late: producer {0} has begun another transaction in epoch {1}")]
     LateMarker(ProducerId, ProducerEpoch),
     /// A newer coordinator has written a marker for the producer.
@@ -45,7 +52,7 @@ pub enum TransactionRefusal {
     CoordinatorFenced {
         /// The coordinator epoch of the marker.
         epoch: i32,
-        /// That of the producer's last marker.
+        /// The coordinator epoch of the producer's last marker.
         current: i32,
     },
 }
@@ -89,8 +96,10 @@ impl Replica {
         stamp: ProducerStamp,
         v2: bool,
     ) -> Result<VerificationGuard, TransactionRefusal> {
+        // While this batch waits for the coordinator, the producer's next one must not overtake it.
         self.batch_refused(stamp);
-        let (replica, _) = self.writable_leader()?;
+
+        let (_, replica) = self.writable_leader()?;
         let entry = replica.unfenced_producer(stamp.id, stamp.epoch)?;
         Ok(VerificationGuard {
             producer: stamp.id,
@@ -98,7 +107,9 @@ impl Replica {
             leader_epoch: replica.leader_epoch,
             log_end: replica.log.end_offset(),
             v2,
-            coordinator_epoch: entry.and_then(|it| it.coordinator_epoch).unwrap_or(-1),
+            coordinator_epoch: entry
+                .and_then(|entry| entry.coordinator_epoch)
+                .unwrap_or(NO_COORDINATOR_EPOCH),
             ongoing: is_ongoing(entry, stamp.epoch),
         })
     }
@@ -108,13 +119,20 @@ impl Replica {
     /// # Errors
     /// The transaction has ended, the producer is fenced, or the leader has changed.
     pub fn check_guard(&self, guard: VerificationGuard) -> Result<(), TransactionRefusal> {
-        let (replica, leader) = self.writable_leader()?;
+        let (leader, replica) = self.writable_leader()?;
         replica.unfenced_producer(guard.producer, guard.epoch)?;
         seeded_bug!(replica, TransactionBug::GuardNotChecked => return Ok(()));
-        match leader.markers.ended(&guard).filter(|_| guard.leader_epoch >= leader.since) {
-            Some(false) => Ok(()),
-            Some(true) => Err(TransactionRefusal::NotOngoing),
-            None => Err(TransactionRefusal::GuardExpired),
+
+        // This leader remembers only the markers that it has written itself.
+        let is_from_earlier_leadership = guard.leader_epoch < leader.since;
+        if is_from_earlier_leadership {
+            return Err(TransactionRefusal::GuardExpired);
+        }
+
+        match leader.markers.status_of(&guard) {
+            GuardStatus::Valid => Ok(()),
+            GuardStatus::TransactionEnded => Err(TransactionRefusal::NotOngoing),
+            GuardStatus::Expired => Err(TransactionRefusal::GuardExpired),
         }
     }
 
@@ -135,45 +153,65 @@ impl Replica {
         Ok(self.produce(now, produce, out))
     }
 
-    /// Passes the batches that [`Replica::produce`] does not append anyway, so that it reports why.
+    /// Checks a batch against its producer's transaction. A transactional batch must belong to an open or
+    /// verified transaction, and any other batch must not come from a producer with an open one.
+    ///
+    /// `Ok` does not mean that the batch will be appended. A duplicate, a wrong sequence or a write to a
+    /// follower passes here, so that [`Replica::produce`] gives its usual response.
     pub(crate) fn check_batch(
         &self,
         batch: &BatchHeader,
         guard: Option<VerificationGuard>,
     ) -> Result<(), TransactionRefusal> {
-        let Ok((replica, _)) = self.writable_leader() else { return Ok(()) };
-        if !batch.is_transactional()
-            && replica.log.oldest_unstable_transaction(replica.high_watermark).is_none()
-        {
+        let Ok((_, replica)) = self.writable_leader() else { return Ok(()) };
+        let involves_transaction = batch.is_transactional()
+            || replica.log.oldest_unstable_transaction(replica.high_watermark).is_some();
+        if !involves_transaction {
             return Ok(());
         }
+
         let producers = replica.log.producers();
-        let epoch = batch.producer_epoch;
         if producers.validate(batch) != ProducerVerdict::Accept {
             return Ok(());
         }
+
         let entry = batch.producer_id.and_then(|id| producers.entries().get(&id));
-        if !batch.is_transactional() {
-            let open = batch.producer_id.filter(|_| entry.is_some_and(|it| it.transaction_start.is_some()));
-            return open.map_or(Ok(()), |id| Err(TransactionRefusal::NotTransactional(id)));
+        if batch.is_transactional() {
+            return self.check_transactional_batch(batch, entry, guard);
         }
-        match guard.filter(|it| (Some(it.producer), it.epoch) == (batch.producer_id, epoch)) {
-            Some(VerificationGuard { producer, v2: true, .. })
-                if entry.is_none() && batch.base_sequence != Sequence(0) =>
-            {
-                let first = batch.base_sequence;
-                let expected = Sequence(0);
-                Err(TransactionRefusal::Producer(ProducerRefusal::OutOfOrder {
-                    producer,
-                    epoch,
-                    first,
-                    expected,
-                }))
-            }
-            Some(guard) => self.check_guard(guard),
-            None if is_ongoing(entry, epoch) => Ok(()),
-            None => Err(TransactionRefusal::NotOngoing),
+
+        let has_open_transaction = entry.is_some_and(|entry| entry.transaction_start.is_some());
+        match batch.producer_id {
+            Some(producer) if has_open_transaction => Err(TransactionRefusal::NotTransactional(producer)),
+            _ => Ok(()),
         }
+    }
+
+    /// Checks that a transactional batch has a valid guard or, without a guard, continues an open
+    /// transaction. `entry` is the state of its producer, if the partition has any.
+    fn check_transactional_batch(
+        &self,
+        batch: &BatchHeader,
+        entry: Option<&ProducerEntry>,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), TransactionRefusal> {
+        let epoch = batch.producer_epoch;
+        let own_guard =
+            guard.filter(|guard| Some(guard.producer) == batch.producer_id && guard.epoch == epoch);
+        let Some(guard) = own_guard else {
+            return if is_ongoing(entry, epoch) { Ok(()) } else { Err(TransactionRefusal::NotOngoing) };
+        };
+
+        // With version 2, a producer that is new to the partition must start at sequence 0.
+        if guard.v2 && entry.is_none() && batch.base_sequence != Sequence(0) {
+            return Err(TransactionRefusal::Producer(ProducerRefusal::OutOfOrder {
+                producer: guard.producer,
+                epoch,
+                first: batch.base_sequence,
+                expected: Sequence(0),
+            }));
+        }
+        self.check_guard(guard)
     }
 
     /// Appends a batch of a local coordinator, whose producer epoch and sequence are not checked.
@@ -186,12 +224,17 @@ impl Replica {
     /// # Errors
     /// The replica does not lead, or the producer epoch or coordinator epoch is outdated.
     pub fn check_marker(&self, marker: &Marker, v2: bool) -> Result<(), TransactionRefusal> {
-        let entry = self.writable_leader()?.0.unfenced_producer(marker.producer, marker.epoch)?;
-        // The last epoch cannot be raised.
-        if v2 && is_ongoing(entry, marker.epoch) && marker.epoch.0 < i16::MAX {
+        let (_, replica) = self.writable_leader()?;
+        let entry = replica.unfenced_producer(marker.producer, marker.epoch)?;
+
+        // A version 2 marker carries a higher epoch than the transaction that it ends, so a transaction that
+        // is open in the marker's epoch is a later one. The last epoch is exempt, as it cannot be raised.
+        let is_last_epoch = marker.epoch.0 == i16::MAX;
+        if v2 && is_ongoing(entry, marker.epoch) && !is_last_epoch {
             return Err(TransactionRefusal::LateMarker(marker.producer, marker.epoch));
         }
-        match entry.and_then(|it| it.coordinator_epoch) {
+
+        match entry.and_then(|entry| entry.coordinator_epoch) {
             Some(current) if marker.coordinator_epoch < current => {
                 Err(TransactionRefusal::CoordinatorFenced { epoch: marker.coordinator_epoch, current })
             }
@@ -211,14 +254,18 @@ impl Replica {
     ) -> Result<Produced, TransactionRefusal> {
         let WriteMarker { marker, v2, acks, ticket, deadline } = write;
         self.check_marker(&marker, v2)?;
-        let offset = self.writable_leader()?.0.log.end_offset();
+
+        let (_, replica) = self.writable_leader()?;
+        let offset = replica.log.end_offset();
         let produce = Produce { batch: Ok(marker.to_batch(now.wall)), acks, ticket, deadline };
         let produced = self.produce_as_coordinator(now, produce, out);
-        // A write can fail after its append, in the sync for `flush.messages`.
+
+        // The log end shows whether the marker was appended. `produced` does not, because a write can fail
+        // after its append, in the sync for `flush.messages`.
         if let Some(Online { role: Role::Leader(leader), state }) = self.online_mut()
             && state.log.end_offset() > offset
         {
-            leader.markers.written(&marker, v2, offset);
+            leader.markers.record(&marker, v2, offset);
         }
         Ok(produced)
     }
@@ -233,9 +280,10 @@ impl Replica {
         self.state().is_some_and(|replica| replica.all_in_sync)
     }
 
-    fn writable_leader(&self) -> Result<(&ReplicaState, &Leader), TransactionRefusal> {
+    /// The leader and its state, or the error for a replica that does not lead or cannot change its log.
+    fn writable_leader(&self) -> Result<(&Leader, &ReplicaState), TransactionRefusal> {
         let error = match self.as_leader() {
-            Some((leader, replica)) if !replica.is_read_only() => return Ok((replica, leader)),
+            Some((leader, replica)) if !replica.is_read_only() => return Ok((leader, replica)),
             Some(_) => NotServed::Offline,
             None if self.online().is_some() => NotServed::NotLeader,
             None => self.unavailable_error(),
@@ -244,12 +292,14 @@ impl Replica {
     }
 }
 
+/// Whether the producer has a transaction open in this partition, in exactly this epoch.
 fn is_ongoing(entry: Option<&ProducerEntry>, epoch: ProducerEpoch) -> bool {
-    entry.is_some_and(|it| it.transaction_start.is_some() && it.epoch == epoch)
+    entry.is_some_and(|entry| entry.transaction_start.is_some() && entry.epoch == epoch)
 }
 
 impl ReplicaState {
-    /// The producer's state, unless a newer epoch has written.
+    /// The producer's state, or `None` if the partition has none. Fails if the log has a newer epoch of the
+    /// producer, which fences `epoch`.
     fn unfenced_producer(
         &self,
         producer: ProducerId,

@@ -17,9 +17,12 @@ const MAX_PRODUCERS: usize = 4096;
 pub struct VerificationGuard {
     pub(crate) producer: ProducerId,
     pub(crate) epoch: ProducerEpoch,
+    /// The leader epoch when the guard was taken.
     pub(crate) leader_epoch: LeaderEpoch,
+    /// The log end offset at that time. A marker at or above it was written afterwards.
     pub(crate) log_end: Offset,
     pub(crate) coordinator_epoch: i32,
+    /// Whether the producer uses transaction version 2, in which every marker raises its epoch.
     pub(crate) v2: bool,
     pub(crate) ongoing: bool,
 }
@@ -36,6 +39,16 @@ impl VerificationGuard {
     }
 }
 
+/// What the markers that were written after a guard was taken mean for its write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GuardStatus {
+    /// No marker has ended the transaction.
+    Valid,
+    TransactionEnded,
+    /// Some of those markers were forgotten, so the transaction may have ended.
+    Expired,
+}
+
 /// The markers that a leader has written since it began to lead.
 #[derive(Debug, Default)]
 pub(crate) struct RecentMarkers {
@@ -46,23 +59,41 @@ pub(crate) struct RecentMarkers {
 }
 
 impl RecentMarkers {
-    pub(crate) fn written(&mut self, marker: &Marker, v2: bool, offset: Offset) {
+    /// Remembers a marker that was appended at `offset`.
+    pub(crate) fn record(&mut self, marker: &Marker, v2: bool, offset: Offset) {
         // With version 2, a marker carries the epoch of the producer's next transaction.
-        let ended = ProducerEpoch(marker.epoch.0.saturating_sub(i16::from(v2)));
-        let last = self.last.entry(marker.producer).or_insert((offset, ended));
-        *last = (offset, ended.max(last.1));
+        let ended_epoch = if v2 { ProducerEpoch(marker.epoch.0.saturating_sub(1)) } else { marker.epoch };
+
+        let (last_offset, highest_ended) = self.last.entry(marker.producer).or_insert((offset, ended_epoch));
+        *last_offset = offset;
+        *highest_ended = ended_epoch.max(*highest_ended);
+
         if self.last.len() > MAX_PRODUCERS {
-            let mut offsets: Vec<Offset> = self.last.values().map(|(offset, _)| *offset).collect();
-            let median = *offsets.select_nth_unstable(MAX_PRODUCERS / 2).1;
-            self.last.retain(|_, (offset, _)| *offset > median);
-            self.forgotten = Some(median);
+            self.forget_older_half();
         }
     }
 
-    /// Whether a marker has ended the guard's transaction, or `None` if the guard is too old to know.
-    pub(crate) fn ended(&self, guard: &VerificationGuard) -> Option<bool> {
-        let last = self.last.get(&guard.producer);
-        (self.forgotten < Some(guard.log_end))
-            .then(|| last.is_some_and(|(offset, ended)| *offset >= guard.log_end && *ended >= guard.epoch))
+    /// Bounds the memory. The guards that were taken before a forgotten marker expire.
+    fn forget_older_half(&mut self) {
+        let mut offsets: Vec<Offset> = self.last.values().map(|(offset, _)| *offset).collect();
+        let (_, median, _) = offsets.select_nth_unstable(MAX_PRODUCERS / 2);
+
+        self.last.retain(|_, (offset, _)| *offset > *median);
+        self.forgotten = Some(*median);
+    }
+
+    /// Finds out whether a marker has ended the guard's transaction since the guard was taken.
+    pub(crate) fn status_of(&self, guard: &VerificationGuard) -> GuardStatus {
+        let is_after_guard = |marker_offset: Offset| marker_offset >= guard.log_end;
+        if self.forgotten.is_some_and(is_after_guard) {
+            return GuardStatus::Expired;
+        }
+
+        match self.last.get(&guard.producer) {
+            Some(&(offset, ended_epoch)) if is_after_guard(offset) && ended_epoch >= guard.epoch => {
+                GuardStatus::TransactionEnded
+            }
+            _ => GuardStatus::Valid,
+        }
     }
 }

@@ -11,28 +11,35 @@ use minikafka_model::Mono;
 
 /// The part of the window that was not used for this long is given up.
 const PERIOD: Duration = Duration::from_millis(100);
-/// A response that takes this long ends a stall. The client may have abandoned the requests behind it.
+/// The connection was stalled if no request started or finished for this long before a response. The client
+/// may have abandoned the requests behind that one.
 const STALL: Duration = Duration::from_secs(1);
-/// A backlog is more than a burst once it has lasted for a period and for this many requests.
+/// A backlog is a run of requests that each had to wait for the window. It is more than a burst once it has
+/// lasted for a period and for this many requests.
 const LASTING_BACKLOG: usize = 8;
 
 /// The number of Produce requests that may be unfinished at once. It grows like TCP's in slow start.
 #[derive(Debug)]
 pub struct WriteWindow {
+    /// How many requests may be unfinished at once; at least 1.
     size: usize,
+    /// The requests that have started and have no response yet.
     unfinished: usize,
-    /// Those of them that started before an error or a stall. Their success does not open the window.
+    /// The unfinished requests from before an error or a stall. Their success does not grow the window.
     draining: usize,
     /// Whether a request waits for the window.
     is_limiting: bool,
+    /// When the period began over which `peak` and `idle` are measured.
     period_start: Mono,
     /// The most unfinished requests in this period.
     peak: usize,
-    /// How long there was none in this period.
+    /// For how long no request was unfinished in this period.
     idle: Duration,
+    /// When a request last started or finished.
     last_activity: Mono,
-    /// When a request last started without waiting, and how many have started since.
+    /// When the backlog began: at the last error, stall or request that started without waiting.
     backlog_since: Mono,
+    /// How many requests have started since then.
     backlog_len: usize,
     /// Whether the client writes with `acks=all` and without idempotence.
     pub risks_duplicates: bool,
@@ -61,32 +68,39 @@ impl WriteWindow {
         self.unfinished == 0
     }
 
-    /// Counts a request if it may start.
+    /// Starts a request if the window has space for it. After `false`, the request must wait and try again.
     pub fn try_start(&mut self, now: Mono) -> bool {
         if self.is_empty() {
             self.idle += now.since(self.last_activity);
         }
         self.shrink_to_use(now);
-        let has_waited = std::mem::replace(&mut self.is_limiting, self.unfinished >= self.size);
+
+        let has_waited = self.is_limiting;
+        self.is_limiting = self.unfinished >= self.size;
         if self.is_limiting {
             return false;
         }
+
         if has_waited {
             self.backlog_len += 1;
         } else {
             self.restart_backlog(now);
         }
+
         self.unfinished += 1;
         self.peak = self.peak.max(self.unfinished);
         self.last_activity = self.last_activity.max(now);
         true
     }
 
-    /// Records that the response to a request was sent.
+    /// Records that the response to a request was sent. An error or a stall shrinks the window to one
+    /// request. A success can grow it by one, if another request is waiting.
     pub fn finish(&mut self, now: Mono, succeeded: bool) {
         self.shrink_to_use(now);
         self.unfinished -= 1;
-        if !succeeded || now >= self.last_activity.after(STALL) {
+
+        let was_stalled = now >= self.last_activity.after(STALL);
+        if !succeeded || was_stalled {
             self.size = 1;
             self.draining = self.unfinished;
             self.restart_backlog(now);
@@ -108,21 +122,27 @@ impl WriteWindow {
         self.backlog_len = 0;
     }
 
+    /// Whether the window may grow. Writes that risk duplicates begin to overlap only in a lasting backlog:
     /// librdkafka sends a request for each partition, so even a slow producer causes short backlogs.
     fn may_grow(&self, now: Mono) -> bool {
         let is_lasting = self.backlog_len >= LASTING_BACKLOG && now >= self.backlog_since.after(PERIOD);
         self.size > 1 || !self.risks_duplicates || is_lasting
     }
 
+    /// At the end of a period, shrinks the window to the part that was used, and starts the next period.
     fn shrink_to_use(&mut self, now: Mono) {
-        if now >= self.period_start.after(PERIOD) {
-            let used = if now >= self.last_activity.after(PERIOD) { self.unfinished } else { self.peak };
-            let was_mostly_idle = self.idle * 2 > now.since(self.period_start);
-            self.size = if self.risks_duplicates && was_mostly_idle { 1 } else { self.size.min(used).max(1) };
-            self.idle = Duration::ZERO;
-            self.period_start = now;
-            self.peak = self.unfinished;
+        if now < self.period_start.after(PERIOD) {
+            return;
         }
+
+        let is_peak_outdated = now >= self.last_activity.after(PERIOD);
+        let used = if is_peak_outdated { self.unfinished } else { self.peak };
+        let was_mostly_idle = self.idle * 2 > now.since(self.period_start);
+        self.size = if self.risks_duplicates && was_mostly_idle { 1 } else { self.size.min(used).max(1) };
+
+        self.idle = Duration::ZERO;
+        self.period_start = now;
+        self.peak = self.unfinished;
     }
 }
 
