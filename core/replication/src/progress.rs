@@ -1,7 +1,8 @@
-//! Follower progress as tracked by the leader.
+//! Tracks on the leader how far each follower has come, and when it was last caught up.
 //!
-//! A replica outside the ISR catches up by Kafka's rule. For a member, the last caught-up time also follows
-//! from samples of the leader's log end offset, because pipelined writes can keep it several fetches behind.
+//! By Kafka's rule, a follower is caught up if it fetches from the leader's log end, or from where that was
+//! at its previous fetch. Pipelined writes can keep a healthy follower several fetches behind. For a member
+//! of the ISR, the last caught-up time therefore also follows from samples of the leader's log end offset.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,10 +13,14 @@ use minikafka_model::{BrokerEpoch, Mono, Offset};
 /// The number of samples per lag limit. Closer samples are merged, so a last caught-up time can be too early
 /// by up to one interval, but never too late.
 const SAMPLES: u32 = 128;
+/// Samples are kept for this many lag limits (`replica.lag.time.max.ms`).
+const RETAINED_LAG_LIMITS: u32 = 2;
+const MAX_SAMPLES: usize = (SAMPLES * RETAINED_LAG_LIMITS) as usize;
 
 /// Timestamped log end offsets of the leader. A follower that acknowledges one was caught up at that time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CaughtUpSamples {
+    /// Each is a time and the leader's log end offset at that time, oldest first.
     samples: VecDeque<(Mono, Offset)>,
 }
 
@@ -25,9 +30,11 @@ impl CaughtUpSamples {
         if let Some((time, end)) = self.samples.back_mut()
             && *end == log_end
         {
+            // The log has not grown, so the newest sample is still true.
             *time = now.max(*time);
             return;
         }
+
         if let Some((time, _)) = self.samples.iter().rev().nth(1)
             && now.since(*time) < lag_time_max / SAMPLES
         {
@@ -35,14 +42,17 @@ impl CaughtUpSamples {
             self.samples.pop_back();
         }
         self.samples.push_back((now, log_end));
-        while self.samples.len() > SAMPLES as usize * 2
-            || self.samples.front().is_some_and(|(time, _)| now.since(*time) > lag_time_max * 2)
+
+        let is_expired = |time: Mono| now.since(time) > lag_time_max * RETAINED_LAG_LIMITS;
+        while self.samples.len() > MAX_SAMPLES
+            || self.samples.front().is_some_and(|(time, _)| is_expired(*time))
         {
             self.samples.pop_front();
         }
     }
 
-    /// The newest sample that `acknowledged` covers.
+    /// The last sampled time at which the leader had no record that a follower at `acknowledged` lacks.
+    /// `None` if the follower is behind every sample.
     pub(crate) fn covered_by(&self, acknowledged: Offset) -> Option<Mono> {
         self.samples.iter().rev().find(|(_, end)| *end <= acknowledged).map(|(time, _)| *time)
     }
@@ -59,11 +69,12 @@ pub struct Progress {
     pub broker_epoch: Option<BrokerEpoch>,
     /// When the follower was last caught up, if ever in this leader epoch.
     pub caught_up: Option<Mono>,
-    /// Last fetch time.
+    /// When the follower last fetched.
     pub asked: Option<Mono>,
-    /// The leader's log end offset at that fetch, or at an earlier one while the records up to it are in flight.
+    /// The leader's log end offset at that fetch. An earlier value is kept while the records up to it are in
+    /// flight.
     pub leader_end_at_last_fetch: Option<Offset>,
-    /// When the leader's log ended there.
+    /// When the leader's log ended at `leader_end_at_last_fetch`.
     pub leader_end_time: Option<Mono>,
     /// The follower is behind, and lacks the disk space or file descriptors to catch up.
     pub cannot_append: bool,
@@ -71,35 +82,46 @@ pub struct Progress {
 
 impl Progress {
     /// A follower at the start of a leader epoch: members of the ISR are given a full lag time.
-    pub(crate) fn at_epoch_start(member: bool, now: Mono) -> Progress {
-        Progress { caught_up: member.then_some(now), ..Progress::default() }
+    pub(crate) fn at_epoch_start(is_in_isr: bool, now: Mono) -> Progress {
+        Progress { caught_up: is_in_isr.then_some(now), ..Progress::default() }
     }
 
-    /// Forgets the progress of an earlier incarnation, which may have lost records in its restart.
+    /// Records the broker epoch of a fetch. If it has changed, the progress of the earlier incarnation is
+    /// forgotten, because the follower may have lost records in its restart.
     pub(crate) fn set_broker_epoch(&mut self, broker_epoch: BrokerEpoch) {
         let previous = self.broker_epoch.replace(broker_epoch);
-        if previous != Some(broker_epoch) {
-            self.acknowledged = None;
-            self.leader_end_at_last_fetch = None;
-            self.caught_up = self.caught_up.filter(|_| previous.is_none());
+        if previous == Some(broker_epoch) {
+            return;
+        }
+
+        self.acknowledged = None;
+        self.leader_end_at_last_fetch = None;
+
+        // The first fetch of a leader epoch is no sign of a restart, so a member keeps its full lag time.
+        let has_restarted = previous.is_some();
+        if has_restarted {
+            self.caught_up = None;
         }
     }
 
-    /// A fetch that acknowledges the log end shows that the follower is caught up. One that acknowledges where
-    /// the log ended at its previous fetch shows that it was caught up then.
+    /// A fetch that acknowledges the log end shows that the follower is caught up. One that acknowledges
+    /// where the log ended at its previous fetch shows that it was caught up then.
     ///
-    /// `in_flight` starts at the acknowledged offset. An end within it stays the goal until it is acknowledged.
-    /// Otherwise, with several fetches in flight, each would set a new goal before the follower could reach the
-    /// last one, and a distant follower of a busy partition would never return to the ISR.
+    /// That earlier log end is the follower's *goal*. `in_flight` holds the offsets that were sent but are
+    /// not acknowledged, and a goal among them is kept. Otherwise, with several fetches in flight, each would
+    /// set a new goal before the follower could reach the last one, and a distant follower of a busy
+    /// partition would never return to the ISR.
     pub(crate) fn record_fetch(&mut self, now: Mono, in_flight: Range<Offset>, leader_end: Offset) {
         let Range { start: acknowledged, end: sent } = in_flight;
         let goal = self.leader_end_at_last_fetch;
+
         if acknowledged >= leader_end {
             self.caught_up = self.caught_up.max(Some(now));
         } else if goal.is_some_and(|end| acknowledged >= end) {
             self.caught_up = self.caught_up.max(self.leader_end_time);
         }
         self.asked = Some(now);
+
         let is_goal_in_flight = goal.is_some_and(|end| acknowledged < end && end <= sent);
         if !is_goal_in_flight {
             self.leader_end_at_last_fetch = Some(leader_end);

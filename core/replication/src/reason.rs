@@ -48,11 +48,11 @@ pub struct LaggingReplica {
 
 impl LaggingReplica {
     pub(crate) fn of(broker: BrokerId, progress: &Progress, now: Mono) -> LaggingReplica {
-        let ms = |at: Mono| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
+        let ms_ago = |time: Mono| u64::try_from(now.since(time).as_millis()).unwrap_or(u64::MAX);
         LaggingReplica {
             broker,
             log_end: progress.acknowledged,
-            caught_up_ms_ago: progress.caught_up.map(ms),
+            caught_up_ms_ago: progress.caught_up.map(ms_ago),
         }
     }
 }
@@ -76,8 +76,11 @@ pub(crate) struct LaggingReplicas<'a>(pub(crate) &'a [LaggingReplica]);
 
 impl fmt::Display for LaggingReplicas<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (n, behind) in self.0.iter().enumerate() {
-            write!(f, "{}{behind}", if n == 0 { "" } else { ", " })?;
+        for (index, replica) in self.0.iter().enumerate() {
+            if index > 0 {
+                f.write_str(", ")?;
+            }
+            write!(f, "{replica}")?;
         }
         Ok(())
     }
@@ -95,7 +98,7 @@ pub struct UncommittedWrite {
     pub lacking: Vec<LaggingReplica>,
     /// The size of the ISR.
     pub members: usize,
-    /// The effective minimum.
+    /// `min.insync.replicas`, capped at the number of replicas.
     pub needed: usize,
     /// How long an ISR change has been pending, in milliseconds, if there is one.
     pub isr_change_waits_ms: Option<u64>,
@@ -105,11 +108,13 @@ impl fmt::Display for UncommittedWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let UncommittedWrite { last_offset, high_watermark, members, needed, .. } = self;
         write!(f, "offset {last_offset} is not committed, the high watermark is {high_watermark}: ")?;
+
         if members < needed {
             write!(f, "the ISR has {members} members and {needed} are needed")?;
         } else {
             write!(f, "waiting for {}", LaggingReplicas(&self.lacking))?;
         }
+
         match self.isr_change_waits_ms {
             Some(ms) => write!(f, "; an ISR change has waited for the controller for {ms} ms"),
             None => Ok(()),

@@ -1,8 +1,17 @@
 //! Selects the replica from which a consumer should read (KIP-392).
 
-use minikafka_model::{BrokerId, Offset};
+use minikafka_model::{BrokerId, Mono, Offset};
 
 use crate::replica::Replica;
+
+/// A follower that could serve the consumer. The greatest is chosen, and the fields are compared in order:
+/// the longest log, then the most recently caught up, then the highest broker id.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    log_end: Offset,
+    caught_up: Option<Mono>,
+    broker: BrokerId,
+}
 
 impl Replica {
     /// Returns the most complete in-sync follower in the consumer's rack whose log covers `position`. Returns
@@ -12,12 +21,19 @@ impl Replica {
         position: Offset,
         in_rack: impl Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
-        let (leader, _) = self.as_leader().filter(|(_, replica)| !in_rack(replica.broker_id))?;
-        let candidates = leader.isr.committed().iter().filter(|id| in_rack(**id)).filter_map(|id| {
-            let progress = leader.followers.get(id)?;
-            let (start, end) = progress.log_start.zip(progress.acknowledged)?;
-            (start..=end).contains(&position).then_some((end, progress.caught_up, *id))
+        let (leader, replica) = self.as_leader()?;
+        if in_rack(replica.broker_id) {
+            return None;
+        }
+
+        let members_in_rack = leader.isr.committed().iter().copied().filter(|broker| in_rack(*broker));
+        let candidates = members_in_rack.filter_map(|broker| {
+            let progress = leader.followers.get(&broker)?;
+            let log_start = progress.log_start?;
+            let log_end = progress.acknowledged?;
+            let covers_position = (log_start..=log_end).contains(&position);
+            covers_position.then_some(Candidate { log_end, caught_up: progress.caught_up, broker })
         });
-        candidates.max().map(|(_, _, id)| id)
+        candidates.max().map(|best| best.broker)
     }
 }

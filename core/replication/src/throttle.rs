@@ -1,4 +1,7 @@
-//! The rules of replication throttles (KIP-73).
+//! Limits the rate at which replicas outside the ISR copy records, as during a reassignment (KIP-73).
+//!
+//! [`ThrottledReplicas`] says which replicas a throttle covers, and a [`TokenBucket`] counts their bytes.
+//! In-sync replicas use up the rate too, but never wait for it.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +18,11 @@ const MAX_IN_SYNC_DEBT_SECONDS: f64 = 10.0;
 /// Limits a byte rate. Batches cannot be split, so a transfer may overdraw the bucket and delay the next.
 #[derive(Debug, Default)]
 pub struct TokenBucket {
+    /// Bytes per second.
     rate: f64,
+    /// The bytes that may be transferred. It is negative while the bucket is overdrawn.
     balance: f64,
+    /// When the balance was last refilled.
     updated: Mono,
     /// The largest batch that has exceeded its read limit at this rate.
     largest_batch: usize,
@@ -34,11 +40,12 @@ impl TokenBucket {
     /// The bytes that may be transferred now.
     pub fn available(&mut self, now: Mono) -> usize {
         self.refill(now);
+        // The cast turns a negative balance into 0.
         self.balance.ceil() as usize
     }
 
-    /// The read limit for one partition's turn. Small batches may overdraw the bucket as far as a large one has,
-    /// or their partition would get almost nothing of the rate.
+    /// The read limit for one partition's turn. Small batches may overdraw the bucket as far as a large one
+    /// has, or their partition would get almost nothing of the rate.
     pub fn read_limit(&mut self, now: Mono) -> usize {
         match self.available(now) {
             0 => 0,
@@ -54,10 +61,18 @@ impl TokenBucket {
     /// Records a transfer. Those of in-sync replicas count although they do not wait for the bucket.
     pub fn record(&mut self, now: Mono, bytes: usize, in_sync: bool) {
         self.refill(now);
-        let floor = if in_sync { self.balance.min(-self.rate * MAX_IN_SYNC_DEBT_SECONDS) } else { f64::MIN };
-        self.balance = (self.balance - bytes as f64).max(floor);
+
+        let remaining = self.balance - bytes as f64;
+        if in_sync {
+            // In-sync traffic adds debt only up to a limit, but does not forgive a larger debt.
+            let floor = self.balance.min(-self.rate * MAX_IN_SYNC_DEBT_SECONDS);
+            self.balance = remaining.max(floor);
+        } else {
+            self.balance = remaining;
+        }
     }
 
+    /// Adds the allowance for the time since the last refill, up to the size of a burst.
     fn refill(&mut self, now: Mono) {
         let earned = self.rate * now.since(self.updated).as_secs_f64();
         self.balance = (self.balance + earned).min(self.rate * BURST_SECONDS);
@@ -68,6 +83,7 @@ impl TokenBucket {
 /// The value of `leader.replication.throttled.replicas` or its follower counterpart.
 #[derive(Debug)]
 pub struct ThrottledReplicas {
+    /// Whether the value is `*`.
     all: bool,
     listed: BTreeSet<(PartitionIndex, BrokerId)>,
 }
@@ -75,11 +91,14 @@ pub struct ThrottledReplicas {
 impl ThrottledReplicas {
     /// Parses `*` or a list of `partition:broker` pairs. Items that name no replica are skipped.
     pub fn parse(text: &str) -> ThrottledReplicas {
-        let pair = |item: &str| {
+        let parse_pair = |item: &str| {
             let (partition, broker) = item.trim().split_once(':')?;
             Some((PartitionIndex(partition.parse().ok()?), BrokerId(broker.parse().ok()?)))
         };
-        ThrottledReplicas { all: text.trim() == "*", listed: text.split(',').filter_map(pair).collect() }
+        ThrottledReplicas {
+            all: text.trim() == "*",
+            listed: text.split(',').filter_map(parse_pair).collect(),
+        }
     }
 
     /// Whether the broker's replica of the partition is throttled.

@@ -1,5 +1,7 @@
-//! Keeps a straggler out of the ISR for a while. A follower that stutters catches up between its stops, and would
-//! otherwise join again just in time to delay the next writes.
+//! Keeps a straggler, a follower that has delayed writes, out of the ISR for a while. That time is a *hold*.
+//!
+//! A follower that stutters catches up between its stops, and would otherwise join again just in time to
+//! delay the next writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,6 +28,8 @@ struct Hold {
 
 impl Holds {
     /// Holds a follower, and returns for how long. `None` if it is held already.
+    ///
+    /// A hold that soon follows another is twice as long, up to [`LONGEST_HOLD`].
     pub(super) fn begin(&mut self, now: Mono, follower: BrokerId) -> Option<Duration> {
         let length = match self.0.get(&follower) {
             Some(hold) if hold.is_current => return None,
@@ -36,6 +40,7 @@ impl Holds {
         Some(length)
     }
 
+    /// Releases a follower. Its entry stays, because it decides the length of the next hold.
     pub(super) fn end(&mut self, now: Mono, follower: BrokerId) {
         if let Some(hold) = self.0.get_mut(&follower) {
             hold.until = now;
@@ -43,6 +48,7 @@ impl Holds {
         }
     }
 
+    /// Whether the follower is held. A hold lasts until [`Holds::end`], even if its time has passed.
     pub(crate) fn contains(&self, follower: BrokerId) -> bool {
         self.0.get(&follower).is_some_and(|hold| hold.is_current)
     }
@@ -52,6 +58,7 @@ impl Holds {
         self.0.iter().filter(|(_, hold)| hold.is_current).map(|(id, hold)| (*id, hold.until)).collect()
     }
 
+    /// When the next follower is due to be released, or `None` if none is held.
     pub(crate) fn next_end(&self) -> Option<Mono> {
         self.0.values().filter(|hold| hold.is_current).map(|hold| hold.until).min()
     }

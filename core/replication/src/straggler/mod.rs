@@ -9,8 +9,10 @@
 //!  5 s   The hold ends, and follower 3 may join again.
 //! ```
 //!
-//! The rule decides only when to propose an ordinary ISR change. The high watermark still waits for the maximal ISR,
-//! so every replica that can be elected has every acknowledged record.
+//! To *hold* a follower is to keep it out of the ISR although it may have caught up.
+//!
+//! The rule decides only when to propose an ordinary ISR change. The high watermark still waits for the
+//! maximal ISR, so every replica that can be elected has every acknowledged record.
 
 mod holds;
 mod tally;
@@ -36,7 +38,8 @@ pub(crate) use watched_writes::WatchedWrites;
 const MIN_COPIES: usize = 2;
 
 impl Replica {
-    /// Gives up on a follower before it delays this partition too, unless this topic would wait longer than the others.
+    /// Stops waiting for a follower that has delayed other partitions, before it delays this one too. Does
+    /// nothing if the rule is off for this topic, or its limit is longer than those partitions have waited.
     pub fn hold_straggler(&mut self, now: Mono, straggler: CommonStraggler, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, out| {
             let is_too_slow = replica.config.straggler_wait.is_some_and(|limit| limit <= straggler.waited);
@@ -49,13 +52,14 @@ impl Replica {
 }
 
 impl Leader {
-    /// Whether a hold keeps the follower out. None does in an ISR that is too small.
+    /// Whether a hold keeps the follower out of the ISR. Holds do not apply while the ISR is too small.
     pub(crate) fn is_held(&self, replica: &ReplicaState, follower: BrokerId) -> bool {
         seeded_bug!(replica.config, NeededStragglerStaysHeld => return self.holds.contains(follower));
         self.holds.contains(follower) && self.isr.committed().len() >= enough_replicas(replica)
     }
 
-    /// Starts to time a write that waits for the high watermark.
+    /// Starts to time a write that waits for the high watermark, if the rule is on and the partition could
+    /// do without one of its replicas.
     pub(crate) fn watch_write(&mut self, replica: &ReplicaState, now: Mono, last_offset: Offset) {
         let has_spare_replica = replica.replicas.len() > enough_replicas(replica);
         if replica.config.straggler_wait.is_some() && has_spare_replica {
@@ -63,9 +67,11 @@ impl Leader {
         }
     }
 
-    /// Applies the rule. Call it when a replica has advanced, or the time, the ISR or the settings have changed.
+    /// Ends the holds that are due, times the waiting writes, and acts against the followers that delay them.
+    /// Call it when a replica has advanced, or the time, the ISR or the settings have changed.
     pub(crate) fn handle_stragglers(&mut self, replica: &mut ReplicaState, now: Mono, out: &mut Vec<Effect>) {
         self.release_due_followers(replica, now, out);
+
         let Some(limit) = replica.config.straggler_wait else {
             self.watched_writes = WatchedWrites::default();
             self.common_straggler = None;
@@ -80,6 +86,8 @@ impl Leader {
         if self.isr.in_flight() {
             return;
         }
+
+        // An overdue write of this partition takes precedence over what other partitions have found.
         let common_straggler = self.common_straggler.take();
         if let Some(overdue) = self.watched_writes.last_overdue() {
             let end = overdue.next();
@@ -96,6 +104,7 @@ impl Leader {
                 out,
             );
 
+            // The straggler can leave only after its replacement has joined, so a later call tries again.
             let is_replacement_joining = matches!(self.isr.state(), IsrState::Growing { .. });
             if is_replacement_joining {
                 self.common_straggler = Some(common);
@@ -103,19 +112,20 @@ impl Leader {
         }
     }
 
-    /// The offset below which the leader and enough followers have every record. A held follower counts, because
-    /// it can take the place of a member.
+    /// The offset below which the leader and enough followers have every record. A held follower counts,
+    /// because it can take the place of a member.
     fn reached_by_enough(&self, replica: &ReplicaState) -> Offset {
         let eligible = self.followers.iter().filter(|(id, _)| replica.is_eligible(**id));
         let ends = eligible.filter_map(|(_, progress)| progress.acknowledged);
+        // The leader's own log is the first copy.
         let copies_below = |end: Offset| 1 + ends.clone().filter(|other| *other >= end).count();
 
         let reached = ends.clone().filter(|end| copies_below(*end) >= enough_replicas(replica)).max();
         reached.unwrap_or(Offset::ZERO).min(replica.flushed_end())
     }
 
-    /// The slow followers that writes wait for. Those that a reassignment needs in the ISR are spared: a move to a
-    /// distant broker would otherwise never complete.
+    /// The slow followers that writes wait for. Those that a reassignment needs in the ISR are spared: a move
+    /// to a distant broker would otherwise never complete.
     fn removable(
         &self,
         replica: &ReplicaState,
@@ -130,7 +140,10 @@ impl Leader {
         self.followers.keys().copied().filter(is_removable).collect()
     }
 
-    /// Takes the next step towards an ISR without the stragglers. A replacement must have the records below `end`.
+    /// Holds the stragglers, and proposes an ISR without them.
+    ///
+    /// If that ISR would be too small, it only releases the held followers that can replace them: those that
+    /// have the records below `end`.
     fn stop_waiting(
         &mut self,
         replica: &mut ReplicaState,
@@ -155,6 +168,7 @@ impl Leader {
                 out.push(Effect::Emit(ReplicaEvent::StragglerHeld { reason, broker, straggler_ms, hold_ms }));
             }
         }
+
         if leaving.is_empty() {
             // The stragglers were only about to join. The controller cannot elect them, so it need not know.
             self.maybe_increment_high_watermark(replica, now, out);
@@ -180,6 +194,8 @@ impl Leader {
         }
     }
 
+    /// Ends each hold whose time is over, or whose follower is needed by the ISR or a reassignment. All
+    /// holds end when the rule is switched off.
     fn release_due_followers(&mut self, replica: &ReplicaState, now: Mono, out: &mut Vec<Effect>) {
         for (follower, until) in self.holds.current() {
             let reason = if !self.is_held(replica, follower) {
@@ -197,6 +213,7 @@ impl Leader {
         }
     }
 
+    /// Ends a follower's hold, and proposes it for the ISR if it has caught up.
     fn release(
         &mut self,
         replica: &ReplicaState,
@@ -211,6 +228,7 @@ impl Leader {
         self.maybe_expand_isr(replica, now, broker, out);
     }
 
+    /// Whether the follower has acknowledged every record below `end` in this leader epoch.
     fn has_reached(&self, follower: BrokerId, end: Offset) -> bool {
         self.followers.get(&follower).is_some_and(|progress| progress.acknowledged >= Some(end))
     }

@@ -1,7 +1,7 @@
 //! Lets the partitions that one broker leads share what they learn about a straggler.
 //!
-//! A frozen follower would otherwise cost each of 1,000 partitions its own wait and its own request to the controller.
-//! A producer has only a few requests in flight, so those waits would add up to seconds.
+//! A frozen follower would otherwise cost each of 1,000 partitions its own wait and its own request to the
+//! controller. A producer has only a few requests in flight, so those waits would add up to seconds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +11,14 @@ use minikafka_model::{BrokerId, Mono, TopicPartition};
 use crate::event::ReplicaEvent;
 use crate::reason::Reason;
 
-/// Fewer partitions may have causes of their own, such as a segment that rolls.
+/// A follower is reported once it has delayed this many partitions. Fewer delays may have causes of their
+/// own, such as a segment that rolls.
 const DEFAULT_THRESHOLD: usize = 8;
 /// How long a partition's finding counts.
 const WINDOW: Duration = Duration::from_secs(5);
 
-/// A follower that has delayed many partitions. Pass it to [`Replica::hold_straggler`](crate::Replica::hold_straggler)
-/// of every replica.
+/// A follower that has delayed many partitions. Pass it to
+/// [`Replica::hold_straggler`](crate::Replica::hold_straggler) of every replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CommonStraggler {
     pub follower: BrokerId,
@@ -28,13 +29,17 @@ pub struct CommonStraggler {
 /// Counts the partitions that each follower has recently delayed.
 #[derive(Debug)]
 pub struct StragglerTally {
+    /// The number of delayed partitions at which a follower is reported.
     threshold: usize,
+    /// For each follower, its last delay of each partition.
     findings: BTreeMap<BrokerId, BTreeMap<TopicPartition, Finding>>,
 }
 
+/// One partition has stopped waiting for a follower.
 #[derive(Debug)]
 struct Finding {
     time: Mono,
+    /// The partition's `minikafka.replica.straggler.ms`.
     waited: Duration,
 }
 
@@ -50,12 +55,14 @@ impl StragglerTally {
         StragglerTally { threshold, findings: BTreeMap::new() }
     }
 
-    /// Takes note of any event of a replica.
+    /// Counts an event that says that a follower has delayed the partition `at`, and ignores all others.
+    /// Returns the follower if it has reached the threshold. Its count then starts again.
     pub fn record(&mut self, now: Mono, at: TopicPartition, event: &ReplicaEvent) -> Option<CommonStraggler> {
         let ReplicaEvent::StragglerHeld { reason: Reason::Straggler, broker, straggler_ms, .. } = *event
         else {
             return None;
         };
+
         let findings = self.findings.entry(broker).or_default();
         findings.retain(|_, finding| now.since(finding.time) < WINDOW);
         findings.insert(at, Finding { time: now, waited: Duration::from_millis(straggler_ms) });

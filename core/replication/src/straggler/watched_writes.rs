@@ -1,15 +1,19 @@
-//! Finds the writes that have waited too long for a straggler. `limit` is `minikafka.replica.straggler.ms`.
+//! Finds the writes that have waited too long for a straggler, a follower that is slower than the others.
+//!
+//! A write's wait starts when enough replicas have it to form an ISR without the rest. The write is overdue
+//! if it is still uncommitted after `limit`, which is `minikafka.replica.straggler.ms` throughout this file.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use minikafka_model::{Mono, Offset};
 
-/// Of more waiting writes, the oldest ones and the newest are watched.
+/// The most writes that are watched. If more are waiting, each new one replaces the newest.
 const MAX_WATCHED: usize = 16;
 /// The leader sets this many timers during one wait. A late one shows that the leader itself did not run.
 const CHECKS_PER_WAIT: u32 = 3;
-/// A leader that is always late has still had this many chances to read the fetch.
+/// How often a pause of the leader may restart a write's wait. A leader whose timers are always late would
+/// otherwise never find a straggler, although it has had this many chances to read the follower's fetch.
 const MAX_POSTPONEMENTS: u8 = 3;
 /// A timer may be this late even on an idle machine.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
@@ -35,23 +39,27 @@ struct WatchedWrite {
 enum Wait {
     /// Too few replicas have the write, so no removal would help it.
     ForEnough,
-    /// The rest have until this deadline.
+    /// Enough replicas have the write. The rest have until this deadline.
     ForRest(Mono),
+    /// The deadline has passed, so the followers that lack the write are stragglers.
     Overdue,
 }
 
 impl WatchedWrites {
+    /// Starts to watch a write, unless it or a later one is watched already, as after a retry.
     pub(super) fn watch(&mut self, now: Mono, last_offset: Offset) {
         let is_retry = self.writes.back().is_some_and(|newest| newest.last_offset >= last_offset);
-        if !is_retry {
-            self.writes.truncate(MAX_WATCHED - 1);
-            self.writes.push_back(WatchedWrite {
-                last_offset,
-                appended: now,
-                wait: Wait::ForEnough,
-                postponements: 0,
-            });
+        if is_retry {
+            return;
         }
+
+        self.writes.truncate(MAX_WATCHED - 1);
+        self.writes.push_back(WatchedWrite {
+            last_offset,
+            appended: now,
+            wait: Wait::ForEnough,
+            postponements: 0,
+        });
     }
 
     pub(super) fn forget_committed(&mut self, high_watermark: Offset) {
@@ -60,8 +68,8 @@ impl WatchedWrites {
 
     /// Gives a deadline to the writes below `reached`, which enough replicas now have.
     ///
-    /// If those replicas were slow too, the rest get that time on top. Two followers that each take 200 ms per
-    /// fetch receive a write up to 200 ms apart, and neither is a straggler.
+    /// If those replicas were slow too, the rest get that time on top. Two followers that each take 200 ms
+    /// per fetch receive a write up to 200 ms apart, and neither is a straggler.
     pub(super) fn start_waits(&mut self, now: Mono, reached: Offset, limit: Duration) {
         for write in &mut self.writes {
             if write.wait == Wait::ForEnough && write.last_offset < reached {
@@ -73,6 +81,8 @@ impl WatchedWrites {
         self.schedule_check(now, limit);
     }
 
+    /// Sets the timer for the next step towards the earliest deadline, or clears it if no write has one. A
+    /// timer that is already set for an earlier time stays.
     fn schedule_check(&mut self, now: Mono, limit: Duration) {
         let deadlines = self.writes.iter().filter_map(|write| match write.wait {
             Wait::ForRest(deadline) => Some(deadline),
@@ -83,16 +93,20 @@ impl WatchedWrites {
             return;
         };
 
-        // Of a longer wait, only the last `limit` needs checks.
+        // Pauses of the leader matter only during the last `limit` before the deadline.
         let unchecked = deadline.since(now).saturating_sub(limit);
         let due = now.after(unchecked + limit / CHECKS_PER_WAIT).min(deadline);
-        self.next_check = Some(self.next_check.map_or(due, |scheduled| scheduled.min(due)));
+        self.next_check = match self.next_check {
+            Some(scheduled) => Some(scheduled.min(due)),
+            None => Some(due),
+        };
     }
 
-    /// Marks the writes whose deadline has passed.
+    /// If the timer is due, marks the writes whose deadline has passed as overdue, and sets the next timer.
     pub(crate) fn check(&mut self, now: Mono, limit: Duration) {
         self.postpone_after_pause(now, limit);
-        if self.next_check.is_none_or(|due| now < due) {
+        let is_due = self.next_check.is_some_and(|due| now >= due);
+        if !is_due {
             return;
         }
 
@@ -105,8 +119,8 @@ impl WatchedWrites {
         self.schedule_check(now, limit);
     }
 
-    /// Gives every write its full wait again if the check is late. The leader was then paused or blocked, and the
-    /// fetch that it waits for may lie unread in its socket.
+    /// Gives every write its full wait again if the check is late. The leader was then paused or blocked, and
+    /// the fetch that it waits for may lie unread in its socket.
     pub(crate) fn postpone_after_pause(&mut self, now: Mono, limit: Duration) {
         let tolerance = (limit / CHECKS_PER_WAIT).max(TIMER_SLACK);
         let was_paused = self.next_check.is_some_and(|due| now.since(due) > tolerance);
@@ -126,7 +140,10 @@ impl WatchedWrites {
         self.schedule_check(now, limit);
     }
 
-    /// Forgets which writes enough replicas had. Each time, their next wait is about twice as long.
+    /// Takes the deadlines away from all writes, after a rejected ISR change or in a new leader epoch.
+    ///
+    /// [`WatchedWrites::start_waits`] adds the age of an old write to its next wait, so that is about twice
+    /// as long after each restart.
     pub(crate) fn restart_waits(&mut self) {
         for write in &mut self.writes {
             write.wait = Wait::ForEnough;
