@@ -66,7 +66,10 @@ impl From<&PartitionState> for PartitionMetadata {
     }
 }
 
-/// A reassignment waits for its new replicas. If it goes on after they have joined, it waits for those that stay.
+/// The replicas that must be in the ISR before a reassignment can complete; empty if none is running.
+///
+/// A reassignment first waits for its new replicas. If it is still running after they have all joined, it
+/// waits for the replicas that stay.
 fn needed_by_reassignment(state: &PartitionState) -> BTreeSet<BrokerId> {
     let new_replicas_have_joined = state.adding.iter().all(|id| state.isr.contains(id));
     if state.is_reassigning() && new_replicas_have_joined {

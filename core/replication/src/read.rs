@@ -1,4 +1,7 @@
-//! Reads that are planned under the lock and carried out without it.
+//! Reads records for a follower or a consumer.
+//!
+//! Under its lock, a replica only decides what may be read, and returns a [`ReadPlan`]. The caller runs the
+//! plan after releasing the lock, so that a read from disk does not block the partition's writes.
 
 use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset};
@@ -6,7 +9,8 @@ use minikafka_storage::{
     AbortedTransaction, LogError, LogReader, ReadLimit as LogReadLimit, ReadRecords, ReadStop, TailCache,
 };
 
-/// The follower may roll a segment for each one that it receives, and its fetcher's other partitions wait.
+/// The most segments in one response to a follower. The follower may roll a segment for each one that it
+/// receives, and its fetcher's other partitions wait meanwhile.
 const MAX_SEGMENTS_PER_READ: usize = 8;
 
 /// A consumer's `isolation.level`.
@@ -28,6 +32,7 @@ pub struct ReadLimit {
 }
 
 impl ReadLimit {
+    /// This limit for a read of the log that stops before the offset `upto`.
     fn below(self, upto: Offset) -> LogReadLimit {
         LogReadLimit { max_bytes: self.max_bytes, upto, at_least_one: self.at_least_one }
     }
@@ -63,7 +68,7 @@ pub(crate) enum Plan {
     BatchCache(ReadBatches),
     /// A range to read for a follower from a snapshot of the log.
     Log { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
-    /// The same for a consumer, which is spared the empty batches.
+    /// A range to read for a consumer from a snapshot of the log. Batches without records are skipped.
     Consumer { reader: LogReader, from: Offset, upto: Offset, limit: ReadLimit },
 }
 
@@ -73,7 +78,8 @@ impl ReadPlan {
         !matches!(self.0, Plan::BatchCache(_))
     }
 
-    /// The size of all that is readable, if that is near the log end, and so very likely in memory.
+    /// The size in bytes of the planned range, if it is near the log end and so very likely in memory.
+    /// `None` for an older range.
     pub fn recent_size(&self) -> Option<usize> {
         match &self.0 {
             Plan::BatchCache(read) => Some(read.size()),
@@ -119,15 +125,19 @@ impl ReadPlan {
                 read_for_consumer(&reader, from, limit.below(upto), list_aborted, cache)
             }
         };
+
         match read {
+            // The log has changed since the plan was made.
             Err(LogError::Truncated | LogError::Deleted { .. } | LogError::OutOfRange { .. }) => {
-                Ok(Default::default())
+                Ok((ReadBatches::default(), Vec::new()))
             }
             read => read,
         }
     }
 }
 
+/// Reads the batches as they are stored, into one buffer per segment.
+///
 /// Continues into the next segments while the limit allows. With one segment per response, a follower could
 /// never catch up with a leader that rolls a segment in less time than a fetch takes.
 fn read_for_follower(
@@ -137,12 +147,16 @@ fn read_for_follower(
 ) -> Result<ReadBatches, LogError> {
     let mut read = ReadBatches::default();
     while read.batches.len() < MAX_SEGMENTS_PER_READ {
-        let part = match reader.read(read.end.unwrap_or(from), limit) {
+        let position = read.end.unwrap_or(from);
+        let part = match reader.read(position, limit) {
             Ok(part) if part.end.is_some() => part,
             Err(error) if read.batches.is_empty() => return Err(error),
-            // The follower's next fetch starts here, and reports the error if there is one.
-            _ => break,
+            // Nothing more is readable within the limit.
+            Ok(_) => break,
+            // The follower gets what was read. Its next fetch starts here, and reports the error.
+            Err(_) => break,
         };
+
         limit.max_bytes = limit.max_bytes.saturating_sub(part.records.len());
         limit.at_least_one = false;
         read.end = part.end;
@@ -161,6 +175,8 @@ pub fn fetches_to_log_end(reader: &LogReader, from: Offset, max_bytes: u64) -> O
     reader.count_reads(from, max_bytes, MAX_SEGMENTS_PER_READ).ok()
 }
 
+/// Reads through the cache of the log's tail if that can serve the whole range, and otherwise from the log.
+/// With `list_aborted`, it also returns the aborted transactions, which a `read_committed` consumer skips.
 fn read_for_consumer(
     reader: &LogReader,
     from: Offset,
@@ -173,22 +189,26 @@ fn read_for_consumer(
     {
         return join_tail(reader, parts, list_aborted);
     }
+
     let (read, stop) = reader.read_for_consumer(from, limit)?;
     let aborted = if list_aborted { reader.aborted_transactions(&read)? } else { Vec::new() };
     let batches = if read.records.is_empty() { Vec::new() } else { vec![read.records] };
     Ok((ReadBatches { batches, end: read.end, last_epoch: read.last_epoch, stop }, aborted))
 }
 
+/// Combines the consecutive parts of a read through the tail cache into one result, without copying records.
 fn join_tail(
     reader: &LogReader,
     parts: Vec<ReadRecords>,
     list_aborted: bool,
 ) -> Result<(ReadBatches, Vec<AbortedTransaction>), LogError> {
     let ReadRecords { end, last_epoch, .. } = *parts.last().expect("a read has a part");
+
     let mut batches = Vec::with_capacity(parts.len());
     let mut aborted = Vec::new();
     for mut part in parts {
-        // The first part with a transactional batch lists those of all later parts too.
+        // The lookup covers the offsets from a part's first transactional batch to `part.end`. With the end
+        // of the whole read there, one lookup also finds the aborted transactions of all later parts.
         if list_aborted && aborted.is_empty() {
             part.end = end;
             aborted = reader.aborted_transactions(&part)?;

@@ -1,6 +1,7 @@
-//! One replica of one partition. It runs each input in its current role, and contains the errors of its log.
+//! One replica of one partition. It passes each input (a request, a response, metadata or a timer) to its
+//! current role, and decides what an error of its log means for the replica.
 //!
-//! The other inputs are beside their rules: [`Replica::produce`] is in `produce.rs`, and so on.
+//! Most inputs are defined beside their rules: [`Replica::produce`] is in `produce.rs`, and so on.
 
 use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, Ticket, TopicPartition};
 use minikafka_storage::{Log, LogConfig, LogError, Reach};
@@ -24,9 +25,11 @@ pub struct Replica {
     pub(crate) availability: Availability,
 }
 
+/// Whether the replica has a log to work with.
 #[derive(Debug)]
 pub(crate) enum Availability {
     Online(Box<Online>),
+    /// The log could not be opened, or has failed.
     Offline {
         reason: String,
     },
@@ -82,6 +85,7 @@ impl Replica {
     ) -> Replica {
         let high_watermark = log.initial_high_watermark(checkpointed);
         log.forget_stable_transactions(high_watermark);
+
         let role = Role::Follower(Box::new(Follower::new(None)));
         let state = ReplicaState::new(broker_id, config, log, high_watermark);
         Replica { partition, availability: Availability::Online(Box::new(Online { role, state })) }
@@ -142,6 +146,8 @@ impl Replica {
 
     /// Runs one input, unless the replica is offline. Lack of space or descriptors fails only the input,
     /// damage makes the log read-only, and any other error takes the replica offline.
+    ///
+    /// Returns `None` if the input did not run or has failed.
     pub(crate) fn run<T>(
         &mut self,
         out: &mut Vec<Effect>,
@@ -151,6 +157,7 @@ impl Replica {
         let before = state.bounds();
         let result = input(role, state, out);
         state.wake_consumers_after_change(before, out);
+
         let error = match result {
             Ok(result) => {
                 state.assert_offset_order();
@@ -158,8 +165,10 @@ impl Replica {
             }
             Err(error) => error,
         };
-        // A truncation may have stopped halfway.
+
+        // A truncation may have stopped halfway, and left the high watermark outside the log.
         state.high_watermark = state.high_watermark.max(state.log.start_offset()).min(state.log.end_offset());
+
         if error.is_resource_exhaustion() {
             out.push(Effect::LogFailed { error: error.to_string(), reach: Reach::Call });
         } else if error.reach() == Reach::Replica {
@@ -170,31 +179,42 @@ impl Replica {
         None
     }
 
-    /// Runs an input that concerns only a leader. It can arrive after the leadership has moved on.
+    /// Runs an input that concerns only a leader. It is ignored if this replica does not lead, because it can
+    /// arrive after the leadership has moved on.
     pub(crate) fn run_as_leader(
         &mut self,
         out: &mut Vec<Effect>,
         input: impl FnOnce(&mut Leader, &mut ReplicaState, &mut Vec<Effect>),
     ) {
-        self.run(out, |role, state, out| Ok(role.as_leader_mut().map(|leader| input(leader, state, out))));
+        self.run(out, |role, state, out| {
+            if let Some(leader) = role.as_leader_mut() {
+                input(leader, state, out);
+            }
+            Ok(())
+        });
     }
 
     /// Runs an input from the fetcher, which a leader ignores. After an error, a follower that can still
-    /// fetch backs off.
+    /// fetch backs off. Returns the fetcher's next step.
     pub(crate) fn run_as_follower(
         &mut self,
         now: Mono,
         out: &mut Vec<Effect>,
         input: impl FnOnce(&mut Follower, &mut ReplicaState, &mut Vec<Effect>) -> Result<Next, LogError>,
     ) -> Next {
-        let next = self.run(out, |role, state, out| {
-            role.as_follower_mut().map_or(Ok(Next::Ignore), |follower| input(follower, state, out))
+        let next = self.run(out, |role, state, out| match role.as_follower_mut() {
+            Some(follower) => input(follower, state, out),
+            None => Ok(Next::Ignore),
         });
-        next.or_else(|| {
-            let Online { role, state } = self.online_mut()?;
-            Some(role.as_follower_mut()?.back_off(state, now))
-        })
-        .unwrap_or(Next::Stop)
+        if let Some(next) = next {
+            return next;
+        }
+
+        // The input has failed, or the replica has no log.
+        match self.online_mut() {
+            Some(Online { role: Role::Follower(follower), state }) => follower.back_off(state, now),
+            _ => Next::Stop,
+        }
     }
 
     /// Takes the replica offline: its log, or its log directory, failed. Nothing is ever appended again
@@ -230,7 +250,8 @@ impl Replica {
     /// Expires writes and checks for lagging ISR members. Call it at [`Replica::next_wake`].
     pub fn tick(&mut self, now: Mono, out: &mut Vec<Effect>) {
         self.run_as_leader(out, |leader, replica, out| {
-            // A replica that was about to join may have stopped fetching.
+            // The high watermark also waits for a follower that is about to join the ISR. If that follower
+            // has stopped fetching, the wait ends with time.
             leader.maybe_increment_high_watermark(replica, now, out);
             leader.expire_writes(replica, now, out);
             leader.maybe_shrink_isr(replica, now, out);
@@ -247,7 +268,7 @@ impl Replica {
         self.as_leader().map(|(leader, _)| leader.next_isr_check)
     }
 
-    /// When [`Replica::tick`] has something to do.
+    /// When [`Replica::tick`] next has something to do. `None` unless this replica leads.
     pub fn next_wake(&self) -> Option<Mono> {
         let (leader, _) = self.as_leader()?;
         let timers = [
@@ -272,7 +293,7 @@ impl Replica {
     }
 
     /// Runs maintenance (rolling, retention, flushing) that changes no offset except the log start. Returns
-    /// `None` if it fails or the log must not be changed.
+    /// `None` if it fails or the log must not be changed. `work` receives the log and the high watermark.
     pub fn with_log<T>(
         &mut self,
         out: &mut Vec<Effect>,
@@ -295,10 +316,9 @@ impl Replica {
     /// Whether this replica leads and takes writes. It stays true from one epoch of a leadership to the next,
     /// although writes then [wait](Replica::awaits_epoch_checkpoint) briefly.
     pub fn leads(&self) -> bool {
-        self.as_leader().is_some_and(|(leader, replica)| {
-            leader.accepts_writes
-                || (leader.since < replica.leader_epoch && leader.awaits_checkpoint(replica))
-        })
+        let Some((leader, replica)) = self.as_leader() else { return false };
+        let led_previous_epoch = leader.since < replica.leader_epoch;
+        leader.accepts_writes || (led_previous_epoch && leader.awaits_checkpoint(replica))
     }
 
     /// The epoch since which this replica has led without a gap. State that is valid only while no other

@@ -16,6 +16,9 @@ use crate::replica::{Online, Replica, Role};
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
+/// A follower's fetch generations start at its leader epoch, shifted left by this many bits.
+const GENERATION_EPOCH_SHIFT: u32 = 32;
+
 impl Replica {
     /// Applies committed metadata, ignoring anything older than the current state.
     pub fn metadata(
@@ -31,26 +34,29 @@ impl Replica {
         });
     }
 
-    /// Records that the replica was not removed from the partition while its broker was down, so that a copy in
-    /// progress continues. Call it before the first metadata.
+    /// Records that the replica was not removed from the partition while its broker was down, so that a copy
+    /// in progress continues. Call it before the first metadata.
     pub fn mark_assignment_unbroken(&mut self) {
         if let Some(online) = self.online_mut() {
             online.state.starts_assigned = true;
         }
     }
 
-    /// The current leader epoch, if the log is known to belong to the current assignment.
+    /// The current leader epoch, if the log is known to belong to the current assignment. `None` before the
+    /// first metadata, or if the replica may have been removed and added again since the log was written.
     pub fn assigned_in(&self) -> Option<LeaderEpoch> {
         let replica = self.state()?;
         let is_known = replica.partition_epoch.is_some() && !replica.predates_assignment;
         is_known.then_some(replica.leader_epoch)
     }
 
-    /// The brokers' registrations changed: fenced, unfenced, in controlled shutdown, a new epoch.
+    /// Applies a change of the brokers' registrations: one is fenced, unfenced, shutting down or has a new
+    /// epoch. That changes which followers may join the ISR, and so which ones the high watermark waits for.
     pub fn brokers_changed(&mut self, now: Mono, brokers: &Brokers, out: &mut Vec<Effect>) {
         if let Some(Online { role, state }) = self.online_mut() {
             role.set_brokers(state, brokers);
         }
+
         self.run_as_leader(out, |leader, replica, out| {
             leader.maybe_increment_high_watermark(replica, now, out);
             leader.maybe_expand_isr_with_parked(replica, now, out);
@@ -63,6 +69,7 @@ impl Replica {
         if let Some(online) = self.online_mut() {
             online.state.config = config;
         }
+
         self.run_as_leader(out, |leader, replica, out| {
             leader.maybe_increment_high_watermark(replica, now, out);
 
@@ -80,7 +87,10 @@ impl Replica {
         if self.writable_log().is_none() {
             return Next::Stop;
         }
+
+        // Only the call for the current role has an effect.
         self.run_as_leader(out, |leader, replica, _| {
+            // The checkpoint of an earlier epoch lacks the start of this one.
             if leader_epoch == replica.leader_epoch {
                 leader.accepts_writes = true;
                 leader.disk_full = None;
@@ -94,19 +104,30 @@ impl Replica {
     /// The epoch checkpoint could not be written. A leader rejects writes with `reason` until
     /// [`Replica::retry_epochs`] succeeds; a follower drops the batches it held and fetches them again.
     pub fn epochs_not_written(&mut self, now: Mono, reason: String, out: &mut Vec<Effect>) -> Next {
-        self.run_as_leader(out, |leader, _, _| leader.disk_full = (!leader.accepts_writes).then_some(reason));
+        self.run_as_leader(out, |leader, _, _| {
+            // A leader that accepts writes already has the start of its epoch on disk.
+            leader.disk_full = if leader.accepts_writes { None } else { Some(reason) };
+        });
         self.run_as_follower(now, out, |follower, replica, _| Ok(follower.back_off(replica, now)))
     }
 
-    /// Resumes after [`Replica::epochs_not_written`].
+    /// Resumes after [`Replica::epochs_not_written`]: a leader writes the checkpoint again, and a follower
+    /// restarts its fetch.
     pub fn retry_epochs(&self, out: &mut Vec<Effect>) {
-        if let Some(replica) = self.state().filter(|replica| !replica.is_read_only()) {
-            out.push(if self.is_leader() { replica.write_epochs() } else { Effect::AskChanged });
+        let Some(replica) = self.state() else { return };
+        if replica.is_read_only() {
+            return;
         }
+
+        let retry = if self.is_leader() { replica.write_epochs() } else { Effect::AskChanged };
+        out.push(retry);
     }
 }
 
 impl Role {
+    /// Takes the role that the metadata gives this replica. Within a leader epoch, only the assignment and
+    /// the ISR can change.
+    ///
     /// A new leader epoch resets the followers' progress even if the leader is unchanged (KAFKA-7164). They
     /// may have truncated what they acknowledged before.
     fn apply_metadata(
@@ -116,14 +137,17 @@ impl Role {
         metadata: &PartitionMetadata,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        if replica.partition_epoch.is_some_and(|applied| metadata.partition_epoch < applied) {
+        let is_stale = replica.partition_epoch.is_some_and(|applied| metadata.partition_epoch < applied);
+        if is_stale {
             return Ok(());
         }
+
         let is_new_epoch = replica.partition_epoch.is_none() || metadata.leader_epoch > replica.leader_epoch;
         replica.apply_assignment(metadata, is_new_epoch);
+
         let leads = metadata.leader == Some(replica.broker_id);
         if !is_new_epoch {
-            if let Some(leader) = self.as_leader_mut().filter(|_| leads) {
+            if leads && let Some(leader) = self.as_leader_mut() {
                 leader.update_assignment_and_isr(replica, now.mono, metadata, out);
             }
             return Ok(());
@@ -136,9 +160,11 @@ impl Role {
             self.make_follower(replica, now, metadata, out)?;
         }
         out.push(Effect::AskChanged);
+
+        // Records of the previous epoch may still wait for the sync that `flush.messages` requires.
         match replica.awaiting_sync.take() {
             Some(unsynced) if leads => replica.flush_as_leader(unsynced.start, out),
-            // A former leader's first fetch acknowledges the records that it had not synced yet.
+            // A follower syncs them at once, because its first fetch acknowledges its entire log.
             Some(_) => replica.flush(out),
             None => Ok(()),
         }
@@ -157,16 +183,19 @@ impl Role {
         out: &mut Vec<Effect>,
     ) {
         let mut leader = Leader::new(replica, now, metadata);
-        match self.as_leader_mut().filter(|_| replica.leadership_continues(metadata)) {
-            Some(previous) => {
-                previous.end_epoch(out);
-                leader.inherit(previous);
-                // A DeleteRecords request may wait for the follower that was removed.
-                replica.wake_all_consumers(out);
-            }
-            None => self.step_down(replica, ProduceDone::LeadershipLost, out),
+        if let Some(previous) = self.as_leader_mut()
+            && replica.leadership_continues(metadata)
+        {
+            previous.end_epoch(out);
+            leader.inherit(previous);
+            // A DeleteRecords request may wait for the follower that was removed.
+            replica.wake_all_consumers(out);
+        } else {
+            self.step_down(replica, ProduceDone::LeadershipLost, out);
         }
+
         replica.leader_epoch = metadata.leader_epoch;
+        // A response to a fetch that this replica sent as a follower must be ignored.
         replica.fetch_generation += 1;
         seeded_bug!(replica.config, ProgressKept => if let Role::Leader(old) = self { leader.followers = old.followers.clone() });
 
@@ -176,6 +205,7 @@ impl Role {
             // The checkpoint written below includes the change.
             let _ = replica.log.assign_epoch(metadata.leader_epoch, leader.epoch_start);
         }
+
         let unclean = metadata.recovery == Recovery::Recovering;
         out.push(Effect::Emit(ReplicaEvent::Election {
             reason: if unclean { Reason::ElectedUnclean } else { Reason::Elected },
@@ -187,6 +217,7 @@ impl Role {
             unclean,
             awaits_followers: replica.awaits_followers(),
         }));
+
         if !replica.is_read_only() {
             out.push(replica.write_epochs());
         }
@@ -199,7 +230,8 @@ impl Role {
     ///
     /// 1. Follower 2 copies record `b`. Its next fetch tells leader 1, which commits and acknowledges `b`.
     /// 2. Broker 2 restarts before the response brings it the new high watermark, and truncates `b`.
-    /// 3. Broker 1 dies before broker 2 has fetched again. Broker 2 is still in the ISR, and leads without `b`.
+    /// 3. Broker 1 dies before broker 2 has fetched again. Broker 2 is still in the ISR, and leads
+    ///    without `b`.
     fn make_follower(
         &mut self,
         replica: &mut ReplicaState,
@@ -211,19 +243,22 @@ impl Role {
             follower.drop_held(replica);
         }
         seeded_bug!(replica.config, TruncateToHighWatermark => replica.truncate_log(replica.high_watermark, now.wall, out)?);
+
         let PartitionMetadata { leader, leader_epoch, .. } = *metadata;
         replica.leader_epoch = leader_epoch;
         // A repaired or re-added replica starts in a later leader epoch. Numbering by epoch keeps it from
         // accepting a response to its predecessor's fetch.
-        let first_of_epoch = u64::from(leader_epoch.0.unsigned_abs()) << 32;
+        let first_of_epoch = u64::from(leader_epoch.0.unsigned_abs()) << GENERATION_EPOCH_SHIFT;
         replica.fetch_generation = (replica.fetch_generation + 1).max(first_of_epoch);
         *self = Role::Follower(Box::new(Follower::new(leader)));
+
         let log_end = replica.log.end_offset();
         out.push(Effect::Emit(ReplicaEvent::Following { leader, leader_epoch, log_end }));
         Ok(())
     }
 
-    /// Ends the role. A leader fails its waiting writes: the next leader may not have their records.
+    /// Ends the role's waiting requests; the caller then replaces the role. A leader fails its waiting writes
+    /// with `outcome`, because the next leader may not have their records.
     pub(crate) fn step_down(
         &mut self,
         replica: &mut ReplicaState,
@@ -239,6 +274,9 @@ impl Role {
         replica.wake_all_consumers(out);
     }
 
+    /// Stores the brokers' registrations. A leader treats each follower whose registration has changed as
+    /// throttled until its next fetch.
+    ///
     /// A follower that returns after a restart or fencing may wait for its own throttle before it fetches, so
     /// its earlier progress must not hold back the high watermark.
     fn set_brokers(&mut self, replica: &mut ReplicaState, brokers: &Brokers) {
@@ -262,14 +300,22 @@ impl ReplicaState {
         is_next_epoch && metadata.recovery == Recovery::Recovered && !self.is_read_only()
     }
 
+    /// Stores the assignment and this replica's place in it, and decides whether the log may be left over
+    /// from an earlier assignment.
     fn apply_assignment(&mut self, metadata: &PartitionMetadata, is_new_epoch: bool) {
-        // Removing a replica raises the leader epoch.
-        let missed_removal = match self.partition_epoch {
+        let may_have_missed_removal = match self.partition_epoch {
+            // A removal raises the leader epoch, and may hide in partition epochs that were skipped.
             Some(applied) => is_new_epoch && applied.next() < metadata.partition_epoch,
+            // This is the first metadata. The replica may have been removed while its broker was down.
             None => !self.starts_assigned,
         };
-        self.predates_assignment = metadata.adding.contains(&self.broker_id)
-            && (self.predates_assignment || (missed_removal && !self.log.is_empty()));
+        let is_being_added = metadata.adding.contains(&self.broker_id);
+        if !is_being_added {
+            self.predates_assignment = false;
+        } else if may_have_missed_removal && !self.log.is_empty() {
+            self.predates_assignment = true;
+        }
+
         self.partition_epoch = Some(metadata.partition_epoch);
         self.replicas.clone_from(&metadata.replicas);
         self.needed_by_reassignment.clone_from(&metadata.needed_by_reassignment);

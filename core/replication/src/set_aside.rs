@@ -1,15 +1,21 @@
 //! Lets a replica under repair use the log that it has set aside.
 //!
-//! Any prefix of that log is a valid follower log: the next fetch finds a divergence as it always does. A
-//! compacted part is not, because the new log may hold a record whose tombstone or marker has expired there.
+//! A repair moves the damaged log aside and fills a new one from the leader. The intact batches of the old
+//! log can be appended to the new one too.
+//!
+//! Any prefix of the old log is a valid follower log: if it diverges from the leader's, the next fetch finds
+//! that as usual. A compacted part cannot be used, because the new log may hold a record whose tombstone or
+//! transaction marker has expired in the old one.
 
 use bytes::Bytes;
 use minikafka_model::batch::{Batch, split_batches};
 use minikafka_model::{LeaderEpoch, Offset, WallMs};
+use minikafka_storage::LogError;
 
 use crate::effect::Effect;
 use crate::fetch_response::skips_records;
 use crate::replica::Replica;
+use crate::state::ReplicaState;
 
 /// Batches of the set-aside log that continue the new one.
 #[derive(Debug)]
@@ -22,7 +28,8 @@ pub struct SetAsideBatches {
 }
 
 impl Replica {
-    /// Reports to leaders where the committed records of the set-aside log end, and the epoch of the last one.
+    /// Sets what this replica's fetches tell the leader about the set-aside log: the epoch of its last
+    /// committed record, and the offset at which its committed records end.
     pub fn report_set_aside(&mut self, end: Option<(LeaderEpoch, Offset)>) {
         if let Some(online) = self.online_mut() {
             online.state.set_aside = end;
@@ -31,43 +38,66 @@ impl Replica {
 
     /// Whether a fetch has failed with KAFKA_STORAGE_ERROR since the last call.
     pub fn take_leader_storage_error(&mut self) -> bool {
-        let follower = self.online_mut().and_then(|online| online.role.as_follower_mut());
-        follower.is_some_and(|follower| std::mem::take(&mut follower.leader_storage_error))
+        let Some(online) = self.online_mut() else { return false };
+        let Some(follower) = online.role.as_follower_mut() else { return false };
+        std::mem::take(&mut follower.leader_storage_error)
     }
 
     /// Appends on a follower, and restarts its fetch. Returns whether the log grew, which it does not if
     /// compaction has removed records among the batches.
     pub fn append_set_aside(&mut self, now: WallMs, read: SetAsideBatches, out: &mut Vec<Effect>) -> bool {
         let grown = self.run(out, |role, replica, out| {
-            let Some(follower) = role.as_follower_mut().filter(|_| !replica.is_read_only()) else {
+            let Some(follower) = role.as_follower_mut() else { return Ok(false) };
+            if replica.is_read_only() {
                 return Ok(false);
-            };
+            }
+
+            // Batches that were fetched for the present log end will not fit after the append.
             follower.drop_held(replica);
             replica.fetch_generation += 1;
             out.push(Effect::AskChanged);
-            let start = replica.log.start_offset().max(read.log_start);
-            if start > replica.log.end_offset() {
-                replica.truncate_fully_at(start, now, out)?;
-            }
-            let end = replica.log.end_offset();
-            let batches = split_batches(read.records).map_while(|it| it.and_then(Batch::from_leader).ok());
-            let batches: Vec<_> = batches.collect();
-            // A fetch has appended since the read.
-            if batches.first().is_some_and(|it| it.header().base_offset < end && !replica.log.is_empty()) {
-                return Ok(false);
-            }
-            if skips_records(end, &batches) {
-                return Ok(false);
-            }
-            let appended = replica.log.append_fetched(&batches, read.high_watermark, now)?;
-            if replica.after_append(appended, out).is_some() {
-                replica.flush(out)?;
-            }
-            let committed = read.high_watermark.max(start).min(replica.log.end_offset());
-            replica.high_watermark = replica.high_watermark.max(committed);
-            out.extend(replica.log.advance_start(start.min(committed))?.map(Effect::SaveEpochs));
-            Ok(replica.log.end_offset() > end)
+
+            replica.append_set_aside(now, read, out)
         });
         grown == Some(true)
+    }
+}
+
+impl ReplicaState {
+    /// Appends the batches up to the first invalid one, and adopts the high watermark and the log start of
+    /// the set-aside log as far as this log reaches. Returns whether any batch was appended.
+    fn append_set_aside(
+        &mut self,
+        now: WallMs,
+        read: SetAsideBatches,
+        out: &mut Vec<Effect>,
+    ) -> Result<bool, LogError> {
+        let log_start = self.log.start_offset().max(read.log_start);
+        if log_start > self.log.end_offset() {
+            self.truncate_fully_at(log_start, now, out)?;
+        }
+
+        let old_end = self.log.end_offset();
+        let batches: Vec<_> =
+            split_batches(read.records).map_while(|bytes| bytes.and_then(Batch::from_leader).ok()).collect();
+        // The batches overlap the log if a fetch has appended since they were read.
+        let overlaps_log =
+            batches.first().is_some_and(|first| first.header().base_offset < old_end && !self.log.is_empty());
+        if overlaps_log || skips_records(old_end, &batches) {
+            return Ok(false);
+        }
+
+        let appended = self.log.append_fetched(&batches, read.high_watermark, now)?;
+        let first_unsynced = self.after_append(appended, out);
+        if first_unsynced.is_some() {
+            self.flush(out)?;
+        }
+
+        let committed = read.high_watermark.max(log_start).min(self.log.end_offset());
+        self.high_watermark = self.high_watermark.max(committed);
+        if let Some(epochs) = self.log.advance_start(log_start.min(committed))? {
+            out.push(Effect::SaveEpochs(epochs));
+        }
+        Ok(self.log.end_offset() > old_end)
     }
 }

@@ -30,9 +30,11 @@ pub(crate) struct ReplicaState {
     pub(crate) log: Log,
     /// The first offset that this replica does not know to be committed.
     pub(crate) high_watermark: Offset,
+    /// The newest leader epoch in the applied metadata.
     pub(crate) leader_epoch: LeaderEpoch,
     /// `None` until the first metadata is applied.
     pub(crate) partition_epoch: Option<PartitionEpoch>,
+    /// The registered brokers, which show who may join the ISR.
     pub(crate) brokers: Brokers,
     /// The assigned replicas, in the order of preference.
     pub(crate) replicas: Vec<BrokerId>,
@@ -44,21 +46,26 @@ pub(crate) struct ReplicaState {
     pub(crate) in_isr: bool,
     /// Consumer fetches that wait for the high watermark to pass their position.
     pub(crate) parked_consumers: BTreeSet<(Offset, Ticket)>,
-    /// See [`FetchState::generation`](crate::FetchState::generation). It outlives a change of role.
+    /// Rises when the fetches in flight become obsolete, so that their responses are ignored. It outlives a
+    /// change of role. See [`FetchState::generation`](crate::FetchState::generation).
     pub(crate) fetch_generation: u64,
     /// Whether a leader leaves the sync for `flush.messages` to the runtime.
     pub(crate) group_commit: bool,
     /// On a leader: the records that wait for that sync.
     pub(crate) awaiting_sync: Option<Range<Offset>>,
+    /// The worst damage that is known in the log.
     pub(crate) damage: Option<ReplicaDamage>,
     /// During a repair: where the committed records of the set-aside log end, and the epoch of the last one.
     pub(crate) set_aside: Option<(LeaderEpoch, Offset)>,
     /// Whether the log may date from before this replica was removed from the partition and added again.
     pub(crate) predates_assignment: bool,
+    /// Whether the replica is known to have stayed assigned while its broker was down.
     /// See [`Replica::mark_assignment_unbroken`](crate::Replica::mark_assignment_unbroken).
     pub(crate) starts_assigned: bool,
+    /// Whether the files may be an older copy of this replica, which has not been in sync since.
     /// See [`Replica::mark_older_copy`](crate::Replica::mark_older_copy).
     pub(crate) is_older_copy: bool,
+    /// The bug that a test has enabled.
     pub(crate) transaction_bug: Option<TransactionBug>,
 }
 
@@ -67,7 +74,9 @@ pub(crate) struct ReplicaState {
 pub(crate) enum FetchPosition {
     /// Its log is a prefix of this one.
     Valid,
+    /// Its log ends in records that this one does not have.
     Diverging(Divergence),
+    /// Its position is outside this log, or its last epoch is newer than any in this log.
     OutOfRange,
 }
 
@@ -103,9 +112,10 @@ impl ReplicaState {
         }
     }
 
-    /// Rejects a request from another leader epoch (KIP-320): one side has missed an election.
+    /// Rejects a request from another leader epoch (KIP-320): one side has missed an election. A request
+    /// without an epoch passes.
     ///
-    /// Without it, a deposed leader could take a fetch that was meant for the new leader as an
+    /// Without this check, a deposed leader could take a fetch that was meant for the new leader as an
     /// acknowledgement. The follower's records at those offsets may not be the deposed leader's.
     pub(crate) fn check_leader_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), NotServed> {
         let ours = self.leader_epoch;
@@ -134,16 +144,19 @@ impl ReplicaState {
         if fetch_offset < self.log.start_offset() {
             return FetchPosition::OutOfRange;
         }
+
         if let Some(last_epoch) = last_epoch {
             let Some(ours) = self.end_offset_for_epoch(last_epoch) else { return FetchPosition::OutOfRange };
             if ours.epoch < last_epoch || ours.end_offset < fetch_offset {
                 return FetchPosition::Diverging(ours);
             }
         }
+
         if fetch_offset > self.log.end_offset() { FetchPosition::OutOfRange } else { FetchPosition::Valid }
     }
 
-    /// The largest epoch in this log that is not above `epoch`, and where it ends.
+    /// The largest epoch in this log that is not above `epoch`, and where it ends. `None` if this log has no
+    /// epochs, or only older ones.
     pub(crate) fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<Divergence> {
         self.log.end_offset_for(epoch).map(|(epoch, end_offset)| Divergence { epoch, end_offset })
     }
@@ -166,6 +179,7 @@ impl ReplicaState {
         }
     }
 
+    /// Panics unless log start <= high watermark <= log end.
     pub(crate) fn assert_offset_order(&self) {
         let Bounds { log_start, high_watermark, log_end } = self.bounds();
         invariant!(
@@ -193,19 +207,26 @@ impl ReplicaState {
         appended.sync_due.then_some(appended.base_offset)
     }
 
+    /// Makes the runtime retry every parked consumer fetch.
     pub(crate) fn wake_all_consumers(&mut self, out: &mut Vec<Effect>) {
         let parked = std::mem::take(&mut self.parked_consumers);
         out.extend(parked.into_iter().map(|(_, ticket)| Effect::WakeFetch { ticket }));
     }
 
-    /// A consumer that stays parked relies on its position being valid, and on the offsets that it has seen.
+    /// Wakes the parked consumers that are affected by what has changed since `before`.
+    ///
+    /// After a truncation or a move of the log start that is all of them, because their positions may be out
+    /// of range and the offsets that they have seen are outdated.
     pub(crate) fn wake_consumers_after_change(&mut self, before: Bounds, out: &mut Vec<Effect>) {
-        if self.log.start_offset() != before.log_start || self.log.end_offset() < before.log_end {
+        let start_has_moved = self.log.start_offset() != before.log_start;
+        let was_truncated = self.log.end_offset() < before.log_end;
+        if start_has_moved || was_truncated {
             self.wake_all_consumers(out);
         }
         self.wake_consumers_below_high_watermark(out);
     }
 
+    /// Wakes the parked consumers whose position the high watermark has passed.
     pub(crate) fn wake_consumers_below_high_watermark(&mut self, out: &mut Vec<Effect>) {
         while let Some((position, ticket)) = self.parked_consumers.first().copied()
             && position < self.high_watermark
@@ -215,6 +236,7 @@ impl ReplicaState {
         }
     }
 
+    /// Whether damage forbids changes to the log. Every kind does, except an unreadable batch.
     pub(crate) fn is_read_only(&self) -> bool {
         self.damage.as_ref().is_some_and(|damage| damage.severity >= Severity::Shortened)
     }
@@ -225,6 +247,7 @@ impl ReplicaState {
         self.damage.as_ref().is_some_and(|damage| damage.severity.awaits_followers())
     }
 
+    /// Whether the damage is of a kind that may have removed committed records from the end of the log.
     pub(crate) fn has_lost_tail(&self) -> bool {
         self.damage.as_ref().is_some_and(|damage| {
             matches!(
@@ -234,8 +257,10 @@ impl ReplicaState {
         })
     }
 
-    /// A damaged replica never fetches in a later leader epoch. Once the controller has removed it from the
-    /// ISR, it cannot return unrepaired.
+    /// Whether the state of the log allows this replica to fetch as a follower.
+    ///
+    /// With damage that still allows appends, it fetches only in the leader epoch in which that was found.
+    /// Once the controller has removed it from the ISR, it therefore cannot return unrepaired.
     pub(crate) fn may_fetch(&self) -> bool {
         !self.is_read_only() && self.damage.as_ref().is_none_or(|damage| damage.found_in == self.leader_epoch)
     }

@@ -1,9 +1,9 @@
-//! A replica's diagnostic state.
+//! Takes a snapshot of a replica for diagnostics: its role, its offsets and what it is waiting for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, PartitionEpoch};
+use minikafka_model::{BrokerId, LeaderEpoch, Mono, PartitionEpoch};
 
 use crate::follower::Follower;
 use crate::leader::Leader;
@@ -36,7 +36,7 @@ pub struct ReplicaStatus {
     pub leader: Option<BrokerId>,
     /// On a leader: the committed ISR.
     pub isr: Vec<BrokerId>,
-    /// On a leader: the effective minimum of the ISR.
+    /// On a leader: `min.insync.replicas`, capped at the number of replicas.
     pub min_isr: Option<usize>,
     /// On a leader: the pending ISR change and when it was proposed.
     pub isr_change: Option<(Vec<BrokerId>, Mono)>,
@@ -58,13 +58,14 @@ pub struct ReplicaStatus {
     pub lag: Option<u64>,
     /// On a follower: why it does not fetch.
     pub not_fetching: Option<String>,
-    /// Why it is offline.
+    /// Why it is offline, or why its log is read-only.
     pub offline_reason: Option<String>,
-    /// Disk full. On a leader: the storage error, if the last write failed for lack of space.
+    /// On a leader: the storage error, if the last write failed because the disk is full.
     pub no_room: Option<String>,
 }
 
 impl Replica {
+    /// A snapshot of this replica. The fields that do not apply to its role are empty.
     pub fn status(&self) -> ReplicaStatus {
         let mut status = ReplicaStatus {
             role: RoleName::Offline,
@@ -87,6 +88,7 @@ impl Replica {
             offline_reason: None,
             no_room: None,
         };
+
         match &self.availability {
             Availability::Offline { reason } => status.offline_reason = Some(reason.clone()),
             Availability::Removed => {
@@ -94,8 +96,14 @@ impl Replica {
             }
             Availability::Online(online) => {
                 let replica = &online.state;
-                status.leader_epoch = replica.partition_epoch.map(|_| replica.leader_epoch);
-                status.offline_reason = damage_reason(replica).filter(|_| replica.is_read_only());
+                let has_metadata = replica.partition_epoch.is_some();
+                if has_metadata {
+                    status.leader_epoch = Some(replica.leader_epoch);
+                }
+                if replica.is_read_only() {
+                    status.offline_reason = damage_reason(replica);
+                }
+
                 match &online.role {
                     Role::Leader(leader) => status.describe_leader(leader, replica),
                     Role::Follower(follower) => status.describe_follower(follower, replica),
@@ -109,18 +117,26 @@ impl Replica {
 impl ReplicaStatus {
     fn describe_leader(&mut self, leader: &Leader, replica: &ReplicaState) {
         self.role = RoleName::Leader;
+        self.waiting_writes = leader.purgatory.len();
+        self.no_room.clone_from(&leader.disk_full);
+
         self.partition_epoch = Some(leader.isr.partition_epoch());
         self.isr = leader.isr.committed().iter().copied().collect();
         self.min_isr = Some(replica.effective_min_isr());
-        let proposed = leader.isr.in_flight().then(|| leader.isr.proposed());
-        self.isr_change = proposed.map(|isr| (isr.into_iter().collect(), leader.isr_proposed_at));
+        if leader.isr.in_flight() {
+            let proposed = leader.isr.proposed().into_iter().collect();
+            self.isr_change = Some((proposed, leader.isr_proposed_at));
+        }
+
         self.followers = leader.followers.iter().map(|(id, progress)| (*id, *progress)).collect();
-        let members = self.followers.iter_mut().filter(|(id, _)| leader.isr.maximal_contains(*id));
-        members.for_each(|(_, progress)| progress.refresh_caught_up(&leader.samples));
-        let outside = leader.followers.keys().copied().filter(|id| !leader.isr.maximal_contains(*id));
-        self.joining = outside.filter(|id| leader.may_join(replica, *id)).collect();
-        self.waiting_writes = leader.purgatory.len();
-        self.no_room.clone_from(&leader.disk_full);
+        for (id, progress) in &mut self.followers {
+            if leader.isr.maximal_contains(*id) {
+                // The leader updates a member's caught-up time only when it needs it, so the copy may be old.
+                progress.refresh_caught_up(&leader.samples);
+            } else if leader.may_join(replica, *id) {
+                self.joining.push(*id);
+            }
+        }
 
         let is_outside = |id: &BrokerId| leader.followers.contains_key(id) && !self.isr.contains(id);
         self.held = leader.holds.current().into_iter().filter(|(id, _)| is_outside(id)).collect();
@@ -133,10 +149,15 @@ impl ReplicaStatus {
     fn describe_follower(&mut self, follower: &Follower, replica: &ReplicaState) {
         self.role = RoleName::Follower;
         self.partition_epoch = replica.partition_epoch;
-        let distance = |to: Offset| u64::try_from(to.0 - replica.log.end_offset().0).unwrap_or(0);
-        self.lag = follower.leader_high_watermark.map(distance);
+
+        if let Some(leader_high_watermark) = follower.leader_high_watermark {
+            // A follower that also has uncommitted records is ahead of the high watermark, and has no lag.
+            let behind = leader_high_watermark.0 - replica.log.end_offset().0;
+            self.lag = Some(u64::try_from(behind).unwrap_or(0));
+        }
+
         self.not_fetching =
-            damage_reason(replica).filter(|_| !replica.may_fetch()).or_else(|| follower.not_fetching());
+            if replica.may_fetch() { follower.not_fetching() } else { damage_reason(replica) };
     }
 }
 

@@ -15,7 +15,8 @@ use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
 
 impl Replica {
-    /// Applies the leader's log bounds, requested by [`Next::AskBounds`].
+    /// Applies the leader's log bounds, which [`Next::AskBounds`] requested after OFFSET_OUT_OF_RANGE.
+    /// `generation` is the fetch generation of that request. Returns the fetcher's next step.
     pub fn leader_bounds(
         &mut self,
         now: Now,
@@ -41,8 +42,8 @@ impl Follower {
     /// follower    a/1    b/2    c/2    d/4
     /// ```
     ///
-    /// 1. The follower sends epoch 4, and learns that epoch 3 ends at 2. It has no epoch 3, so it removes `d`.
-    ///    Stopping at offset 2 would keep `b` where the leader has `x`, forever.
+    /// 1. The follower sends epoch 4, and learns that epoch 3 ends at 2. It has no epoch 3, so it removes
+    ///    `d`. Stopping at offset 2 would keep `b` where the leader has `x`, forever.
     /// 2. It sends epoch 2, and learns that epoch 1 ends at 1. It removes `b` and `c`.
     ///
     /// Each round removes an epoch or reaches a common one, so the rounds end.
@@ -55,16 +56,20 @@ impl Follower {
     ) -> Result<Next, LogError> {
         let log_end = replica.log.end_offset();
         let last_epoch = replica.log.last_epoch();
+
         let target = match replica.end_offset_for_epoch(leaders.epoch) {
             // Both logs have this epoch. They agree as far as the shorter one has it.
             Some(own) if own.epoch == leaders.epoch => own.end_offset.min(leaders.end_offset),
             // This log lacks the epoch, so nothing after its next lower epoch is the leader's.
             Some(own) => own.end_offset,
+            // This log has no epochs, or only older ones.
             None => leaders.end_offset,
         };
         replica.truncate(target.min(log_end), now.wall, Reason::EpochsPart, out)?;
-        if (replica.log.end_offset(), replica.log.last_epoch()) == (log_end, last_epoch) {
-            // Nothing was truncated. Back off to avoid a busy loop.
+
+        let is_unchanged = replica.log.end_offset() == log_end && replica.log.last_epoch() == last_epoch;
+        if is_unchanged {
+            // The same fetch would get the same response. Back off to avoid a busy loop.
             return Ok(self.back_off(replica, now.mono));
         }
         Ok(self.fetch_again(replica))
@@ -85,6 +90,7 @@ impl Follower {
         if !is_current || !matches!(self.phase, Phase::ListingOffsets) {
             return Ok(Next::Ignore);
         }
+
         let leaders = match bounds {
             Ok(bounds) => bounds,
             Err(code) => {
@@ -94,12 +100,16 @@ impl Follower {
                 return Ok(self.back_off(replica, now.mono));
             }
         };
-        if let Some(epoch) = replica.log.last_epoch().filter(|epoch| *epoch > replica.leader_epoch) {
-            // The epoch of a batch is outside its CRC.
+
+        if let Some(epoch) = replica.log.last_epoch()
+            && epoch > replica.leader_epoch
+        {
+            // A batch's CRC does not cover its leader epoch, so a corrupt epoch passes that check.
             let reason = format!("the log ends in leader epoch {epoch}, which the partition has not reached");
             replica.mark_damaged(None, reason, Severity::ReadOnly, out);
             return Ok(Next::Stop);
         }
+
         let log_end = replica.log.end_offset();
         if log_end > leaders.log_end {
             replica.truncate(leaders.log_end, now.wall, Reason::LeaderEndsEarlier, out)?;
@@ -115,7 +125,8 @@ impl Follower {
 }
 
 impl ReplicaState {
-    /// Truncates the log and lowers the high watermark, which only an unclean election makes necessary.
+    /// Truncates the log, and emits an event if records were removed. The high watermark is lowered if it
+    /// lies beyond the new end, which only an unclean election causes.
     fn truncate(
         &mut self,
         to: Offset,
@@ -126,9 +137,11 @@ impl ReplicaState {
         let old_end = self.log.end_offset();
         let high_watermark = self.high_watermark;
         self.truncate_log(to, now, out)?;
+
         let new_end = self.log.end_offset();
         invariant!("I9", new_end <= old_end, "a truncation moved the log end from {old_end} to {new_end}");
         self.high_watermark = high_watermark.min(new_end);
+
         if new_end < old_end {
             out.push(Effect::Emit(ReplicaEvent::Truncation {
                 reason,
@@ -156,15 +169,16 @@ impl ReplicaState {
             if to < log_start {
                 log.truncate_fully_at(to, now)
             } else if log.truncation_loses_keys(to, high_watermark) {
-                // An unclean election discards committed records. The values that they superseded are current
-                // again, and only the leader still has them.
+                // An unclean election discards committed records, so the values that they superseded are
+                // current again. Compaction may have removed those here, so the whole log is fetched again.
                 log.truncate_fully_at(log_start, now)
             } else {
                 log.truncate_to(to, now)
             }
         };
 
-        // The operator may have accepted the loss on the wrong replica, and this one has the last copy.
+        // Committed records are saved in `*.torn` files. The operator may have accepted their loss on the
+        // wrong replica, so that this one has the last copy.
         let cuts_committed = to.max(log_start) < high_watermark;
         let truncated =
             if cuts_committed { self.log.keep_truncated(to, truncate)? } else { truncate(&mut self.log)? };
@@ -173,17 +187,19 @@ impl ReplicaState {
     }
 
     /// Empties a log that ends where the leader's starts and has an uncommitted tail from an earlier epoch.
-    /// The leader cannot tell whether that tail diverged, and a crash could lower the log start and expose it.
+    /// The leader cannot tell whether that tail diverged, and a crash could lower the log start and expose
+    /// it.
     pub(crate) fn drop_unverifiable_tail(
         &mut self,
         leader_start: Offset,
         now: WallMs,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        if self.log.end_offset() == leader_start
-            && self.high_watermark < leader_start
-            && self.log.last_epoch() < Some(self.leader_epoch)
-        {
+        let ends_at_leader_start = self.log.end_offset() == leader_start;
+        let has_uncommitted_tail = self.high_watermark < self.log.end_offset();
+        let ends_in_earlier_epoch = self.log.last_epoch().is_none_or(|epoch| epoch < self.leader_epoch);
+
+        if ends_at_leader_start && has_uncommitted_tail && ends_in_earlier_epoch {
             self.restart_log_at(leader_start, now, out)?;
         }
         Ok(())
@@ -196,16 +212,20 @@ impl ReplicaState {
         now: WallMs,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        // The truncation needs a new file. If it fails, the committed segments can still be deleted.
+        // The truncation needs a new file, so it can fail on a full disk. The log start is advanced first,
+        // which lets retention delete the committed segments even then.
         let committed = self.high_watermark.min(self.log.end_offset());
-        out.extend(self.log.advance_start(committed)?.map(Effect::SaveEpochs));
+        if let Some(epochs) = self.log.advance_start(committed)? {
+            out.push(Effect::SaveEpochs(epochs));
+        }
+
         self.truncate_fully_at(at, now, out)
     }
 
     /// Empties an older copy, or a log from an earlier assignment, that the leader would continue with
-    /// compacted records. Markers are kept only until the assigned replicas have them, so an open transaction in
-    /// this log might never learn its outcome, and a key might miss its tombstone. A log that continues without
-    /// a gap is kept, as in Kafka.
+    /// compacted records. Markers are kept only until the assigned replicas have them, so an open transaction
+    /// in this log might never learn its outcome, and a key might miss its tombstone. A log that continues
+    /// without a gap is kept, as in Kafka.
     pub(crate) fn discard_old_log(
         &mut self,
         leader_start: Offset,
@@ -220,20 +240,25 @@ impl ReplicaState {
         Ok(())
     }
 
+    /// Removes every record. The log start, the high watermark and the log end are then all `at`.
     pub(crate) fn truncate_fully_at(
         &mut self,
         at: Offset,
         now: WallMs,
         out: &mut Vec<Effect>,
     ) -> Result<(), LogError> {
-        schedule_cleanup(self.log.truncate_fully_at(at, now)?, out);
+        let truncated = self.log.truncate_fully_at(at, now)?;
+        schedule_cleanup(truncated, out);
         self.high_watermark = at;
         Ok(())
     }
 }
 
+/// Leaves the rest of a truncation to the runtime: saving the epoch history, and deleting the removed files.
 fn schedule_cleanup(truncated: Truncated, out: &mut Vec<Effect>) {
-    out.extend(truncated.epochs.map(Effect::SaveEpochs));
+    if let Some(epochs) = truncated.epochs {
+        out.push(Effect::SaveEpochs(epochs));
+    }
     if !truncated.removal.is_empty() {
         out.push(Effect::RemoveFiles(truncated.removal));
     }
