@@ -1,4 +1,7 @@
-//! Reading, with or without the log's lock.
+//! Reads and verifies batches, without the log's lock.
+//!
+//! A truncation can replace the bytes under a running read. The log therefore counts its truncations, and a
+//! reader discards its result if the count has changed since the reader was created.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,6 +15,7 @@ use crate::error::{At, Damage, DiskOp, LogError};
 use crate::segment::Segment;
 use crate::segment::walk::{BatchScan, Place, check_large};
 
+/// Where a read stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadLimit {
     /// The limit in bytes.
@@ -49,8 +53,11 @@ pub struct LogReader {
     pub(super) start: Offset,
     pub(super) end: Offset,
     pub(super) epochs: EpochHistory,
+    /// In a read-only log: the damage that hides which transactions are open or aborted.
     pub(super) transactions_lost: Option<Arc<Damage>>,
+    /// The log's count of truncations when this reader was created.
     pub(super) generation: u64,
+    /// The log's own counter of truncations.
     pub(super) current: Arc<AtomicU64>,
 }
 
@@ -70,8 +77,8 @@ impl LogReader {
         self.current.load(Ordering::Acquire) != self.generation
     }
 
-    /// Reads batches from the one that holds `from`, or the first after it. Of one segment at a time; nothing
-    /// at the log end.
+    /// Reads batches from the one that holds `from`, or the first after it. A read stays within one segment,
+    /// and is empty at the log end.
     ///
     /// Every batch is checked: its CRC, its offsets and its leader epoch. A read stops before a damaged
     /// batch, and fails only if that is its first.
@@ -87,8 +94,9 @@ impl LogReader {
         if from >= upto {
             return Ok(ReadRecords::default());
         }
+
         let limit = ReadLimit { upto, ..limit };
-        self.fresh(self.read_segments(from, limit))
+        self.unless_truncated(self.read_segments(from, limit))
     }
 
     /// Verifies about `max_bytes` of batches, and at least one, from `from` or from the log start if that is
@@ -100,21 +108,27 @@ impl LogReader {
         let from = from.clamp(self.start, self.end);
         let read = self.read(from, ReadLimit { max_bytes, upto: self.end, at_least_one: true })?;
         let next = read.end.unwrap_or(self.end);
+
+        // A file that was deleted from outside can still be read through its open descriptor.
         let mut visited =
             segments_from(&self.segments, from).iter().take_while(|segment| segment.base <= next);
-        self.fresh(visited.try_for_each(|segment| segment.check_linked()))?;
+        self.unless_truncated(visited.try_for_each(|segment| segment.check_linked()))?;
         Ok(Verified { next, bytes: read.records.len() as u64 })
     }
 
     /// Discards a result if the log was truncated during the read.
-    pub(super) fn fresh<T>(&self, outcome: Result<T, LogError>) -> Result<T, LogError> {
+    pub(super) fn unless_truncated<T>(&self, outcome: Result<T, LogError>) -> Result<T, LogError> {
         if self.is_stale() { Err(LogError::Truncated) } else { outcome }
     }
 
+    /// Reads from the first segment that has a batch at or after `from`. Offsets that are missing between
+    /// segments are damage, unless compaction may have removed them.
     fn read_segments(&self, mut from: Offset, limit: ReadLimit) -> Result<ReadRecords, LogError> {
         let segments = segments_from(&self.segments, from);
         segments[0].check_gap(Place { position: 0, offset: from }, segments[0].base)?;
-        for (at, segment) in segments.iter().enumerate().take_while(|(_, it)| it.base < limit.upto) {
+
+        for (at, segment) in segments.iter().enumerate().take_while(|(_, segment)| segment.base < limit.upto)
+        {
             let next = segments.get(at + 1).map_or(self.end, |next| next.base);
             if let Some((position, first)) = segment.locate(from)? {
                 return self.read_segment(segment, position, &first, limit);
@@ -125,6 +139,7 @@ impl LogReader {
         Ok(ReadRecords::default())
     }
 
+    /// Reads the valid batches within the limit, in one piece, from the batch `first` at byte `position` on.
     fn read_segment(
         &self,
         segment: &Segment,
@@ -137,8 +152,11 @@ impl LogReader {
         if first.base_offset >= limit.upto || (first.size > limit.max_bytes && !limit.at_least_one) {
             return Ok(read);
         }
+
+        // A huge batch is first verified in pieces, so that a damaged length cannot cause a huge allocation.
         let place = Place::of(position, first);
         check_large(&*segment.log, &segment.path, place, first, limit.max_bytes)?;
+
         let readable_end = segment.recent_position(limit.upto).unwrap_or(segment.size());
         let left = usize::try_from(readable_end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = left.min(limit.max_bytes).max(first.size);
@@ -146,6 +164,8 @@ impl LogReader {
         if bytes.len() < first.size {
             return Err(segment.unreadable(place, "the file ends"));
         }
+
+        // Verify the batches in the buffer. `len` is the size of those that are returned.
         let gaps_until = segment.dir.gaps_until();
         let end = position + bytes.len() as u64;
         let mut scan = BatchScan::new(&*segment.log, &segment.path, segment.base, gaps_until, end, place)
@@ -183,6 +203,8 @@ impl LogReader {
         }
     }
 
+    /// Whether a batch claims offsets of a later segment. Only compacted data needs this check: the CRC does
+    /// not cover the base offset, and there a damaged one can pass for a gap.
     fn overlaps_next_segment(&self, segment: &Segment, header: &BatchHeader) -> bool {
         header.base_offset <= segment.dir.compacted_below()
             && segments_from(&self.segments, header.last_offset())[0].base > segment.base
@@ -194,7 +216,8 @@ pub(super) fn segments_from(segments: &[Arc<Segment>], from: Offset) -> &[Arc<Se
     &segments[segments.partition_point(|segment| segment.base <= from).saturating_sub(1)..]
 }
 
-/// Visits the batch headers from an offset on, until `each` returns false.
+/// Calls `each` with the segment, byte position and header of every batch from the one that holds `from` on,
+/// until it returns false.
 pub(super) fn each_header(
     segments: &[Arc<Segment>],
     from: Offset,
@@ -207,6 +230,7 @@ pub(super) fn each_header(
             let Some((position, header)) = segment.locate(from)? else { continue };
             Place::of(position, &header)
         };
+
         let mut walk = segment.headers_from(place);
         while let Some((position, header)) = walk.next()? {
             if !each(segment, position, &header)? {

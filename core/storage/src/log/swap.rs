@@ -12,7 +12,7 @@ use minikafka_model::Offset;
 
 use super::removal::{Removal, remove, retire, segment_files};
 use super::{Extent, Log};
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{DirEntry, Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError, unless_damaged};
 use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
@@ -34,82 +34,115 @@ impl Log {
         copy: &Arc<Segment>,
         temporary: &Path,
     ) -> Result<Removal, LogError> {
+        // The copy overwrites the batches of the first segment, which otherwise loses only its two indexes.
         let old = &self.segments[range.clone()];
         let mut files = SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, copy.base)).to_vec();
         for segment in &old[1..] {
             files.extend(segment_files(segment));
             files.extend(SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, segment.base)));
         }
+
+        // Once the `.swap` file exists, the next start finishes the replacement after a crash.
         let swap = swap_path(&self.dir, copy.base, SegmentFile::Log);
         self.names_changed += 1;
         self.disk.rename(temporary, &swap).at(DiskOp::Rename, temporary)?;
         let outcome = retire(old, &files, |_| self.disk.rename(&swap, &copy.path).at(DiskOp::Rename, &swap));
+
         // The next start would apply a leftover file, whatever has happened to the log since.
         if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion)
             && remove(&*self.disk, &swap).is_err()
         {
             return Err(LogError::Offline { dir: self.dir.to_path_buf() });
         }
+
         let removal = outcome?;
         Arc::make_mut(&mut self.segments).splice(range, [Arc::clone(copy)]);
         Ok(removal)
     }
 }
 
-/// Removes what was not finished and finishes what was.
+/// Cleans up after an interrupted compaction: deletes the incomplete copies, and puts the complete ones in
+/// place of their segments.
 pub(super) fn resolve(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
     let entries = disk.list(dir).at(DiskOp::List, dir)?;
-    if !entries.iter().any(|entry| entry.name.ends_with(CLEANED) || entry.name.ends_with(SWAP)) {
+    if !entries.iter().any(|entry| is_copy(&entry.name)) {
         return Ok(());
     }
-    let with = |suffix: &'static str| {
-        entries.iter().filter_map(move |entry| SegmentFile::parse(entry.name.strip_suffix(suffix)?))
-    };
-    // A compaction of several segments into several: those of which a part was not finished are all dropped.
-    let unfinished = with(CLEANED).map(|(base, _)| base).min();
-    let finished: BTreeSet<Offset> = with(SWAP)
-        .filter(|(base, kind)| {
-            *kind == SegmentFile::Log && unfinished.is_none_or(|unfinished| *base < unfinished)
-        })
-        .map(|(base, _)| base)
-        .collect();
+
+    let finished = finished_copies(&entries);
     for entry in &entries {
-        let of_finished =
-            |name: &str| SegmentFile::parse(name).is_some_and(|(base, _)| finished.contains(&base));
-        let keep = entry.name.strip_suffix(SWAP).is_some_and(of_finished);
-        // Kafka's cleaner does not update the extent.
-        let outdated =
-            Extent::parse(&entry.name).is_some_and(|it| finished.last() >= Some(&it.compacted_below));
-        if outdated || ((entry.name.ends_with(CLEANED) || entry.name.ends_with(SWAP)) && !keep) {
+        let is_finished = parse_with_suffix(entry, SWAP).is_some_and(|(base, _)| finished.contains(&base));
+        // Kafka's cleaner does not update the extent, which would then forbid the gaps in its copy.
+        let is_outdated_extent = Extent::parse(&entry.name)
+            .is_some_and(|extent| finished.last().is_some_and(|base| *base >= extent.compacted_below));
+        if is_outdated_extent || (is_copy(&entry.name) && !is_finished) {
             remove(disk, &dir.join(&entry.name))?;
         }
     }
-    for base in &finished {
-        let last = last_offset(disk, dir, *base)?;
-        for entry in &entries {
-            if let Some((old, kind)) = SegmentFile::parse(&entry.name)
-                && !SegmentFile::PRODUCER_STATE.contains(&kind)
-                && !(old == *base && SegmentFile::TRANSACTIONS.contains(&kind))
-                && old >= *base
-                && last.is_some_and(|last| old <= last)
-            {
-                remove(disk, &dir.join(&entry.name))?;
-            }
-        }
-        for (_, kind) in with(SWAP).filter(|(swap, _)| swap == base) {
-            let path = kind.path(dir, *base);
-            let from = swap_path(dir, *base, kind);
-            disk.rename(&from, &path).at(DiskOp::Rename, &path)?;
-        }
+
+    for base in finished {
+        finish_swap(disk, dir, &entries, base)?;
     }
     disk.sync_dir(dir).at(DiskOp::SyncDir, dir)
 }
 
-/// Last offset of a finished segment.
+fn is_copy(name: &str) -> bool {
+    name.ends_with(CLEANED) || name.ends_with(SWAP)
+}
+
+/// The base offset and kind of a segment file whose name has this extra suffix, such as `N.log.swap`.
+fn parse_with_suffix(entry: &DirEntry, suffix: &str) -> Option<(Offset, SegmentFile)> {
+    SegmentFile::parse(entry.name.strip_suffix(suffix)?)
+}
+
+/// The base offsets of the `.swap` segments to apply. Kafka can replace segments with several copies at once,
+/// so those from the first incomplete copy on are all left out.
+fn finished_copies(entries: &[DirEntry]) -> BTreeSet<Offset> {
+    let unfinished = entries.iter().filter_map(|entry| parse_with_suffix(entry, CLEANED));
+    let first_unfinished = unfinished.map(|(base, _)| base).min();
+
+    let mut finished = BTreeSet::new();
+    for entry in entries {
+        if let Some((base, SegmentFile::Log)) = parse_with_suffix(entry, SWAP)
+            && first_unfinished.is_none_or(|first| base < first)
+        {
+            finished.insert(base);
+        }
+    }
+    finished
+}
+
+/// Deletes the segments that the copy at `base` covers, and gives its files their final names. The producer
+/// snapshots and the transaction index at `base` are not deleted.
+fn finish_swap(disk: &dyn Disk, dir: &Path, entries: &[DirEntry], base: Offset) -> Result<(), LogError> {
+    let last = last_offset(disk, dir, base)?;
+    for entry in entries {
+        let Some((old, kind)) = SegmentFile::parse(&entry.name) else { continue };
+        let is_covered = last.is_some_and(|last| (base..=last).contains(&old));
+        let stays = SegmentFile::PRODUCER_STATE.contains(&kind)
+            || (old == base && SegmentFile::TRANSACTIONS.contains(&kind));
+        if is_covered && !stays {
+            remove(disk, &dir.join(&entry.name))?;
+        }
+    }
+
+    for entry in entries {
+        if let Some((swap_base, kind)) = parse_with_suffix(entry, SWAP)
+            && swap_base == base
+        {
+            let path = kind.path(dir, base);
+            disk.rename(&swap_path(dir, base, kind), &path).at(DiskOp::Rename, &path)?;
+        }
+    }
+    Ok(())
+}
+
+/// The last offset in a `.swap` segment before any damage, or `None` if it has no readable batch.
 fn last_offset(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<Option<Offset>, LogError> {
     let path = swap_path(dir, base, SegmentFile::Log);
     let file = disk.open(&path, OpenMode::Read).at(DiskOp::Open, &path)?;
     let size = file.size().at(DiskOp::Read, &path)?;
+
     let mut walk = HeaderWalk::new(&*file, &path, base, NEVER, size, Place { position: 0, offset: base });
     let mut last = None;
     while let Some(Some((_, header))) = unless_damaged(walk.next())? {

@@ -1,20 +1,19 @@
 //! Lets the consumers at the end of a log share one read.
 //!
-//! The cache holds only bytes that a read has verified, by segment and position. Those never change: truncation
-//! and compaction replace the segment.
+//! The cache holds only bytes that a read has verified, by segment and position. Those never change:
+//! truncation and compaction replace the segment.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use minikafka_model::Offset;
-use minikafka_model::batch::BatchHeader;
 
 use super::consumer_read::batches;
 use super::read::{LogReader, ReadLimit, ReadRecords};
 use crate::error::LogError;
 use crate::segment::Segment;
 
-/// A full cache starts again. Readers follow each other within milliseconds, so few miss an entry.
+/// A full cache is emptied. Readers follow each other within milliseconds, so few miss an entry.
 const MAX_BYTES: usize = 16 << 20;
 /// What an entry costs beside its records.
 const ENTRY_BYTES: usize = 256;
@@ -25,8 +24,10 @@ pub struct TailCache(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// By the address of the segment and the position after the read. The weak reference keeps the address unique.
+    /// By the address of the segment and the position after the read. The weak reference keeps the address
+    /// unique.
     reads: BTreeMap<(usize, u64), (Weak<Segment>, ReadRecords)>,
+    /// The memory that counts against [`MAX_BYTES`].
     bytes: usize,
 }
 
@@ -46,19 +47,24 @@ impl TailCache {
         let entries = self.entries();
         let ((_, read_end), (_, read)) =
             entries.reads.range((address, position + 1)..=(address, end)).next()?;
+
+        // The subtraction fails if that read begins after `position`.
         let skipped = read.records.len().checked_sub((read_end - position) as usize)?;
         Some(ReadRecords { records: read.records.slice(skipped..), ..*read })
     }
 
+    /// Caches a read that began at the byte `position` of the segment.
     fn insert(&self, segment: &Arc<Segment>, position: u64, read: &ReadRecords) {
         let bytes = read.records.len() + ENTRY_BYTES;
         if bytes > MAX_BYTES {
             return;
         }
+
         let mut entries = self.entries();
         if entries.bytes + bytes > MAX_BYTES {
             *entries = Entries::default();
         }
+
         entries.bytes += bytes;
         let key = (Arc::as_ptr(segment).addr(), position + read.records.len() as u64);
         entries.reads.insert(key, (Arc::downgrade(segment), read.clone()));
@@ -66,9 +72,9 @@ impl TailCache {
 }
 
 impl LogReader {
-    /// Returns everything from `from` to `limit.upto` in consecutive parts, and reads only what the cache lacks.
-    /// `None` leaves the read to [`LogReader::read_for_consumer`]: the batches are not recent, exceed the limit, or
-    /// include an empty or damaged one.
+    /// Returns everything from `from` to `limit.upto` in consecutive parts, and reads only what the cache
+    /// lacks. `None` leaves the read to [`LogReader::read_for_consumer`]: the batches are not recent, exceed
+    /// the limit, or include an empty or damaged one.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -82,6 +88,7 @@ impl LogReader {
         if from < self.start || unread.is_empty() || unread.end - unread.start > limit.max_bytes as u64 {
             return Ok(None);
         }
+
         let mut parts = Vec::new();
         while !unread.is_empty() {
             let part = if let Some(cached) = cache.get(segment, unread.start, unread.end) {
@@ -91,19 +98,18 @@ impl LogReader {
                     Err(LogError::Unreadable(_)) => return Ok(None),
                     read => read?,
                 };
-                let has_records = |(header, _): (BatchHeader, _)| header.count > 0;
-                if read.records.len() as u64 != unread.end - unread.start
-                    || !batches(&read.records).all(has_records)
-                {
+                let is_complete = read.records.len() as u64 == unread.end - unread.start;
+                if !is_complete || !batches(&read.records).all(|(header, _)| header.count > 0) {
                     return Ok(None);
                 }
                 cache.insert(segment, unread.start, &read);
                 read
             };
+
             unread.start += part.records.len() as u64;
             from = part.end.expect("the part has a batch");
             parts.push(part);
         }
-        self.fresh(Ok(Some(parts)))
+        self.unless_truncated(Ok(Some(parts)))
     }
 }

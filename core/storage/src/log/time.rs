@@ -1,4 +1,7 @@
-//! Finding records by their time (ListOffsets).
+//! Finds records by their timestamp, for ListOffsets.
+//!
+//! Timestamps need not rise with the offsets, so a search uses the largest timestamp of each segment and
+//! batch to skip those that cannot match.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -21,13 +24,21 @@ pub struct TimeHit {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
+impl TimeHit {
+    /// Whether this record is at least as good an answer to [`LogReader::max_timestamp`] as the given one.
+    /// The larger timestamp wins, and among equal ones the lower offset.
+    fn is_as_good_as(self, timestamp: WallMs, offset: Offset) -> bool {
+        self.timestamp > timestamp || (self.timestamp == timestamp && self.offset <= offset)
+    }
+}
+
 impl LogReader {
     /// The first record, by offset, whose timestamp is not below `time`.
     ///
     /// # Errors
     /// As [`LogReader::read`].
     pub fn lookup_time(&self, time: WallMs) -> Result<Option<TimeHit>, LogError> {
-        self.fresh(self.find_time(time))
+        self.unless_truncated(self.find_time(time))
     }
 
     /// The first record, by offset, with the largest timestamp of the log (`-3` in ListOffsets).
@@ -35,7 +46,7 @@ impl LogReader {
     /// # Errors
     /// As [`LogReader::read`].
     pub fn max_timestamp(&self) -> Result<Option<TimeHit>, LogError> {
-        self.fresh(self.find_largest())
+        self.unless_truncated(self.find_largest())
     }
 
     fn find_time(&self, time: WallMs) -> Result<Option<TimeHit>, LogError> {
@@ -44,14 +55,20 @@ impl LogReader {
             if next <= self.start {
                 continue;
             }
-            // A damaged segment is searched, because the record may precede the damage.
-            let largest = unless_damaged(segment.largest())?;
-            if largest.is_some_and(|largest| largest.is_none_or(|largest| largest.timestamp < time.0)) {
+
+            let is_too_old = match unless_damaged(segment.largest())? {
+                Some(largest) => largest.is_none_or(|largest| largest.timestamp < time.0),
+                // A damaged segment is searched, because the record may precede the damage.
+                None => false,
+            };
+            if is_too_old {
+                // A read-only log is damaged, and may have lost the record between this segment and the next.
                 if segment.dir.is_read_only() {
                     segment.check_reaches(next)?;
                 }
                 continue;
             }
+
             let from = segment.before_time(time)?.max(self.start);
             let found = self.search(segment, from, |timestamp| timestamp >= time.0)?;
             if found.is_some() {
@@ -61,24 +78,31 @@ impl LogReader {
         Ok(None)
     }
 
+    /// Searches the segments in descending order of their largest timestamp, until none can have a better
+    /// record. That timestamp is only an upper bound, because its record may be compacted or deleted.
     fn find_largest(&self) -> Result<Option<TimeHit>, LogError> {
         let mut bounds = Vec::new();
         for segment in segments_from(&self.segments, self.start) {
             bounds.extend(segment.largest()?.map(|largest| (largest, segment)));
         }
         bounds.sort_by_key(|(largest, _)| Reverse(largest.timestamp));
-        let rank = |hit: &TimeHit| (hit.timestamp, Reverse(hit.offset));
-        let mut best = None;
+
+        let mut best: Option<TimeHit> = None;
         for (largest, segment) in bounds {
-            if best.as_ref().is_some_and(|best| rank(best) >= (largest.time(), Reverse(segment.base))) {
+            if best.is_some_and(|best| best.is_as_good_as(largest.time(), segment.base)) {
                 break;
             }
+
             let from = segment.absolute(largest.relative).max(self.start);
             let mut hit = self.search(segment, from, |timestamp| timestamp >= largest.timestamp)?;
             if hit.is_none() {
                 hit = self.largest_remaining(segment)?;
             }
-            best = best.into_iter().chain(hit).max_by_key(rank);
+            if let Some(hit) = hit
+                && best.is_none_or(|best| hit.is_as_good_as(best.timestamp, best.offset))
+            {
+                best = Some(hit);
+            }
         }
         Ok(best)
     }
@@ -94,11 +118,13 @@ impl LogReader {
             }
             Ok(true)
         })?;
-        from.map_or(Ok(None), |from| self.search(segment, from, |timestamp| timestamp >= largest))
+
+        let Some(from) = from else { return Ok(None) };
+        self.search(segment, from, |timestamp| timestamp >= largest)
     }
 
     /// The first record of the segment from `from` on, not below the log start, whose timestamp is `wanted`.
-    /// Batches are opened only if their largest timestamp is.
+    /// A batch is decoded only if its largest timestamp is `wanted`.
     fn search(
         &self,
         segment: &Segment,
@@ -113,6 +139,7 @@ impl LogReader {
             if !wanted(header.max_timestamp) {
                 continue;
             }
+
             let damaged = |why: String| segment.unreadable(Place::of(position, &header), why);
             for record in Records::of(&bytes).map_err(|error| damaged(error.to_string()))?.without_headers() {
                 let record = record.map_err(|error| damaged(error.to_string()))?;

@@ -13,8 +13,9 @@ use crate::log::transactions::aborted_within;
 use crate::log::{Cleaned, Log, LogReader};
 use crate::segment::Segment;
 
-/// On a full disk, a smaller active segment is not worth a roll, nor a lower dirty ratio a round.
+/// On a full disk, a smaller active segment is not worth a roll.
 const URGENT_SEGMENT_BYTES: u64 = 4096;
+/// On a full disk, a round is due above this dirty ratio even if the topic's minimum is higher.
 const URGENT_DIRTY_RATIO: f64 = 0.05;
 
 /// A snapshot of a log, to be assessed without its lock.
@@ -27,10 +28,14 @@ pub struct Candidate {
     /// The time from which new delete horizons and the maximum lag count.
     pub(super) latest_time: WallMs,
     pub(super) high_watermark: Offset,
+    /// See [`Candidate::keep_markers()`].
     pub(super) keep_markers: bool,
+    /// The transactions that may still commit or abort.
     pub(super) undecided: Undecided,
+    /// See [`Candidate::make_urgent`].
     is_urgent: bool,
     recovery_point: Offset,
+    /// How far earlier rounds have compacted the log.
     cleaned: Cleaned,
     /// The end of the last round, if another would leave out the same transactions.
     last_round_end: Option<Offset>,
@@ -58,7 +63,9 @@ pub struct Backlog {
     /// Whether the dirty ratio, the maximum lag or an expired tombstone calls for a round.
     pub due: bool,
     pub(super) candidate: Candidate,
+    /// The segments that a round would process, oldest first.
     pub(super) sources: Vec<Source>,
+    /// The offset from which a round maps keys.
     pub(super) first_dirty: Offset,
     /// Only expired tombstones call for a round. It maps no keys, because new horizons would start further
     /// rounds regardless of the dirty ratio.
@@ -66,12 +73,13 @@ pub struct Backlog {
 }
 
 impl Backlog {
+    /// A round's initial knowledge of transactions: the aborted ones that overlap the sources.
     pub(super) fn transactions(&self) -> Transactions {
-        let offsets =
-            self.sources.first().zip(self.sources.last()).map(|(first, last)| first.segment.base..last.end);
-        Transactions::new(
-            &offsets.map_or_else(Vec::new, |it| aborted_within(&self.candidate.reader.segments, it)),
-        )
+        let (Some(first), Some(last)) = (self.sources.first(), self.sources.last()) else {
+            return Transactions::new(&[]);
+        };
+        let aborted = aborted_within(&self.candidate.reader.segments, first.segment.base..last.end);
+        Transactions::new(&aborted)
     }
 }
 
@@ -84,7 +92,11 @@ impl Log {
     /// Whether truncating to `to` may discard a record whose predecessors compaction has removed.
     pub fn truncation_loses_keys(&self, to: Offset, high_watermark: Offset) -> bool {
         let compacted = self.compacted_below();
-        self.start < compacted && to < compacted.max(self.superseding_below.min(high_watermark))
+        let has_compacted_data = self.start < compacted;
+        // If the leader did the compaction, the superseding records may reach up to its high watermark at the
+        // time of the fetch, which is `superseding_below`.
+        let superseding_end = compacted.max(self.superseding_below.min(high_watermark));
+        has_compacted_data && to < superseding_end
     }
 
     /// Rolls the active segment, which is never compacted, if it has exceeded `max.compaction.lag.ms`.
@@ -112,11 +124,16 @@ impl Log {
         now: WallMs,
     ) -> Candidate {
         let Log { recovery_point, cleaned, .. } = *self;
+        let is_all_committed = high_watermark == self.end;
         let undecided = Undecided {
             last_stable: self.last_stable_offset(high_watermark),
-            open: (high_watermark == self.end).then(|| self.producers.transactions.open().collect()),
+            open: if is_all_committed { Some(self.producers.transactions.open().collect()) } else { None },
         };
-        let last_round_end = self.last_round.as_ref().filter(|it| it.undecided == undecided).map(|it| it.end);
+        let last_round_end = match &self.last_round {
+            Some(round) if round.undecided == undecided => Some(round.end),
+            _ => None,
+        };
+
         Candidate {
             reader: self.reader(),
             config,
@@ -134,20 +151,20 @@ impl Log {
 }
 
 impl Candidate {
-    /// Keeps expired transaction markers too. A replica that has copied a transaction's records and misses its
-    /// marker would leave it open, or give it the outcome of the producer's next transaction.
+    /// Keeps expired transaction markers too. A replica that has copied a transaction's records and misses
+    /// its marker would leave it open, or give it the outcome of the producer's next transaction.
     pub fn keep_markers(&mut self) {
         self.keep_markers = true;
     }
 
-    /// Allows for a clock that is in doubt, and may be right up to `latest`. No tombstone then expires too soon,
-    /// whichever time proves right.
+    /// Allows for an uncertain clock: the true time may be as late as `latest`. New delete horizons count
+    /// from then, so no tombstone expires too soon, whichever time proves right.
     pub fn set_latest_time(&mut self, latest: WallMs) {
         self.latest_time = latest;
     }
 
-    /// Frees what it can, for a full disk. That includes the records around an open transaction, which needs
-    /// space to end.
+    /// Makes the round free as much as it can, for a full disk. It is due at a low dirty ratio, and also
+    /// compacts the records around an open transaction, which needs space to end.
     pub fn make_urgent(&mut self) {
         self.is_urgent = true;
         self.config.min_dirty_ratio = self.config.min_dirty_ratio.min(URGENT_DIRTY_RATIO);
@@ -159,21 +176,23 @@ impl Candidate {
     /// A segment cannot be read, or the log was truncated.
     pub fn assess(self) -> Result<Backlog, CompactionError> {
         let reader = self.reader.clone();
-        Ok(reader.fresh(self.into_backlog())?)
+        Ok(reader.unless_truncated(self.into_backlog())?)
     }
 
+    /// Collects the closed segments that may be compacted, and decides whether a round is due.
     fn into_backlog(self) -> Result<Backlog, LogError> {
-        // A record may supersede another only if no abort, truncation (KAFKA-13194) or power loss can remove it.
+        // A record may supersede another only if no abort, truncation (KAFKA-13194) or power loss can remove
+        // it.
         let decided_end = if self.is_urgent { self.high_watermark } else { self.undecided.last_stable };
         let limit = self.recovery_point.min(decided_end);
         let segments = segments_from(&self.reader.segments, self.reader.start);
         let first_dirty = self.cleaned.first_dirty.max(segments[0].base);
         let unvisited = self.last_round_end.map_or(first_dirty, |end| end.max(first_dirty));
+
         let mut sources = Vec::new();
-        let mut total = 0;
-        let mut dirty = 0;
+        let mut total_bytes = 0;
+        let mut dirty_bytes = 0;
         let mut overdue = false;
-        let expired = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
         for pair in segments.windows(2).take_while(|pair| pair[1].base <= limit) {
             let segment = Arc::clone(&pair[0]);
             let end = pair[1].base;
@@ -182,26 +201,32 @@ impl Candidate {
                     break;
                 }
                 overdue = overdue || self.is_overdue(&segment)?;
-                dirty += segment.size();
+                dirty_bytes += segment.size();
             }
-            total += segment.size();
+            total_bytes += segment.size();
             sources.push(Source { segment, end });
         }
-        let dirty_ratio = dirty as f64 / total.max(1) as f64;
+
+        let dirty_ratio = dirty_bytes as f64 / total_bytes.max(1) as f64;
         let dirty_due = overdue || dirty_ratio > self.config.min_dirty_ratio;
-        let due = (dirty_due || expired) && sources.last().is_some_and(|last| last.end >= first_dirty);
-        let expiry_only = expired && !dirty_due;
+        let tombstones_expired = self.cleaned.next_horizon.is_some_and(|horizon| horizon <= self.now);
+        let reaches_first_dirty = sources.last().is_some_and(|last| last.end >= first_dirty);
+        let due = (dirty_due || tombstones_expired) && reaches_first_dirty;
+
+        let expiry_only = tombstones_expired && !dirty_due;
         if expiry_only {
             sources.retain(|source| source.segment.base < first_dirty);
         }
         Ok(Backlog { dirty_ratio, due, candidate: self, sources, first_dirty, expiry_only })
     }
 
+    /// Whether `min.compaction.lag.ms` is set, and the segment's latest record is younger or of unknown age.
     fn is_too_recent(&self, segment: &Segment) -> Result<bool, LogError> {
         let lag = self.config.min_lag_ms;
         Ok(lag > 0 && segment.latest_time()?.is_none_or(|time| self.now.0.saturating_sub(time.0) < lag))
     }
 
+    /// Whether `max.compaction.lag.ms` is set, and the segment's first batch is older or has no timestamp.
     fn is_overdue(&self, segment: &Segment) -> Result<bool, LogError> {
         let lag = self.config.max_lag_ms;
         Ok(lag < i64::MAX

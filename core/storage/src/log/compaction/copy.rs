@@ -1,4 +1,7 @@
-//! Writes the compacted copy of consecutive segments, or only measures it in a dry run.
+//! Writes the compacted copy of consecutive segments, its *sources*, or only measures it in a dry run.
+//!
+//! Whether another source fits is known only once it is filtered. The copy therefore remembers its contents
+//! after each complete source, and goes back to them if the next one overflows.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +21,7 @@ use crate::segment::index::Indexes;
 /// Bounds the renames that one swap makes under the log's lock.
 const MAX_SOURCES: usize = 32;
 
+/// Where a copy is written until it replaces its sources.
 pub(super) fn temporary_path(dir: &Path) -> PathBuf {
     dir.join("cleaned.tmp")
 }
@@ -25,13 +29,17 @@ pub(super) fn temporary_path(dir: &Path) -> PathBuf {
 /// Describes what a copy holds.
 #[derive(Debug, Clone, Default)]
 struct Contents {
+    /// In bytes, including those that are not written yet.
     size: u64,
     indexes: Indexes,
+    /// The bytes added since the last index entry.
     since_index_entry: u64,
+    /// The largest timestamp of the first batch that has records.
     first_timestamp: Option<i64>,
     /// The latest batch, if it was left out.
     omitted: Option<BatchHeader>,
     removed_records: u64,
+    /// Whether any batch was encoded again, with fewer records or a delete horizon.
     rewritten: bool,
 }
 
@@ -44,13 +52,16 @@ pub(super) struct SegmentCopy {
     path: PathBuf,
     /// `None` in a dry run.
     file: Option<Arc<dyn File>>,
+    /// The batches added since the last write.
     unwritten: Vec<u8>,
+    /// Everything added so far.
     contents: Contents,
     /// The contents at the end of the last complete source.
     complete: Contents,
 }
 
 impl SegmentCopy {
+    /// Starts a copy that has no file and only counts.
     pub(super) fn dry_run(dir: &Path, base: Offset, config: &LogConfig) -> SegmentCopy {
         SegmentCopy {
             sources: 0,
@@ -64,6 +75,7 @@ impl SegmentCopy {
         }
     }
 
+    /// Starts a real copy, in the temporary file, whose first source is `first`.
     pub(super) fn create(first: &Segment, config: &LogConfig) -> Result<SegmentCopy, LogError> {
         let copy = SegmentCopy::dry_run(&first.dir, first.base, config);
         let file = first
@@ -88,11 +100,12 @@ impl SegmentCopy {
 
     /// Whether the copy would equal `first`, if it ended here.
     pub(super) fn equals(&self, first: &Segment) -> bool {
-        let last_header = self.contents.omitted.map_or(0, |_| HEADER_BYTES as u64);
+        // `finish` would restore the header of an omitted last batch.
+        let last_header = if self.contents.omitted.is_some() { HEADER_BYTES as u64 } else { 0 };
         self.sources == 1 && !self.changes_records() && self.size() + last_header == first.size()
     }
 
-    /// Adds what is left of a batch.
+    /// Adds what is left of a batch. One without records is left out, unless `keep_header` is set.
     pub(super) fn add(&mut self, header: &BatchHeader, bytes: &[u8], filtered: Filtered, keep_header: bool) {
         match filtered {
             Filtered::Unchanged => self.push(header, bytes),
@@ -111,12 +124,14 @@ impl SegmentCopy {
         }
     }
 
+    /// If the latest batch was left out, adds it as an empty batch with the same offsets.
     fn push_omitted_header(&mut self) {
         if let Some((header, bytes)) = self.contents.omitted.as_ref().map(empty_batch) {
             self.push(&header, &bytes);
         }
     }
 
+    /// Indexes and counts a batch and, except in a dry run, buffers it for the next write.
     fn push(&mut self, header: &BatchHeader, bytes: &[u8]) {
         let contents = &mut self.contents;
         let interval = self.config.index_interval_bytes;
@@ -126,6 +141,7 @@ impl SegmentCopy {
         }
         contents.size += bytes.len() as u64;
         contents.omitted = None;
+
         if self.file.is_some() {
             self.unwritten.extend_from_slice(bytes);
         }
@@ -133,9 +149,11 @@ impl SegmentCopy {
 
     /// Writes the added batches, and returns their size.
     pub(super) fn write(&mut self) -> Result<u64, CompactionError> {
+        // A later source that overflows is left for the next copy, but the first must fit.
         if self.sources == 0 && self.size() > MAX_SEGMENT_BYTES {
             return Err(CompactionError::TooLarge(self.base));
         }
+
         let bytes = self.unwritten.len() as u64;
         if bytes > 0
             && let Some(file) = &self.file
@@ -146,11 +164,13 @@ impl SegmentCopy {
         Ok(bytes)
     }
 
+    /// Records that the current source is completely copied, so the copy may end here.
     pub(super) fn end_source(&mut self) {
         self.sources += 1;
         self.complete.clone_from(&self.contents);
     }
 
+    /// Whether `bytes` more stay within `segment.bytes`, beside the empty batch that may end the copy.
     fn has_space_for(&self, bytes: u64) -> bool {
         self.contents.size + bytes + HEADER_BYTES as u64 <= u64::from(self.config.segment_bytes)
     }
@@ -162,14 +182,15 @@ impl SegmentCopy {
 
     /// Whether to try merging the next segment into this copy. Its compacted size is not known yet.
     pub(super) fn accepts(&self, Source { segment, end }: &Source) -> Result<bool, LogError> {
-        if self.sources == MAX_SOURCES
-            || end.since(self.base) > i64::from(i32::MAX)
-            || !self.has_space_for(segment.size().min(u64::from(self.config.segment_bytes) / 2))
-        {
+        let expected_bytes = segment.size().min(u64::from(self.config.segment_bytes) / 2);
+        let exceeds_index_range = end.since(self.base) > i64::from(i32::MAX);
+        if self.sources == MAX_SOURCES || exceeds_index_range || !self.has_space_for(expected_bytes) {
             return Ok(false);
         }
+
         // Retention goes by a segment's newest record, so repeated merging would keep old records for ever.
-        if let Some(retention_ms) = self.config.retention_ms.filter(|_| self.config.delete)
+        if self.config.delete
+            && let Some(retention_ms) = self.config.retention_ms
             && let Some(first) = self.contents.first_timestamp
             && let Some(latest) = segment.latest_time()?
             && latest.0.saturating_sub(first) > retention_ms.min(self.config.segment_ms)
@@ -179,6 +200,7 @@ impl SegmentCopy {
         Ok(true)
     }
 
+    /// The number of records removed from the completely copied sources.
     pub(super) fn removed_records(&self) -> u64 {
         self.complete.removed_records
     }
@@ -190,11 +212,14 @@ impl SegmentCopy {
         // distinguishes a lost or shortened file from a compacted one.
         self.push_omitted_header();
         self.write()?;
+
+        // Setting the length removes what was written of a source that did not fit.
         let Contents { size, mut indexes, .. } = self.contents;
         let file = self.file.expect("a dry run is never finished");
         file.set_len(size).at(DiskOp::SetLen, &self.path)?;
         // The file is discarded after a failure, so lost pages are no worse than a failed write.
         file.sync().at(DiskOp::Write, &self.path)?;
+
         indexes.close_times();
         let interval = self.config.index_interval_bytes;
         Ok(Segment::new(&first.disk, &first.dir, self.base, file, size, interval, Some(indexes)))

@@ -20,8 +20,11 @@ const MAX_BYTES: usize = i32::MAX as usize;
 /// A chained hash table. Entries grow from the start of the buffer and buckets from its end.
 pub(super) struct KeyMap {
     buffer: Vec<u8>,
+    /// The position in the buffer after the last entry. An entry is identified by its position.
     entries_end: usize,
+    /// The number of keys.
     entries: usize,
+    /// The number of buckets. Each is a link to the first entry of its chain.
     buckets: usize,
     seed: u128,
 }
@@ -52,24 +55,32 @@ impl KeyMap {
         self.find(key).map(|entry| Offset(i64::from_ne_bytes(self.read(entry + OFFSET_AT))))
     }
 
-    /// Returns false if the map is full. The first key always fits, so that every round makes progress.
+    /// Sets the offset of a key. Returns false if the key is new and the map is full. The first key always
+    /// fits, so that every round makes progress.
     pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
         let Some(entry) = self.find(key).or_else(|| self.add(key)) else { return false };
         self.write(entry + OFFSET_AT, &offset.0.to_ne_bytes());
         true
     }
 
+    /// Appends an entry for a new key, without its offset. Returns its position, or `None` if the map is
+    /// full.
     fn add(&mut self, key: &[u8]) -> Option<usize> {
         let needed = self.bytes_used() + KEY_AT + key.len();
         if needed > self.buffer.len() {
             if self.entries > 0 {
                 return None;
             }
+
+            // The first key alone exceeds the limit.
             self.buffer = vec![0; needed];
         }
+
+        // Without space for more buckets, the chains grow longer instead.
         if self.entries == self.buckets && needed + self.buckets * LINK_BYTES <= self.buffer.len() {
             self.double_buckets();
         }
+
         let entry = self.entries_end;
         self.write(entry + LENGTH_AT, &(key.len() as u32).to_ne_bytes());
         self.write(entry + KEY_AT, key);
@@ -79,10 +90,12 @@ impl KeyMap {
         Some(entry)
     }
 
+    /// Doubles the number of buckets, and rehashes every entry.
     fn double_buckets(&mut self) {
         self.buckets *= 2;
         let start = self.buffer.len() - self.buckets * LINK_BYTES;
         self.buffer[start..].fill(0);
+
         let mut entry = 0;
         while entry < self.entries_end {
             self.link(entry);
@@ -90,26 +103,39 @@ impl KeyMap {
         }
     }
 
+    /// Puts an entry at the head of its bucket's chain.
     fn link(&mut self, entry: usize) {
         let bucket = self.bucket(self.key(entry));
         self.buffer.copy_within(bucket..bucket + LINK_BYTES, entry);
         self.write(bucket, &(entry as u32 + 1).to_ne_bytes());
     }
 
+    /// The position of the key's entry.
     fn find(&self, key: &[u8]) -> Option<usize> {
-        let follow = |link: &usize| (u32::from_ne_bytes(self.read(*link)) as usize).checked_sub(1);
-        std::iter::successors(follow(&self.bucket(key)), follow).find(|entry| self.key(*entry) == key)
+        let mut entry = self.follow(self.bucket(key))?;
+        while self.key(entry) != key {
+            entry = self.follow(entry)?;
+        }
+        Some(entry)
     }
 
+    /// The entry that the link at this position points to, or `None` at the end of a chain.
+    fn follow(&self, link: usize) -> Option<usize> {
+        (u32::from_ne_bytes(self.read(link)) as usize).checked_sub(1)
+    }
+
+    /// The position of the key's bucket. Bucket 0 is the last in the buffer.
     fn bucket(&self, key: &[u8]) -> usize {
         let mut hasher = DefaultHasher::new();
         hasher.write_u128(self.seed);
         hasher.write(key);
-        self.buffer.len() - (hasher.finish() as usize % self.buckets + 1) * LINK_BYTES
+        let index = hasher.finish() as usize % self.buckets;
+        self.buffer.len() - (index + 1) * LINK_BYTES
     }
 
     fn key(&self, entry: usize) -> &[u8] {
-        &self.buffer[entry + KEY_AT..][..u32::from_ne_bytes(self.read(entry + LENGTH_AT)) as usize]
+        let length = u32::from_ne_bytes(self.read(entry + LENGTH_AT)) as usize;
+        &self.buffer[entry + KEY_AT..][..length]
     }
 
     fn read<const N: usize>(&self, at: usize) -> [u8; N] {

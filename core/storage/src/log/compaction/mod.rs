@@ -1,7 +1,11 @@
 //! Log compaction: removes the records that a later record with the same key supersedes.
 //!
-//! A [`Candidate`] is assessed to a [`Backlog`]. If that is due, a [`Round`] maps the keys of the dirty
-//! records and then rewrites the segments, oldest first. The log is locked only to rename files.
+//! 1. A [`Candidate`] is a snapshot of a log. Assessing it gives the [`Backlog`]: the segments that may be
+//!    compacted, and whether that is due (`backlog.rs`).
+//! 2. A [`Round`] reads the dirty records, which no earlier round has covered, and maps each key to its
+//!    latest offset (`round.rs`, `key_map.rs`).
+//! 3. It copies the segments, oldest first, without the superseded records (`rules.rs`, `copy.rs`).
+//! 4. Each copy replaces its segments (`../swap.rs`). The log is locked only to rename files.
 
 mod backlog;
 mod copy;

@@ -1,4 +1,14 @@
 //! One compaction round, as a series of short steps.
+//!
+//! The round maps each dirty key to its latest offset. It then replaces the closed segments, its *sources*,
+//! with copies that lack the superseded records. One copy may merge several sources.
+//!
+//! ```text
+//! Map -> AllowGaps -> Start -> DryRun -> Copy -> Swap -> Release
+//!                      | ^       | no copy needed           |
+//!                      | +-------+--------------------------+
+//!                      +-> Finish -> Ended     when no source is left
+//! ```
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -48,6 +58,7 @@ enum Phase {
     Start,
     /// Finding out, without writing, whether the next segment needs a copy.
     DryRun(Box<SegmentCopy>, Place),
+    /// Writing the copy. As in a dry run, the place is where the scan of the current source resumes.
     Copy(Box<SegmentCopy>, Place),
     /// Waiting for the log to replace this many segments with their copy.
     Swap(usize, Arc<Segment>),
@@ -55,20 +66,26 @@ enum Phase {
     Release(usize, Arc<Segment>),
     /// Waiting for the log to record the first dirty offset.
     Finish,
+    /// The round is complete, or a step has failed.
     Ended,
 }
 
 /// Where the scan of a segment stopped.
 enum Scanned {
+    /// The step has read its share of bytes, and the next resumes here.
     Paused(Place),
+    /// The visitor returned false.
     Stopped,
+    /// Every batch was visited.
     End,
 }
 
 /// A copy has filled the disk. The round continues with smaller copies, which may free space.
 #[derive(Debug)]
 struct Shortage {
+    /// The error of that copy. The round ends with it if a segment was skipped.
     error: LogError,
+    /// A segment whose copy would be larger is skipped.
     max_copy_bytes: u64,
     /// A segment keeps superseded records, so the first dirty offset must not advance: the tombstones for
     /// them would expire.
@@ -82,15 +99,19 @@ pub struct Round {
     disk: Arc<dyn Disk>,
     dir: Arc<GuardedDir>,
     config: LogConfig,
+    /// The log's count of truncations when the backlog's snapshot was taken.
     generation: u64,
+    /// The log's own counter of truncations.
     current_generation: Arc<AtomicU64>,
     /// The segments left to process. Dropping a replaced one frees its space.
     sources: VecDeque<Source>,
     /// Retention has deleted the sources below this offset.
     first_segment: Offset,
+    /// Set once a copy has filled the disk.
     shortage: Option<Shortage>,
     rules: Rules,
     phase: Phase,
+    /// The files that the last swap replaced, until they are deleted.
     replaced: Removal,
     stats: RoundStats,
 }
@@ -114,14 +135,17 @@ impl Log {
         }
     }
 
-    /// Takes the step that the round waits for, which only renames files. Returns whether it is complete.
+    /// Takes the step that the round waits for, which only renames files. Returns whether the round is
+    /// complete.
     ///
     /// # Errors
     /// The log has changed or a rename fails. After resource exhaustion the log is as it was.
     pub fn advance_round(&mut self, round: &mut Round) -> Result<bool, CompactionError> {
-        if !self.config.compact || !Arc::ptr_eq(&self.dir, &round.dir) || round.is_stale() {
+        let is_same_log = Arc::ptr_eq(&self.dir, &round.dir);
+        if !self.config.compact || !is_same_log || round.is_stale() {
             return Err(CompactionError::Interrupted);
         }
+
         round.first_segment = self.first_segment();
         round.phase = match &round.phase {
             Phase::AllowGaps => {
@@ -131,10 +155,12 @@ impl Log {
                 self.dir.set_compacted_below(compacted_below);
                 Phase::Start
             }
+            // Retention has deleted a source meanwhile, so the copy is abandoned.
             Phase::Swap(_, copy) if copy.base < round.first_segment => Phase::Start,
             Phase::Swap(count, copy) => {
                 // Retention deletes from the front, so the other sources exist if the first does.
-                let first = self.segments.iter().position(|it| Arc::ptr_eq(it, &round.sources[0].segment));
+                let first =
+                    self.segments.iter().position(|segment| Arc::ptr_eq(segment, &round.sources[0].segment));
                 let first = first.ok_or(CompactionError::Interrupted)?;
                 let path = temporary_path(&self.dir);
                 round.replaced = self.modify(|log| log.swap(first..first + count, copy, &path))?;
@@ -176,6 +202,7 @@ impl Round {
         matches!(self.phase, Phase::AllowGaps | Phase::Swap(..) | Phase::Finish)
     }
 
+    /// Whether the log was truncated since the round's snapshot of it.
     fn is_stale(&self) -> bool {
         self.current_generation.load(Ordering::Acquire) != self.generation
     }
@@ -193,7 +220,8 @@ impl Round {
             Phase::Release(count, copy) => self.release(count, &copy),
             waiting => Ok(waiting),
         };
-        // A concurrent truncation looks like damage.
+
+        // A concurrent truncation looks like damage, so this check comes before the step's own error.
         if self.is_stale() {
             return Err(CompactionError::Interrupted);
         }
@@ -201,6 +229,8 @@ impl Round {
         Ok(())
     }
 
+    /// Maps the keys of the next dirty batches, and returns the next phase. If the key map fills up, the
+    /// round is limited to the sources that it has reached.
     fn map(&mut self, max_bytes: u64) -> Result<Phase, CompactionError> {
         let from = self.rules.mapped_end;
         let index = self.sources.partition_point(|source| source.end <= from);
@@ -209,6 +239,7 @@ impl Round {
             Some((position, header)) => Place::of(position, &header),
             None => Place { position: segment.size(), offset: from },
         };
+
         match self.scan(index, place, max_bytes, Rules::map)? {
             Scanned::Paused(_) => {}
             // A gap at the end of a segment counts as cleaned (KAFKA-8764).
@@ -222,6 +253,8 @@ impl Round {
         Ok(Phase::Map)
     }
 
+    /// Begins the dry run of the next source that retention has not deleted, or ends the round if none is
+    /// left.
     fn start_copy(&mut self) -> Result<Phase, CompactionError> {
         let deleted = self.sources.partition_point(|source| source.segment.base < self.first_segment);
         self.sources.drain(..deleted);
@@ -229,12 +262,14 @@ impl Round {
         if deleted > 0 || self.shortage.is_some() {
             self.dir.within(|| remove(&*self.disk, &temporary_path(&self.dir)))?;
         }
+
         let Some(Source { segment, .. }) = self.sources.front() else {
             return match self.shortage.take() {
                 Some(Shortage { error, skipped: true, .. }) => Err(error.into()),
                 _ => Ok(Phase::Finish),
             };
         };
+
         self.rules.transactions.forget_below(segment.base);
         Ok(Phase::DryRun(
             Box::new(SegmentCopy::dry_run(&self.dir, segment.base, &self.config)),
@@ -242,21 +277,25 @@ impl Round {
         ))
     }
 
-    /// Starts a copy if the first source changes or the second fits beside it.
+    /// Filters the next batches without writing. Starts a copy if the first source changes or the second fits
+    /// beside it, and otherwise leaves the first source as it is.
     fn dry_run(
         &mut self,
         mut copy: Box<SegmentCopy>,
         place: Place,
         max_bytes: u64,
     ) -> Result<Phase, CompactionError> {
+        // One changed record settles it, unless space is short: then the size of the copy matters too.
         let needs_size = self.shortage.is_some();
         let scanned = self.scan(copy.sources, place, max_bytes, |rules, header, bytes| {
             copy.add(header, bytes, rules.filter(header, bytes)?, rules.needs_header(header));
             Ok(if copy.sources == 0 { needs_size || !copy.changes_records() } else { !copy.overflows() })
         })?;
+
         let first = Arc::clone(&self.sources[0].segment);
-        let needed = match scanned {
+        let needs_copy = match scanned {
             Scanned::Paused(place) => return Ok(Phase::DryRun(copy, place)),
+            // The scan stops in the first source if that changes, and in the second if that does not fit.
             Scanned::Stopped => copy.sources == 0,
             Scanned::End => {
                 copy.end_source();
@@ -268,12 +307,17 @@ impl Round {
                 !copy.equals(&first)
             }
         };
-        if needed {
-            let Some(shortage) = self.shortage.as_mut().filter(|it| copy.size() > it.max_copy_bytes) else {
-                return Ok(Phase::Copy(Box::new(SegmentCopy::create(&first, &self.config)?), first.start()));
-            };
-            shortage.skipped = true;
+
+        if needs_copy {
+            match &mut self.shortage {
+                Some(shortage) if copy.size() > shortage.max_copy_bytes => shortage.skipped = true,
+                _ => {
+                    let real_copy = SegmentCopy::create(&first, &self.config)?;
+                    return Ok(Phase::Copy(Box::new(real_copy), first.start()));
+                }
+            }
         }
+
         self.stats.bytes_before += first.size();
         self.stats.bytes_after += first.size();
         self.sources.pop_front();
@@ -283,9 +327,11 @@ impl Round {
     /// The start of the next source, if the copy should continue with it.
     fn next_to_merge(&self, copy: &SegmentCopy) -> Result<Option<Place>, LogError> {
         let Some(next) = self.sources.get(copy.sources) else { return Ok(None) };
-        Ok((self.shortage.is_none() && copy.accepts(next)?).then(|| next.segment.start()))
+        if self.shortage.is_none() && copy.accepts(next)? { Ok(Some(next.segment.start())) } else { Ok(None) }
     }
 
+    /// Filters the next batches into the copy, and finishes it when no further source fits. The first time
+    /// that the disk fills up, it starts the source again with a limit on the size of copies.
     fn copy(
         &mut self,
         mut copy: Box<SegmentCopy>,
@@ -296,15 +342,17 @@ impl Round {
             copy.add(header, bytes, rules.filter(header, bytes)?, rules.needs_header(header));
             Ok(!copy.overflows())
         })?;
+
         match copy.write() {
             Err(CompactionError::Log(error)) if error.is_resource_exhaustion() && self.shortage.is_none() => {
-                // The rest of the free space is left to producers.
+                // Later copies may take three quarters of what fitted. The rest is left to producers.
                 self.shortage =
                     Some(Shortage { error, max_copy_bytes: copy.written() / 4 * 3, skipped: false });
                 return self.start_copy();
             }
             written => self.stats.io_bytes += written?,
         }
+
         match scanned {
             Scanned::Paused(place) => return Ok(Phase::Copy(copy, place)),
             Scanned::End => {
@@ -313,21 +361,31 @@ impl Round {
                     return Ok(Phase::Copy(copy, place));
                 }
             }
+            // The current source does not fit, so the copy ends before it.
             Scanned::Stopped => {}
         }
+        self.finish_copy(*copy)
+    }
+
+    /// Makes a copy durable and ready to replace its sources.
+    fn finish_copy(&mut self, copy: SegmentCopy) -> Result<Phase, CompactionError> {
         let count = copy.sources;
         let first = &*self.sources[0].segment;
         self.stats.removed_records += copy.removed_records();
         let segment = copy.finish(first)?;
         self.merge_aborted(count, &segment)?;
-        self.stats.bytes_before += self.sources.range(..count).map(|it| it.segment.size()).sum::<u64>();
+        self.stats.bytes_before +=
+            self.sources.range(..count).map(|source| source.segment.size()).sum::<u64>();
         self.stats.bytes_after += segment.size();
-        // Records without timestamps expire by this time. A failure only delays that.
+
+        // Records without timestamps expire by the file's modification time, so the copy inherits it. A
+        // failure only delays their expiry.
         let last = &self.sources[count - 1].segment.path;
         let _ = self
             .dir
             .within(|| self.disk.copy_modified(last, &temporary_path(&self.dir)).at(DiskOp::Write, last));
-        // The extent must allow the gaps before they appear.
+
+        // The extent file, renamed in `AllowGaps`, must be durable before the gaps appear.
         self.sync_directory()?;
         Ok(Phase::Swap(count, Arc::new(segment)))
     }
@@ -339,9 +397,11 @@ impl Round {
         for source in self.sources.range(..count) {
             let index = source.segment.aborted();
             has_files |= index.has_files;
-            entries.extend(index.entries.iter().filter(|it| self.rules.transactions.keeps(it)));
+            entries.extend(index.entries.iter().filter(|entry| self.rules.transactions.keeps(entry)));
         }
+
         if has_files {
+            // After a crash the index is then rebuilt, whether or not the swap has happened.
             self.sources[0].segment.invalidate_aborted()?;
             let mut index = copy.aborted();
             index.has_files = true;
@@ -350,11 +410,13 @@ impl Round {
         Ok(())
     }
 
+    /// Makes a swap durable, deletes the `count` sources that it replaced, and writes the copy's indexes.
     fn release(&mut self, count: usize, copy: &Segment) -> Result<Phase, CompactionError> {
         self.sync_directory()?;
         self.dir.within(|| self.replaced.run(&*self.disk))?;
         self.replaced = Removal::default();
         self.sources.drain(..count);
+
         copy.save_indexes(0)?;
         best_effort(copy.sync_aborted())?;
         Ok(Phase::Start)
@@ -383,16 +445,20 @@ impl Round {
             if header.last_offset() >= *end {
                 return Err(segment.overlap(position, &header).into());
             }
+
             self.stats.io_bytes += bytes.len() as u64;
             let visited = visit(&mut self.rules, &header, &bytes);
             if !visited.map_err(|error| CompactionError::Batch(header.base_offset, error))? {
                 return Ok(Scanned::Stopped);
             }
+
             let decoded = self.rules.decoded_bytes - decoded_before;
-            if decoded.max(scan.place().position - from.position) >= max_bytes {
+            let read = scan.place().position - from.position;
+            if decoded.max(read) >= max_bytes {
                 return Ok(Scanned::Paused(scan.place()));
             }
         }
+
         segment.check_gap(scan.place(), *end)?;
         Ok(Scanned::End)
     }

@@ -1,4 +1,7 @@
-//! Decides which records and batch headers a round keeps.
+//! Decides which records and batch headers a compaction round keeps.
+//!
+//! A record is removed if its key occurs again at a higher offset. A tombstone is removed in two steps: one
+//! round gives its batch a *delete horizon*, and a round after that time removes it (KIP-534).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +17,9 @@ use crate::producer::{ProducerStates, WINDOW};
 
 #[derive(Debug)]
 pub(super) struct Rules {
+    /// The latest offset of each mapped key.
     pub(super) keys: KeyMap,
+    /// The log's leader epochs when the round began.
     pub(super) epochs: EpochHistory,
     /// The keys from `first_dirty` up to this offset are mapped. Later records stay as they are.
     pub(super) mapped_end: Offset,
@@ -24,12 +29,18 @@ pub(super) struct Rules {
     pub(super) mapped_batches_end: Offset,
     /// The decompressed size of all batches processed.
     pub(super) decoded_bytes: u64,
+    /// Which batches were aborted, and which markers still end records.
     pub(super) transactions: Transactions,
+    /// The transactions that may still commit or abort.
     pub(super) undecided: Undecided,
+    /// Whether no transaction marker may expire in this round.
     keep_markers: bool,
+    /// Earlier rounds have compacted the log below this offset.
     first_dirty: Offset,
     high_watermark: Offset,
+    /// Delete horizons up to this time have passed.
     now: WallMs,
+    /// The delete horizon for the tombstones that this round sees first.
     new_horizon: WallMs,
     /// The last offsets of each active producer's newest committed batches, as far as they are known.
     windows: BTreeMap<ProducerId, BTreeSet<Offset>>,
@@ -44,6 +55,7 @@ impl Rules {
             let offsets = entry.batches.iter().map(|batch| batch.last_offset);
             (*id, offsets.filter(|offset| *offset < candidate.high_watermark).collect())
         });
+
         Rules {
             keys,
             epochs: candidate.reader.epochs.clone(),
@@ -59,7 +71,7 @@ impl Rules {
             producer_epochs: producers
                 .entries()
                 .iter()
-                .map(|(id, it)| (*id, (it.epoch, it.batches.is_empty())))
+                .map(|(id, entry)| (*id, (entry.epoch, entry.batches.is_empty())))
                 .collect(),
             transactions: backlog.transactions(),
             undecided: candidate.undecided.clone(),
@@ -69,6 +81,7 @@ impl Rules {
 
     /// Maps the keys of a dirty batch. Returns false if the map fills up first.
     pub(super) fn map(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<bool, FilterError> {
+        // Uncommitted batches may have pushed this one out of the window that the producer state holds.
         if !header.is_control()
             && let Some(window) = header.producer_id.and_then(|id| self.windows.get_mut(&id))
         {
@@ -77,11 +90,20 @@ impl Rules {
                 window.pop_first();
             }
         }
+
         self.mapped_batches_end = header.next_offset();
-        if !header.is_control() && !self.undecided.contains(header) && !self.transactions.is_aborted(header) {
+        let may_supersede =
+            !header.is_control() && !self.undecided.contains(header) && !self.transactions.is_aborted(header);
+        if may_supersede {
             for record in self.decode(bytes)? {
                 let Record { offset, key, .. } = record?;
-                if offset >= self.first_dirty && key.is_some_and(|key| !self.keys.insert(&key, offset)) {
+                let Some(key) = key else { continue };
+                if offset < self.first_dirty {
+                    continue;
+                }
+
+                let fits = self.keys.insert(&key, offset);
+                if !fits {
                     self.mapped_end = offset;
                     return Ok(false);
                 }
@@ -91,6 +113,8 @@ impl Rules {
         Ok(true)
     }
 
+    /// Returns what is left of a batch. Also notes the earliest delete horizon and the markers that are
+    /// removed.
     pub(super) fn filter(&mut self, header: &BatchHeader, bytes: &Bytes) -> Result<Filtered, FilterError> {
         self.transactions.observe(header);
         if header.base_offset >= self.mapped_end
@@ -102,6 +126,7 @@ impl Rules {
         if self.transactions.is_aborted(header) {
             return Ok(Filtered::Empty);
         }
+
         let mut has_tombstone = false;
         let filtered = filter_batch(self.decode(bytes)?, |record| {
             let verdict = match self.verdict(header, record) {
@@ -111,6 +136,7 @@ impl Rules {
             has_tombstone |= matches!(verdict, Verdict::KeepUntil(_));
             verdict
         })?;
+
         let stored = if let Filtered::Rewritten(new, _) = &filtered { new } else { header };
         if has_tombstone && let Some(horizon) = stored.delete_horizon() {
             self.next_horizon = Some(self.next_horizon.map_or(horizon, |next| next.min(horizon)));
@@ -121,44 +147,58 @@ impl Rules {
         Ok(filtered)
     }
 
-    /// The last committed record stays, as it does in Kafka's active segment. The positions of librdkafka,
-    /// KafkaJS and kafka-go advance only over records, so their consumers would never reach the log end.
-    /// A marker may expire, because a read puts another in its place.
+    /// Whether this is the last committed record, which stays as it does in Kafka's active segment. The
+    /// positions of librdkafka, KafkaJS and kafka-go advance only over records, so without it their consumers
+    /// would never reach the log end. A marker may expire, because a read puts another in its place.
     fn ends_log(&self, header: &BatchHeader, record: &Record) -> bool {
         !header.is_control() && record.offset.0 + 1 == self.high_watermark.0
     }
 
     /// Whether a marker stays whatever its age: to end records, or to fence its producer's earlier epochs.
     fn needs_marker(&self, header: &BatchHeader) -> bool {
-        let fences = self.producer_epoch(header) == Some((header.producer_epoch, true));
+        let fences = self
+            .producer_epoch(header)
+            .is_some_and(|(epoch, only_in_markers)| only_in_markers && epoch == header.producer_epoch);
         header.count > 0 && (self.keep_markers || fences || self.transactions.ends_records(header))
     }
 
+    /// The current epoch of the batch's producer and whether only markers carry it, if the producer is
+    /// active.
     fn producer_epoch(&self, header: &BatchHeader) -> Option<(ProducerEpoch, bool)> {
         self.producer_epochs.get(&header.producer_id?).copied()
     }
 
+    /// Decompresses a batch, and adds its size to `decoded_bytes`.
     fn decode(&mut self, bytes: &Bytes) -> Result<Records, FilterError> {
         let records = Records::of(bytes)?.without_headers();
         self.decoded_bytes += records.plain().len() as u64;
         Ok(records)
     }
 
+    /// Decides on one record. In the mapped range, a record without a key or with a superseded one is
+    /// removed, a key's latest value stays, and a tombstone stays until its delete horizon.
     fn verdict(&self, header: &BatchHeader, record: &Record) -> Verdict {
         if record.offset >= self.mapped_end {
             return Verdict::Keep;
         }
+
         // A marker that is not needed expires like a tombstone.
         if !header.is_control() {
-            if record.key.as_ref().is_none_or(|key| self.keys.get(key) > Some(record.offset)) {
+            let Some(key) = &record.key else { return Verdict::Remove };
+            let is_superseded = self.keys.get(key).is_some_and(|latest| latest > record.offset);
+            if is_superseded {
                 return Verdict::Remove;
             }
             if record.value.is_some() {
                 return Verdict::Keep;
             }
         }
+
         // A tombstone outlives the round that first sees it (KAFKA-4529), whatever horizon it arrived with.
-        match header.delete_horizon().filter(|_| record.offset < self.first_dirty) {
+        if record.offset >= self.first_dirty {
+            return Verdict::KeepUntil(self.new_horizon);
+        }
+        match header.delete_horizon() {
             Some(horizon) if horizon <= self.now => Verdict::Remove,
             horizon => Verdict::KeepUntil(horizon.unwrap_or(self.new_horizon)),
         }
@@ -167,17 +207,26 @@ impl Rules {
     /// Whether a batch without records must stay. Recovery and new followers derive the producer state and
     /// the exact epoch boundaries from the headers.
     pub(super) fn needs_header(&self, header: &BatchHeader) -> bool {
-        let fenced = header.is_transactional()
+        self.is_in_producer_window(header)
+            || self.epoch_changes_at(header.base_offset)
+            || self.epoch_changes_at(header.next_offset())
+    }
+
+    /// Whether the batch may be one of the last [`WINDOW`] of an active producer, by which retries are
+    /// recognised. If fewer than that are known, any of its batches may be.
+    fn is_in_producer_window(&self, header: &BatchHeader) -> bool {
+        let is_fenced = header.is_transactional()
             && self.producer_epoch(header).is_some_and(|(epoch, _)| header.producer_epoch < epoch);
-        let window = header
-            .producer_id
-            .and_then(|id| self.windows.get(&id))
-            .filter(|_| !fenced && !header.is_control());
-        let starts_epoch = |offset| {
-            self.epochs.entries().binary_search_by_key(&offset, |it| it.start).is_ok_and(|index| index > 0)
-        };
-        window.is_some_and(|window| window.len() < WINDOW || window.first() <= Some(&header.last_offset()))
-            || starts_epoch(header.base_offset)
-            || starts_epoch(header.next_offset())
+        if is_fenced || header.is_control() {
+            return false;
+        }
+
+        let Some(window) = header.producer_id.and_then(|id| self.windows.get(&id)) else { return false };
+        window.len() < WINDOW || window.first().is_some_and(|oldest| *oldest <= header.last_offset())
+    }
+
+    /// Whether a leader epoch other than the log's first starts at this offset.
+    fn epoch_changes_at(&self, offset: Offset) -> bool {
+        self.epochs.entries().binary_search_by_key(&offset, |entry| entry.start).is_ok_and(|index| index > 0)
     }
 }

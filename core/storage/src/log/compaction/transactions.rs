@@ -10,6 +10,7 @@ use crate::aborted::AbortedTransaction;
 /// The transactions that may still commit or abort. Their records supersede nothing, and stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Undecided {
+    /// The last stable offset. Every transaction that began below it is decided.
     pub(super) last_stable: Offset,
     /// The first offset of each open transaction. `None` if the log ends above the high watermark, because a
     /// truncation could then remove a marker and open its transaction again.
@@ -17,8 +18,14 @@ pub(super) struct Undecided {
 }
 
 impl Undecided {
+    /// Whether the batch may belong to an undecided transaction. If `open` is unknown, every transactional
+    /// batch from the last stable offset on does.
     pub(super) fn contains(&self, batch: &BatchHeader) -> bool {
-        let Some(producer) = batch.producer_id.filter(|_| batch.is_transactional()) else { return false };
+        if !batch.is_transactional() {
+            return false;
+        }
+        let Some(producer) = batch.producer_id else { return false };
+
         let first_offset = match &self.open {
             Some(open) => open.get(&producer),
             None => Some(&self.last_stable),
@@ -42,7 +49,10 @@ pub(super) struct Transactions {
 impl Transactions {
     pub(super) fn new(aborted: &[AbortedTransaction]) -> Transactions {
         Transactions {
-            aborted: aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect(),
+            aborted: aborted
+                .iter()
+                .map(|entry| ((entry.producer, entry.last_offset), entry.first_offset))
+                .collect(),
             observed_end: Offset::ZERO,
             with_records: BTreeSet::new(),
             needed_markers: VecDeque::new(),
@@ -51,20 +61,24 @@ impl Transactions {
 
     /// Whether the batch holds the records of an aborted transaction.
     pub(super) fn is_aborted(&self, batch: &BatchHeader) -> bool {
-        let Some(producer) = batch.producer_id.filter(|_| batch.is_transactional() && !batch.is_control())
-        else {
+        if !batch.is_transactional() || batch.is_control() {
             return false;
-        };
+        }
+        let Some(producer) = batch.producer_id else { return false };
+
+        // Find the producer's next ABORT marker, and see whether its transaction had begun by this batch.
         let next = self.aborted.range((producer, batch.base_offset)..).next();
         next.is_some_and(|((id, _), first)| *id == producer && *first <= batch.base_offset)
     }
 
-    /// Must see every batch from the log start on, as it was before the round.
+    /// Tracks which markers end a transaction that still has records. It must see every batch from the log
+    /// start on, as it was before the round.
     pub(super) fn observe(&mut self, batch: &BatchHeader) {
         let Some(producer) = batch.producer_id else { return };
         if !batch.is_transactional() || batch.count == 0 || batch.base_offset < self.observed_end {
             return;
         }
+
         self.observed_end = batch.next_offset();
         if !batch.is_control() {
             self.with_records.insert(producer);
@@ -83,6 +97,7 @@ impl Transactions {
         self.needed_markers.drain(..self.needed_markers.partition_point(|marker| *marker < offset));
     }
 
+    /// Forgets the aborted transaction, if any, whose marker the round has removed.
     pub(super) fn marker_removed(&mut self, marker: &BatchHeader) {
         if let Some(producer) = marker.producer_id {
             self.aborted.remove(&(producer, marker.base_offset));
