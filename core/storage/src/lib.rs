@@ -1,8 +1,26 @@
-//! The log on disk: segments, indexes, epoch history, checkpoints, producer state, recovery.
+//! Stores partitions on disk, in Kafka's formats and under Kafka's file names (`docs/internals/formats.md`):
+//! segments, indexes, leader epochs, producer state and checkpoints. It knows nothing of replication.
 //!
-//! Formats and names are Kafka's (`docs/internals/formats.md`). [`Log`] is one partition's log, [`LogReader`] a
-//! published view of it, [`LogDirectory`] a directory of them; [`Disk`] is their only interface to the
-//! operating system, [`SimDisk`] implements it in memory.
+//! [`Log`] is one partition's log, [`LogReader`] a view of it that needs no lock, and [`LogDirectory`] a
+//! directory of logs. [`Disk`] is their only interface to the operating system, and [`SimDisk`] implements it
+//! in memory.
+//!
+//! # The path of one batch
+//!
+//! 1. The leader asks [`ProducerStates::validate`] whether the batch is a duplicate or out of order
+//!    (`producer/mod.rs`), assigns its offsets, and calls [`Log::append`] (`log/append.rs`).
+//! 2. If the active segment is too large or too old, the log rolls a new one (`log/roll_plan.rs`).
+//! 3. The batch is written to the segment file. The epoch history, the producer state and the indexes
+//!    (`segment/tail.rs`) are updated. The batch is readable, but not yet durable.
+//! 4. A fetch calls [`LogReader::read`] (`log/read.rs`), which finds the batch through the offset index
+//!    (`segment/lookup.rs`) and verifies it.
+//! 5. A [`SyncPlan`] makes the batch durable, and the recovery point passes it (`log/sync.rs`). After a
+//!    crash, [`Log::open`] verifies what lies above that point and truncates a torn write (`log/open.rs`).
+//! 6. In the end, retention deletes its segment (`log/retention.rs`), or compaction removes those of its
+//!    records that later ones supersede (`log/compaction/`).
+//!
+//! Read `log/mod.rs` first. `docs/guide/1-one-write.md` follows the same write through a cluster, and
+//! `docs/guide/4-leader-epochs.md` explains what the epoch history is for.
 
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");

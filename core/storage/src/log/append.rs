@@ -1,4 +1,7 @@
-//! Appends batches, and rolls segments where `roll_plan` says.
+//! Appends batches to the active segment, and rolls a new segment where `roll_plan.rs` calls for one.
+//!
+//! The log end, the epochs and the producer state advance only after a write has succeeded. The bytes of a
+//! failed write are removed, so an append that meets a full disk can be retried.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -33,8 +36,8 @@ pub struct Appended {
 impl Log {
     /// Appends ordered batches that start at or after the log end. Gaps are allowed, for followers of
     /// compacted logs. A leader passes `Batch<Assigned>` and a follower `Batch<Replicated>`. Segments roll
-    /// where they would if each batch came alone, up to a limit. Each gets one vectored write, unless its index
-    /// is nearly full.
+    /// where they would if each batch came alone, up to a limit. Each gets one vectored write, unless its
+    /// index is nearly full.
     ///
     /// A follower's empty log may be given a batch that begins before its end and reaches beyond it (the
     /// leader's log start lies in the middle of a batch): the log then restarts with that batch.
@@ -65,8 +68,12 @@ impl Log {
     ) -> Result<Option<Appended>, LogError> {
         let outcome = self.modify(|log| log.append_batches(batches, high_watermark, now));
         if outcome.as_ref().is_err_and(LogError::is_resource_exhaustion) {
+            // A producer's next pipelined batch must not overtake the retry.
             batches.iter().for_each(|batch| self.batch_refused(batch.header()));
+
+            // Gaps may have been allowed for batches that were not written.
             self.dir.limit_gaps(self.end);
+
             // A follower's next fetch acknowledges the batches that were written.
             if self.flush_due(0) {
                 best_effort(self.sync())?;
@@ -75,6 +82,7 @@ impl Log {
         outcome
     }
 
+    /// Validates all batches, and then alternates between rolling and writing until none is left.
     fn append_batches<S: Stored>(
         &mut self,
         batches: &[Batch<S>],
@@ -83,15 +91,20 @@ impl Log {
     ) -> Result<Option<Appended>, LogError> {
         let Some(first) = batches.first() else { return Ok(None) };
         let base_offset = first.header().base_offset;
-        if base_offset < self.end && self.is_empty() && first.header().last_offset() >= self.end {
-            check(batches, base_offset)?;
+        let straddles_empty_log =
+            base_offset < self.end && self.is_empty() && first.header().last_offset() >= self.end;
+        if straddles_empty_log {
+            check_offsets_and_sizes(batches, base_offset)?;
             self.truncate_fully_at(base_offset, now)?.removal.run(&*self.disk)?;
         } else {
-            check(batches, self.end)?;
+            check_offsets_and_sizes(batches, self.end)?;
         }
+
         self.discard_partial_write()?;
         self.record_gaps(batches, high_watermark)?;
-        let sync_due = self.flush_due(batches.iter().map(|it| it.header().count.max(0) as u64).sum());
+        let records = batches.iter().map(|batch| batch.header().count.max(0) as u64).sum();
+        let sync_due = self.flush_due(records);
+
         let mut plan = RollPlan::new(batches.iter().map(Batch::header), &self.config, now);
         let mut rest = batches;
         while let Some(first) = rest.first() {
@@ -101,16 +114,19 @@ impl Log {
                 self.rolled = true;
                 segment = self.active_segment();
             }
+
             // This needs a descriptor and may need space, so it comes while the write can still be refused.
             if sync_due {
                 self.sync_directory()?;
             }
+
             let write = plan.next_write(&segment, rest.iter().map(Batch::header), &self.config);
             let (run, later) = rest.split_at(write.batches);
             self.write(run, write.bytes)?;
             self.record_written(run, now)?;
             rest = later;
         }
+
         Ok(Some(Appended {
             base_offset,
             last_offset: Offset(self.end.0 - 1),
@@ -126,6 +142,7 @@ impl Log {
         self.config.flush_messages.is_some_and(|limit| self.unsynced_records + records >= limit)
     }
 
+    /// Syncs the directory if files were created or renamed since its last sync.
     fn sync_directory(&mut self) -> Result<(), LogError> {
         if self.names_changed > self.names_durable {
             self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
@@ -134,7 +151,8 @@ impl Log {
         Ok(())
     }
 
-    /// Durably records the gaps within and between the batches. The latter would otherwise count as damage.
+    /// Durably records in the extent file how far these batches have missing offsets, as those of a compacted
+    /// leader do. Reads and recovery would otherwise take a gap between batches for damage.
     fn record_gaps<S: Stored>(
         &mut self,
         batches: &[Batch<S>],
@@ -149,12 +167,15 @@ impl Log {
                 extent.compacted_below =
                     if lacks_records { header.next_offset() } else { header.base_offset };
                 extent.superseding_below = extent.superseding_below.max(high_watermark);
+
+                // The gap is too wide for a segment's index, so it will lie between two segments.
                 if segment_base(end, header) > end {
                     extent.contiguous_from = header.base_offset;
                 }
             }
             end = header.next_offset();
         }
+
         let Some(extent) = extent else { return Ok(()) };
         self.save_extent(extent)?;
         self.sync_directory()?;
@@ -164,6 +185,7 @@ impl Log {
         Ok(())
     }
 
+    /// Removes the bytes that a failed write has left after the last batch, if there are any.
     pub(super) fn discard_partial_write(&mut self) -> Result<(), LogError> {
         self.tail.discard_partial_write(&self.segments[self.segments.len() - 1])
     }
@@ -172,22 +194,26 @@ impl Log {
     /// `log_append_time`, their timestamps will be `now`.
     pub fn fits_active_segment<'a>(
         &self,
-        mut batches: impl Iterator<Item = &'a BatchHeader>,
+        batches: impl Iterator<Item = &'a BatchHeader>,
         log_append_time: bool,
         now: WallMs,
     ) -> bool {
         let mut segment = self.active_segment();
         let mut base_offset = self.end;
-        batches.all(|header| {
+        for header in batches {
             let max_timestamp = if log_append_time { now.0 } else { header.max_timestamp };
             let header = BatchHeader { base_offset, max_timestamp, ..*header };
-            let fits = segment.roll_for(&header, &self.config, now).is_none();
+            let needs_roll = segment.roll_for(&header, &self.config, now).is_some();
             segment.add(&header);
             base_offset = header.next_offset();
-            fits && segment.bytes <= u64::from(self.config.segment_bytes)
-        })
+            if needs_roll || segment.bytes > u64::from(self.config.segment_bytes) {
+                return false;
+            }
+        }
+        true
     }
 
+    /// What the rules for rolling need to know about the active segment.
     fn active_segment(&self) -> ActiveSegment {
         let newest = self.newest();
         ActiveSegment {
@@ -199,6 +225,8 @@ impl Log {
         }
     }
 
+    /// Writes batches, `bytes` in total, at the end of the active segment. Readers see them only after
+    /// [`Log::record_written`].
     fn write<S: Stored>(&mut self, run: &[Batch<S>], bytes: u64) -> Result<(), LogError> {
         let newest = self.newest();
         let at = newest.size();
@@ -211,16 +239,19 @@ impl Log {
             }
         };
         let Err(source) = written else { return Ok(()) };
+
+        // A part may have reached the file. If it cannot be removed here, the next append tries again.
         let path = newest.path.clone();
         self.tail.partial_write = true;
         let discarded = best_effort(self.discard_partial_write());
         if !is_resource_exhaustion(&source) {
             return Err(LogError::Io { op: DiskOp::Write, path, source });
         }
-        discarded.and(Err(LogError::OutOfSpace { path, wanted: bytes }))
+        discarded?;
+        Err(LogError::OutOfSpace { path, wanted: bytes })
     }
 
-    /// Updates the state in memory after a write.
+    /// Applies written batches to the epochs, the producer state, the log end and the indexes.
     fn record_written<S: Stored>(&mut self, run: &[Batch<S>], now: WallMs) -> Result<(), LogError> {
         let newest = Arc::clone(self.newest());
         let mut aborts = false;
@@ -232,9 +263,13 @@ impl Log {
                 header.base_offset,
                 self.end
             );
-            if header.leader_epoch.is_some_and(|epoch| self.epochs.assign(epoch, header.base_offset)) {
-                self.epochs_changed = true;
-                self.epoch_file.changed();
+
+            if let Some(epoch) = header.leader_epoch {
+                let is_new_epoch = self.epochs.assign(epoch, header.base_offset);
+                if is_new_epoch {
+                    self.epochs_changed = true;
+                    self.epoch_file.changed();
+                }
             }
             if let Some(aborted) = self.producers.appended_at(header, batch.bytes(), now) {
                 newest.aborted().push(aborted);
@@ -243,6 +278,7 @@ impl Log {
             self.end = header.next_offset();
             self.unsynced_records += header.count.max(0) as u64;
         }
+
         self.tail.appended(&newest, &self.config, run.iter().map(Batch::header))?;
         if let Some(range) = self.tail.next_allocation(newest.size(), self.config.segment_bytes) {
             newest.log.allocate_ahead(range);
@@ -266,21 +302,23 @@ impl Log {
         let segment = create_segment(&self.disk, &self.dir, base, &self.config, self.prepared.take())?;
         Arc::make_mut(&mut self.segments).push(segment);
         self.activate(Tail::new(now))?;
+
         old.seal()?;
         old.log.release_ahead();
         if old.size() == 0 {
-            // Its base was too far from the batch.
+            // An empty segment is rolled if its base is too far below the batch for the index. Remove it.
             let mut removal = Removal::default();
             removal.take_segment(&old)?;
             Arc::make_mut(&mut self.segments).retain(|segment| segment.base != old.base);
             self.stray_snapshots = true;
             removal.run(&*self.disk)?;
         }
+
         self.save_pending_snapshot()?;
         self.write_snapshot(base)
     }
 
-    /// Directs appends to the last segment.
+    /// Directs appends to the last segment, preallocates its index files, and updates the extent file.
     pub(super) fn activate(&mut self, tail: Tail) -> Result<(), LogError> {
         self.tail = tail;
         self.names_changed += 1;
@@ -300,17 +338,16 @@ impl Log {
     }
 }
 
-fn check<S: Stored>(batches: &[Batch<S>], end: Offset) -> Result<(), LogError> {
-    let mut end = end;
+/// Checks that the batches ascend from `end` without overlap, and that each can be stored in a segment.
+fn check_offsets_and_sizes<S: Stored>(batches: &[Batch<S>], mut end: Offset) -> Result<(), LogError> {
     for batch in batches {
         let header = batch.header();
         let base = header.base_offset;
         if base < end {
             return Err(LogError::NotBehindEnd { base, end });
         }
-        if header.last_offset_delta < 0
-            || base.0.checked_add(i64::from(header.last_offset_delta) + 1).is_none()
-        {
+        let overflows = base.0.checked_add(i64::from(header.last_offset_delta) + 1).is_none();
+        if header.last_offset_delta < 0 || overflows {
             return Err(LogError::BadBatch { base, why: "its offsets are invalid" });
         }
         if header.size as u64 > MAX_SEGMENT_BYTES || header.size != batch.bytes().len() {

@@ -1,7 +1,8 @@
 //! Reads for consumers, which leave out the empty batches that compaction keeps for recovery and followers.
 //!
 //! Not every client copes with them. KafkaJS does not advance over a response without records, and kafka-go
-//! fails on two empty batches in a row. So an empty batch is sent only if nothing readable follows it, when it
+//! fails on two empty batches in a row. So an empty batch is sent only if nothing readable follows it, when
+//! it
 //! is needed to move the consumer to the end of the log.
 
 use bytes::Bytes;
@@ -43,22 +44,30 @@ impl LogReader {
     ) -> Result<(ReadRecords, ReadStop), LogError> {
         let upto = limit.upto.min(self.end);
         let mut read = self.read(from, limit)?;
-        if read.end.is_some() && batches(&read.records).all(|(header, _)| header.count == 0) {
+
+        // If the read found only empty batches, read again after the last of their run.
+        if read.end.is_some() && has_only_empty_batches(&read.records) {
             let (last, bytes) = self.last_empty_batch(read.records, upto)?;
             from = last.next_offset();
             read = self.read(from, limit)?;
+
+            // Without `at_least_one`, an empty result can also mean that the next batch is too large.
             let at_end = read.end.is_none() && (from >= upto || limit.at_least_one);
             if at_end {
+                // `join` turns an empty control batch into a marker, which has a record.
                 let stop = if last.is_control() { ReadStop::End } else { ReadStop::EmptyEnd };
                 return Ok((join([(last, &bytes[..])]), stop));
             }
         }
+
         let Some(end) = read.end else { return Ok((read, self.stop_before(from, upto))) };
         let stop = if end >= upto { ReadStop::End } else { self.stop_before(from, upto) };
         if batches(&read.records).all(|(header, _)| header.count > 0) {
             return Ok((read, stop));
         }
-        let keep_last = end >= upto || batches(&read.records).all(|(header, _)| header.count == 0);
+
+        // Drop the empty batches, except a last one that the consumer needs in order to advance.
+        let keep_last = end >= upto || has_only_empty_batches(&read.records);
         let keep = |header: &BatchHeader| header.count > 0 || (keep_last && header.next_offset() == end);
         Ok((join(batches(&read.records).filter(|(header, _)| keep(header))), stop))
     }
@@ -99,6 +108,11 @@ pub(super) fn batches(mut records: &[u8]) -> impl Iterator<Item = (BatchHeader, 
     })
 }
 
+fn has_only_empty_batches(records: &[u8]) -> bool {
+    batches(records).all(|(header, _)| header.count == 0)
+}
+
+/// Copies batches into one result, with a substitute for each expired marker.
 fn join<'a>(batches: impl IntoIterator<Item = (BatchHeader, &'a [u8])>) -> ReadRecords {
     let mut records = Vec::new();
     let mut last = None;
@@ -109,6 +123,7 @@ fn join<'a>(batches: impl IntoIterator<Item = (BatchHeader, &'a [u8])>) -> ReadR
         }
         last = Some(header);
     }
+
     ReadRecords {
         records: records.into(),
         end: last.map(|header| header.next_offset()),
@@ -116,10 +131,16 @@ fn join<'a>(batches: impl IntoIterator<Item = (BatchHeader, &'a [u8])>) -> ReadR
     }
 }
 
-/// A marker in place of one that has expired, because librdkafka's position advances only over records.
-/// Whatever the outcome was, no record of the transaction is left, as after an abort.
+/// An ABORT marker to send in place of a control batch that compaction has emptied, or `None` for any other
+/// batch. librdkafka needs it, because its position advances only over records. Whatever the outcome was, no
+/// record of the transaction is left, as after an abort.
 fn expired_marker(header: &BatchHeader) -> Option<Bytes> {
-    let producer = header.producer_id.filter(|_| header.is_control() && header.count == 0)?;
+    let is_expired_marker = header.is_control() && header.count == 0;
+    if !is_expired_marker {
+        return None;
+    }
+
+    let producer = header.producer_id?;
     let marker = Marker { producer, epoch: header.producer_epoch, commit: false, coordinator_epoch: 0 };
     let epoch = header.leader_epoch.unwrap_or(LeaderEpoch(-1));
     Some(marker.to_batch(WallMs(header.max_timestamp)).assign(header.base_offset, epoch, None).into_bytes())

@@ -13,6 +13,7 @@ use super::transactions::replace_aborted;
 use super::{Log, Opening};
 use crate::config::LogConfig;
 use crate::disk::{Disk, File};
+use crate::epoch_history::EpochHistory;
 use crate::error::{At, DiskOp, LogError, unless_damaged};
 use crate::guarded_dir::GuardedDir;
 use crate::segment::Segment;
@@ -39,11 +40,18 @@ impl Log {
         } else {
             Found { segments: Vec::new(), extent: None, saved_start: None }
         };
-        let first = extent.iter().map(|extent| extent.first).chain(segments.first().map(|first| first.base));
-        let first = first.min().unwrap_or(Offset::ZERO);
+
+        // The extent file says where the log began, even if that segment is lost.
+        let first = match (extent, segments.first()) {
+            (Some(extent), Some(segment)) => extent.first.min(segment.base),
+            (Some(extent), None) => extent.first,
+            (None, Some(segment)) => segment.base,
+            (None, None) => Offset::ZERO,
+        };
         if segments.is_empty() {
             segments.push(Arc::new(Segment::new(disk, &dir, first, Arc::new(LostFile), 0, 0, None)));
         }
+
         let start = saved_start.or(opening.start_offset).unwrap_or(first).max(first);
         let intact_end = segments[segments.len() - 1].rebuild_indexes()?;
         let end = intact_end.max(start);
@@ -51,14 +59,7 @@ impl Log {
 
         let mut epochs = read_epochs(&**disk, &dir)?.unwrap_or_default();
         if epochs.is_empty() {
-            for segment in segments.chunks(1) {
-                unless_damaged(each_header(segment, Offset::ZERO, |_, _, header| {
-                    if let Some(epoch) = header.leader_epoch {
-                        epochs.assign(epoch, header.base_offset);
-                    }
-                    Ok(true)
-                }))?;
-            }
+            assign_readable_epochs(&mut epochs, &segments)?;
         }
         epochs.truncate_start(start);
         epochs.truncate_end(end);
@@ -80,16 +81,34 @@ impl Log {
     fn restore_read_only(&mut self, opening: &Opening) -> Result<(), LogError> {
         let now = opening.now;
         self.producers = self.replay(&self.segments, self.end..self.end, now)?.producers;
+
         // A lost segment takes its markers with it.
         self.segments.windows(2).try_for_each(|pair| pair[0].check_reaches(pair[1].base))?;
         if opening.clean {
             return self.load_aborted(self.segments.len(), now);
         }
-        let synced = self.segments.partition_point(|it| it.base <= self.recovery_point).saturating_sub(1);
+
+        // After a crash, the transaction indexes are trusted only in segments below the recovery point.
+        let synced =
+            self.segments.partition_point(|segment| segment.base <= self.recovery_point).saturating_sub(1);
         self.load_aborted(synced, now)?;
         let replayed = self.replay(&self.segments, self.base_or_end(synced)..self.end, now)?;
         replace_aborted(&self.segments[synced..], replayed.aborted)
     }
+}
+
+/// Adds the epochs of the batches to the history. Each segment is read on its own, so that damage in one does
+/// not hide the later ones.
+fn assign_readable_epochs(epochs: &mut EpochHistory, segments: &[Arc<Segment>]) -> Result<(), LogError> {
+    for segment in segments {
+        unless_damaged(each_header(std::slice::from_ref(segment), Offset::ZERO, |_, _, header| {
+            if let Some(epoch) = header.leader_epoch {
+                epochs.assign(epoch, header.base_offset);
+            }
+            Ok(true)
+        }))?;
+    }
+    Ok(())
 }
 
 /// The empty, read-only segment file of a log that has lost all of its own.

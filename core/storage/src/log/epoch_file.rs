@@ -10,15 +10,18 @@ use crate::disk::Disk;
 use crate::error::{LogError, Reach};
 use crate::guarded_dir::GuardedDir;
 
+/// Tracks which version of the epoch history is on disk. A log shares it with its checkpoints in flight.
 #[derive(Debug, Default)]
 pub(super) struct EpochFile {
     /// Counts the changes of the history.
     version: AtomicU64,
-    /// The newest version on the disk; held while one is written.
+    /// The newest version on disk. The lock is held during a write, so that writes cannot overtake each
+    /// other.
     written: Mutex<u64>,
 }
 
 impl EpochFile {
+    /// Records that the history in memory has changed, which makes the file outdated.
     pub(super) fn changed(&self) {
         self.version.fetch_add(1, Ordering::AcqRel);
     }
@@ -35,7 +38,9 @@ pub struct EpochCheckpoint {
     disk: Arc<dyn Disk>,
     dir: Arc<GuardedDir>,
     file: Arc<EpochFile>,
+    /// The log's flag, which takes it offline after a disk failure.
     failed: Arc<std::sync::atomic::AtomicBool>,
+    /// The version of the history that `write` holds.
     version: u64,
     write: FileWrite,
 }
@@ -46,8 +51,8 @@ impl EpochCheckpoint {
         &self.write
     }
 
-    /// Writes, syncs, renames, and syncs the directory; nothing if a newer one was written meanwhile, or the
-    /// log deleted.
+    /// Replaces the file atomically and durably. Does nothing if this version or a newer one is already on
+    /// disk, or if the log was deleted.
     ///
     /// # Errors
     /// A disk operation fails. After resource exhaustion it can be run again.
@@ -58,12 +63,14 @@ impl EpochCheckpoint {
         }
     }
 
-    /// For callers that already hold the directory guard.
+    /// Like [`EpochCheckpoint::run`], for callers that already hold the guard that keeps the directory from
+    /// being renamed.
     pub(super) fn run_within(&self) -> Result<(), LogError> {
         let mut written = self.file.written.lock().unwrap_or_else(PoisonError::into_inner);
         if *written >= self.version {
             return Ok(());
         }
+
         let outcome = if self.dir.is_read_only() { Ok(()) } else { self.write.run(&*self.disk) };
         let outcome = outcome.map_err(|error| self.dir.classify(&*self.disk, error));
         match &outcome {

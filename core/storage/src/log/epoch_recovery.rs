@@ -21,9 +21,14 @@ use crate::segment::walk::Place;
 /// The history in the checkpoint, or the reason why it cannot be used.
 pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> Result<Result<EpochHistory, String>, LogError> {
     let path = epoch_path(dir);
-    match read_text(disk, &path).and_then(|text| text.map(|text| epochs_from_text(&path, &text)).transpose())
-    {
-        Ok(history) => Ok(history.ok_or_else(|| "the file is missing".to_owned())),
+    let parsed = match read_text(disk, &path) {
+        Ok(Some(text)) => epochs_from_text(&path, &text),
+        Ok(None) => return Ok(Err("the file is missing".to_owned())),
+        Err(error) => Err(error),
+    };
+
+    match parsed {
+        Ok(history) => Ok(Ok(history)),
         Err(error @ (LogError::Malformed { .. } | LogError::NewerFormat { .. })) => {
             Ok(Err(error.to_string()))
         }
@@ -35,14 +40,17 @@ pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> Result<Result<EpochHis
 /// checkpoint decides which side is wrong.
 pub(super) fn find_wrong_epoch(segment: &Segment, scans: &[Scanned]) -> Result<Option<Offset>, LogError> {
     let changes: Vec<_> = scans.iter().flat_map(|scanned| scanned.epochs.iter().copied()).collect();
-    let Some(&[(epoch, before), (_, after)]) = changes.windows(2).find(|pair| pair[1].0 < pair[0].0) else {
+    let Some(&[before, after]) = changes.windows(2).find(|pair| pair[1].epoch < pair[0].epoch) else {
         return Ok(None);
     };
+
     let stored = read_epochs(&*segment.disk, &segment.dir)?.unwrap_or_default();
-    Ok(Some(if stored.epoch_at(before).is_some_and(|known| Some(known) != epoch) { before } else { after }))
+    let before_is_wrong = stored.epoch_at(before.offset).is_some_and(|known| Some(known) != before.epoch);
+    Ok(Some(if before_is_wrong { before.offset } else { after.offset }))
 }
 
-/// Returns the history, and whether it differs from the checkpoint.
+/// Returns the history, and whether it differs from the checkpoint. If the checkpoint is unusable or
+/// contradicts the batches, the history is rebuilt from them and the report says why.
 ///
 /// The checkpoint must describe the batches below `synced`. Above, it may predate or follow a truncation, and
 /// only `scanned` counts: the epoch changes found in the segments from `first_scanned` on.
@@ -63,12 +71,7 @@ pub(super) fn recover_epochs(
             if let Some(first) = segments.get(first_scanned) {
                 history.truncate_end(first.base);
             }
-            let contradiction = scanned.iter().find(|(epoch, base)| {
-                let falls = history.last_epoch() > Some(*epoch);
-                history.assign(*epoch, *base);
-                falls
-            });
-            let Some((epoch, base)) = contradiction else {
+            let Some((epoch, base)) = assign_until_epoch_falls(&mut history, scanned) else {
                 let changed = history != stored;
                 return Ok((history, changed));
             };
@@ -79,11 +82,27 @@ pub(super) fn recover_epochs(
         }
         Err(why) => why,
     };
+
     report.epochs_rebuilt = Some(why);
     Ok((epochs_of_batches(segments)?, true))
 }
 
-/// Compares the history with the batches on both sides of each epoch change, and with the last synced batch.
+/// Adds epoch changes to the history. Stops at the first that would lower the epoch, and returns it.
+fn assign_until_epoch_falls(
+    history: &mut EpochHistory,
+    changes: &[(LeaderEpoch, Offset)],
+) -> Option<(LeaderEpoch, Offset)> {
+    for &(epoch, base) in changes {
+        if history.last_epoch().is_some_and(|last| last > epoch) {
+            return Some((epoch, base));
+        }
+        history.assign(epoch, base);
+    }
+    None
+}
+
+/// Whether the history agrees with the batches on both sides of each epoch change, and with the last synced
+/// batch.
 fn boundaries_match(
     history: &EpochHistory,
     segments: &[Arc<Segment>],
@@ -95,6 +114,8 @@ fn boundaries_match(
         .flat_map(|start| [Offset(start.0 - 1), start])
         .filter(|offset| (log_start.max(segments[0].base)..synced).contains(offset))
         .peekable();
+
+    // The offsets ascend, so each segment takes those below the base of the next.
     for (at, segment) in segments.iter().enumerate() {
         let next = segments.get(at + 1).map(|next| next.base);
         while let Some(offset) = offsets.next_if(|offset| next.is_none_or(|next| *offset < next)) {
@@ -105,6 +126,8 @@ fn boundaries_match(
                 return Ok(false);
             }
         }
+
+        // The lookups may have loaded the indexes. Only those of the active segment must stay in memory.
         if next.is_some() {
             segment.unload_indexes();
         }
@@ -123,13 +146,18 @@ fn check_single_mismatch(
     let mut history_is_wrong = false;
     each_header(segments, Offset::ZERO, |segment, position, header| {
         if header.base_offset < synced && !history.matches(header) {
+            // Reading the batch verifies its CRC.
             segment.batches_from(Place::of(position, header)).next()?;
             history_is_wrong = suspect.is_some() || history.changes_within(header);
             suspect = Some(segment.wrong_epoch(position, header));
         }
         Ok(!history_is_wrong)
     })?;
-    suspect.filter(|_| !history_is_wrong).map_or(Ok(()), Err)
+
+    match suspect {
+        Some(damage) if !history_is_wrong => Err(damage),
+        _ => Ok(()),
+    }
 }
 
 /// Builds the history from the batches. An epoch below that of the preceding batch is damage.
@@ -137,7 +165,9 @@ pub(super) fn epochs_of_batches(segments: &[Arc<Segment>]) -> Result<EpochHistor
     let mut history = EpochHistory::default();
     each_header(segments, Offset::ZERO, |segment, position, header| {
         if let Some(epoch) = header.leader_epoch {
-            if let Some(last) = history.last_epoch().filter(|last| *last > epoch) {
+            if let Some(last) = history.last_epoch()
+                && last > epoch
+            {
                 let why = format!("a batch of leader epoch {epoch} follows one of epoch {last}");
                 return Err(segment.unreadable(Place::of(position, header), why));
             }

@@ -10,7 +10,7 @@ use minikafka_model::{Offset, WallMs};
 
 use super::Log;
 use super::removal::remove;
-use crate::disk::OpenMode;
+use crate::disk::{Disk, OpenMode};
 use crate::error::{At, DiskOp, LogError};
 
 const PREFIX: &str = "minikafka-extent-";
@@ -43,6 +43,7 @@ impl Cleaned {
 }
 
 impl Extent {
+    /// The inverse of [`Extent::path`]. `None` if this is not the name of an extent file.
     pub(super) fn parse(name: &str) -> Option<Extent> {
         let numbers = name.strip_prefix(PREFIX)?.split('-').map(|number| number.parse().ok());
         let [first, contiguous_from, compacted_below, first_dirty, horizon, superseding_below] =
@@ -53,6 +54,7 @@ impl Extent {
                 }
                 ref all => all.try_into().ok()?,
             };
+
         Some(Extent {
             first: Offset(first),
             contiguous_from: Offset(contiguous_from),
@@ -60,15 +62,17 @@ impl Extent {
             superseding_below: Offset(superseding_below),
             cleaned: Cleaned {
                 first_dirty: Offset(first_dirty),
-                next_horizon: (horizon > 0).then_some(WallMs(horizon)),
+                next_horizon: if horizon > 0 { Some(WallMs(horizon)) } else { None },
             },
         })
     }
 
+    /// The name has two numbers, five once the log is compacted, and six if `superseding_below` is set too.
     pub(super) fn path(self, dir: &Path) -> PathBuf {
         let Extent { first, contiguous_from, compacted_below, superseding_below, cleaned } = self;
         let mut name = format!("{PREFIX}{first}-{contiguous_from}");
         if compacted_below > Offset::ZERO {
+            // 0 stands for no horizon, so a real one is written as at least 1.
             let horizon = cleaned.next_horizon.map_or(0, |horizon| horizon.0.max(1));
             name += &format!("-{compacted_below}-{}-{horizon}", cleaned.first_dirty);
             if superseding_below > Offset::ZERO {
@@ -77,6 +81,18 @@ impl Extent {
         }
         dir.join(name)
     }
+}
+
+/// Renames an empty file whose name is its data, or creates it if there is no old one.
+pub(super) fn rename_or_create(disk: &dyn Disk, old: Option<&Path>, new: &Path) -> Result<(), LogError> {
+    if let Some(old) = old {
+        match disk.rename(old, new) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => return renamed.at(DiskOp::Rename, new),
+        }
+    }
+    disk.open(new, OpenMode::Create).at(DiskOp::Create, new)?;
+    Ok(())
 }
 
 impl Log {
@@ -97,19 +113,14 @@ impl Log {
         Ok(())
     }
 
+    /// Renames or creates the extent file. The change is durable with the next sync of the directory.
     pub(super) fn save_extent(&mut self, extent: Extent) -> Result<(), LogError> {
         if self.extent == Some(extent) {
             return Ok(());
         }
-        let path = extent.path(&self.dir);
-        let renamed = self.extent.map(|old| self.disk.rename(&old.path(&self.dir), &path));
-        match renamed {
-            Some(Ok(())) => {}
-            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(error).at(DiskOp::Rename, &path);
-            }
-            _ => drop(self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?),
-        }
+
+        let old_path = self.extent.map(|old| old.path(&self.dir));
+        rename_or_create(&*self.disk, old_path.as_deref(), &extent.path(&self.dir))?;
         self.extent = Some(extent);
         self.names_changed += 1;
         Ok(())
@@ -122,10 +133,14 @@ impl Log {
             Err(error) if error.is_resource_exhaustion() => error,
             outcome => return outcome,
         };
+
         let Some(old) = self.extent else { return Ok(()) };
-        if self.dir.gaps_until() > self.first_segment() {
+        let may_have_gaps = self.dir.gaps_until() > self.first_segment();
+        if may_have_gaps {
+            // The old record stays, so the caller must not delete segments that it requires.
             return if first > self.first_segment() { Err(error) } else { Ok(()) };
         }
+
         remove(&*self.disk, &old.path(&self.dir))?;
         self.extent = None;
         Ok(())

@@ -1,4 +1,10 @@
-//! A partition's log: segments, epoch history, producer state; append, roll, truncation, retention, sync.
+//! The log of one partition: its segments, its leader epochs and the state of its producers.
+//!
+//! This file holds the state, and each submodule adds an operation to [`Log`]. Start with `append.rs` and
+//! `read.rs`.
+//!
+//! Most slow I/O runs without the lock. The log returns a plan, such as a [`SyncPlan`], an
+//! [`EpochCheckpoint`] or a [`Removal`], and the caller runs it.
 
 mod append;
 mod compaction;
@@ -70,18 +76,28 @@ pub struct Log {
     disk: Arc<dyn Disk>,
     dir: Arc<GuardedDir>,
     config: LogConfig,
-    /// Never empty; the last one is written to.
+    /// Oldest first, and never empty. The last one is the active segment. Readers share the list, so it is
+    /// copied on write.
     segments: Arc<Vec<Arc<Segment>>>,
+    /// What appends need to know about the active segment.
     tail: Tail,
+    /// Set if the next segment's file was created ahead of the roll.
     prepared: Option<PreparedSegment>,
+    /// The log start offset. It may lie inside a segment.
     start: Offset,
     /// The offset in the name of the directory's start file, if it has one.
     saved_start: Option<Offset>,
+    /// Whether changes of `start` are saved in a start file.
     start_file_enabled: bool,
+    /// The log end offset.
     end: Offset,
+    /// Every record below this offset is durable.
     recovery_point: Offset,
+    /// The start offset of each leader epoch.
     epochs: EpochHistory,
+    /// Tracks whether `leader-epoch-checkpoint` is behind `epochs`.
     epoch_file: Arc<EpochFile>,
+    /// The producers' sequences and transactions as of the log end.
     producers: ProducerStates,
     /// In a read-only log: the damage that hides which transactions are open or aborted.
     transactions_lost: Option<Arc<Damage>>,
@@ -89,24 +105,29 @@ pub struct Log {
     generation: Arc<AtomicU64>,
     /// Set by the first failed write or sync, after which the log rejects further operations.
     failed: Arc<AtomicBool>,
-    /// Counts changes of names in the directory, and those of them that are durable.
+    /// Goes up when files are created or renamed, which only a sync of the directory makes durable.
     names_changed: u64,
+    /// The value of `names_changed` that the last sync of the directory covered.
     names_durable: u64,
+    /// The records appended since the last sync to the log end, for `flush.messages`.
     unsynced_records: u64,
     /// Whether a truncation marker exists on disk.
     truncation_noted: bool,
-    /// The extent recorded in the directory.
+    /// The offsets that the segments must cover, as recorded in the directory.
     extent: Option<Extent>,
     /// See [`Extent::superseding_below`].
     superseding_below: Offset,
+    /// How far the log is compacted.
     cleaned: Cleaned,
+    /// What the last compaction round covered, unless the log was truncated or reopened since.
     last_round: Option<compaction::LastRound>,
     /// Producer state of deleted segments that could not be saved yet, and its offset.
     pending_snapshot: Option<(Offset, ProducerStates)>,
     /// Whether snapshots may exist that belong to no segment, such as that of the last shutdown.
     stray_snapshots: bool,
-    /// What the next successful append reports, including the work of failed ones before it.
+    /// Whether an append has rolled a segment. If that append fails, the next successful one reports it.
     rolled: bool,
+    /// Whether an append has changed the epoch history. It is reported like `rolled`.
     epochs_changed: bool,
 }
 
@@ -126,7 +147,7 @@ impl Log {
         self.start
     }
 
-    /// Log end offset: of the next record.
+    /// The log end offset, which the next record gets.
     pub fn end_offset(&self) -> Offset {
         self.end
     }
@@ -136,7 +157,7 @@ impl Log {
         self.start == self.end
     }
 
-    /// Everything below was synced.
+    /// The offset below which every record is durable.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point
     }
@@ -151,7 +172,8 @@ impl Log {
         self.epochs.last_epoch()
     }
 
-    /// Looks up the end offset of a leader epoch (KIP-101).
+    /// The largest known epoch not above `epoch`, and the offset at which it ends (KIP-101). `None` if the
+    /// history is empty or `epoch` is newer than all of it.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.end)
     }
@@ -204,7 +226,7 @@ impl Log {
 
     /// The log start offset to checkpoint. Needed only if it is above the first segment's base offset.
     pub fn start_to_checkpoint(&self) -> Option<Offset> {
-        (self.start > self.first_segment()).then_some(self.start)
+        if self.start > self.first_segment() { Some(self.start) } else { None }
     }
 
     /// Whether it is time to create the next segment's files ahead of the roll.
@@ -244,8 +266,10 @@ impl Log {
         Ok(())
     }
 
-    /// Opening a log establishes this order whatever its files hold, and each change keeps it. The active segment
-    /// may begin above the log end: it is rolled for a far batch, whose append can then fail.
+    /// Opening a log establishes this order whatever its files hold, and each change keeps it.
+    ///
+    /// The active segment's base is not checked, because it may lie above the log end: a segment is rolled
+    /// for a batch that follows a huge gap, and the write of that batch can then fail.
     fn assert_offset_order(&self) {
         let start = self.start;
         let end = self.end;
@@ -254,13 +278,15 @@ impl Log {
         assert!(recovery_point <= end, "the recovery point {recovery_point} is above the log end {end}");
     }
 
-    /// Runs an operation that changes files. Only a failure of the disk stops later ones.
+    /// Runs an operation that changes files, unless the log is offline or read-only. A disk failure takes the
+    /// log offline. Other errors, such as a full disk, do not.
     fn modify<T>(&mut self, work: impl FnOnce(&mut Log) -> Result<T, LogError>) -> Result<T, LogError> {
         self.check_online()?;
         if self.dir.is_read_only() {
             let newest = self.newest();
             return Err(newest.unreadable(newest.start(), "the log is damaged and open for reading only"));
         }
+
         let outcome = work(self).map_err(|error| self.dir.classify(&*self.disk, error));
         if outcome.as_ref().is_err_and(|error| error.reach() == Reach::Directory) {
             self.fail();
@@ -271,6 +297,7 @@ impl Log {
         outcome
     }
 
+    /// The active segment.
     fn newest(&self) -> &Arc<Segment> {
         &self.segments[self.segments.len() - 1]
     }

@@ -1,5 +1,8 @@
 //! Opens a log. After a clean shutdown its files are trusted; otherwise they are verified from the recovery
 //! point on.
+//!
+//! An invalid batch at or above the recovery point is a torn write, and the log is truncated there. Below
+//! that point the data had been synced, so an invalid batch is damage and the log does not open.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -47,9 +50,9 @@ pub struct Opening {
 
 /// The offset below which the log must be complete: the checkpointed recovery point, or a later truncation.
 fn synced_upto(disk: &dyn Disk, dir: &Path, opening: &Opening) -> Result<Offset, LogError> {
-    let claimed = opening.recovery_point.unwrap_or(Offset::ZERO).max(Offset::ZERO);
-    let note = if opening.clean { None } else { read_truncation_note(disk, dir)? };
-    Ok(note.map_or(claimed, |note| note.min(claimed)))
+    let checkpointed = opening.recovery_point.unwrap_or(Offset::ZERO).max(Offset::ZERO);
+    let truncated_to = if opening.clean { None } else { read_truncation_note(disk, dir)? };
+    Ok(truncated_to.map_or(checkpointed, |offset| offset.min(checkpointed)))
 }
 
 impl Log {
@@ -69,6 +72,7 @@ impl Log {
             // A retry must not find the directory and skip the sync.
             sync_parent(&**disk, dir).inspect_err(|_| drop(disk.remove_dir(dir)))?;
         }
+
         let recovery_point = synced_upto(&**disk, dir, &opening)?;
         let dir = Arc::new(GuardedDir::new(dir));
         Log::recover(disk, &dir, config, opening, recovery_point).map_err(|error| match error {
@@ -77,6 +81,7 @@ impl Log {
         })
     }
 
+    /// Checks and repairs the files of an existing directory, and restores the log's state from them.
     fn recover(
         disk: &Arc<dyn Disk>,
         dir: &Arc<GuardedDir>,
@@ -90,33 +95,43 @@ impl Log {
         let extent = found.extent;
         let saved_start = found.saved_start;
         let opening = Opening { start_offset: saved_start.or(opening.start_offset), ..opening };
+
         let Checked { mut segments, end, epochs, epochs_changed } =
             found.check(dir, &config, &opening, recovery_point, &mut report)?;
         dir.limit_gaps(end);
         if segments.is_empty() {
             segments.push(create_segment(disk, dir, end, &config, None)?);
         }
+
         // A roll frees this space, unless it was interrupted or made by an earlier release.
         segments[..segments.len() - 1].iter().for_each(|segment| segment.log.release_ahead());
         let tail = Tail::resume(&segments[segments.len() - 1], opening.now)?;
+
         let mut log = Log::assemble(config, segments, end, epochs, opening.now);
         log.extent = extent;
         log.saved_start = saved_start;
-        log.superseding_below = extent.map_or(Offset::ZERO, |extent| extent.superseding_below);
-        let cleaned = extent.map(|extent| extent.cleaned).filter(|it| it.first_dirty <= log.newest().base);
-        log.cleaned = cleaned.unwrap_or(Cleaned::NOTHING);
+        if let Some(extent) = extent {
+            log.superseding_below = extent.superseding_below;
+            // The active segment is never compacted, so a first dirty offset above its base is outdated.
+            if extent.cleaned.first_dirty <= log.newest().base {
+                log.cleaned = extent.cleaned;
+            }
+        }
         log.activate(tail)?;
         if epochs_changed {
             log.epoch_file.changed();
         }
+
         log.truncation_noted = disk.exists(&note_path(dir)).at(DiskOp::List, dir)?;
         if opening.clean {
             log.drop_truncation_note()?;
         }
+
         log.recovery_point = if opening.clean { log.end } else { recovery_point.min(log.end) };
         log.recover_start(&opening, &mut report)?;
         log.recover_producers(&opening, &mut report)?;
         log.sync_recovered_tail()?;
+
         report.log_start = Some(log.start);
         report.log_end = Some(log.end);
         report.high_watermark = Some(log.initial_high_watermark(opening.high_watermark));
@@ -140,6 +155,7 @@ impl Log {
         Ok(())
     }
 
+    /// Builds a log around at least one segment, without I/O. The caller restores the rest of its state.
     pub(super) fn assemble(
         config: LogConfig,
         segments: Vec<Arc<Segment>>,
@@ -180,7 +196,8 @@ impl Log {
         }
     }
 
-    /// The log start: as checkpointed, but within the log. A log that ends below it restarts there.
+    /// Restores the log start offset, and fits the epoch history to the log. A log that ends below its saved
+    /// start is emptied and restarts there.
     fn recover_start(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let start = opening.start_offset.unwrap_or(Offset::ZERO).max(self.first_segment());
         if start > self.end {
@@ -189,6 +206,7 @@ impl Log {
             report.began_anew = Some(start);
             return Ok(());
         }
+
         self.start = start;
         let mut changed = self.epochs.truncate_start(start);
         changed |= self.fill_history()?;
@@ -199,17 +217,19 @@ impl Log {
         Ok(())
     }
 
-    /// Producer state. After a scan the snapshots after the first scanned segment's base are not trusted, and
-    /// one of the log end is written.
+    /// Restores the producer state and the transaction indexes. Snapshots above the first scanned segment's
+    /// base are not trusted, so the scanned segments are replayed, and a snapshot of the log end is written.
     fn recover_producers(&mut self, opening: &Opening, report: &mut RecoveryReport) -> Result<(), LogError> {
         let first_scanned = self.segments.len().saturating_sub(report.scanned_segments);
         let trusted = self.base_or_end(first_scanned);
         self.remove_snapshots(|at| at > trusted)?;
+
         let Replayed { producers, aborted, unusable } =
             self.replay(&self.segments, trusted..self.end, opening.now)?;
         self.load_aborted(first_scanned, opening.now)?;
         replace_aborted(&self.segments[first_scanned..], aborted)?;
         self.producers = producers;
+
         report.bad_snapshots = unusable.len();
         if !unusable.is_empty() {
             self.remove_snapshots(|at| unusable.contains(&at))?;
@@ -224,14 +244,18 @@ impl Log {
 /// The contents of a partition directory, not yet checked.
 pub(super) struct Found {
     pub(super) segments: Vec<Arc<Segment>>,
+    /// The offsets that the segments must cover, if the directory has an extent file.
     pub(super) extent: Option<Extent>,
+    /// The log start offset, if the directory has a start file.
     pub(super) saved_start: Option<Offset>,
 }
 
+/// The contents of a partition directory after verification and repair.
 struct Checked {
     segments: Vec<Arc<Segment>>,
     end: Offset,
     epochs: EpochHistory,
+    /// Whether `leader-epoch-checkpoint` must be written again.
     epochs_changed: bool,
 }
 
@@ -249,9 +273,11 @@ impl Found {
         let mut with_aborts = BTreeSet::new();
         for entry in disk.list(dir).at(DiskOp::List, dir)? {
             let file = SegmentFile::parse(&entry.name);
-            with_aborts.extend(
-                file.filter(|(_, kind)| SegmentFile::TRANSACTIONS.contains(kind)).map(|(base, _)| base),
-            );
+            if let Some((base, kind)) = file
+                && SegmentFile::TRANSACTIONS.contains(&kind)
+            {
+                with_aborts.insert(base);
+            }
             extents.extend(Extent::parse(&entry.name));
             starts.extend(start_file::parse(&entry.name));
             if let (Some((base, SegmentFile::Log)), EntryKind::File) = (file, entry.kind) {
@@ -269,13 +295,17 @@ impl Found {
                 )));
             }
         }
+
         for segment in &segments {
             segment.aborted().has_files = with_aborts.contains(&segment.base);
         }
+
         let extent = extents.into_iter().max_by_key(|extent| extent.first);
         let cleaner = dir.with_file_name(CLEANER_CHECKPOINT);
         dir.set_contiguous_from(match extent {
             Some(extent) => extent.contiguous_from,
+
+            // Kafka's cleaner may have compacted this log, so a gap is allowed anywhere.
             None if config.compact || disk.exists(&cleaner).at(DiskOp::List, &cleaner)? => NEVER,
             None => Offset::ZERO,
         });
@@ -289,8 +319,14 @@ impl Found {
             let first = &self.segments[0];
             first.check_gap(Place { position: 0, offset: extent.first.max(start) }, first.base)?;
         }
-        let mut pairs = self.segments.windows(2).take(last).filter(|pair| pair[1].base > start);
-        pairs.try_for_each(|pair| pair[0].check_reaches(pair[1].base))
+
+        for pair in self.segments.windows(2).take(last) {
+            let next_base = pair[1].base;
+            if next_base > start {
+                pair[0].check_reaches(next_base)?;
+            }
+        }
+        Ok(())
     }
 
     /// Finds the log end and the epoch history, verifying untrusted data. Nothing on disk changes until
@@ -306,32 +342,28 @@ impl Found {
         let Some(newest) = self.segments.last() else {
             return Found::nothing_found(dir, opening, recovery_point);
         };
-        let trusted = opening.clean && trust(newest)?;
-        let mut first = match trusted {
-            true => self.segments.len(),
-            false if opening.clean => self.segments.len() - 1,
-            // The segment that holds the recovery point, and all later ones.
-            false => {
-                self.segments.partition_point(|segment| segment.base <= recovery_point).saturating_sub(1)
-            }
-        };
-        if !opening.clean && first > 0 && overlaps(&self.segments[first - 1], self.segments[first].base)? {
-            first -= 1;
+
+        let trusted = opening.clean && load_and_check_active(newest)?;
+        let first = if trusted { self.segments.len() } else { self.first_to_scan(opening, recovery_point)? };
+        if !opening.clean && first > 0 {
+            // A process may have truncated this segment at the recovery point and crashed before syncing.
+            // Counting a truncation makes the next sync include it.
+            self.segments[first - 1].cuts.fetch_add(1, Ordering::AcqRel);
         }
-        if let Some(below) = first.checked_sub(1).filter(|_| !opening.clean) {
-            // A process may have truncated it at the recovery point and crashed before syncing.
-            self.segments[below].cuts.fetch_add(1, Ordering::AcqRel);
-        }
+
         // Without any checkpoint the log is taken as it is. That is how an operator accepts a loss.
-        if opening.clean || opening.recovery_point.or(opening.high_watermark).is_some() {
+        let has_checkpoint = opening.recovery_point.is_some() || opening.high_watermark.is_some();
+        if opening.clean || has_checkpoint {
             self.check_closed(first, opening.start_offset.unwrap_or(Offset::ZERO))?;
         }
+
         let mut scans = self.scan_from(first, config, recovery_point, None)?;
         if let Some(offset) = find_wrong_epoch(&self.segments[0], &scans)? {
             scans = self.scan_from(first, config, recovery_point, Some(offset))?;
         }
         report.scanned_segments = scans.len();
         report.scanned_bytes = scans.iter().map(|scanned| scanned.end.position).sum();
+
         let mut end = scans.last().map_or(Offset::ZERO, |last| last.end.offset);
         if trusted {
             let newest = &self.segments[self.segments.len() - 1];
@@ -347,20 +379,42 @@ impl Found {
             };
             return Err(LogError::Damaged { recovery_point, damage });
         }
+
+        // The scan stops at a torn segment, and the segments after it leave the log.
         let dropped = self.segments.split_off(first + scans.len());
-        let mut changes = Vec::new();
+        let mut epoch_changes = Vec::new();
         for (segment, scanned) in self.segments[first..].iter().zip(&mut scans) {
             segment.set_size(scanned.end.position);
             segment.set_indexes(std::mem::take(&mut scanned.indexes));
-            changes.extend(scanned.epochs.iter().filter_map(|(epoch, base)| Some(((*epoch)?, *base))));
+            for change in &scanned.epochs {
+                if let Some(epoch) = change.epoch {
+                    epoch_changes.push((epoch, change.offset));
+                }
+            }
         }
         let synced = if opening.clean { end } else { recovery_point };
-        let (epochs, epochs_changed) = recover_epochs(&self.segments, synced, first, &changes, report)?;
+        let (epochs, epochs_changed) = recover_epochs(&self.segments, synced, first, &epoch_changes, report)?;
+
         self.repair(first, &scans, &dropped, report)?;
         Ok(Checked { segments: self.segments, end, epochs, epochs_changed })
     }
 
-    /// Scans the segments from index `first` up to the first torn one.
+    /// The index of the first segment to verify. After a clean shutdown that is the active one, and after a
+    /// crash the one that holds the recovery point, or its predecessor if the two overlap.
+    fn first_to_scan(&self, opening: &Opening, recovery_point: Offset) -> Result<usize, LogError> {
+        if opening.clean {
+            return Ok(self.segments.len() - 1);
+        }
+
+        let first = self.segments.partition_point(|segment| segment.base <= recovery_point).saturating_sub(1);
+        if first > 0 && overlaps(&self.segments[first - 1], self.segments[first].base)? {
+            return Ok(first - 1);
+        }
+        Ok(first)
+    }
+
+    /// Scans the segments from index `first` up to the first torn one. The batch at offset `wrong_epoch`
+    /// counts as invalid.
     fn scan_from(
         &self,
         first: usize,
@@ -374,9 +428,10 @@ impl Found {
             if let Some(last) = scans.last_mut()
                 && segment.base > end.max(segment.dir.contiguous_from())
             {
-                gap(last, &self.segments[at - 1], segment.base, recovery_point)?;
+                end_log_at_gap(last, &self.segments[at - 1], segment.base, recovery_point)?;
                 break;
             }
+
             let next = self.segments.get(at + 1).map(|next| next.base);
             let scanned = scan(segment, config.index_interval_bytes, end, next, recovery_point, wrong_epoch)?;
             end = scanned.end.offset;
@@ -389,6 +444,7 @@ impl Found {
         Ok(scans)
     }
 
+    /// A directory without segments is an empty log, unless the recovery point shows that records are lost.
     fn nothing_found(dir: &Path, opening: &Opening, recovery_point: Offset) -> Result<Checked, LogError> {
         let end = opening.start_offset.unwrap_or(Offset::ZERO);
         if end < recovery_point {
@@ -419,6 +475,7 @@ impl Found {
             dropped.iter().rev().try_for_each(|segment| report.removal.take_segment(segment))?;
             newest.disk.sync_dir(&newest.dir).at(DiskOp::SyncDir, &newest.dir)?;
         }
+
         for (segment, scanned) in self.segments[first..].iter().zip(scans) {
             report.stale_bytes += scanned.stale;
             if scanned.stale > 0 || scanned.torn.is_some() {
@@ -432,9 +489,10 @@ impl Found {
     }
 }
 
-/// If an unsynced segment lost its tail, later segments are dropped. Kafka accepts such a gap, but only
-/// compaction leaves valid gaps, and compacted data is always synced.
-fn gap(
+/// Marks a segment as torn because it ends before the `next` begins. Below the recovery point that is damage.
+///
+/// Kafka accepts such a gap, but only compaction leaves valid gaps, and compacted data is always synced.
+fn end_log_at_gap(
     scanned: &mut Scanned,
     segment: &Segment,
     next: Offset,
@@ -446,6 +504,7 @@ fn gap(
         let damage = Damage { path: segment.path.clone(), position, offset, why };
         return Err(LogError::Damaged { recovery_point, damage });
     }
+
     scanned.torn = Some(TornTail {
         path: segment.path.clone(),
         position,
@@ -465,10 +524,12 @@ fn overlaps(segment: &Segment, next: Offset) -> Result<bool, LogError> {
     Ok(unless_damaged(segment.offset_at(segment.size()))?.is_none_or(|end| end > next))
 }
 
-/// Whether the active segment's indexes are consistent with the batches after the last index entry.
-fn trust(newest: &Segment) -> Result<bool, LogError> {
+/// Loads the active segment's indexes. Returns whether they are consistent with the batches after the last
+/// index entry, so that the segment needs no scan.
+fn load_and_check_active(newest: &Segment) -> Result<bool, LogError> {
     let Some(indexes) = newest.load()? else { return Ok(false) };
     newest.set_indexes(indexes);
+
     // The log end is taken from the last batch, so that one is verified.
     let checked = newest.offset_at(newest.size()).and_then(|end| {
         if let Some((position, last)) = newest.locate(Offset(end.0 - 1))? {
@@ -479,13 +540,16 @@ fn trust(newest: &Segment) -> Result<bool, LogError> {
     Ok(unless_damaged(checked)?.is_some())
 }
 
-/// Removes temporary files, files of deleted segments, and indexes without a segment.
+/// Finishes an interrupted compaction. Then removes temporary files, files of deleted segments, and indexes
+/// without a segment.
 fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
     super::swap::resolve(disk, dir)?;
+
     let entries = disk.list(dir).at(DiskOp::List, dir)?;
     let names = || entries.iter().filter(|entry| entry.kind == EntryKind::File).map(|entry| &entry.name);
     let files: BTreeSet<_> = names().filter_map(|name| SegmentFile::parse(name)).collect();
     for name in names() {
+        // A producer snapshot needs no segment of its name: a shutdown writes one at the log end.
         let orphan = SegmentFile::parse(name).is_some_and(|(base, kind)| {
             !SegmentFile::PRODUCER_STATE.contains(&kind) && !files.contains(&(base, SegmentFile::Log))
         });

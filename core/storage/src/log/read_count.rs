@@ -16,7 +16,10 @@ impl LogReader {
     /// The segment that holds all of these offsets, if one does.
     fn segment_of(&self, offsets: &Range<Offset>) -> Option<&Arc<Segment>> {
         let (segment, later) = segments_from(&self.segments, offsets.start).split_first()?;
-        later.first().is_none_or(|next| next.base >= offsets.end).then_some(segment)
+        match later.first() {
+            Some(next) if next.base < offsets.end => None,
+            _ => Some(segment),
+        }
     }
 
     /// Whether one read could return all of these offsets.
@@ -24,16 +27,19 @@ impl LogReader {
         self.segment_of(&offsets).is_some()
     }
 
-    /// Where these offsets are stored, if they are among the newest batches.
+    /// The segment and byte range of these offsets, if they are among the newest batches, whose positions a
+    /// segment keeps in memory.
     pub(super) fn recent_positions(&self, offsets: Range<Offset>) -> Option<(&Arc<Segment>, Range<u64>)> {
         let segment = self.segment_of(&offsets)?;
-        Some((segment, segment.recent_position(offsets.start)?..segment.recent_position(offsets.end)?))
+        let start = segment.recent_position(offsets.start)?;
+        let end = segment.recent_position(offsets.end)?;
+        Some((segment, start..end))
     }
 
     /// The size of the batches with these offsets, if they are among the newest. It never reads the disk.
     pub fn recent_size(&self, offsets: Range<Offset>) -> Option<usize> {
-        self.recent_positions(offsets)
-            .map(|(_, positions)| positions.end.saturating_sub(positions.start) as usize)
+        let (_, positions) = self.recent_positions(offsets)?;
+        Some(positions.end.saturating_sub(positions.start) as usize)
     }
 
     /// The size of the batches with these offsets, within the first one's segment. It may read a few headers.
@@ -57,6 +63,7 @@ impl LogReader {
     /// # Errors
     /// [`LogError::Unreadable`] or the disk's.
     pub fn count_reads(&self, from: Offset, max_bytes: u64, max_segments: usize) -> Result<u64, LogError> {
+        // Sample the first batches: the segment and the size of each.
         let mut batches = Vec::new();
         let mut position_reached = 0;
         each_header(&self.segments, from.max(self.start), |segment, position, header| {
@@ -66,6 +73,7 @@ impl LogReader {
         })?;
         let Some(&(last_segment, _)) = batches.last() else { return Ok(0) };
 
+        // Pack them into reads. `bytes` and `segments` describe the read that is being filled.
         let mut full_reads = 0_u64;
         let mut full_bytes = 0;
         let mut bytes = 0;
@@ -81,8 +89,11 @@ impl LogReader {
             bytes += size;
         }
 
-        let stored: u64 = segments_from(&self.segments, last_segment).iter().map(|it| it.size()).sum();
+        // Estimate the rest from the average size of the full reads.
+        let stored: u64 =
+            segments_from(&self.segments, last_segment).iter().map(|segment| segment.size()).sum();
+        let remaining: u64 = bytes + stored.saturating_sub(position_reached);
         let bytes_per_read = full_bytes.checked_div(full_reads).unwrap_or(max_bytes).max(bytes);
-        Ok(full_reads + (bytes + stored.saturating_sub(position_reached)).div_ceil(bytes_per_read))
+        Ok(full_reads + remaining.div_ceil(bytes_per_read))
     }
 }

@@ -43,8 +43,10 @@ impl fmt::Display for TornTail {
             write!(f, ", and {} later segments", self.later_segments.len())?;
         }
         write!(f, "; the log ends at {offset}")?;
+
+        let removed_data = *bytes > 0 || self.later_segments.iter().any(|(_, size)| *size > 0);
         match &self.kept[..] {
-            [] if self.batches_follow && (*bytes > 0 || self.later_segments.iter().any(|it| it.1 > 0)) => {
+            [] if self.batches_follow && removed_data => {
                 write!(f, ". There was no space to keep the batches that followed")
             }
             [] => Ok(()),
@@ -70,7 +72,7 @@ pub struct RecoveryReport {
     pub high_watermark: Option<Offset>,
     /// Segments whose batches were all verified.
     pub scanned_segments: usize,
-    /// Bytes of these.
+    /// The size of the valid batches in those segments.
     pub scanned_bytes: u64,
     /// The truncated tail, if any.
     pub torn: Option<TornTail>,
@@ -86,12 +88,21 @@ pub struct RecoveryReport {
     pub removal: Removal,
 }
 
+/// A batch that is the first of its segment, or has another leader epoch than the batch before it.
+#[derive(Clone, Copy)]
+pub(super) struct EpochChange {
+    pub(super) epoch: Option<LeaderEpoch>,
+    pub(super) offset: Offset,
+}
+
 /// The result of scanning one segment.
 pub(super) struct Scanned {
+    /// The position and offset after the last valid batch.
     pub(super) end: Place,
+    /// Rebuilt from the valid batches.
     pub(super) indexes: Indexes,
-    /// Each change of the epoch.
-    pub(super) epochs: Vec<(Option<LeaderEpoch>, Offset)>,
+    pub(super) epochs: Vec<EpochChange>,
+    /// Set if the log must end in this segment.
     pub(super) torn: Option<TornTail>,
     /// Bytes at the end whose offsets the next segment holds.
     pub(super) stale: u64,
@@ -102,9 +113,11 @@ pub(super) struct Scanned {
 ///
 /// Batches that overlap the next segment predate a truncation that did not become durable, although the new
 /// segment did.
+///
+/// `from` is where the previous segment ended. The batch at offset `wrong_epoch` counts as invalid.
 pub(super) fn scan(
     segment: &Segment,
-    interval: u32,
+    index_interval: u32,
     from: Offset,
     next: Option<Offset>,
     recovery_point: Offset,
@@ -113,10 +126,11 @@ pub(super) fn scan(
     let start = Place { position: 0, offset: segment.base.max(from) };
     let mut scan = segment.batches_from(start);
     let mut indexes = Indexes::default();
-    let mut epochs: Vec<(Option<LeaderEpoch>, Offset)> = Vec::new();
-    let mut since = 0;
+    let mut epochs: Vec<EpochChange> = Vec::new();
+    let mut bytes_since_entry = 0;
     let mut torn = None;
     let mut end = scan.place();
+
     loop {
         let batch = match scan.next() {
             Ok(Some((position, header, _))) if Some(header.base_offset) == wrong_epoch => {
@@ -128,10 +142,10 @@ pub(super) fn scan(
             Ok(Some((_, header, _))) if next.is_some_and(|next| header.last_offset() >= next) => break,
             Ok(Some((position, header, _))) => {
                 end = scan.place();
-                indexes.batch(segment.base, position, &header, &mut since, interval);
+                indexes.batch(segment.base, position, &header, &mut bytes_since_entry, index_interval);
                 let epoch = header.leader_epoch;
-                if epochs.last().is_none_or(|(last, _)| *last != epoch) {
-                    epochs.push((epoch, header.base_offset));
+                if epochs.last().is_none_or(|last| last.epoch != epoch) {
+                    epochs.push(EpochChange { epoch, offset: header.base_offset });
                 }
             }
             Ok(None) => break,
@@ -154,6 +168,7 @@ pub(super) fn scan(
             Err(error) => return Err(error),
         }
     }
+
     indexes.close_times();
     let stale = if torn.is_none() { segment.size() - end.position } else { 0 };
     Ok(Scanned { end, indexes, epochs, torn, stale })
@@ -167,18 +182,21 @@ impl Log {
         if first <= self.start {
             return Ok(false);
         }
+
         let mut history = EpochHistory::default();
         // The log may start in a gap, which then belongs to the epoch of the first batch.
         let in_gap = self.start < self.dir.compacted_below();
         each_header(&self.segments, self.start, |_, _, header| {
+            let follows_gap = history.is_empty() && in_gap;
             if let Some(epoch) = header.leader_epoch
-                && (header.base_offset < first || (history.is_empty() && in_gap))
+                && (header.base_offset < first || follows_gap)
             {
-                let start = if history.is_empty() && in_gap { self.start } else { header.base_offset };
+                let start = if follows_gap { self.start } else { header.base_offset };
                 history.assign(epoch, start.max(self.start));
             }
             Ok(header.base_offset < first)
         })?;
+
         for entry in self.epochs.entries() {
             history.assign(entry.epoch, entry.start);
         }

@@ -9,6 +9,7 @@ use crate::error::{At, DiskOp, LogError, best_effort};
 use crate::segment::Segment;
 use crate::segment::names::{SegmentFile, deleted};
 
+/// In the order of their removal. See [`segment_files`].
 const SEGMENT_FILES: [SegmentFile; 4] =
     [SegmentFile::Index, SegmentFile::TimeIndex, SegmentFile::TransactionIndex, SegmentFile::Log];
 
@@ -48,14 +49,24 @@ impl Removal {
         Ok(())
     }
 
-    /// Takes the files of a segment. After an error its batches are still in place.
+    /// Marks a segment as no longer part of the log, and renames its files for removal. After resource
+    /// exhaustion its batches are still in place.
     pub(super) fn take_segment(&mut self, segment: &Segment) -> Result<(), LogError> {
         segment.set_retired(true);
         let files = segment_files(segment);
-        let (own, checksum) = files.split_at(SEGMENT_FILES.len());
-        let taken = own.iter().try_for_each(|path| self.take(&*segment.disk, path));
-        taken.inspect_err(|_| segment.set_retired(false))?;
-        checksum.iter().try_for_each(|path| best_effort(self.take(&*segment.disk, path)).map(drop))
+        let (indexes_and_log, checksum) = files.split_at(SEGMENT_FILES.len());
+
+        for path in indexes_and_log {
+            if let Err(error) = self.take(&*segment.disk, path) {
+                segment.set_retired(false);
+                return Err(error);
+            }
+        }
+
+        for path in checksum {
+            best_effort(self.take(&*segment.disk, path))?;
+        }
+        Ok(())
     }
 }
 
@@ -68,17 +79,23 @@ pub(super) fn retire(
 ) -> Result<Removal, LogError> {
     let Segment { disk, dir, .. } = &*segments[0];
     segments.iter().for_each(|segment| segment.set_retired(true));
+
     let mut renamed = Vec::new();
     let outcome = files.iter().try_for_each(|path| {
-        renamed.extend(mark_deleted(&**disk, path)?.map(|to| (path, to)));
+        if let Some(to) = mark_deleted(&**disk, path)? {
+            renamed.push((path, to));
+        }
         Ok(())
     });
     let Err(error) = outcome.and_then(|()| commit(!renamed.is_empty())) else {
         return Ok(Removal { paths: renamed.into_iter().map(|(_, to)| to).collect() });
     };
+
     if error.is_resource_exhaustion() {
-        if renamed.iter().rev().any(|(path, to)| disk.rename(to, path).is_err()) {
-            return Err(LogError::Offline { dir: dir.to_path_buf() });
+        for (path, to) in renamed.iter().rev() {
+            if disk.rename(to, path).is_err() {
+                return Err(LogError::Offline { dir: dir.to_path_buf() });
+            }
         }
         segments.iter().for_each(|segment| segment.set_retired(false));
     }
@@ -88,7 +105,7 @@ pub(super) fn retire(
 /// The files of a segment in the order of their removal. No index outlives the batches. The checksum of the
 /// transaction index does, so that a crash cannot leave a segment that seems to have no aborts.
 pub(super) fn segment_files(segment: &Segment) -> Vec<PathBuf> {
-    let checksum = segment.aborted().has_files.then_some(SegmentFile::TransactionChecksum);
+    let checksum = if segment.aborted().has_files { Some(SegmentFile::TransactionChecksum) } else { None };
     SEGMENT_FILES.into_iter().chain(checksum).map(|kind| kind.path(&segment.dir, segment.base)).collect()
 }
 

@@ -1,4 +1,7 @@
-//! Retention: deletes old segments.
+//! Deletes segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start offset.
+//!
+//! Only complete segments are deleted, oldest first. Their files are renamed here, and the caller removes
+//! them later.
 
 use std::sync::Arc;
 
@@ -55,7 +58,7 @@ impl Log {
     pub fn retain(&mut self, now: WallMs, high_watermark: Offset) -> Result<Retained, LogError> {
         self.modify(|log| {
             log.save_pending_snapshot()?;
-            let due = log.due(now, high_watermark)?;
+            let due = log.deletable_segments(now, high_watermark)?;
             if due.is_empty() { Ok(Retained::default()) } else { log.delete(due, now) }
         })
     }
@@ -66,9 +69,9 @@ impl Log {
     /// # Errors
     /// As [`Log::retain`].
     pub fn delete_below_start(&mut self, now: WallMs) -> Result<Retained, LogError> {
-        let deleted = |it: &Arc<Segment>| DeletedSegment {
-            base: it.base,
-            size: it.size(),
+        let deleted = |segment: &Arc<Segment>| DeletedSegment {
+            base: segment.base,
+            size: segment.size(),
             reason: DeletionReason::LogStart,
         };
         let due: Vec<_> = self.segments_below_start().iter().map(deleted).collect();
@@ -84,50 +87,69 @@ impl Log {
         if self.is_empty() && self.newest().size() > 0 {
             return &self.segments;
         }
-        &self.segments[..self.segments[1..].partition_point(|next| next.base <= self.start)]
+
+        // A segment ends where the next begins.
+        let count = self.segments[1..].partition_point(|next| next.base <= self.start);
+        &self.segments[..count]
     }
 
-    fn due(&self, now: WallMs, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
-        let mut excess = match self.config.retention_bytes.filter(|_| self.config.delete) {
-            Some(most) => self.size().saturating_sub(most),
-            None => 0,
+    /// The oldest segments, up to the first that must stay, each with the reason to delete it.
+    fn deletable_segments(
+        &self,
+        now: WallMs,
+        high_watermark: Offset,
+    ) -> Result<Vec<DeletedSegment>, LogError> {
+        let mut excess = match self.config.retention_bytes {
+            Some(limit) if self.config.delete => self.size().saturating_sub(limit),
+            _ => 0,
         };
+
         let mut due = Vec::new();
         for (at, segment) in self.segments.iter().enumerate() {
             let next = self.segments.get(at + 1).map(|next| next.base);
             let size = segment.size();
-            if next.unwrap_or(self.end) > high_watermark || (next.is_none() && size == 0) {
+            let has_uncommitted = next.unwrap_or(self.end) > high_watermark;
+            let is_empty_active = next.is_none() && size == 0;
+            if has_uncommitted || is_empty_active {
                 break;
             }
+
             let reason = if next.is_some_and(|next| next <= self.start) {
-                Some(DeletionReason::LogStart)
+                DeletionReason::LogStart
             } else if let Some(largest) = self.expired(segment, now)? {
-                Some(DeletionReason::Time { largest })
+                DeletionReason::Time { largest }
             } else if size > 0 && excess >= size {
-                Some(DeletionReason::Size { excess })
+                DeletionReason::Size { excess }
             } else {
-                None
+                break;
             };
-            let Some(reason) = reason else { break };
             excess = excess.saturating_sub(size);
             due.push(DeletedSegment { base: segment.base, size, reason });
         }
         Ok(due)
     }
 
-    /// The timestamp by which a segment is too old.
+    /// The segment's latest timestamp if `retention.ms` has passed since, and otherwise `None`.
     fn expired(&self, segment: &Segment, now: WallMs) -> Result<Option<WallMs>, LogError> {
-        let Some(keep) = self.config.retention_ms.filter(|_| self.config.delete) else { return Ok(None) };
-        Ok(segment.latest_time()?.filter(|largest| now.0.saturating_sub(largest.0) > keep))
+        if !self.config.delete {
+            return Ok(None);
+        }
+        let Some(retention_ms) = self.config.retention_ms else { return Ok(None) };
+        Ok(segment.latest_time()?.filter(|largest| now.0.saturating_sub(largest.0) > retention_ms))
     }
 
+    /// Deletes the oldest segments, which `due` lists, and advances the log start. If resources are lacking
+    /// it may delete fewer.
     fn delete(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
+        // A log always has an active segment. If no new one can be created, the present one stays.
         if due.len() == self.segments.len() {
             match self.roll(self.end, now) {
                 Err(error) if error.is_resource_exhaustion() && due.len() > 1 => due.truncate(due.len() - 1),
                 rolled => rolled?,
             }
         }
+
+        // Save first what a restart needs: the producer state, and that these segments are not lost data.
         let first = self.segments[due.len()].base;
         let snapshots = self.snapshot_files(|at| at < first)?;
         self.preserve_producers(due.len(), now)?;
@@ -135,12 +157,16 @@ impl Log {
 
         let mut removal = Removal::default();
         let mut taken = 0;
-        while taken < due.len() && best_effort(removal.take_segment(&self.segments[taken]))?.is_some() {
+        for segment in &self.segments[..due.len()] {
+            if best_effort(removal.take_segment(segment))?.is_none() {
+                break;
+            }
             taken += 1;
         }
         due.truncate(taken);
         Arc::make_mut(&mut self.segments).drain(..taken);
         self.names_changed += 1;
+
         let first = self.first_segment();
         let epochs = self.advance_start(first)?;
         for (_, path) in snapshots.iter().filter(|(at, _)| *at < first) {

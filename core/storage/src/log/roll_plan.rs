@@ -28,6 +28,7 @@ pub(super) enum Roll {
 }
 
 impl Roll {
+    /// Whether an append that has already rolled many segments may skip this roll.
     fn can_be_put_off(self) -> bool {
         matches!(self, Roll::Age | Roll::IndexFull)
     }
@@ -39,13 +40,13 @@ pub(super) struct ActiveSegment {
     pub(super) base: Offset,
     pub(super) bytes: u64,
     pub(super) created: WallMs,
-    /// Of the first batch that has one.
+    /// The largest timestamp of the first batch that has one.
     pub(super) first_timestamp: Option<WallMs>,
     pub(super) free_index_entries: u64,
 }
 
 impl ActiveSegment {
-    /// Why this batch does not belong in the segment. Reasons that cannot be put off come first.
+    /// Why this batch needs a new segment, or `None` if it fits. Reasons that cannot be put off come first.
     #[inline]
     pub(super) fn roll_for(&self, header: &BatchHeader, config: &LogConfig, now: WallMs) -> Option<Roll> {
         if !is_indexable(self.base, header) {
@@ -64,7 +65,8 @@ impl ActiveSegment {
         }
     }
 
-    /// Timestamps are the same on every replica, so the clock counts only without them.
+    /// The age of the segment when this batch arrives. It goes by the records' timestamps, which are the same
+    /// on every replica, and by the clock only if one is missing.
     #[inline]
     fn age_ms(&self, header: &BatchHeader, now: WallMs) -> i64 {
         match self.first_timestamp.zip(timestamp(header)) {
@@ -73,7 +75,8 @@ impl ActiveSegment {
         }
     }
 
-    /// Assumes that the batch takes an index entry. That can end a write early, but never causes a roll.
+    /// Predicts the segment after one more batch. It assumes that the batch takes an index entry, which can
+    /// end a write early but never causes a roll.
     #[inline]
     pub(super) fn add(&mut self, header: &BatchHeader) {
         self.bytes += header.size as u64;
@@ -95,6 +98,7 @@ pub(super) struct RollPlan {
     now: WallMs,
     /// Batches from this time on are within `segment.ms` of the append's latest.
     recent_from: WallMs,
+    /// How many rolls of this append were for a reason that can be put off.
     rolls_by_age_or_index: usize,
 }
 
@@ -104,7 +108,7 @@ impl RollPlan {
         config: &LogConfig,
         now: WallMs,
     ) -> RollPlan {
-        let latest = batches.map(|it| it.max_timestamp).max().unwrap_or_default();
+        let latest = batches.map(|header| header.max_timestamp).max().unwrap_or_default();
         RollPlan {
             now,
             recent_from: WallMs(latest.saturating_sub(config.segment_ms)),
@@ -112,7 +116,7 @@ impl RollPlan {
         }
     }
 
-    /// The roll that must precede a write that begins with `first`.
+    /// The roll that must precede a write that begins with `first`, if any. The plan counts it as done.
     #[inline]
     pub(super) fn next_roll(
         &mut self,
@@ -144,16 +148,18 @@ impl RollPlan {
             after.add(header);
             batches += 1;
         }
+
         assert!(batches > 0, "segment {} takes no batch, and was not rolled", segment.base);
         assert!(after.bytes <= MAX_SEGMENT_BYTES, "segment {} outgrows its index", segment.base);
         Write { batches, bytes: after.bytes - segment.bytes }
     }
 
-    /// Limits the rolls that can be put off. A follower that copies a compacted log, or one whose `segment.ms`
-    /// was lowered, could otherwise get a segment for each of thousands of batches.
+    /// Whether a roll by age or for a full index is still allowed before this batch. Without a limit, a
+    /// follower that copies a compacted log, or one whose `segment.ms` was lowered, could get a segment for
+    /// each of thousands of batches.
     ///
-    /// One more roll is reserved for the first recent batch. It keeps the older ones out of the active segment,
-    /// where they would escape retention and compaction.
+    /// One more roll is reserved for the first recent batch. It keeps the older ones out of the active
+    /// segment, where they would escape retention and compaction.
     fn may_split_before(&self, header: &BatchHeader) -> bool {
         match self.rolls_by_age_or_index {
             ..MAX_ROLLS_BY_AGE_OR_INDEX => true,
@@ -169,6 +175,7 @@ pub(super) fn segment_base(end: Offset, header: &BatchHeader) -> Offset {
     if is_indexable(end, header) { end } else { header.base_offset }
 }
 
+/// Whether the batch's offsets, relative to a segment's `base`, fit in the 31 bits of an index entry.
 #[inline]
 fn is_indexable(base: Offset, header: &BatchHeader) -> bool {
     header.last_offset().since(base) <= i64::from(i32::MAX)
@@ -176,7 +183,7 @@ fn is_indexable(base: Offset, header: &BatchHeader) -> bool {
 
 #[inline]
 fn timestamp(header: &BatchHeader) -> Option<WallMs> {
-    (header.max_timestamp >= 0).then_some(WallMs(header.max_timestamp))
+    if header.max_timestamp >= 0 { Some(WallMs(header.max_timestamp)) } else { None }
 }
 
 #[cfg(test)]

@@ -25,9 +25,17 @@ use crate::segment::walk::Place;
 /// The result of [`Log::replay`].
 pub(super) struct Replayed {
     pub(super) producers: ProducerStates,
+    /// The transactions that the replayed batches abort.
     pub(super) aborted: Vec<AbortedTransaction>,
     /// The offsets of the snapshots that could not be read.
     pub(super) unusable: Vec<Offset>,
+}
+
+/// The producer state that was read from a snapshot.
+struct Snapshot {
+    producers: ProducerStates,
+    /// Whether the window file was valid too. Without it, only each producer's last batch is known.
+    has_window: bool,
 }
 
 impl Log {
@@ -48,29 +56,33 @@ impl Log {
         self.snapshot_files(wanted)?.iter().try_for_each(|(_, path)| remove(&*self.disk, path))
     }
 
+    /// Writes the window file, if there are producers, and then the snapshot. Each is renamed into place.
     fn write_producers(
         &self,
         producers: &ProducerStates,
         at: Offset,
         durability: Durability,
     ) -> Result<(), LogError> {
-        let snapshot = snapshot_to_bytes(&producers.to_snapshot());
-        let window = (!producers.entries().is_empty())
-            .then(|| (SegmentFile::Window, producers.window_to_bytes(&snapshot)));
-        for (kind, bytes) in window.into_iter().chain([(SegmentFile::Snapshot, snapshot)]) {
+        let write_file = |kind: SegmentFile, bytes: Vec<u8>| -> Result<(), LogError> {
             let write = FileWrite { path: kind.path(&self.dir, at), bytes };
             write.write_temporary(&*self.disk, durability)?;
-            write.publish(&*self.disk)?;
+            write.publish(&*self.disk)
+        };
+
+        let snapshot = snapshot_to_bytes(&producers.to_snapshot());
+        if !producers.entries().is_empty() {
+            write_file(SegmentFile::Window, producers.window_to_bytes(&snapshot))?;
         }
-        Ok(())
+        write_file(SegmentFile::Snapshot, snapshot)
     }
 
     /// Saves the current state under `offset`, and removes older snapshots that belong to no segment. Skipped
     /// if resources are lacking: the state can be replayed from the batches.
     pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
         self.names_changed += 1;
-        let is_stray = |at| self.segments.binary_search_by_key(&at, |it| it.base).is_err();
+        let is_stray = |at| self.segments.binary_search_by_key(&at, |segment| segment.base).is_err();
         let mut written = self.write_producers(&self.producers, offset, Durability::Cached);
+
         // This lists the directory. If every roll did, rolls would get slower with each segment.
         if self.stray_snapshots || is_stray(offset) {
             written = written.and_then(|()| self.remove_snapshots(|at| at < offset && is_stray(at)));
@@ -83,16 +95,22 @@ impl Log {
     /// be replayed from. On a full disk it stays in memory until [`Log::save_pending_snapshot`] succeeds.
     pub(super) fn preserve_producers(&mut self, first: usize, now: WallMs) -> Result<(), LogError> {
         let base = self.segments[first].base;
-        if self.producers.entries().is_empty()
-            || (base <= self.recovery_point && matches!(self.read_snapshot(base)?, Some((_, true))))
-        {
+        if self.producers.entries().is_empty() {
             return Ok(());
         }
+        let is_durable =
+            base <= self.recovery_point && self.read_snapshot(base)?.is_some_and(|saved| saved.has_window);
+        if is_durable {
+            return Ok(());
+        }
+
         let producers = self.replay(&self.segments[..first], base..base, now)?.producers;
         self.pending_snapshot = Some((base, producers));
         self.save_pending_snapshot()
     }
 
+    /// Durably writes the state that [`Log::preserve_producers`] holds in memory. If resources are lacking,
+    /// it stays pending.
     pub(super) fn save_pending_snapshot(&mut self) -> Result<(), LogError> {
         if let Some((at, producers)) = &self.pending_snapshot
             && best_effort(self.write_producers(producers, *at, Durability::Synced))?.is_some()
@@ -103,29 +121,34 @@ impl Log {
         Ok(())
     }
 
-    /// The state saved at an offset, if it is usable, and whether it includes the window.
-    fn read_snapshot(&self, at: Offset) -> Result<Option<(ProducerStates, bool)>, LogError> {
+    /// The state saved at an offset. `None` if the file is missing or damaged, or has a batch that is not
+    /// below that offset.
+    fn read_snapshot(&self, at: Offset) -> Result<Option<Snapshot>, LogError> {
         let path = SegmentFile::Snapshot.path(&self.dir, at);
         let snapshot = read_derived(&*self.disk, &path)?.unwrap_or_default();
         let Ok(entries) = snapshot_from_bytes(&snapshot) else { return Ok(None) };
         if entries.iter().filter_map(|entry| entry.last_batch).any(|batch| batch.last_offset >= at) {
             return Ok(None);
         }
+
         let mut producers = ProducerStates::from_snapshot(entries);
         #[cfg(feature = "seeded-bugs")]
         if self.disk.restores_last_batch_only() {
-            return Ok(Some((producers, true)));
+            return Ok(Some(Snapshot { producers, has_window: true }));
         }
+
         let window = read_derived(&*self.disk, &SegmentFile::Window.path(&self.dir, at))?;
-        let complete = window.is_some_and(|window| producers.restore_window(&window, &snapshot).is_some());
-        if !complete && let Some(written) = self.disk.modified(&path).at(DiskOp::Read, &path)? {
+        let has_window = window.is_some_and(|window| producers.restore_window(&window, &snapshot).is_some());
+        // Only the window file says when each producer last appended. The snapshot's time stands in for that.
+        if !has_window && let Some(written) = self.disk.modified(&path).at(DiskOp::Read, &path)? {
             producers.all_active_at(written);
         }
-        Ok(Some((producers, complete)))
+        Ok(Some(Snapshot { producers, has_window }))
     }
 
-    /// The state at `offsets.end`, where `segments` end: the newest usable snapshot up to `offsets.start`, and
-    /// the batches after it. Changes nothing.
+    /// Computes the producer state at `offsets.end`, where `segments` must end. It loads the newest usable
+    /// snapshot at or below `offsets.start` and applies the batches after it, so the result includes every
+    /// transaction that was aborted within `offsets`. Changes nothing.
     pub(super) fn replay(
         &self,
         segments: &[Arc<Segment>],
@@ -137,26 +160,33 @@ impl Log {
         let usable = segments[0].base..=start;
         let pending = self.pending_snapshot.clone().filter(|(at, _)| usable.contains(at));
         let (mut from, mut producers) = pending.unwrap_or((segments[0].base, ProducerStates::default()));
+
         let mut files = self.snapshot_files(|at| (from..=start).contains(&at))?;
         files.dedup_by_key(|(at, _)| *at);
         let mut unusable = Vec::new();
-        let mut complete = true;
+        let mut has_window = true;
         for (at, _) in files.into_iter().rev() {
-            if let Some(saved) = self.read_snapshot(at)? {
-                // Compaction may have removed the marker of a transaction that was open at the time.
-                if at < self.cleaned.first_dirty.min(end) && saved.0.transactions.oldest_open().is_some() {
-                    continue;
-                }
-                from = at;
-                (producers, complete) = saved;
-                break;
+            let Some(saved) = self.read_snapshot(at)? else {
+                unusable.push(at);
+                continue;
+            };
+            // Compaction may have removed the marker of a transaction that was open at the time.
+            let precedes_compacted = at < self.cleaned.first_dirty.min(end);
+            if precedes_compacted && saved.producers.transactions.oldest_open().is_some() {
+                continue;
             }
-            unusable.push(at);
+
+            from = at;
+            producers = saved.producers;
+            has_window = saved.has_window;
+            break;
         }
         producers.expire(now, self.config.producer_expiration_ms);
+
         let mut aborted = Vec::new();
         if from < end {
             each_header(segments, from, |segment, position, header| {
+                // A marker's record says whether it commits. Of any other batch the header is enough.
                 let bytes = if header.is_control() {
                     segment.read_batch(Place::of(position, header), header.size)?
                 } else {
@@ -166,7 +196,8 @@ impl Log {
                 Ok(true)
             })?;
         }
-        if !complete {
+
+        if !has_window {
             fill_windows(&mut producers, segments)?;
         }
         Ok(Replayed { producers, aborted, unusable })
@@ -179,6 +210,7 @@ fn fill_windows(producers: &mut ProducerStates, segments: &[Arc<Segment>]) -> Re
         if !producers.lacks_batches_from(segment.base) {
             continue;
         }
+
         let mut earlier = ProducerStates::default();
         unless_damaged(each_header(std::slice::from_ref(segment), segment.base, |_, _, header| {
             if producers.lacks(header) {

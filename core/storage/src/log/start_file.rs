@@ -4,13 +4,12 @@
 //! if the log has since been truncated below its start, hide the records that took their offsets. This file
 //! changes together with the log, so it takes precedence.
 
-use std::io;
 use std::path::PathBuf;
 
 use minikafka_model::Offset;
 
 use super::Log;
-use crate::disk::OpenMode;
+use super::extent::rename_or_create;
 use crate::error::{At, DiskOp, LogError};
 
 const PREFIX: &str = "minikafka-log-start-";
@@ -30,19 +29,14 @@ impl Log {
         self.dir.join(format!("{PREFIX}{start}"))
     }
 
-    /// The change is durable with the next sync of the directory.
+    /// Renames or creates the start file. The change is durable with the next sync of the directory.
     pub(super) fn save_start(&mut self, start: Offset) -> Result<(), LogError> {
         if !self.start_file_enabled || self.dir.is_read_only() || self.saved_start == Some(start) {
             return Ok(());
         }
-        let path = self.start_path(start);
-        match self.saved_start.map(|old| self.disk.rename(&self.start_path(old), &path)) {
-            Some(Ok(())) => {}
-            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(error).at(DiskOp::Rename, &path);
-            }
-            _ => drop(self.disk.open(&path, OpenMode::Create).at(DiskOp::Create, &path)?),
-        }
+
+        let old_path = self.saved_start.map(|old| self.start_path(old));
+        rename_or_create(&*self.disk, old_path.as_deref(), &self.start_path(start))?;
         self.saved_start = Some(start);
         self.names_changed += 1;
         Ok(())

@@ -1,4 +1,8 @@
 //! Syncs and closes a log. A failed sync of log data is never retried.
+//!
+//! A sync has three steps, so that appends need not wait for the disk. [`Log::sync_plan`] lists the files
+//! under the log's lock, [`SyncPlan::run`] syncs them without it, and [`Log::synced`] advances the recovery
+//! point.
 
 use std::io;
 use std::path::PathBuf;
@@ -28,19 +32,27 @@ pub enum SyncUpto {
 pub struct SyncPlan {
     disk: Arc<dyn Disk>,
     dir: Arc<GuardedDir>,
+    /// The log's flag, which takes it offline after a disk failure.
     failed: Arc<AtomicBool>,
-    /// Each with the number of its cuts.
+    /// The segments whose batches are synced, each with the count of its truncations that this makes durable.
     segments: Vec<(Arc<Segment>, u64)>,
     /// Index files and snapshots of sealed segments.
     paths: Vec<PathBuf>,
+    /// The segments before the active one whose index files are not durable yet.
     sealed: Vec<Arc<Segment>>,
     /// The segments whose transaction index has changed.
     aborted: Vec<Arc<Segment>>,
+    /// The epoch history, if its file is outdated.
     epochs: Option<EpochCheckpoint>,
+    /// Whether the directory needs a sync, because files were created or renamed.
     names_due: bool,
+    /// The log's count of such changes when the plan was made.
     names: u64,
+    /// The recovery point after the sync.
     upto: Offset,
+    /// The number of records that stop counting towards `flush.messages`.
     records: u64,
+    /// The log's count of truncations when the plan was made.
     generation: u64,
 }
 
@@ -72,21 +84,27 @@ impl SyncPlan {
         if self.failed.load(Ordering::Acquire) {
             return Err(LogError::Offline { dir: self.dir.to_path_buf() });
         }
-        self.sync().map_err(|error| self.dir.classify(&*self.disk, error)).inspect_err(|error| {
-            if error.reach() == Reach::Directory {
-                self.failed.store(true, Ordering::Release);
-            }
-        })
+
+        let outcome = self.sync().map_err(|error| self.dir.classify(&*self.disk, error));
+        if let Err(error) = &outcome
+            && error.reach() == Reach::Directory
+        {
+            self.failed.store(true, Ordering::Release);
+        }
+        outcome
     }
 
+    /// Syncs the batches, then the files that are derived from them, and last the directory.
     fn sync(&self) -> Result<Synced, LogError> {
         for (segment, cuts) in &self.segments {
             segment.log.sync().at(DiskOp::Sync, &segment.path)?;
             segment.cuts_synced.fetch_max(*cuts, Ordering::AcqRel);
         }
+
         self.sealed.iter().try_for_each(|segment| segment.save_indexes(0))?;
         self.aborted.iter().try_for_each(|segment| segment.sync_aborted())?;
         self.dir.within(|| self.sync_names())?;
+
         for segment in &self.sealed {
             segment.indexes_synced.store(true, Ordering::Release);
         }
@@ -99,11 +117,12 @@ impl SyncPlan {
             match self.disk.open(path, OpenMode::ReadWrite) {
                 // These files are checked when they are read, so lost pages are no worse than a failed write.
                 Ok(file) => file.sync().at(DiskOp::Write, path)?,
-                // Retention was faster.
+                // Retention may have deleted the file since the plan was made.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(source) => return Err(LogError::Io { op: DiskOp::Open, path: path.clone(), source }),
             }
         }
+
         // The epoch history must cover all durable data, because recovery does not scan below the recovery
         // point.
         if let Some(epochs) = &self.epochs {
@@ -124,32 +143,28 @@ impl Log {
             SyncUpto::Sealed => newest,
             SyncUpto::End => self.end,
         };
-        let ends_after =
-            |at: usize, offset: Offset| self.segments.get(at + 1).is_none_or(|next| next.base > offset);
-        let due = |at: usize| {
-            let segment = &self.segments[at];
-            let unsynced = ends_after(at, self.recovery_point) && segment.base < upto;
-            // A truncation must be durable before the recovery point passes it, or the removed data could
-            // reappear.
-            (unsynced || segment.cut_pending())
-                .then(|| (Arc::clone(segment), segment.cuts.load(Ordering::Acquire)))
-        };
-        let segments: Vec<(Arc<Segment>, u64)> = (0..self.segments.len()).filter_map(due).collect();
-        let stale = |segment: &&Arc<Segment>| {
+
+        let segments = self.segments_to_sync(upto);
+        let has_unsynced_indexes = |segment: &&Arc<Segment>| {
             segment.base < newest && !segment.indexes_synced.load(Ordering::Acquire)
         };
-        let sealed: Vec<Arc<Segment>> = self.segments.iter().filter(stale).map(Arc::clone).collect();
-        let aborted: Vec<_> = self.segments.iter().filter(|it| it.aborted().needs_sync()).cloned().collect();
-        if self.dir.is_read_only() || (upto <= self.recovery_point && sealed.is_empty() && aborted.is_empty())
-        {
+        let sealed: Vec<Arc<Segment>> =
+            self.segments.iter().filter(has_unsynced_indexes).map(Arc::clone).collect();
+        let aborted: Vec<_> =
+            self.segments.iter().filter(|segment| segment.aborted().needs_sync()).cloned().collect();
+        let is_durable = upto <= self.recovery_point && sealed.is_empty() && aborted.is_empty();
+        if self.dir.is_read_only() || is_durable {
             return None;
         }
+
+        // The producer snapshot at the end of a segment is named after the base of the next.
         let mut paths: Vec<PathBuf> = Vec::new();
         for segment in &sealed {
-            let next = self.segments[self.segments.partition_point(|it| it.base <= segment.base)].base;
+            let next = self.segments[self.segments.partition_point(|other| other.base <= segment.base)].base;
             paths.extend(SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, segment.base)));
             paths.extend(SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, next)));
         }
+
         Some(SyncPlan {
             disk: Arc::clone(&self.disk),
             dir: Arc::clone(&self.dir),
@@ -158,7 +173,7 @@ impl Log {
             paths,
             sealed,
             aborted,
-            epochs: (!self.epoch_checkpoint_is_current()).then(|| self.epoch_checkpoint()),
+            epochs: self.unwritten_epochs(),
             names_due: self.names_changed > self.names_durable,
             names: self.names_changed,
             upto: upto.max(self.recovery_point),
@@ -167,7 +182,30 @@ impl Log {
         })
     }
 
-    /// Records a completed sync, unless it was planned before a truncation.
+    /// The segments that must be synced for the recovery point to reach `upto`, each with its count of
+    /// truncations.
+    fn segments_to_sync(&self, upto: Offset) -> Vec<(Arc<Segment>, u64)> {
+        let mut due = Vec::new();
+        for (at, segment) in self.segments.iter().enumerate() {
+            let passes_recovery_point =
+                self.segments.get(at + 1).is_none_or(|next| next.base > self.recovery_point);
+            let is_unsynced = passes_recovery_point && segment.base < upto;
+            // A truncation must be durable before the recovery point passes it, or the removed data could
+            // reappear.
+            if is_unsynced || segment.cut_pending() {
+                due.push((Arc::clone(segment), segment.cuts.load(Ordering::Acquire)));
+            }
+        }
+        due
+    }
+
+    /// The epoch history to write, or `None` if its file is up to date.
+    fn unwritten_epochs(&self) -> Option<EpochCheckpoint> {
+        if self.epoch_checkpoint_is_current() { None } else { Some(self.epoch_checkpoint()) }
+    }
+
+    /// Advances the recovery point after a sync. It stays if the log was truncated since the plan was made,
+    /// because the synced offsets may then hold other records.
     pub fn synced(&mut self, synced: Synced) {
         self.names_durable = self.names_durable.max(synced.names);
         if synced.generation != self.generation.load(Ordering::Acquire) {
@@ -202,6 +240,8 @@ impl Log {
             log.save_pending_snapshot()?;
             if log.end > log.first_segment() { log.write_snapshot(log.end) } else { Ok(()) }
         })?;
+
+        // No ordinary plan includes the active segment's indexes or the last snapshot.
         let indexes = SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, self.newest().base));
         let snapshot = SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, self.end));
         let mut plan = self.sync_plan(SyncUpto::End).unwrap_or_else(|| SyncPlan {
@@ -212,7 +252,7 @@ impl Log {
             paths: Vec::new(),
             sealed: Vec::new(),
             aborted: Vec::new(),
-            epochs: (!self.epoch_checkpoint_is_current()).then(|| self.epoch_checkpoint()),
+            epochs: self.unwritten_epochs(),
             names_due: false,
             names: self.names_changed,
             upto: self.end,
@@ -220,12 +260,14 @@ impl Log {
             generation: self.generation.load(Ordering::Acquire),
         });
         plan.paths.extend(indexes.into_iter().chain(snapshot));
+
         // A clean start trusts the file sizes, so a truncation at the recovery point must be durable too.
         if plan.segments.is_empty() {
             let cut = self.segments.iter().filter(|segment| segment.cut_pending());
             plan.segments.extend(cut.map(|segment| (Arc::clone(segment), 0)));
         }
         plan.names_due = true;
+
         // The truncation marker stays until the recovery point is checkpointed. The next clean startup
         // removes it.
         plan.run().map(|synced| synced.upto)

@@ -1,4 +1,5 @@
-//! Keeps the bytes that recovery truncates, if there are batches among them, and committed records that a follower cuts.
+//! Saves truncated data in `*.torn` files: the bytes that recovery removes, if there are batches among them,
+//! and the committed records that a follower removes.
 //!
 //! Above the recovery point a power loss can leave any page unwritten, so a bad batch ends the log. A flipped
 //! bit looks the same, and then the batches after it may be the only copy of acknowledged records.
@@ -21,8 +22,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 const MAGIC_POSITION: usize = 16;
 const MAGIC: u8 = 2;
 
-/// Saves what follows the log end in `segment`, and the `later` segments, as `*.torn` files. Without space for
-/// the copy it is skipped, because a log that does not open cannot be shortened to free the disk.
+/// Saves what follows the log end in `segment`, and the `later` segments, as `*.torn` files. Without space
+/// for the copy it is skipped, because a log that does not open cannot be shortened to free the disk.
 pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>]) -> Result<(), LogError> {
     if torn.bytes > 0 && (torn.batches_follow || has_later_header(torn, segment)?) {
         torn.batches_follow = true;
@@ -32,20 +33,24 @@ pub(super) fn keep(torn: &mut TornTail, segment: &Segment, later: &[Arc<Segment>
             None => drop(segment.disk.remove_file(&path)),
         }
     }
+
     // Newest first, so that a crash leaves no gap between the remaining segments.
     for segment in later.iter().rev().filter(|segment| segment.size() > 0) {
         torn.batches_follow = true;
         let path = unused_path(segment, segment.base)?;
         let renamed = segment.disk.rename(&segment.path, &path).at(DiskOp::Rename, &segment.path);
-        torn.kept.extend(best_effort(renamed)?.map(|()| path));
+        if best_effort(renamed)?.is_some() {
+            torn.kept.push(path);
+        }
     }
     torn.kept.sort();
     Ok(())
 }
 
 impl Log {
-    /// Runs a truncation that removes the batches from `from` on, and saves those as `*.torn` files. Only one segment
-    /// is copied, and the later ones are renamed. What cannot be saved is dropped, because the log must follow its leader.
+    /// Runs a truncation that removes the batches from `from` on, and saves those as `*.torn` files. Only one
+    /// segment is copied, and the later ones are renamed. What cannot be saved is dropped, because the log
+    /// must follow its leader.
     ///
     /// # Errors
     /// Those of `truncate`.
@@ -57,7 +62,8 @@ impl Log {
         let segments = Arc::clone(&self.segments);
         let (earlier, later) = segments.split_at(segments.partition_point(|segment| segment.base <= from));
         let copied = earlier.last().and_then(|segment| copy_from(segment, from));
-        // The next attempt makes its own copy.
+
+        // After resource exhaustion the records are still in the log, and a retry makes its own copy.
         let mut truncated = truncate(self).inspect_err(|error| {
             if let Some(path) = &copied
                 && error.is_resource_exhaustion()
@@ -66,10 +72,11 @@ impl Log {
             }
         })?;
 
+        // The truncation has renamed the later segments for deletion. Take them back from its removal.
         for segment in later.iter().filter(|segment| segment.size() > 0) {
             let retired = deleted(&segment.path);
-            if unused_path(segment, segment.base).is_ok_and(|path| self.disk.rename(&retired, &path).is_ok())
-            {
+            let Ok(torn_path) = unused_path(segment, segment.base) else { continue };
+            if self.disk.rename(&retired, &torn_path).is_ok() {
                 truncated.removal.paths.retain(|path| *path != retired);
             }
         }
@@ -78,11 +85,17 @@ impl Log {
     }
 }
 
+/// Copies a segment, from the batch that holds `offset` on, to a new `*.torn` file. Returns its path, or
+/// `None` if there is no such batch or the copy fails.
 fn copy_from(segment: &Segment, offset: Offset) -> Option<PathBuf> {
-    let (position, _) = segment.locate(offset).ok()??;
+    let Ok(Some((position, _))) = segment.locate(offset) else { return None };
     let path = unused_path(segment, offset).ok()?;
-    let copied = copy(segment, position, segment.size() - position, &path);
-    copied.inspect_err(|_| drop(segment.disk.remove_file(&path))).ok().map(|()| path)
+
+    if copy(segment, position, segment.size() - position, &path).is_err() {
+        drop(segment.disk.remove_file(&path));
+        return None;
+    }
+    Some(path)
 }
 
 /// Whether the bytes after the bad batch hold a plausible header. A record value may look like one, which
@@ -90,8 +103,11 @@ fn copy_from(segment: &Segment, offset: Offset) -> Option<PathBuf> {
 fn has_later_header(torn: &TornTail, segment: &Segment) -> Result<bool, LogError> {
     let end = torn.position + torn.bytes;
     for from in (torn.position + 1..end).step_by(CHUNK_BYTES) {
+        // The chunks overlap, so that a header on the boundary between two is found.
         let chunk = segment.log.read_bytes_at(from, CHUNK_BYTES + HEADER_BYTES);
         let chunk = chunk.at(DiskOp::Read, &segment.path)?;
+
+        // Such a header has a later offset, within the range of one segment, and its batch fits in the file.
         let plausible = |(position, bytes): (u64, &[u8])| {
             bytes[MAGIC_POSITION] == MAGIC
                 && BatchHeader::parse_prefix(bytes).is_ok_and(|header| {
@@ -118,6 +134,7 @@ fn unused_path(segment: &Segment, offset: Offset) -> Result<PathBuf, LogError> {
     }
 }
 
+/// Copies `bytes` bytes, from `position` to the end of the segment's file, to a new file and syncs it.
 fn copy(segment: &Segment, position: u64, bytes: u64, path: &Path) -> Result<(), LogError> {
     let file = segment.disk.open(path, OpenMode::Create).at(DiskOp::Create, path)?;
     for copied in (0..bytes).step_by(CHUNK_BYTES) {

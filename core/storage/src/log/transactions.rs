@@ -21,8 +21,10 @@ impl Log {
 
     /// The offset below which every record is replicated and every transaction has ended.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        let oldest = self.oldest_unstable_transaction(high_watermark);
-        oldest.map_or(high_watermark, |it| it.first_offset.max(self.start).min(high_watermark))
+        match self.oldest_unstable_transaction(high_watermark) {
+            Some(oldest) => oldest.first_offset.max(self.start).min(high_watermark),
+            None => high_watermark,
+        }
     }
 
     /// Frees the memory of transactions that ended below the high watermark.
@@ -32,15 +34,18 @@ impl Log {
 
     /// Loads the transaction indexes of the first `count` segments, and rebuilds those that are invalid.
     pub(super) fn load_aborted(&self, count: usize, now: WallMs) -> Result<(), LogError> {
+        // Adjacent segments with an invalid index form a run, which one replay rebuilds.
         let mut invalid: Vec<Range<usize>> = Vec::new();
         for at in 0..count {
-            if !self.segments[at].load_aborted(self.base_or_end(at + 1))? {
+            let is_valid = self.segments[at].load_aborted(self.base_or_end(at + 1))?;
+            if !is_valid {
                 match invalid.last_mut() {
                     Some(run) if run.end == at => run.end += 1,
                     _ => invalid.push(at..at + 1),
                 }
             }
         }
+
         for run in invalid {
             let offsets = self.base_or_end(run.start)..self.base_or_end(run.end);
             let replayed = self.replay(&self.segments[..run.end], offsets, now)?;
@@ -49,21 +54,24 @@ impl Log {
         Ok(())
     }
 
+    /// The base offset of the segment with this index, or the log end if there is no such segment.
     pub(super) fn base_or_end(&self, segment: usize) -> Offset {
-        self.segments.get(segment).map_or(self.end, |it| it.base)
+        self.segments.get(segment).map_or(self.end, |segment| segment.base)
     }
 }
 
-/// Gives each segment the entries whose markers it holds.
+/// Replaces and saves the transaction indexes. Each segment gets the entries whose markers it holds, so
+/// `entries` must be in the order of their markers.
 pub(super) fn replace_aborted(
     segments: &[Arc<Segment>],
     mut entries: Vec<AbortedTransaction>,
 ) -> Result<(), LogError> {
-    segments.iter().rev().try_for_each(|segment| {
-        let first = entries.partition_point(|it| it.last_offset < segment.base);
+    for segment in segments.iter().rev() {
+        let first = entries.partition_point(|entry| entry.last_offset < segment.base);
         segment.aborted().replace(entries.split_off(first));
-        segment.save_aborted()
-    })
+        segment.save_aborted()?;
+    }
+    Ok(())
 }
 
 /// The aborted transactions that overlap `offsets`, in the order of their markers.
@@ -71,10 +79,13 @@ pub(super) fn aborted_within(segments: &[Arc<Segment>], offsets: Range<Offset>) 
     let mut found = Vec::new();
     for segment in segments_from(segments, offsets.start) {
         let entries = &segment.aborted().entries;
-        for entry in &entries[entries.partition_point(|it| it.last_offset < offsets.start)..] {
+        let ended_before = entries.partition_point(|entry| entry.last_offset < offsets.start);
+        for entry in &entries[ended_before..] {
             if entry.first_offset < offsets.end {
                 found.push(*entry);
             }
+
+            // Every transaction that began below `offsets.end` has ended, so no later entry can overlap.
             if entry.last_stable_offset >= offsets.end {
                 return found;
             }
@@ -89,8 +100,11 @@ impl LogReader {
     /// # Errors
     /// [`LogError::Unreadable`] if the records are transactional and damage has made their outcome unknown.
     pub fn aborted_transactions(&self, read: &ReadRecords) -> Result<Vec<AbortedTransaction>, LogError> {
+        let Some(end) = read.end else { return Ok(Vec::new()) };
+
+        // Only the offsets from the first transactional batch on matter.
         let mut rest = &read.records[..];
-        while let (Ok(header), Some(end)) = (BatchHeader::parse(rest), read.end) {
+        while let Ok(header) = BatchHeader::parse(rest) {
             if header.is_transactional() {
                 return match &self.transactions_lost {
                     Some(damage) => Err(LogError::Unreadable((**damage).clone())),

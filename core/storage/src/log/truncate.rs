@@ -1,4 +1,7 @@
 //! Truncates a log, advances its start offset, or restarts it at a new offset.
+//!
+//! A truncation first prepares the new state, then changes the files, and only then installs that state. A
+//! full disk therefore fails it before any record is removed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,6 +53,7 @@ pub(super) fn read_truncation_note(disk: &dyn Disk, dir: &Path) -> Result<Option
             _ => Err(malformed(&path, line, "expected an offset")),
         })
     });
+
     match offsets {
         Err(LogError::Malformed { .. } | LogError::NewerFormat { .. }) => Ok(None),
         offsets => Ok(offsets?.first().copied().filter(|offset| offset.0 >= 0)),
@@ -68,17 +72,17 @@ impl Log {
         if to >= self.end {
             let from = self.end;
             let end = self.end;
-            let epochs = self.drop_empty_epochs().then(|| self.epoch_checkpoint());
+            let epochs = if self.drop_empty_epochs() { Some(self.epoch_checkpoint()) } else { None };
             return Ok(Truncated { from, end, bytes: 0, removal: Removal::default(), epochs });
         }
         if to < self.first_segment() {
             return self.truncate_fully_at(to, now);
         }
-        self.modify(|log| log.cut(to, now))
+        self.modify(|log| log.truncate_in_segment(to, now))
     }
 
     /// Drops epochs that began at the log end and have no record: of a leader that wrote nothing, or of a
-    /// first batch that was not appended after all. In memory only; whether anything changed.
+    /// first batch that was not appended after all. Changes only memory, and returns whether any was dropped.
     pub fn drop_empty_epochs(&mut self) -> bool {
         let changed = self.epochs.truncate_end(self.end);
         if changed {
@@ -87,11 +91,14 @@ impl Log {
         changed
     }
 
-    fn cut(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
+    /// Shortens the segment that holds `to`, and removes all later ones.
+    fn truncate_in_segment(&mut self, to: Offset, now: WallMs) -> Result<Truncated, LogError> {
         let from = self.end;
         let size = self.size();
         let keep = self.segments.partition_point(|segment| segment.base <= to);
         assert!(keep > 0 && to < from, "offset {to} is not in a segment");
+
+        // Prepare the state after the truncation, and list the files to remove.
         let segment = Arc::clone(&self.segments[keep - 1]);
         let position = segment.locate(to)?.map_or(segment.size(), |(position, _)| position);
         let end = segment.offset_at(position)?;
@@ -103,6 +110,7 @@ impl Log {
             self.snapshot_files(|at| at > end)?.into_iter().map(|(_, path)| path).collect();
         files.extend(self.segments[keep..].iter().rev().flat_map(|segment| segment_files(segment)));
 
+        // Lower the saved offsets first, so that a crash cannot leave them above the log end.
         self.last_round = None;
         if end < self.cleaned.first_dirty {
             self.save_cleaned(Cleaned::NOTHING)?;
@@ -110,6 +118,7 @@ impl Log {
         self.lower_saved_start(end)?;
         self.note_truncation(end)?;
         self.recovery_point = self.recovery_point.min(end);
+
         let removal = self.replace_segments(keep - 1, &files, || {
             // Outdated entries must not survive if the index files cannot be rewritten.
             for kind in SegmentFile::INDEXES {
@@ -117,6 +126,8 @@ impl Log {
             }
             shortened.cut_file()
         })?;
+
+        // The records are gone. Install the new state.
         self.segments = Arc::new(segments);
         self.producers = producers;
         self.pending_snapshot.take_if(|(at, _)| *at > end);
@@ -125,11 +136,8 @@ impl Log {
         self.dir.limit_gaps(end);
         self.activate(tail)?;
         shortened.save_aborted()?;
-        let changed = self.epochs.truncate_end(end);
-        if changed {
-            self.epoch_file.changed();
-        }
-        let epochs = changed.then(|| self.epoch_checkpoint());
+
+        let epochs = if self.drop_empty_epochs() { Some(self.epoch_checkpoint()) } else { None };
         Ok(Truncated { from, end, bytes: size - self.size(), removal, epochs })
     }
 
@@ -142,6 +150,7 @@ impl Log {
         self.modify(|log| log.drop_all(at, now))
     }
 
+    /// Replaces all segments with an empty one at `at`, and forgets the producers, epochs and compaction.
     fn drop_all(&mut self, at: Offset, now: WallMs) -> Result<Truncated, LogError> {
         let from = self.end;
         let bytes = self.size();
@@ -149,6 +158,8 @@ impl Log {
         let snapshots = self.snapshot_files(|_| true)?;
         files.extend(self.segments.iter().rev().flat_map(|segment| segment_files(segment)));
         files.extend(snapshots.into_iter().map(|(_, path)| path));
+
+        // The new segment starts under a temporary name, because an old one may have the same base offset.
         let temporary = self.dir.join("segment.tmp");
         let file = create_log_file(&*self.disk, &temporary, &self.config)?;
         let interval = self.config.index_interval_bytes;
@@ -161,6 +172,7 @@ impl Log {
         let removal = self.replace_segments(0, &files, || {
             segment.disk.rename(&temporary, &segment.path).at(DiskOp::Rename, &segment.path)
         })?;
+
         self.segments = Arc::new(vec![Arc::new(segment)]);
         self.start = at;
         self.end = at;
@@ -173,11 +185,12 @@ impl Log {
         self.cleaned = Cleaned::NOTHING;
         self.superseding_below = Offset::ZERO;
         self.activate(Tail::new(now))?;
-        let changed = self.epochs.clear();
-        if changed {
+
+        let mut epochs = None;
+        if self.epochs.clear() {
             self.epoch_file.changed();
+            epochs = Some(self.epoch_checkpoint());
         }
-        let epochs = changed.then(|| self.epoch_checkpoint());
         Ok(Truncated { from, end: at, bytes, removal, epochs })
     }
 
@@ -193,10 +206,13 @@ impl Log {
         if to <= self.start {
             return Ok(None);
         }
+
+        // A start at the first segment's base needs no file, because the segment's name records it.
         if to > self.first_segment() {
             best_effort(self.save_start(to)).map_err(|error| self.dir.classify(&*self.disk, error))?;
         }
         self.start = to;
+
         if !self.epochs.truncate_start(to) {
             return Ok(None);
         }
@@ -204,8 +220,9 @@ impl Log {
         Ok(Some(self.epoch_checkpoint()))
     }
 
-    /// Invalidates the readers and calls [`retire`] for the segments from index `from` on. The renames are
-    /// durable before `commit` runs.
+    /// Invalidates the readers, retires the segments from index `from` on, and renames `files` for deletion.
+    /// Once the renames are durable it runs `commit`, the step that cannot be undone. After resource
+    /// exhaustion, [`retire`] restores the files.
     fn replace_segments(
         &mut self,
         from: usize,
@@ -222,22 +239,25 @@ impl Log {
         })
     }
 
-    /// Writes the truncation marker if the target is below the recovery point.
+    /// Writes the truncation marker if `end` is below the recovery point, or lowers an existing one to `end`.
     fn note_truncation(&mut self, end: Offset) -> Result<(), LogError> {
         if end >= self.recovery_point && !self.truncation_noted {
             return Ok(());
         }
+
         let known = if self.truncation_noted { read_truncation_note(&*self.disk, &self.dir)? } else { None };
         if known.is_some_and(|known| known <= end) {
             // The attempt that wrote it may have failed before this step.
             return self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir);
         }
+
         self.truncation_noted = true;
         FileWrite { path: note_path(&self.dir), bytes: format!("0\n1\n{end}\n").into_bytes() }
             .run(&*self.disk)
     }
 
-    /// Records that the checkpoint now holds a recovery point no higher than `offset`.
+    /// Records that the checkpoint holds a recovery point no higher than `offset`. If the log is durable that
+    /// far, the truncation marker is not needed and is removed.
     ///
     /// # Errors
     /// A disk operation fails.
