@@ -4,10 +4,16 @@
 //! Retries preserve the order within a partition. With idempotence, up to `max.in.flight` batches are in
 //! flight once the first has been stored, and failed batches are resent one at a time, oldest first. Without
 //! idempotence one batch per partition is in flight, except with acks=0, which never resends.
+//!
+//! ```text
+//! append ──► open ──► full ──► in_flight ──► delivered or failed (completion.rs)
+//!             │                 ▲   │  ▲
+//!             └── linger.ms ────┘   ▼  │
+//!                                 to_retry
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use minikafka_model::batch::{HEADER_BYTES, ProducerStamp};
 use minikafka_model::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, WallMs};
@@ -25,8 +31,24 @@ use crate::record::Record;
 /// A leader recognizes the retry of only this many of a producer's latest batches.
 const DEDUPLICATED_BATCHES: usize = 5;
 
-/// Id and epoch of an idempotent producer.
-pub(crate) type Identity = (ProducerId, ProducerEpoch);
+/// The producer id and epoch under which an idempotent producer numbers its records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) id: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+}
+
+impl Identity {
+    pub(super) fn of(stamp: ProducerStamp) -> Identity {
+        Identity { id: stamp.id, epoch: stamp.epoch }
+    }
+
+    /// The same id in the next epoch, or `None` if the epochs are used up and a new id is needed.
+    fn with_next_epoch(self) -> Option<Identity> {
+        let epoch = self.epoch.0.checked_add(1)?;
+        Some(Identity { id: self.id, epoch: ProducerEpoch(epoch) })
+    }
+}
 
 /// How many records were delivered, and how many were not.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,11 +69,12 @@ pub(super) struct Queue {
     /// Closed batches that have not been sent.
     pub(super) full: VecDeque<Batch>,
     /// Batches awaiting a retry, oldest first.
-    pub(super) again: VecDeque<Batch>,
+    pub(super) to_retry: VecDeque<Batch>,
     /// Batches awaiting a response.
     pub(super) in_flight: Vec<InFlight>,
     /// The producer id and epoch of this partition's sequences.
     pub(super) identity: Option<Identity>,
+    /// The first sequence of the next batch that is sent without one.
     pub(super) next_sequence: Sequence,
     /// The last [`DEDUPLICATED_BATCHES`] that got their sequences, oldest first.
     latest: VecDeque<Order>,
@@ -61,19 +84,20 @@ pub(super) struct Queue {
     /// The size of the last batch, used to preallocate the next.
     usual_size: usize,
     /// The sequences have a gap. They restart in a new epoch once nothing is in flight.
-    pub(super) raise_epoch: bool,
+    pub(super) needs_epoch_bump: bool,
 }
 
-/// The record of an in-flight batch.
+/// What is kept of a batch while a broker's worker task owns it, so that it can still time out.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) order: Order,
+    /// The number of records.
     pub(super) count: u32,
     pub(super) created: Instant,
     pub(super) outcome: Arc<Outcome>,
 }
 
-/// A request to be sent.
+/// A Produce request to be sent, with at most one batch per partition.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) broker: BrokerId,
@@ -86,7 +110,7 @@ pub(crate) struct Job {
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) jobs: Vec<Job>,
-    /// The next wake-up time.
+    /// When to plan again, because a linger time, a backoff or a delivery timeout ends.
     pub(crate) wake_at: Option<Instant>,
     /// A batch is waiting for a leader.
     pub(crate) needs_leader: bool,
@@ -98,39 +122,67 @@ pub(crate) struct Plan {
     pub(crate) expired: bool,
 }
 
+impl Plan {
+    fn wake_no_later_than(&mut self, moment: Instant) {
+        self.wake_at = Some(self.wake_at.map_or(moment, |planned| planned.min(moment)));
+    }
+}
+
 /// Which batch of a queue is ready to send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
-    Again,
+    Retry,
     Full,
     Open,
 }
 
-/// The partition comes first, so that a lookup compares few names.
-type QueueKey = (PartitionIndex, Arc<str>);
+/// Identifies a partition's queue. The partition comes first, so that a lookup compares few topic names.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct QueueKey {
+    partition: PartitionIndex,
+    topic: Arc<str>,
+}
 
-/// A ready batch: its leader, its order, its partition and its location in the queue.
-type Candidate = (BrokerId, Order, QueueKey, Next);
+impl QueueKey {
+    pub(super) fn of(batch: &Batch) -> QueueKey {
+        QueueKey { partition: batch.partition, topic: batch.topic.clone() }
+    }
+}
+
+/// A batch that may be sent to its leader, and where it is queued.
+struct ReadyBatch {
+    leader: BrokerId,
+    order: Order,
+    key: QueueKey,
+    next: Next,
+}
 
 /// All queued and in-flight batches.
 #[derive(Debug)]
 pub(crate) struct Accumulator {
     pub(super) rules: Rules,
     pub(super) queues: BTreeMap<QueueKey, Queue>,
+    /// The producer id and its latest epoch. `None` without idempotence, and while an id is awaited.
     pub(super) identity: Option<Identity>,
     /// The last InitProducerId error.
     pub(super) identity_error: Option<Error>,
+    /// The partitioner for records that may go to any partition.
     sticky: Sticky,
-    next_order: u64,
+    /// The number that the next new batch gets, in whichever partition. The first is 1.
+    next_batch_number: u64,
     /// A lower bound on the creation time of incomplete batches. It spares most searches for expired ones.
     oldest: Option<Instant>,
-    /// Batches up to this order do not linger.
+    /// Batches up to this number do not linger.
     flush_upto: Option<u64>,
+    /// The number of requests in flight to each broker.
     pub(super) in_flight: BTreeMap<BrokerId, usize>,
+    /// The batches that have neither been delivered nor failed. A flush waits for them.
     pub(super) unresolved: BTreeSet<Order>,
+    /// The record counts since the producer was started.
     pub(super) report: CloseReport,
     /// The first failed delivery, which rules out the commit of a transaction.
     pub(super) first_failure: Option<ProduceError>,
+    /// The effective `min.insync.replicas` by topic, which only errors report.
     pub(super) min_isr: BTreeMap<Arc<str>, u16>,
 }
 
@@ -142,7 +194,7 @@ impl Accumulator {
             identity: None,
             identity_error: None,
             sticky: Sticky::default(),
-            next_order: 1,
+            next_batch_number: 1,
             oldest: None,
             flush_upto: None,
             in_flight: BTreeMap::new(),
@@ -153,8 +205,10 @@ impl Accumulator {
         }
     }
 
-    /// Appends a record. Returns its delivery and whether to wake the sender. Calls `now` only for a new
-    /// batch.
+    /// Appends a record of up to `size` bytes to the open batch. Calls `now` only for a new batch.
+    ///
+    /// Returns the record's delivery and whether to wake the sender, which must send a batch that became full
+    /// and set the linger timer for a new one.
     pub(crate) fn append(
         &mut self,
         record: &Record,
@@ -164,21 +218,27 @@ impl Accumulator {
         now: impl FnOnce() -> Instant,
     ) -> (Delivery, bool) {
         let batch_size = self.rules.batch_size;
-        let queue = self.queues.entry((partition, record.topic.clone())).or_insert_with(Queue::new);
+        let key = QueueKey { partition, topic: record.topic.clone() };
+        let queue = self.queues.entry(key).or_insert_with(Queue::new);
         let mut wake_sender = false;
+
         if let Some(open) = queue.open.take_if(|open| open.size() + size > batch_size) {
             queue.close_batch(open);
             wake_sender = true;
         }
+
+        wake_sender |= queue.open.is_none();
         let open = queue.open.get_or_insert_with(|| {
-            let order = (self.next_order, 0);
-            self.next_order += 1;
+            let order = Order { number: self.next_batch_number, first_record: 0 };
+            self.next_batch_number += 1;
             self.unresolved.insert(order);
-            wake_sender = true;
-            let capacity = (queue.usual_size + queue.usual_size / 8).min(batch_size).max(HEADER_BYTES + size);
+
+            let expected_size = (queue.usual_size + queue.usual_size / 8).min(batch_size);
+            let capacity = expected_size.max(HEADER_BYTES + size);
             Batch::new(record.topic.clone(), partition, order, now(), capacity)
         });
         let delivery = open.push(record, timestamp, size);
+
         // The batch is full if a record like this one would not fit.
         if open.size() + size > batch_size
             && let Some(open) = queue.open.take()
@@ -189,7 +249,7 @@ impl Accumulator {
         (delivery, wake_sender)
     }
 
-    /// Chooses the partition for a record of `size` bytes that has neither a partition nor a key.
+    /// Chooses the partition for a record of `size` bytes that may go to any, such as one without a key.
     pub(crate) fn sticky_partition(
         &mut self,
         record: &Record,
@@ -198,10 +258,10 @@ impl Accumulator {
     ) -> PartitionIndex {
         let batch_size = self.rules.batch_size;
         let backlog = |partition| {
-            let queue = self.queues.get(&(partition, record.topic.clone()));
+            let queue = self.queues.get(&QueueKey { partition, topic: record.topic.clone() });
             queue.map_or_else(Backlog::default, |queue| Backlog {
                 open: queue.open.as_ref().is_some_and(|open| open.size() + size <= batch_size),
-                closed: queue.full.len() + queue.again.len(),
+                closed: queue.full.len() + queue.to_retry.len(),
             })
         };
         self.sticky.choose(topic, size, batch_size, backlog, |below| fastrand::usize(0..below))
@@ -212,11 +272,12 @@ impl Accumulator {
         !self.in_flight.is_empty() && self.in_flight.values().all(|count| *count >= self.rules.max_in_flight)
     }
 
-    /// Makes all queued batches ready and returns the order to wait for.
+    /// Ends the linger time of all existing batches. Returns the order to pass to [`Self::is_resolved`].
     pub(crate) fn flush(&mut self) -> Order {
-        let upto = self.next_order - 1;
-        self.flush_upto = Some(upto);
-        (upto, u32::MAX)
+        let latest = self.next_batch_number - 1;
+        self.flush_upto = Some(latest);
+        // This covers every part into which the latest batch may yet be split.
+        Order { number: latest, first_record: u32::MAX }
     }
 
     /// Whether all batches up to this order have completed.
@@ -226,13 +287,7 @@ impl Accumulator {
 
     /// Returns the number of records that have neither been delivered nor failed.
     pub(crate) fn waiting(&self) -> u64 {
-        let count = |batch: &Batch| u64::from(batch.count());
-        let queues = self.queues.values().map(|queue| {
-            let batches = queue.again.iter().chain(&queue.full).chain(&queue.open).map(count).sum::<u64>();
-            let under_way = queue.in_flight.iter().filter(|flight| !flight.outcome.is_settled());
-            batches + under_way.map(|flight| u64::from(flight.count)).sum::<u64>()
-        });
-        queues.sum()
+        self.queues.values().map(Queue::unresolved_records).sum()
     }
 
     /// Returns the delivery counts.
@@ -241,7 +296,7 @@ impl Accumulator {
     }
 
     /// Stores a topic's effective min ISR for error messages.
-    pub(crate) fn durability(&mut self, topic: &str, min_isr: u16) {
+    pub(crate) fn set_min_isr(&mut self, topic: &str, min_isr: u16) {
         self.min_isr.insert(topic.into(), min_isr);
     }
 
@@ -260,78 +315,95 @@ impl Accumulator {
     pub(crate) fn fail_queued(&mut self, error: &Error, view: &ClusterView) -> usize {
         let mut queued = Vec::new();
         for queue in self.queues.values_mut() {
-            queued.extend(queue.again.drain(..).chain(queue.full.drain(..)).chain(queue.open.take()));
+            queued.extend(queue.drain_queued());
         }
+
         for batch in &queued {
-            let outcome = AttemptOutcome::NotSent(error.clone());
-            batch.outcome.note(Attempt { at: SystemTime::now(), broker: None, outcome });
+            batch.outcome.add_attempt(Attempt::ended_now(None, AttemptOutcome::NotSent(error.clone())));
             self.fail(batch, GaveUp::Refused, view);
         }
         queued.iter().map(|batch| batch.reserved).sum()
     }
 
-    /// Plans at most one request per broker. Repeat it until it has no jobs or the brokers are saturated.
+    /// Fails the expired batches and plans at most one request per broker. Repeat it until it has no jobs or
+    /// the brokers are saturated. `short_of_memory` means that a `send` is waiting for buffer memory.
     pub(crate) fn plan(&mut self, view: &ClusterView, now: Instant, short_of_memory: bool) -> Plan {
         let mut plan = Plan::default();
-        let waiting = self.unresolved.len();
+
+        let unresolved_before = self.unresolved.len();
         plan.released += self.expire(view, now);
-        plan.wake_at = self
-            .oldest
-            .filter(|_| !self.unresolved.is_empty())
-            .map(|oldest| oldest + self.rules.delivery_timeout);
-        plan.expired = self.unresolved.len() < waiting;
-        let mut candidates: Vec<Candidate> = Vec::new();
-        for (key, queue) in &mut self.queues {
-            raise_epoch(queue, &mut self.identity);
-            let leader = || view.leader(&key.1, key.0).map(|leader| leader.id);
-            let rules = &self.rules;
-            let Some(next) = next_of(queue, rules, self.flush_upto, now, leader, short_of_memory, &mut plan)
-            else {
-                continue;
-            };
-            let Some(batch) = peek(queue, next) else { continue };
-            if self.rules.idempotent && self.identity.is_none() {
-                plan.needs_identity = true;
-                continue;
-            }
-            match leader() {
-                Some(leader) if self.in_flight.get(&leader) >= Some(&self.rules.max_in_flight) => {}
-                Some(leader) => candidates.push((leader, batch.order, key.clone(), next)),
-                None => {
-                    let outcome = AttemptOutcome::NoLeader;
-                    batch.outcome.note(Attempt { at: SystemTime::now(), broker: None, outcome });
-                    plan.needs_leader = true;
-                }
-            }
+        plan.expired = self.unresolved.len() < unresolved_before;
+        if !self.unresolved.is_empty() {
+            plan.wake_at = self.oldest.map(|oldest| oldest + self.rules.delivery_timeout);
         }
-        candidates.sort_unstable_by_key(|(leader, order, ..)| (*leader, *order));
-        for candidates in candidates.chunk_by(|a, b| a.0 == b.0) {
-            plan.jobs.extend(self.fill(candidates[0].0, candidates));
+
+        let mut ready = self.ready_batches(view, now, short_of_memory, &mut plan);
+        ready.sort_unstable_by_key(|batch| (batch.leader, batch.order));
+        for same_leader in ready.chunk_by(|a, b| a.leader == b.leader) {
+            plan.jobs.extend(self.fill_request(same_leader[0].leader, same_leader));
         }
         plan
     }
 
-    /// Fills a request for one broker, oldest batches first.
-    fn fill(&mut self, broker: BrokerId, candidates: &[Candidate]) -> Option<Job> {
-        let mut batches: Vec<Batch> = Vec::with_capacity(candidates.len());
+    /// Finds the batch, if any, that each partition may send, after a pending epoch bump. Notes in `plan`
+    /// whether others wait for a timer, a producer id or a leader.
+    fn ready_batches(
+        &mut self,
+        view: &ClusterView,
+        now: Instant,
+        short_of_memory: bool,
+        plan: &mut Plan,
+    ) -> Vec<ReadyBatch> {
+        let rules = &self.rules;
+        let mut ready = Vec::new();
+        for (key, queue) in &mut self.queues {
+            queue.maybe_bump_epoch(&mut self.identity);
+
+            let find_leader = || view.leader(&key.topic, key.partition).map(|leader| leader.id);
+            let next = queue.next_to_send(rules, self.flush_upto, now, find_leader, short_of_memory, plan);
+            let Some(next) = next else { continue };
+            let Some(batch) = queue.peek(next) else { continue };
+
+            if rules.idempotent && self.identity.is_none() {
+                plan.needs_identity = true;
+                continue;
+            }
+            let Some(leader) = find_leader() else {
+                batch.outcome.add_attempt(Attempt::ended_now(None, AttemptOutcome::NoLeader));
+                plan.needs_leader = true;
+                continue;
+            };
+
+            let is_saturated = self.in_flight.get(&leader).is_some_and(|count| *count >= rules.max_in_flight);
+            if !is_saturated {
+                ready.push(ReadyBatch { leader, order: batch.order, key: key.clone(), next });
+            }
+        }
+        ready
+    }
+
+    /// Moves a broker's ready batches, oldest first, into a request of up to `max.request.size`, and counts
+    /// it as in flight. Returns `None` if there is no batch.
+    fn fill_request(&mut self, broker: BrokerId, ready: &[ReadyBatch]) -> Option<Job> {
+        let mut batches: Vec<Batch> = Vec::with_capacity(ready.len());
         let mut bytes = 0;
-        for &(_, _, ref key, next) in candidates {
-            let Some(queue) = self.queues.get_mut(key) else { continue };
-            let Some(size) = peek(queue, next).map(Batch::size) else { continue };
+        for candidate in ready {
+            let Some(queue) = self.queues.get_mut(&candidate.key) else { continue };
+            let Some(size) = queue.peek(candidate.next).map(Batch::size) else { continue };
+            // The first batch is taken whatever its size, or it would never be sent.
             if bytes > 0 && bytes + size > self.rules.max_request_size {
                 break;
             }
+
             bytes += size;
-            let taken = match next {
-                Next::Again => queue.again.pop_front(),
-                Next::Full => queue.full.pop_front(),
-                Next::Open => queue.open.take(),
-            };
-            if let Some(batch) = taken {
-                batches.push(begin(queue, batch, broker, self.identity));
+            if let Some(mut batch) = queue.take(candidate.next) {
+                queue.begin_attempt(&mut batch, broker, self.identity);
+                batches.push(batch);
             }
         }
-        let deadline = batches.iter().map(|batch| batch.created).min()? + self.rules.delivery_timeout;
+
+        let oldest = batches.iter().map(|batch| batch.created).min()?;
+        let deadline = oldest + self.rules.delivery_timeout;
         *self.in_flight.entry(broker).or_default() += 1;
         Some(Job { broker, batches, deadline })
     }
@@ -339,85 +411,92 @@ impl Accumulator {
     /// Fails batches older than `delivery.timeout.ms` and returns the bytes of buffer memory freed.
     fn expire(&mut self, view: &ClusterView, now: Instant) -> usize {
         let timeout = self.rules.delivery_timeout;
-        let expired = |created: Instant| created + timeout <= now;
-        if self.oldest.is_some_and(|oldest| !expired(oldest)) {
+        let is_expired = |created: Instant| created + timeout <= now;
+        if self.oldest.is_some_and(|oldest| !is_expired(oldest)) {
             return 0;
         }
-        let why = GaveUp::Deadline { limit: self.rules.delivery_timeout };
-        let is_late = |batch: &Batch| expired(batch.created);
-        let mut late: Vec<Batch> = Vec::new();
-        let mut under_way: Vec<FailedBatch> = Vec::new();
-        for ((partition, topic), queue) in &mut self.queues {
-            for batches in [&mut queue.again, &mut queue.full] {
-                let count = batches.iter().take_while(|batch| is_late(batch)).count();
-                late.extend(batches.drain(..count));
+
+        let mut queued: Vec<Batch> = Vec::new();
+        let mut in_flight: Vec<FailedBatch> = Vec::new();
+        for (key, queue) in &mut self.queues {
+            for batches in [&mut queue.to_retry, &mut queue.full] {
+                let count = batches.iter().take_while(|batch| is_expired(batch.created)).count();
+                queued.extend(batches.drain(..count));
             }
-            late.extend(queue.open.take_if(|batch| is_late(batch)));
-            // In-flight batches fail now. Their responses later update the sequences and free the memory.
-            let flights = queue.in_flight.iter().filter(|flight| expired(flight.created));
-            under_way.extend(
-                flights
-                    .filter(|flight| !flight.outcome.is_settled())
-                    .map(|flight| FailedBatch::in_flight(topic, *partition, flight)),
-            );
-        }
-        for batch in &late {
-            if batch.outcome.history().is_empty()
-                && let Some(error) = self.identity_error.clone()
-            {
-                let outcome = AttemptOutcome::NotSent(error);
-                batch.outcome.note(Attempt { at: SystemTime::now(), broker: None, outcome });
+            queued.extend(queue.open.take_if(|batch| is_expired(batch.created)));
+            for flight in &queue.in_flight {
+                if is_expired(flight.created) && !flight.outcome.is_settled() {
+                    in_flight.push(FailedBatch::in_flight(key, flight));
+                }
             }
-            self.fail(batch, why.clone(), view);
         }
-        for failing in &under_way {
-            let broker = view.partition(&failing.topic, failing.partition).and_then(|known| known.leader);
-            let after = self.rules.delivery_timeout;
-            let waited = |what: &str| Error::TimedOut { what: what.to_owned(), after, last: None };
-            let outcome = if failing.outcome.give_up() {
-                AttemptOutcome::NoAnswer(waited("the Produce response"))
-            } else {
-                AttemptOutcome::NotSent(waited("connecting to the leader"))
-            };
-            failing.outcome.note(Attempt { at: SystemTime::now(), broker, outcome });
-            self.fail_batch(failing, why.clone(), view);
+
+        for batch in &queued {
+            self.expire_queued(batch, view);
         }
+        for batch in &in_flight {
+            self.expire_in_flight(batch, view);
+        }
+
         self.oldest = self.queues.values().filter_map(Queue::oldest).min();
-        late.iter().map(|batch| batch.reserved).sum()
+        queued.iter().map(|batch| batch.reserved).sum()
     }
 
-    pub(super) fn state_of(
-        &self,
-        view: &ClusterView,
-        topic: &str,
-        partition: PartitionIndex,
-    ) -> Option<PartitionState> {
-        PartitionState::of(view, topic, partition, self.min_isr.get(topic).copied())
-    }
-
-    /// Reclaims the sequences of a batch that was definitely not stored.
-    pub(super) fn take_back_sequences(&mut self, batch: &Batch) {
-        if batch.outcome.history().persisted() == Persisted::No
-            && let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone()))
+    /// Fails a batch that timed out in its queue. If it was never attempted, its error names the failure of
+    /// InitProducerId, if there was one.
+    fn expire_queued(&mut self, batch: &Batch, view: &ClusterView) {
+        if batch.outcome.history().is_empty()
+            && let Some(error) = self.identity_error.clone()
         {
-            reclaim_sequences(queue, batch);
+            batch.outcome.add_attempt(Attempt::ended_now(None, AttemptOutcome::NotSent(error)));
+        }
+        self.fail(batch, GaveUp::Deadline { limit: self.rules.delivery_timeout }, view);
+    }
+
+    /// Fails a batch that timed out in flight. It stays in `Queue::in_flight` until its request completes,
+    /// which updates the sequences and frees the memory.
+    fn expire_in_flight(&mut self, batch: &FailedBatch, view: &ClusterView) {
+        let limit = self.rules.delivery_timeout;
+        let leader = view.partition(&batch.topic, batch.partition).and_then(|known| known.leader);
+        let timed_out = |what: &str| Error::TimedOut { what: what.to_owned(), after: limit, last: None };
+
+        let was_sent = batch.outcome.give_up();
+        let outcome = if was_sent {
+            AttemptOutcome::NoAnswer(timed_out("the Produce response"))
+        } else {
+            AttemptOutcome::NotSent(timed_out("connecting to the leader"))
+        };
+        batch.outcome.add_attempt(Attempt::ended_now(leader, outcome));
+        self.fail_deliveries(batch, GaveUp::Deadline { limit }, view);
+    }
+
+    /// Lets the next batch reuse the sequences of a failed one, if that was definitely not stored. Otherwise
+    /// the leader could mistake the next batch for a duplicate and drop it.
+    pub(super) fn reclaim_sequences_if_not_stored(&mut self, batch: &Batch) {
+        if batch.outcome.history().persisted() == Persisted::No
+            && let Some(queue) = self.queues.get_mut(&QueueKey::of(batch))
+        {
+            queue.reclaim_sequences(batch);
         }
     }
 
-    /// Fails a batch and reclaims its sequences if that leaves no gap.
+    /// Fails a batch and reclaims its sequences if that is safe. The caller releases its buffer memory.
     pub(super) fn fail(&mut self, batch: &Batch, why: GaveUp, view: &ClusterView) {
-        self.take_back_sequences(batch);
-        self.fail_batch(&FailedBatch::batch(batch), why, view);
+        self.reclaim_sequences_if_not_stored(batch);
+        self.fail_deliveries(&FailedBatch::batch(batch), why, view);
     }
 
-    fn fail_batch(&mut self, failing: &FailedBatch, why: GaveUp, view: &ClusterView) {
-        let FailedBatch { topic, partition, order, count, outcome } = failing;
-        let state = self.state_of(view, topic, *partition);
-        let closed = why == GaveUp::Closed;
+    /// Resolves a batch's deliveries with an error and counts its records unless it has a result already.
+    fn fail_deliveries(&mut self, batch: &FailedBatch, why: GaveUp, view: &ClusterView) {
+        let FailedBatch { topic, partition, order, count, outcome } = batch;
+        let state = PartitionState::of(view, topic, *partition, self.min_isr.get(topic).copied());
+        let is_closing = why == GaveUp::Closed;
         let error = ProduceError::new(topic.clone(), *partition, why, outcome.history(), state);
         self.first_failure.get_or_insert_with(|| error.clone());
-        if outcome.complete(BatchResult::Failed(error)) {
-            let counter = if closed { &mut self.report.given_up } else { &mut self.report.failed };
+
+        let is_first_result = outcome.complete(BatchResult::Failed(error));
+        if is_first_result {
+            let counter = if is_closing { &mut self.report.given_up } else { &mut self.report.failed };
             *counter += u64::from(*count);
         }
         self.unresolved.remove(order);
@@ -425,26 +504,29 @@ impl Accumulator {
 
     /// Fails all incomplete batches because the producer is closed.
     pub(crate) fn close(&mut self, view: &ClusterView) {
-        let mut left: Vec<FailedBatch> = Vec::new();
-        for ((partition, topic), queue) in &mut self.queues {
+        let mut incomplete: Vec<FailedBatch> = Vec::new();
+        for (key, queue) in &mut self.queues {
             for flight in queue.in_flight.drain(..) {
-                let is_sent = flight.outcome.give_up();
-                let why = if is_sent { AttemptOutcome::NoAnswer } else { AttemptOutcome::NotSent };
-                let outcome = why(Error::Closed);
-                let broker = view.partition(topic, *partition).and_then(|known| known.leader);
-                flight.outcome.note(Attempt { at: SystemTime::now(), broker, outcome });
-                left.push(FailedBatch::in_flight(topic, *partition, &flight));
+                let was_sent = flight.outcome.give_up();
+                let outcome = if was_sent {
+                    AttemptOutcome::NoAnswer(Error::Closed)
+                } else {
+                    AttemptOutcome::NotSent(Error::Closed)
+                };
+                let leader = view.partition(&key.topic, key.partition).and_then(|known| known.leader);
+                flight.outcome.add_attempt(Attempt::ended_now(leader, outcome));
+                incomplete.push(FailedBatch::in_flight(key, &flight));
             }
-            let waiting = queue.again.drain(..).chain(queue.full.drain(..)).chain(queue.open.take());
-            left.extend(waiting.map(|batch| FailedBatch::batch(&batch)));
+            incomplete.extend(queue.drain_queued().map(|batch| FailedBatch::batch(&batch)));
         }
-        for failing in &left {
-            self.fail_batch(failing, GaveUp::Closed, view);
+
+        for batch in &incomplete {
+            self.fail_deliveries(batch, GaveUp::Closed, view);
         }
     }
 }
 
-/// The details needed to fail a batch.
+/// The details needed to fail a batch, whether it is queued or in flight.
 struct FailedBatch {
     topic: Arc<str>,
     partition: PartitionIndex,
@@ -465,127 +547,14 @@ impl FailedBatch {
         }
     }
 
-    fn in_flight(topic: &Arc<str>, partition: PartitionIndex, flight: &InFlight) -> FailedBatch {
-        let InFlight { order, count, outcome, .. } = flight;
+    fn in_flight(key: &QueueKey, flight: &InFlight) -> FailedBatch {
         FailedBatch {
-            topic: topic.clone(),
-            partition,
-            order: *order,
-            count: *count,
-            outcome: outcome.clone(),
+            topic: key.topic.clone(),
+            partition: key.partition,
+            order: flight.order,
+            count: flight.count,
+            outcome: flight.outcome.clone(),
         }
-    }
-}
-
-/// Marks a batch as in flight and assigns sequences if needed.
-fn begin(queue: &mut Queue, mut batch: Batch, broker: BrokerId, identity: Option<Identity>) -> Batch {
-    if batch.stamp.is_none()
-        && let Some(identity) = identity
-    {
-        let (id, epoch) = *queue.identity.get_or_insert(identity);
-        batch.stamp = Some(ProducerStamp { id, epoch, sequence: queue.next_sequence });
-        // The record count always fits an `i32`.
-        queue.next_sequence = queue.next_sequence.plus(batch.count().cast_signed());
-        if queue.latest.len() == DEDUPLICATED_BATCHES {
-            queue.latest.pop_front();
-        }
-        queue.latest.push_back(batch.order);
-    }
-    batch.tries += 1;
-    batch.tries_there = if batch.tried == Some(broker) { batch.tries_there + 1 } else { 1 };
-    batch.tried = Some(broker);
-    batch.outcome.begin_attempt();
-    batch.not_before = None;
-    queue.in_flight.push(InFlight {
-        order: batch.order,
-        count: batch.count(),
-        created: batch.created,
-        outcome: batch.outcome.clone(),
-    });
-    batch
-}
-
-/// Reclaims a failed batch's sequences if no later ones were assigned.
-pub(super) fn reclaim_sequences(queue: &mut Queue, batch: &Batch) {
-    if let Some(stamp) = batch.stamp
-        && queue.identity == Some((stamp.id, stamp.epoch))
-        && stamp.sequence.plus(batch.count().cast_signed()) == queue.next_sequence
-    {
-        queue.next_sequence = stamp.sequence;
-    }
-}
-
-/// Restarts the sequences in the next epoch once nothing is in flight. An idempotent producer may bump its
-/// epoch locally (KIP-360).
-fn raise_epoch(queue: &mut Queue, identity: &mut Option<Identity>) {
-    if !queue.raise_epoch || !queue.in_flight.is_empty() {
-        return;
-    }
-    queue.raise_epoch = false;
-    if queue.identity == *identity {
-        *identity =
-            identity.and_then(|(id, epoch)| epoch.0.checked_add(1).map(|next| (id, ProducerEpoch(next))));
-        if let Some((id, epoch)) = identity {
-            tracing::info!("producer {id}: resetting sequences in epoch {epoch}");
-        }
-    }
-    queue.identity = *identity;
-    queue.next_sequence = Sequence(0);
-    queue.latest.clear();
-    queue.established = false;
-    queue.again.iter_mut().for_each(|batch| batch.stamp = None);
-}
-
-/// Returns the queue's ready batch, if any, and updates the plan's wake-up time.
-fn next_of(
-    queue: &Queue,
-    rules: &Rules,
-    flush_upto: Option<u64>,
-    now: Instant,
-    leader: impl FnOnce() -> Option<BrokerId>,
-    short_of_memory: bool,
-    plan: &mut Plan,
-) -> Option<Next> {
-    let mut wake =
-        |moment: Instant| plan.wake_at = Some(plan.wake_at.map_or(moment, |known| known.min(moment)));
-    if queue.raise_epoch {
-        return None;
-    }
-    if let Some(first) = queue.again.front() {
-        if !queue.in_flight.is_empty() {
-            return None;
-        }
-        // Skip the backoff if the leader has changed.
-        let leader_changed = leader().is_some_and(|leader| Some(leader) != first.tried);
-        return match first.not_before {
-            Some(moment) if moment > now && !leader_changed => {
-                wake(moment);
-                None
-            }
-            _ => Some(Next::Again),
-        };
-    }
-    let most = if rules.pipelines(queue.established) { rules.max_in_flight } else { 1 };
-    if queue.in_flight.len() >= most || queue.would_outrun_retry() {
-        return None;
-    }
-    if !queue.full.is_empty() {
-        return Some(Next::Full);
-    }
-    let open = queue.open.as_ref()?;
-    let due = open.created + rules.linger;
-    if due <= now || short_of_memory || flush_upto.is_some_and(|upto| open.order.0 <= upto) {
-        return Some(Next::Open);
-    }
-    wake(due);
-    None
-}
-
-fn peek(queue: &Queue, next: Next) -> Option<&Batch> {
-    match next {
-        Next::Again => queue.again.front(),
-        Next::Full => queue.full.front(),
-        Next::Open => queue.open.as_ref(),
     }
 }
 
@@ -594,18 +563,183 @@ impl Queue {
         Queue {
             open: None,
             full: VecDeque::new(),
-            again: VecDeque::new(),
+            to_retry: VecDeque::new(),
             in_flight: Vec::new(),
             identity: None,
             next_sequence: Sequence(0),
             latest: VecDeque::new(),
             established: false,
             usual_size: 0,
-            raise_epoch: false,
+            needs_epoch_bump: false,
         }
     }
 
-    /// Whether one more batch would make the leader forget one that is still in flight. Counting those is not enough:
+    /// Marks a batch as in flight to `broker`. A retry keeps its sequences, by which the leader recognizes a
+    /// duplicate.
+    fn begin_attempt(&mut self, batch: &mut Batch, broker: BrokerId, producer: Option<Identity>) {
+        if batch.stamp.is_none()
+            && let Some(producer) = producer
+        {
+            self.assign_sequences(batch, producer);
+        }
+
+        batch.attempts += 1;
+        if batch.last_broker == Some(broker) {
+            batch.attempts_at_last_broker += 1;
+        } else {
+            batch.last_broker = Some(broker);
+            batch.attempts_at_last_broker = 1;
+        }
+        batch.outcome.begin_attempt();
+        batch.not_before = None;
+
+        self.in_flight.push(InFlight {
+            order: batch.order,
+            count: batch.count(),
+            created: batch.created,
+            outcome: batch.outcome.clone(),
+        });
+    }
+
+    /// Gives a batch the partition's next sequences, one for each record.
+    fn assign_sequences(&mut self, batch: &mut Batch, producer: Identity) {
+        // A partition stays in its epoch, even if another partition has bumped the producer's since.
+        let Identity { id, epoch } = *self.identity.get_or_insert(producer);
+        batch.stamp = Some(ProducerStamp { id, epoch, sequence: self.next_sequence });
+        // The record count always fits an `i32`.
+        self.next_sequence = self.next_sequence.plus(batch.count().cast_signed());
+
+        if self.latest.len() == DEDUPLICATED_BATCHES {
+            self.latest.pop_front();
+        }
+        self.latest.push_back(batch.order);
+    }
+
+    /// Rewinds the next sequence to the start of a failed batch, if no later sequences were assigned. That
+    /// avoids a gap, which would take an epoch bump.
+    pub(super) fn reclaim_sequences(&mut self, batch: &Batch) {
+        if let Some(stamp) = batch.stamp
+            && self.identity == Some(Identity::of(stamp))
+            && stamp.sequence.plus(batch.count().cast_signed()) == self.next_sequence
+        {
+            self.next_sequence = stamp.sequence;
+        }
+    }
+
+    /// After a gap, restarts the sequences in a new epoch once nothing is in flight. An idempotent producer
+    /// may bump its epoch locally (KIP-360).
+    fn maybe_bump_epoch(&mut self, producer: &mut Option<Identity>) {
+        if !self.needs_epoch_bump || !self.in_flight.is_empty() {
+            return;
+        }
+        self.needs_epoch_bump = false;
+
+        // If they differ, another partition has bumped the epoch already, and this one adopts that.
+        if self.identity == *producer {
+            *producer = producer.and_then(Identity::with_next_epoch);
+            if let Some(Identity { id, epoch }) = *producer {
+                tracing::info!("producer {id}: resetting sequences in epoch {epoch}");
+            }
+        }
+
+        self.identity = *producer;
+        self.next_sequence = Sequence(0);
+        self.latest.clear();
+        self.established = false;
+        for batch in &mut self.to_retry {
+            batch.stamp = None;
+        }
+    }
+
+    /// Returns which batch may be sent, if any. If one waits only for its backoff or linger time, the plan
+    /// gets a wake-up for it.
+    fn next_to_send(
+        &self,
+        rules: &Rules,
+        flush_upto: Option<u64>,
+        now: Instant,
+        find_leader: impl FnOnce() -> Option<BrokerId>,
+        short_of_memory: bool,
+        plan: &mut Plan,
+    ) -> Option<Next> {
+        if self.needs_epoch_bump {
+            return None;
+        }
+
+        // Retries go first and one at a time, which preserves the order.
+        if let Some(retry) = self.to_retry.front() {
+            if !self.in_flight.is_empty() {
+                return None;
+            }
+            // A new leader is tried without a backoff.
+            let leader_changed = find_leader().is_some_and(|leader| Some(leader) != retry.last_broker);
+            if let Some(backoff_end) = retry.not_before
+                && backoff_end > now
+                && !leader_changed
+            {
+                plan.wake_no_later_than(backoff_end);
+                return None;
+            }
+            return Some(Next::Retry);
+        }
+
+        let max_in_flight = if rules.pipelines(self.established) { rules.max_in_flight } else { 1 };
+        if self.in_flight.len() >= max_in_flight || self.would_outrun_retry() {
+            return None;
+        }
+        if !self.full.is_empty() {
+            return Some(Next::Full);
+        }
+
+        let open = self.open.as_ref()?;
+        let linger_end = open.created + rules.linger;
+        let is_flushed = flush_upto.is_some_and(|upto| open.order.number <= upto);
+        if linger_end <= now || short_of_memory || is_flushed {
+            return Some(Next::Open);
+        }
+        plan.wake_no_later_than(linger_end);
+        None
+    }
+
+    fn peek(&self, next: Next) -> Option<&Batch> {
+        match next {
+            Next::Retry => self.to_retry.front(),
+            Next::Full => self.full.front(),
+            Next::Open => self.open.as_ref(),
+        }
+    }
+
+    fn take(&mut self, next: Next) -> Option<Batch> {
+        match next {
+            Next::Retry => self.to_retry.pop_front(),
+            Next::Full => self.full.pop_front(),
+            Next::Open => self.open.take(),
+        }
+    }
+
+    /// Removes all batches that are not in flight, oldest first.
+    fn drain_queued(&mut self) -> impl Iterator<Item = Batch> {
+        self.to_retry.drain(..).chain(self.full.drain(..)).chain(self.open.take())
+    }
+
+    /// Inserts a batch among those that await a retry, in send order.
+    pub(super) fn insert_retry(&mut self, batch: Batch) {
+        let position = self.to_retry.partition_point(|other| other.order < batch.order);
+        self.to_retry.insert(position, batch);
+    }
+
+    /// The number of records without a result. A batch that timed out in flight has its result already.
+    fn unresolved_records(&self) -> u64 {
+        let queued = self.to_retry.iter().chain(&self.full).chain(&self.open);
+        let queued_records: u64 = queued.map(|batch| u64::from(batch.count())).sum();
+
+        let in_flight = self.in_flight.iter().filter(|flight| !flight.outcome.is_settled());
+        let in_flight_records: u64 = in_flight.map(|flight| u64::from(flight.count)).sum();
+        queued_records + in_flight_records
+    }
+
+    /// Whether one more batch would push one that is still in flight out of the five that the leader
+    /// remembers for deduplication. Limiting the number in flight is not enough:
     ///
     /// 1. The old leader replicates a batch, but is slow to respond that it no longer leads.
     /// 2. The new leader stores five more, one after the other.
@@ -623,7 +757,7 @@ impl Queue {
 
     /// The creation time of the oldest incomplete batch.
     fn oldest(&self) -> Option<Instant> {
-        let waiting = self.again.front().into_iter().chain(self.full.front()).chain(&self.open);
+        let waiting = self.to_retry.front().into_iter().chain(self.full.front()).chain(&self.open);
         let unsettled = self.in_flight.iter().filter(|flight| !flight.outcome.is_settled());
         waiting.map(|batch| batch.created).chain(unsettled.map(|flight| flight.created)).min()
     }

@@ -11,8 +11,14 @@ use super::delivery::{Delivery, Outcome};
 use crate::config::Compression;
 use crate::record::Record;
 
-/// The send order of a batch: its creation number and, after a split, the index of its first record.
-pub(crate) type Order = (u64, u32);
+/// Identifies a batch, and sorts batches in the order in which they must be sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Order {
+    /// Counts the producer's batches as they are created. The parts of a split batch share its number.
+    pub(crate) number: u64,
+    /// The index that the first record had in the original batch. It is 0 unless that was split.
+    pub(crate) first_record: u32,
+}
 
 /// A batch and its delivery state.
 #[derive(Debug)]
@@ -22,16 +28,18 @@ pub(crate) struct Batch {
     pub(crate) topic_id: Uuid,
     pub(crate) partition: PartitionIndex,
     pub(crate) order: Order,
+    /// The failed attempts and the result, shared with each record's [`Delivery`].
     pub(crate) outcome: Arc<Outcome>,
     /// When the first record was appended.
     pub(crate) created: Instant,
     /// Bytes of `buffer.memory` that it holds.
     pub(crate) reserved: usize,
     /// The number of attempts that count towards `retries`.
-    pub(crate) tries: u32,
-    /// The broker that was tried last, and how often in a row.
-    pub(crate) tried: Option<BrokerId>,
-    pub(crate) tries_there: u32,
+    pub(crate) attempts: u32,
+    /// The broker of the latest attempt.
+    pub(crate) last_broker: Option<BrokerId>,
+    /// The number of consecutive attempts at that broker. The backoff grows with it.
+    pub(crate) attempts_at_last_broker: u32,
     /// The end of the retry backoff.
     pub(crate) not_before: Option<Instant>,
     /// Id, epoch and first sequence, once it was sent by an idempotent producer.
@@ -42,7 +50,9 @@ pub(crate) struct Batch {
 
 #[derive(Debug)]
 enum Content {
+    /// Records can still be added.
     Open(BatchBuilder),
+    /// The batch in wire format, and the producer id, epoch and sequence that its header holds.
     Encoded { bytes: Bytes, stamp: Option<ProducerStamp> },
 }
 
@@ -63,9 +73,9 @@ impl Batch {
             order,
             created: now,
             reserved: 0,
-            tries: 0,
-            tried: None,
-            tries_there: 0,
+            attempts: 0,
+            last_broker: None,
+            attempts_at_last_broker: 0,
             not_before: None,
             stamp: None,
             content: Content::Open(BatchBuilder::with_capacity(capacity)),
@@ -81,6 +91,7 @@ impl Batch {
         Delivery::new(self.outcome.clone(), index, timestamp)
     }
 
+    /// Adds a record without creating a delivery or reserving memory. The batch must not be encoded yet.
     fn push_parts(
         &mut self,
         timestamp: WallMs,
@@ -99,7 +110,7 @@ impl Batch {
         self.count
     }
 
-    /// The uncompressed size in bytes.
+    /// The size in bytes: uncompressed until the batch is encoded, and as it is sent afterwards.
     pub(crate) fn size(&self) -> usize {
         match &self.content {
             Content::Open(builder) => builder.size(),
@@ -114,7 +125,8 @@ impl Batch {
         }
     }
 
-    /// Encodes the batch with its current producer id, epoch and sequence.
+    /// Encodes the batch with its current producer id, epoch and sequence. Only the first call compresses. A
+    /// retry reuses those bytes, with a new header if the epoch was bumped.
     ///
     /// # Errors
     /// Compression fails.
@@ -130,21 +142,25 @@ impl Batch {
         Ok(encoded)
     }
 
-    /// Splits an oversized batch in two and redirects its deliveries. Returns `None` for a single record.
+    /// Copies the records of an oversized batch into two new batches, which take over its buffer memory. The
+    /// caller redirects the deliveries. Returns `None` for a single record, or if encoding or decoding fails.
     pub(crate) fn split(&mut self, compression: Compression) -> Option<[Batch; 2]> {
-        let at = self.count / 2;
-        if at == 0 {
+        let middle = self.count / 2;
+        if middle == 0 {
             return None;
         }
         let bytes = self.encode(compression).ok()?;
-        let half = |first: u32| {
-            let order = (self.order.0, self.order.1 + first);
+
+        // The halves keep the creation time, and with it the delivery deadline.
+        let half_from = |index: u32| {
+            let order = Order { first_record: self.order.first_record + index, ..self.order };
             Batch::new(self.topic.clone(), self.partition, order, self.created, 0)
         };
-        let mut halves = [half(0), half(at)];
+        let mut first = half_from(0);
+        let mut second = half_from(middle);
         for (index, record) in (0_u32..).zip(Records::of(&bytes).ok()?) {
             let record = record.ok()?;
-            let half = &mut halves[usize::from(index >= at)];
+            let half = if index < middle { &mut first } else { &mut second };
             half.push_parts(
                 WallMs(record.timestamp),
                 record.key.as_deref(),
@@ -152,11 +168,12 @@ impl Batch {
                 &record.headers,
             );
         }
+
         // The halves' reservations must add up to the original.
-        halves[0].reserved = self.reserved / 2;
-        halves[1].reserved = self.reserved - halves[0].reserved;
+        first.reserved = self.reserved / 2;
+        second.reserved = self.reserved - first.reserved;
         self.reserved = 0;
-        Some(halves)
+        Some([first, second])
     }
 }
 
@@ -168,7 +185,8 @@ mod tests {
     use super::*;
 
     fn batch(values: &[&'static str]) -> Batch {
-        let mut batch = Batch::new("t".into(), PartitionIndex(0), (1, 0), Instant::now(), 0);
+        let order = Order { number: 1, first_record: 0 };
+        let mut batch = Batch::new("t".into(), PartitionIndex(0), order, Instant::now(), 0);
         for value in values {
             drop(batch.push(&Record::to("t").value(*value).header("h", "x"), WallMs(7), 10));
         }

@@ -1,11 +1,14 @@
 //! Handles produce results: completes, retries or fails each batch.
+//!
+//! This is the part of the accumulator that runs when a Produce request ends. A batch's `stamp` is its
+//! producer id, epoch and first sequence, which it has only with idempotence.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode, Offset, WallMs};
 use tokio::time::Instant;
 
-use super::accumulator::{Accumulator, Queue, reclaim_sequences};
+use super::accumulator::{Accumulator, Identity, QueueKey};
 use super::batch::Batch;
 use super::delivery::BatchResult;
 use super::failure::{Attempt, AttemptOutcome, GaveUp};
@@ -13,8 +16,8 @@ use crate::config::Acks;
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
 use crate::metadata::ClusterView;
 
-/// The backoff is divided by this after a leader change.
-const ELECTION_PART: u32 = 8;
+/// The backoff is divided by this after an error that usually clears within milliseconds.
+const SHORT_BACKOFF_DIVISOR: u32 = 8;
 
 /// The result of sending one batch.
 #[derive(Debug, Clone)]
@@ -59,51 +62,58 @@ pub(crate) struct Settled {
 
 /// What to do with a batch that was not stored.
 enum RetryDecision {
-    Again { pause: bool },
+    RetryAfterBackoff,
+    RetryWithoutBackoff,
+    /// The batch is too large, so its halves are sent instead.
     Split,
     GiveUp(GaveUp),
 }
 
 impl Accumulator {
-    /// Handles a completed request.
+    /// Applies the result of each batch in a request. Returns what the sender must do as a consequence.
     pub(crate) fn complete(&mut self, done: Done, view: &ClusterView, now: Instant) -> Settled {
         if let Some(count) = self.in_flight.get_mut(&done.broker) {
             *count = count.saturating_sub(1);
         }
-        let mut settled = Settled::default();
         // No batch of the request is in flight any more, whatever its result.
         for (batch, _) in &done.batches {
-            if let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) {
+            if let Some(queue) = self.queues.get_mut(&QueueKey::of(batch)) {
                 queue.in_flight.retain(|flight| flight.order != batch.order);
             }
         }
-        for (batch, reported) in done.batches {
-            self.complete_batch(done.broker, batch, reported, view, now, &mut settled);
+
+        let mut settled = Settled::default();
+        for (batch, response) in done.batches {
+            self.complete_batch(done.broker, batch, response, view, now, &mut settled);
         }
         settled
     }
 
+    /// Completes a batch that is stored or cannot be encoded. Any other response is a failed attempt.
     fn complete_batch(
         &mut self,
         broker: BrokerId,
-        mut batch: Batch,
-        reported: BatchResponse,
+        batch: Batch,
+        response: BatchResponse,
         view: &ClusterView,
         now: Instant,
         settled: &mut Settled,
     ) {
-        let outcome = match reported {
+        let outcome = match response {
             BatchResponse::Stored { base, append_time } => {
                 if self.rules.acks == Acks::None {
                     self.fail_overtaken(&batch, view, settled);
                 }
-                return self.stored(&batch, BatchResult::Stored { base, append_time }, settled);
+                self.mark_delivered(&batch, BatchResult::Stored { base, append_time }, settled);
+                return;
             }
+            // An earlier attempt stored the batch, at an offset that is not known.
             BatchResponse::Refused { error, .. } if error.code == ErrorCode::DuplicateSequenceNumber => {
-                return self.stored(&batch, BatchResult::Stored { base: None, append_time: None }, settled);
+                self.mark_delivered(&batch, BatchResult::Stored { base: None, append_time: None }, settled);
+                return;
             }
             BatchResponse::Refused { error, base } => {
-                let may_be_stored = base.is_some() || appended_before(error.code);
+                let may_be_stored = base.is_some() || may_follow_append(error.code);
                 AttemptOutcome::Refused { error, may_be_stored }
             }
             BatchResponse::NoAnswer(error) => AttemptOutcome::NoAnswer(error),
@@ -114,23 +124,39 @@ impl Accumulator {
                 return;
             }
         };
+        self.handle_failed_attempt(broker, batch, outcome, view, now, settled);
+    }
+
+    /// Records a failed attempt, and then retries, splits or fails the batch.
+    fn handle_failed_attempt(
+        &mut self,
+        broker: BrokerId,
+        mut batch: Batch,
+        outcome: AttemptOutcome,
+        view: &ClusterView,
+        now: Instant,
+        settled: &mut Settled,
+    ) {
         settled.refresh |= match &outcome {
             AttemptOutcome::Refused { error, .. } => refreshes_metadata(error.code),
+            // A broker that cannot be reached may have lost its leadership.
             _ => true,
         };
-        let retry_decision = self.retry_decision(&mut batch, &outcome);
-        let pause_for = self.pause_after(&batch, &outcome);
-        batch.outcome.note(Attempt { at: SystemTime::now(), broker: Some(broker), outcome });
-        match retry_decision {
-            // The batch expired in flight and keeps that result.
-            _ if batch.outcome.is_settled() => {
-                settled.released += batch.reserved;
-                self.take_back_sequences(&batch);
-            }
-            RetryDecision::Again { pause } => {
-                batch.not_before = pause.then(|| now + pause_for);
-                self.put_back(batch);
-            }
+
+        let decision = self.decide_retry(&mut batch, &outcome);
+        let backoff = self.backoff_after(&batch, &outcome);
+        batch.outcome.add_attempt(Attempt::ended_now(Some(broker), outcome));
+
+        // The batch timed out in flight, or the producer was closed. It keeps that result.
+        if batch.outcome.is_settled() {
+            settled.released += batch.reserved;
+            self.reclaim_sequences_if_not_stored(&batch);
+            return;
+        }
+
+        match decision {
+            RetryDecision::RetryAfterBackoff => self.reenqueue(batch, Some(now + backoff)),
+            RetryDecision::RetryWithoutBackoff => self.reenqueue(batch, None),
             RetryDecision::Split => self.split(batch, view, settled),
             RetryDecision::GiveUp(why) => {
                 settled.released += batch.reserved;
@@ -139,11 +165,13 @@ impl Accumulator {
         }
     }
 
-    /// Without sequences, a batch that found no connection cannot be sent once a later one has found one.
+    /// With acks=0, fails the batches before `sent` that await a retry because they found no connection.
+    /// They have no sequences, so the leader would store them out of order.
     fn fail_overtaken(&mut self, sent: &Batch, view: &ClusterView, settled: &mut Settled) {
-        let Some(queue) = self.queues.get_mut(&(sent.partition, sent.topic.clone())) else { return };
-        let count = queue.again.partition_point(|it| it.order < sent.order);
-        let overtaken: Vec<Batch> = queue.again.drain(..count).collect();
+        let Some(queue) = self.queues.get_mut(&QueueKey::of(sent)) else { return };
+        let count = queue.to_retry.partition_point(|batch| batch.order < sent.order);
+        let overtaken: Vec<Batch> = queue.to_retry.drain(..count).collect();
+
         for batch in overtaken {
             settled.released += batch.reserved;
             self.fail(&batch, GaveUp::Retries, view);
@@ -151,104 +179,114 @@ impl Accumulator {
     }
 
     /// The backoff, which grows with consecutive failures at the same broker.
-    fn pause_after(&self, batch: &Batch, outcome: &AttemptOutcome) -> Duration {
-        let pause = self.rules.backoff.pause(batch.tries_there.saturating_sub(1));
+    fn backoff_after(&self, batch: &Batch, outcome: &AttemptOutcome) -> Duration {
+        let normal = self.rules.backoff.pause(batch.attempts_at_last_broker.saturating_sub(1));
+
         // An election or a transaction marker usually reaches all brokers within milliseconds.
         let clears_soon = matches!(outcome, AttemptOutcome::Refused { error, .. }
             if matches!(error.code, ErrorCode::NotLeaderOrFollower | ErrorCode::ConcurrentTransactions));
-        // Retrying sooner must not mean giving up sooner, as it would with few `retries`.
-        let short = pause / ELECTION_PART;
-        let retries_left = self.rules.retries.saturating_sub(batch.tries);
-        if clears_soon && short.saturating_mul(retries_left) >= self.rules.delivery_timeout {
-            short
-        } else {
-            pause
+        if !clears_soon {
+            return normal;
         }
+
+        // Retrying sooner must not mean giving up sooner, as it would with few `retries`.
+        let short = normal / SHORT_BACKOFF_DIVISOR;
+        let retries_left = self.rules.retries.saturating_sub(batch.attempts);
+        let retries_outlast_timeout = short.saturating_mul(retries_left) >= self.rules.delivery_timeout;
+        if retries_outlast_timeout { short } else { normal }
     }
 
-    fn stored(&mut self, batch: &Batch, verdict: BatchResult, settled: &mut Settled) {
+    /// Resolves the deliveries of a stored batch, unless it has timed out in flight, and frees its memory.
+    fn mark_delivered(&mut self, batch: &Batch, result: BatchResult, settled: &mut Settled) {
         settled.released += batch.reserved;
-        if batch.outcome.complete(verdict) {
+        let is_first_result = batch.outcome.complete(result);
+        if is_first_result {
             self.report.delivered += u64::from(batch.count());
         }
         self.unresolved.remove(&batch.order);
-        let stamp = batch.stamp.map(|stamp| (stamp.id, stamp.epoch));
-        if let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone()))
-            && stamp.is_some()
-            && queue.identity == stamp
+
+        // The leader knows which sequence comes next in this epoch, so several batches may be in flight.
+        if let Some(queue) = self.queues.get_mut(&QueueKey::of(batch))
+            && let Some(stamp) = batch.stamp
+            && queue.identity == Some(Identity::of(stamp))
         {
             queue.established = true;
         }
     }
 
-    /// As in the Java client, neither a split nor a wait for a connection uses up a retry.
-    fn retry_decision(&mut self, batch: &mut Batch, outcome: &AttemptOutcome) -> RetryDecision {
-        let error = match outcome {
+    /// Decides what follows a failed attempt. It may also uncount the attempt, or request an epoch bump.
+    fn decide_retry(&mut self, batch: &mut Batch, outcome: &AttemptOutcome) -> RetryDecision {
+        // As in the Java client, neither a split nor a wait for a connection uses up a retry.
+        match outcome {
             AttemptOutcome::Refused { error, .. }
                 if matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
                     && batch.count() > 1 =>
             {
                 return RetryDecision::Split;
             }
-            AttemptOutcome::Refused { error, .. } => Some(error),
             AttemptOutcome::NotSent(error) if error.is_retriable() && self.rules.retries > 0 => {
-                batch.tries -= 1;
-                return RetryDecision::Again { pause: true };
+                batch.attempts -= 1;
+                return RetryDecision::RetryAfterBackoff;
             }
             AttemptOutcome::NotSent(Error::Unsupported { .. }) => {
                 return RetryDecision::GiveUp(GaveUp::Refused);
             }
-            _ => None,
-        };
+            _ => {}
+        }
+
         if self.rules.acks == Acks::None {
             // The outcome of the earlier attempt cannot be determined.
             return RetryDecision::GiveUp(GaveUp::Retries);
         }
-        if batch.tries > self.rules.retries {
-            return RetryDecision::GiveUp(if self.rules.retries == 0 {
-                GaveUp::Refused
-            } else {
-                GaveUp::Retries
-            });
+        if batch.attempts > self.rules.retries {
+            let why = if self.rules.retries == 0 { GaveUp::Refused } else { GaveUp::Retries };
+            return RetryDecision::GiveUp(why);
         }
-        let Some(error) = error else { return RetryDecision::Again { pause: true } };
+
+        let AttemptOutcome::Refused { error, .. } = outcome else { return RetryDecision::RetryAfterBackoff };
         match error.code {
             ErrorCode::OutOfOrderSequenceNumber
             | ErrorCode::InvalidProducerEpoch
             | ErrorCode::UnknownProducerId
                 if batch.stamp.is_some() =>
             {
-                self.out_of_order(batch)
+                self.handle_sequence_gap(batch)
             }
-            code if is_retriable(code) => RetryDecision::Again { pause: true },
+            code if is_retriable(code) => RetryDecision::RetryAfterBackoff,
             _ => RetryDecision::GiveUp(GaveUp::Refused),
         }
     }
 
-    /// Handles a sequence gap. If earlier batches await a retry, they will fill it. Otherwise no later batch
+    /// Handles a batch whose sequence or epoch the leader did not expect.
+    ///
+    /// If earlier batches are in flight or await a retry, they will fill the gap. Otherwise no later batch
     /// of this epoch can be stored, so the sequences must restart. In a transaction, that takes an abort.
-    fn out_of_order(&mut self, batch: &Batch) -> RetryDecision {
-        let again = RetryDecision::Again { pause: false };
-        let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) else { return again };
-        let stamp = batch.stamp.map(|stamp| (stamp.id, stamp.epoch));
-        let earlier = queue.again.iter().map(|other| other.order);
-        let earlier = earlier.chain(queue.in_flight.iter().map(|flight| flight.order));
-        if stamp == queue.identity && earlier.min().is_none_or(|first| first > batch.order) {
+    fn handle_sequence_gap(&mut self, batch: &Batch) -> RetryDecision {
+        let Some(queue) = self.queues.get_mut(&QueueKey::of(batch)) else {
+            return RetryDecision::RetryWithoutBackoff;
+        };
+        let is_current_epoch = batch.stamp.map(Identity::of) == queue.identity;
+        let is_oldest = queue.to_retry.iter().all(|other| other.order > batch.order)
+            && queue.in_flight.iter().all(|other| other.order > batch.order);
+
+        if is_current_epoch && is_oldest {
             if self.rules.transactions.is_some() {
                 return RetryDecision::GiveUp(GaveUp::Refused);
             }
-            queue.raise_epoch = true;
+            queue.needs_epoch_bump = true;
         }
-        again
+        RetryDecision::RetryWithoutBackoff
     }
 
-    fn put_back(&mut self, batch: Batch) {
-        if let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) {
-            insert(queue, batch);
+    /// Queues a batch for a retry. `not_before` is the end of its backoff, if it has one.
+    fn reenqueue(&mut self, mut batch: Batch, not_before: Option<Instant>) {
+        batch.not_before = not_before;
+        if let Some(queue) = self.queues.get_mut(&QueueKey::of(&batch)) {
+            queue.insert_retry(batch);
         }
     }
 
-    /// Splits an oversized batch and queues both halves.
+    /// Splits an oversized batch and queues both halves, or fails the batch if it cannot be split.
     fn split(&mut self, mut batch: Batch, view: &ClusterView, settled: &mut Settled) {
         let Some(mut halves) = batch.split(self.rules.compression) else {
             settled.released += batch.reserved;
@@ -256,34 +294,34 @@ impl Accumulator {
             return;
         };
         tracing::info!("{}-{}: splitting a batch that was too large", batch.topic, batch.partition);
-        let Some(queue) = self.queues.get_mut(&(batch.partition, batch.topic.clone())) else { return };
-        if let Some(mut stamp) = batch.stamp.filter(|_| self.rules.transactions.is_some()) {
+
+        let Some(queue) = self.queues.get_mut(&QueueKey::of(&batch)) else { return };
+        if self.rules.transactions.is_some()
+            && let Some(mut stamp) = batch.stamp
+        {
             // A transaction cannot restart its sequences, so the halves keep those of the batch.
             for half in &mut halves {
                 half.stamp = Some(stamp);
                 stamp.sequence = stamp.sequence.plus(half.count().cast_signed());
             }
         } else {
-            reclaim_sequences(queue, &batch);
+            queue.reclaim_sequences(&batch);
         }
+
         self.unresolved.remove(&batch.order);
         let outcomes = [halves[0].outcome.clone(), halves[1].outcome.clone()];
         for half in halves {
             self.unresolved.insert(half.order);
-            insert(queue, half);
+            queue.insert_retry(half);
         }
+
+        // This redirects each record's delivery to the half that holds the record.
         batch.outcome.complete(BatchResult::Split { at: batch.count() / 2, halves: outcomes });
     }
 }
 
-/// Inserts a batch into the retry queue in send order.
-fn insert(queue: &mut Queue, batch: Batch) {
-    let at = queue.again.partition_point(|other| other.order < batch.order);
-    queue.again.insert(at, batch);
-}
-
 /// Whether a leader can return this code after appending the batch.
-fn appended_before(code: ErrorCode) -> bool {
+fn may_follow_append(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::RequestTimedOut

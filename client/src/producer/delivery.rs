@@ -26,7 +26,10 @@ pub struct Stored {
 impl fmt::Display for Stored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)?;
-        self.offset.map_or(Ok(()), |offset| write!(f, " at offset {offset}"))
+        if let Some(offset) = self.offset {
+            write!(f, " at offset {offset}")?;
+        }
+        Ok(())
     }
 }
 
@@ -51,7 +54,7 @@ pub(crate) enum BatchResult {
     },
 }
 
-/// The attempts and final result of a batch.
+/// The attempts and final result of a batch, shared by the producer's tasks and each record's [`Delivery`].
 #[derive(Debug)]
 pub(crate) struct Outcome {
     topic: Arc<str>,
@@ -61,12 +64,15 @@ pub(crate) struct Outcome {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The final result. It is set once and never changes.
     verdict: Option<BatchResult>,
+    /// The failed attempts.
     history: History,
     /// Whether the latest attempt was sent.
     sent: bool,
     /// Whether the batch was abandoned and must not be sent.
     given_up: bool,
+    /// One slot for each delivery that has waited for the result. It is `None` if that was dropped.
     wakers: Vec<Option<Waker>>,
 }
 
@@ -80,7 +86,7 @@ impl Outcome {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts an attempt.
+    /// Starts an attempt, which counts as not sent until [`Outcome::mark_sent`].
     pub(crate) fn begin_attempt(&self) {
         self.state().sent = false;
     }
@@ -93,6 +99,9 @@ impl Outcome {
     }
 
     /// Abandons the batch. Returns whether the latest attempt was sent; if not, it never will be.
+    ///
+    /// This and [`Outcome::mark_sent`] take the same lock, so a batch reported as not stored cannot be
+    /// sent afterwards by a worker that was still connecting.
     pub(crate) fn give_up(&self) -> bool {
         let mut state = self.state();
         state.given_up = true;
@@ -100,7 +109,7 @@ impl Outcome {
     }
 
     /// Records a failed attempt.
-    pub(crate) fn note(&self, attempt: Attempt) {
+    pub(crate) fn add_attempt(&self, attempt: Attempt) {
         self.state().history.add(attempt);
     }
 
@@ -109,13 +118,14 @@ impl Outcome {
         self.state().history.clone()
     }
 
-    /// Sets the result. Returns `false` if one was already set.
-    pub(crate) fn complete(&self, verdict: BatchResult) -> bool {
+    /// Sets the result and wakes the deliveries. Returns `false`, and does nothing, if one was already set.
+    pub(crate) fn complete(&self, result: BatchResult) -> bool {
         let mut state = self.state();
         if state.verdict.is_some() {
             return false;
         }
-        state.verdict = Some(verdict);
+        state.verdict = Some(result);
+
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
         wakers.into_iter().flatten().for_each(Waker::wake);
@@ -135,8 +145,11 @@ impl Outcome {
 #[must_use = "a delivery that is not awaited hides whether the record was stored"]
 pub struct Delivery {
     outcome: Arc<Outcome>,
+    /// The record's position in its batch.
     index: u32,
+    /// This future's position in `State::wakers`, once it has had to wait.
     slot: Option<usize>,
+    /// The timestamp that the producer gave the record.
     timestamp: WallMs,
 }
 
@@ -150,6 +163,7 @@ impl Delivery {
         self.outcome.partition
     }
 
+    /// Derives this record's offset and timestamp from those of its batch.
     fn stored(&self, base: Option<Offset>, append_time: Option<WallMs>) -> Stored {
         Stored {
             topic: self.outcome.topic.clone(),
@@ -180,21 +194,23 @@ impl Future for Delivery {
                     return Poll::Pending;
                 }
                 Some(BatchResult::Stored { base, append_time }) => {
-                    let (base, append_time) = (*base, *append_time);
+                    let base = *base;
+                    let append_time = *append_time;
                     drop(state);
                     return Poll::Ready(Ok(this.stored(base, append_time)));
                 }
                 Some(BatchResult::Failed(error)) => return Poll::Ready(Err(error.clone())),
                 Some(BatchResult::Split { at, halves }) => {
-                    let second = this.index >= *at;
-                    let half = halves[usize::from(second)].clone();
-                    let at = *at;
+                    // Follow the record into its half, which may have been split again.
+                    let half = if this.index < *at {
+                        halves[0].clone()
+                    } else {
+                        this.index -= *at;
+                        halves[1].clone()
+                    };
                     drop(state);
                     this.outcome = half;
                     this.slot = None;
-                    if second {
-                        this.index -= at;
-                    }
                 }
             }
         }
@@ -204,7 +220,8 @@ impl Future for Delivery {
 impl Drop for Delivery {
     fn drop(&mut self) {
         if let Some(slot) = self.slot {
-            // The waker list is cleared on completion.
+            // The slot is emptied, not removed, because other deliveries hold positions in the list. It is
+            // missing if the batch has completed.
             if let Some(waker) = self.outcome.state().wakers.get_mut(slot) {
                 *waker = None;
             }

@@ -26,11 +26,18 @@ impl Durability {
     }
 }
 
+#[derive(Debug)]
+struct Entry {
+    durability: Durability,
+    /// When the settings were fetched, or a refresh was last claimed.
+    refreshed_at: Instant,
+}
+
 /// The cached settings by topic.
 #[derive(Debug, Default)]
 pub(crate) struct DurabilityCache {
-    known: Mutex<BTreeMap<String, (Durability, Instant)>>,
-    /// Topics whose check has started or finished.
+    known: Mutex<BTreeMap<String, Entry>>,
+    /// Topics whose settings a background task is fetching or has fetched.
     claimed: Mutex<BTreeSet<String>>,
 }
 
@@ -38,27 +45,30 @@ impl DurabilityCache {
     /// Returns the cached settings.
     pub(crate) fn get(&self, topic: &str) -> Option<Durability> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(topic).map(|(durability, _)| *durability)
+        known.get(topic).map(|entry| entry.durability)
     }
 
     /// Whether the entry is missing or older than `max_age`. The caller must then refresh it; other callers
-    /// see it as fresh for another `max_age`.
-    pub(crate) fn is_due(&self, topic: &str, max_age: Duration) -> bool {
+    /// see an existing entry as fresh for another `max_age`.
+    pub(crate) fn claim_refresh(&self, topic: &str, max_age: Duration) -> bool {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        match known.get_mut(topic) {
-            None => true,
-            Some((_, requested)) if requested.elapsed() < max_age => false,
-            Some((_, requested)) => {
-                *requested = Instant::now();
-                true
-            }
+        let Some(entry) = known.get_mut(topic) else { return true };
+
+        let is_stale = entry.refreshed_at.elapsed() >= max_age;
+        if is_stale {
+            entry.refreshed_at = Instant::now();
         }
+        is_stale
     }
 
-    /// Claims the check of a topic. Returns `true` for the first caller only.
+    /// Returns `true` for the first caller only, which must then fetch the topic's settings.
     pub(crate) fn claim_check(&self, topic: &str) -> bool {
         let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
-        !claimed.contains(topic) && claimed.insert(topic.to_owned())
+        // Looking first avoids copying the name for every batch.
+        if claimed.contains(topic) {
+            return false;
+        }
+        claimed.insert(topic.to_owned())
     }
 
     /// Releases the claim after a failed check, so that it is retried.
@@ -72,8 +82,9 @@ impl DurabilityCache {
         let view = shared.metadata_cache.view();
         let replicas = view.partition(topic, PartitionIndex::ZERO).map_or(1, |known| known.replicas.len());
         let durability = Durability { configured, replicas: u16::try_from(replicas).unwrap_or(u16::MAX) };
+
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.insert(topic.to_owned(), (durability, Instant::now()));
+        known.insert(topic.to_owned(), Entry { durability, refreshed_at: Instant::now() });
         Ok(durability)
     }
 }

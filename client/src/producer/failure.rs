@@ -51,6 +51,11 @@ pub struct Attempt {
 }
 
 impl Attempt {
+    pub(super) fn ended_now(broker: Option<BrokerId>, outcome: AttemptOutcome) -> Attempt {
+        Attempt { at: SystemTime::now(), broker, outcome }
+    }
+
+    /// Whether the leader may have appended the batch although this attempt failed.
     fn may_be_stored(&self) -> bool {
         match &self.outcome {
             AttemptOutcome::Refused { may_be_stored, .. } => *may_be_stored,
@@ -71,8 +76,11 @@ impl Attempt {
 /// All attempts of one batch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct History {
+    /// The failed attempts, oldest first.
     attempts: Vec<Attempt>,
+    /// How many were dropped to stay within [`MAX_ATTEMPTS_KEPT`].
     left_out: usize,
+    /// Whether any attempt, even a dropped one, may have stored the batch.
     may_be_stored: bool,
 }
 
@@ -80,13 +88,17 @@ impl History {
     /// Records an attempt. Consecutive attempts without a leader count as one.
     pub(crate) fn add(&mut self, attempt: Attempt) {
         self.may_be_stored |= attempt.may_be_stored();
-        if let (Some(last), AttemptOutcome::NoLeader) = (self.attempts.last_mut(), &attempt.outcome)
+
+        if matches!(attempt.outcome, AttemptOutcome::NoLeader)
+            && let Some(last) = self.attempts.last_mut()
             && matches!(last.outcome, AttemptOutcome::NoLeader)
         {
             last.at = attempt.at;
             return;
         }
+
         if self.attempts.len() == MAX_ATTEMPTS_KEPT {
+            // Keep the first attempt, and drop the oldest after it.
             self.attempts.remove(1);
             self.left_out += 1;
         }
@@ -135,6 +147,7 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
+    /// Reads the state from the cached metadata. Returns `None` if the partition is not in it.
     pub(crate) fn of(
         view: &ClusterView,
         topic: &str,
@@ -160,6 +173,7 @@ impl fmt::Display for PartitionState {
         if let Some(epoch) = self.leader_epoch {
             write!(f, ", epoch {epoch}")?;
         }
+
         let isr: Vec<String> = self.isr.iter().map(BrokerId::to_string).collect();
         write!(f, ", ISR {}", isr.join(","))?;
         match self.min_isr {
@@ -228,9 +242,11 @@ impl ProduceError {
 
     /// Returns the code of the last broker error.
     pub fn kafka_code(&self) -> Option<ErrorCode> {
-        self.last_answer()
-            .map(|error| error.code)
-            .or_else(|| self.0.history.attempts.iter().rev().find_map(Attempt::code))
+        match self.last_answer() {
+            Some(error) => Some(error.code),
+            // Another request may have been refused, such as InitProducerId.
+            None => self.attempts().iter().rev().find_map(Attempt::code),
+        }
     }
 
     /// Whether sending the record again may succeed.
@@ -257,24 +273,28 @@ impl ProduceError {
         self.0.last_known.as_ref()
     }
 
+    /// Describes the last attempt for the error message.
     fn cause(&self) -> String {
         let attempts = &self.0.history.attempts;
         let Some(last) = attempts.last() else {
             return "it was not sent".to_owned();
         };
-        let name = |broker: Option<BrokerId>| {
-            broker.map_or_else(|| "no broker".to_owned(), |id| format!("broker {id}"))
+        let broker = match last.broker {
+            Some(id) => format!("broker {id}"),
+            None => "no broker".to_owned(),
         };
+
         let current = match &last.outcome {
             AttemptOutcome::Refused { error, .. } => {
-                let same = attempts.iter().filter(|attempt| attempt.code() == Some(error.code)).count();
-                let times = if same > 1 { format!(", {same} times") } else { String::new() };
-                return format!("{} responded {}{times}", name(last.broker), explained(error));
+                let count = attempts.iter().filter(|attempt| attempt.code() == Some(error.code)).count();
+                let times = if count > 1 { format!(", {count} times") } else { String::new() };
+                return format!("{broker} responded {}{times}", explained(error));
             }
-            AttemptOutcome::NoAnswer(error) => format!("{} did not respond ({error})", name(last.broker)),
+            AttemptOutcome::NoAnswer(error) => format!("{broker} did not respond ({error})"),
             AttemptOutcome::NotSent(error) => error.to_string(),
             AttemptOutcome::NoLeader => "the partition has no leader".to_owned(),
         };
+
         // Include the last broker error even if a different failure followed.
         match self.last_answer() {
             Some(error) => format!("{current}; before that a broker responded {}", explained(error)),
@@ -300,7 +320,9 @@ impl fmt::Display for ProduceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Detail { topic, partition, why, last_known, .. } = &*self.0;
         write!(f, "{topic}-{partition}: ")?;
+
         match why {
+            // "Refused" would suggest that nothing is stored.
             GaveUp::Refused if self.persisted() == Persisted::Maybe => write!(f, "failed: {}", self.cause())?,
             GaveUp::Refused => write!(f, "refused: {}", self.cause())?,
             GaveUp::Deadline { limit } => {
@@ -310,6 +332,7 @@ impl fmt::Display for ProduceError {
             GaveUp::Closed => write!(f, "the producer was closed: {}", self.cause())?,
             GaveUp::Unsendable(reason) => f.write_str(reason)?,
         }
+
         if let Some(state) = last_known {
             write!(f, " [{state}]")?;
         }

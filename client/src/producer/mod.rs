@@ -1,4 +1,7 @@
 //! The producer. `send` validates and buffers a record, and returns a [`Delivery`] for the result.
+//!
+//! This file holds what runs in the caller's task: it waits for metadata and buffer memory, chooses the
+//! partition and appends the record to a batch in the accumulator. The task in `sender.rs` sends the batches.
 
 mod accumulator;
 mod batch;
@@ -21,7 +24,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{PartitionIndex, WallMs};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -122,6 +125,7 @@ pub enum EnqueueError {
     },
 }
 
+/// The end of the `BufferFull` message, which is empty if the call did not wait.
 fn waited(after: Duration) -> String {
     if after.is_zero() { String::new() } else { format!(", for {} ms", after.as_millis()) }
 }
@@ -155,6 +159,7 @@ impl EnqueueError {
 #[derive(Clone)]
 pub struct Producer {
     core: Arc<ProducerState>,
+    /// When the last clone drops it, the sender task flushes and exits.
     _stop: Arc<DropGuard>,
 }
 
@@ -164,6 +169,7 @@ impl Producer {
         Producer::with_rules(shared, rules)
     }
 
+    /// Creates a producer and spawns its sender task.
     fn with_rules(shared: Arc<Shared>, rules: Rules) -> Producer {
         let core = Arc::new(ProducerState {
             memory: Semaphore::new(shared.config.buffer_memory.min(Semaphore::MAX_PERMITS)),
@@ -171,11 +177,12 @@ impl Producer {
             rules,
             wake: Notify::new(),
             resolved: Notify::new(),
-            short: AtomicUsize::new(0),
+            memory_waiters: AtomicUsize::new(0),
             durability_cache: DurabilityCache::default(),
             closing: AtomicBool::new(false),
             shared,
         });
+
         let stop = CancellationToken::new();
         tokio::spawn(Sender::new(core.clone()).run(stop.clone()));
         Producer { core, _stop: Arc::new(stop.drop_guard()) }
@@ -190,10 +197,12 @@ impl Producer {
         // Yield periodically. Otherwise a send loop on a single-threaded runtime starves the sender until the
         // buffer is full.
         tokio::task::coop::consume_budget().await;
-        let size = self.check_size(&record)?;
+        let size = self.validate(&record)?;
+
+        // The view is a snapshot, so it is taken again after each wait. The first wait sets the deadline.
         let mut view = self.core.shared.metadata_cache.view();
         let mut deadline = None;
-        if self.known(&view, &record.topic).is_none() {
+        if self.writable_topic(&view, &record.topic).is_none() {
             deadline = Some(Instant::now() + self.core.shared.config.max_block);
             self.await_metadata(&record.topic).await?;
             view = self.core.shared.metadata_cache.view();
@@ -207,10 +216,12 @@ impl Producer {
             view = self.core.shared.metadata_cache.view();
         }
         self.check_durability(&record.topic)?;
-        if !self.reserve_now(size) {
+
+        if !self.try_reserve(size) {
             self.reserve(size, deadline).await?;
             view = self.core.shared.metadata_cache.view();
         }
+
         let Some(topic) = view.topic(&record.topic) else {
             self.core.release(size);
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
@@ -223,17 +234,20 @@ impl Producer {
     /// # Errors
     /// Fails as `send` does, and also when `send` would wait.
     pub fn try_send(&self, record: &Record) -> Result<Delivery, EnqueueError> {
-        let size = self.check_size(record)?;
+        let size = self.validate(record)?;
+
         let view = self.core.shared.metadata_cache.view();
-        let Some(topic) = self.known(&view, &record.topic) else {
+        let Some(topic) = self.writable_topic(&view, &record.topic) else {
+            // Fetch what is missing in the background, so that a later call can succeed.
             self.core.shared.metadata_cache.track(&record.topic, Interest::Write);
-            if view.topic(&record.topic).is_some() && self.core.durability_cache.claim_check(&record.topic) {
-                tokio::spawn(refresh_durability(self.core.clone(), record.topic.to_string()));
+            if view.topic(&record.topic).is_some() {
+                self.fetch_durability_once(&record.topic);
             }
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
         };
         self.check_durability(&record.topic)?;
-        if !self.reserve_now(size) {
+
+        if !self.try_reserve(size) {
             let limit = self.core.shared.config.buffer_memory;
             return Err(EnqueueError::BufferFull { limit, after: Duration::ZERO });
         }
@@ -244,7 +258,9 @@ impl Producer {
     pub async fn flush(&self) {
         let upto = self.core.accumulator().flush();
         self.core.wake.notify_one();
+
         loop {
+            // Register before the check, so that a batch that completes in between is not missed.
             let resolved = self.core.resolved.notified();
             tokio::pin!(resolved);
             resolved.as_mut().enable();
@@ -260,11 +276,13 @@ impl Producer {
         self.core.closing.store(true, Ordering::Release);
         // After a timeout, the remaining records are counted as given up.
         let _ = tokio::time::timeout(within, self.flush()).await;
+
         let view = self.core.shared.metadata_cache.view();
         let mut accumulator = self.core.accumulator();
         accumulator.close(&view);
         let report = accumulator.report();
         drop(accumulator);
+
         // Wake the clones that are waiting.
         self.core.memory.close();
         self.core.resolved.notify_waiters();
@@ -276,15 +294,18 @@ impl Producer {
         self.core.accumulator().waiting()
     }
 
-    fn check_size(&self, record: &Record) -> Result<usize, EnqueueError> {
+    /// Checks that the producer takes records and that this one is not too large. Returns the bytes of
+    /// buffer memory that it needs.
+    fn validate(&self, record: &Record) -> Result<usize, EnqueueError> {
         if self.core.closing.load(Ordering::Acquire) {
             return Err(EnqueueError::Closed);
         }
-        let size = record.size();
         let config = &self.core.shared.config;
         if !config.transactional_id.is_empty() && self.core.rules.transactions.is_none() {
             return Err(EnqueueError::NotTransactional);
         }
+
+        let size = record.size();
         for (key, limit) in
             [("max.request.size", config.max_request_size), ("buffer.memory", config.buffer_memory)]
         {
@@ -296,53 +317,61 @@ impl Producer {
     }
 
     /// Returns a topic's metadata if everything that a write needs is known.
-    fn known<'a>(&self, view: &'a ClusterView, topic: &str) -> Option<&'a TopicView> {
-        let config = &self.core.shared.config;
-        view.topic(topic).filter(|_| {
-            config.acks != Acks::All
-                || config.require_min_insync_replicas.is_none()
-                || self.core.durability_cache.get(topic).is_some()
-        })
+    fn writable_topic<'a>(&self, view: &'a ClusterView, topic: &str) -> Option<&'a TopicView> {
+        let metadata = view.topic(topic)?;
+        if self.must_fetch_min_isr(topic) { None } else { Some(metadata) }
     }
 
-    /// Waits for a topic's metadata and, if required, its min ISR.
+    /// Whether `require.min.insync.replicas` applies, and the topic's own setting is not known yet.
+    fn must_fetch_min_isr(&self, topic: &str) -> bool {
+        let config = &self.core.shared.config;
+        config.acks == Acks::All
+            && config.require_min_insync_replicas.is_some()
+            && self.core.durability_cache.get(topic).is_none()
+    }
+
+    /// Waits for a topic's metadata and, if required, its min ISR. Each may take up to `max.block.ms`.
     async fn await_metadata(&self, topic: &str) -> Result<(), EnqueueError> {
         let ProducerState { shared, durability_cache, .. } = &*self.core;
-        let config = &shared.config;
-        let named = |error: Error| EnqueueError::Metadata { topic: topic.to_owned(), error };
+        let max_block = shared.config.max_block;
+        let metadata_error = |error: Error| EnqueueError::Metadata { topic: topic.to_owned(), error };
+
         shared.metadata_cache.track(topic, Interest::Write);
         let what = || format!("finding topic {topic}");
-        let known =
-            shared.metadata_cache.find(what, config.max_block, |view| known_topic(view, topic).map(|_| ()));
-        known.await.map_err(named)?;
-        if config.acks == Acks::All
-            && config.require_min_insync_replicas.is_some()
-            && durability_cache.get(topic).is_none()
-        {
-            let requested =
-                tokio::time::timeout(config.max_block, durability_cache.fetch(shared, topic)).await;
-            let durability = requested
-                .map_err(|_| Error::TimedOut {
-                    what: format!("fetching min.insync.replicas of topic {topic}"),
-                    after: config.max_block,
-                    last: None,
-                })
-                .and_then(|durability| durability)
-                .map_err(named)?;
-            self.core.accumulator().durability(topic, durability.effective());
+        let found = shared.metadata_cache.find(what, max_block, |view| known_topic(view, topic).map(|_| ()));
+        found.await.map_err(metadata_error)?;
+
+        if self.must_fetch_min_isr(topic) {
+            let Ok(fetched) = tokio::time::timeout(max_block, durability_cache.fetch(shared, topic)).await
+            else {
+                let what = format!("fetching min.insync.replicas of topic {topic}");
+                return Err(metadata_error(Error::TimedOut { what, after: max_block, last: None }));
+            };
+            let durability = fetched.map_err(metadata_error)?;
+            self.core.accumulator().set_min_isr(topic, durability.effective());
         }
         Ok(())
     }
 
+    /// Fetches a topic's min ISR in the background, unless an earlier call has done so.
+    fn fetch_durability_once(&self, topic: &str) {
+        if self.core.durability_cache.claim_check(topic) {
+            tokio::spawn(refresh_durability(self.core.clone(), topic.to_owned()));
+        }
+    }
+
+    /// Refuses a topic whose effective min ISR is below `require.min.insync.replicas`. It decides by the
+    /// cached value, and refreshes a stale one in the background.
     fn check_durability(&self, topic: &str) -> Result<(), EnqueueError> {
         let config = &self.core.shared.config;
         let Some(required) = config.require_min_insync_replicas else { return Ok(()) };
         let Some(durability) = self.core.durability_cache.get(topic) else {
             return Err(EnqueueError::NotKnownYet { topic: topic.to_owned() });
         };
-        if self.core.durability_cache.is_due(topic, config.metadata_max_age) {
+        if self.core.durability_cache.claim_refresh(topic, config.metadata_max_age) {
             tokio::spawn(refresh_durability(self.core.clone(), topic.to_owned()));
         }
+
         let Durability { configured, replicas } = durability;
         let effective = durability.effective();
         if effective >= required {
@@ -357,22 +386,28 @@ impl Producer {
         })
     }
 
-    /// Reserves buffer memory without waiting.
-    fn reserve_now(&self, size: usize) -> bool {
+    /// Reserves buffer memory without waiting. Returns whether it succeeded.
+    fn try_reserve(&self, size: usize) -> bool {
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
-        self.core.memory.try_acquire_many(permits).map(SemaphorePermit::forget).is_ok()
+        let Ok(permit) = self.core.memory.try_acquire_many(permits) else { return false };
+        // The sender adds the permits back when the record's batch completes.
+        permit.forget();
+        true
     }
 
     /// Refreshes the metadata until a partition appears or it is clear that it was not just added.
     async fn await_partition(&self, topic: &str, partition: PartitionIndex, deadline: Instant) {
         let cache = &self.core.shared.metadata_cache;
-        let (mut updates, begun) = (cache.subscribe(), Instant::now());
-        // The next refresh to complete may have started before the partition was added.
-        let fresh = updates.borrow().tries + 2;
+        let mut updates = cache.subscribe();
+        let started = Instant::now();
+        // Wait for two refreshes: the next to complete may have started before the partition was added.
+        let conclusive_refresh = updates.borrow().tries + 2;
+
         let settled = updates.wait_for(|state| {
+            // This runs at once and after each refresh, so each refresh requests the next.
             cache.refresh();
-            state.view.partition(topic, partition).is_some()
-                || (state.tries >= fresh && begun.elapsed() >= METADATA_PROPAGATION)
+            let exists = state.view.partition(topic, partition).is_some();
+            exists || (state.tries >= conclusive_refresh && started.elapsed() >= METADATA_PROPAGATION)
         });
         // The caller reports a partition that is still missing.
         let _ = tokio::time::timeout_at(deadline, settled).await;
@@ -380,50 +415,50 @@ impl Producer {
 
     /// Waits for buffer memory, until `deadline` or for `max.block.ms` from now.
     async fn reserve(&self, size: usize, deadline: Option<Instant>) -> Result<(), EnqueueError> {
-        let ProducerState { memory, short, wake, shared, .. } = &*self.core;
+        let ProducerState { memory, memory_waiters, wake, shared, .. } = &*self.core;
         let deadline = deadline.unwrap_or_else(|| Instant::now() + shared.config.max_block);
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
-        /// Decrements the waiter count even if the future is dropped.
-        struct Short<'a>(&'a AtomicUsize);
-        impl Drop for Short<'_> {
-            fn drop(&mut self) {
-                self.0.fetch_sub(1, Ordering::Relaxed);
-            }
-        }
-        short.fetch_add(1, Ordering::Relaxed);
-        let _short = Short(short);
+
+        // While a caller waits, the sender ignores `linger.ms`, which frees memory sooner.
+        let _waiter = MemoryWaiter::register(memory_waiters);
         wake.notify_one();
+
         match tokio::time::timeout_at(deadline, memory.acquire_many(permits)).await {
             Ok(Ok(permit)) => {
                 permit.forget();
                 Ok(())
             }
-            Ok(Err(_)) => Err(EnqueueError::Closed),
-            Err(_) => {
-                let (limit, after) = (shared.config.buffer_memory, shared.config.max_block);
-                Err(EnqueueError::BufferFull { limit, after })
-            }
+            Ok(Err(_closed)) => Err(EnqueueError::Closed),
+            Err(_elapsed) => Err(EnqueueError::BufferFull {
+                limit: shared.config.buffer_memory,
+                after: shared.config.max_block,
+            }),
         }
     }
 
+    /// Chooses the partition and adds the record to its batch. The caller has reserved `size` bytes of
+    /// buffer memory, which are released on an error.
     fn append(&self, topic: &TopicView, record: &Record, size: usize) -> Result<Delivery, EnqueueError> {
         let partition = self.fixed_partition(record, topic).inspect_err(|_| self.core.release(size))?;
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
+
         let mut accumulator = self.core.accumulator();
         let partition = partition.unwrap_or_else(|| accumulator.sticky_partition(record, topic, size));
         let (delivery, wake_sender) = accumulator.append(record, partition, timestamp, size, Instant::now);
         drop(accumulator);
+
         if wake_sender {
             self.core.wake.notify_one();
-            // Check once per batch rather than per record.
-            if self.core.rules.acks == Acks::All && self.core.durability_cache.claim_check(&record.topic) {
-                tokio::spawn(refresh_durability(self.core.clone(), record.topic.to_string()));
+            // Errors and a warning report the min ISR. Checking here takes a lock per batch, not per record.
+            if self.core.rules.acks == Acks::All {
+                self.fetch_durability_once(&record.topic);
             }
         }
         Ok(delivery)
     }
 
-    /// Returns the partition that the record names or that a partitioner selects, if any.
+    /// Returns the partition that the record names, or else the choice of the custom partitioner, or else
+    /// that of the configured one. `None` leaves the choice to the sticky partitioner.
     fn fixed_partition(
         &self,
         record: &Record,
@@ -438,6 +473,7 @@ impl Producer {
                 Err(EnqueueError::NoSuchPartition { topic: topic.name.clone(), partition, count })
             };
         }
+
         let Shared { config, extras, custom_partitioner, .. } = &*self.core.shared;
         let failed = |problem| EnqueueError::Partitioner { topic: topic.name.clone(), problem };
         if let Some(custom) = custom_partitioner
@@ -445,8 +481,27 @@ impl Producer {
         {
             return Ok(Some(partition));
         }
-        let key = record.key.as_deref().filter(|_| !config.partitioner_ignore_keys);
+
+        let key = if config.partitioner_ignore_keys { None } else { record.key.as_deref() };
         Ok(extras.partitioner.choose(key, i32::try_from(count).unwrap_or(i32::MAX)))
+    }
+}
+
+/// Counts a caller as waiting for buffer memory until it is dropped, so a cancelled `send` stops counting.
+struct MemoryWaiter<'a> {
+    waiters: &'a AtomicUsize,
+}
+
+impl<'a> MemoryWaiter<'a> {
+    fn register(waiters: &'a AtomicUsize) -> MemoryWaiter<'a> {
+        waiters.fetch_add(1, Ordering::Relaxed);
+        MemoryWaiter { waiters }
+    }
+}
+
+impl Drop for MemoryWaiter<'_> {
+    fn drop(&mut self) {
+        self.waiters.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -454,9 +509,11 @@ impl Producer {
 async fn refresh_durability(core: Arc<ProducerState>, topic: String) {
     match core.durability_cache.fetch(&core.shared, &topic).await {
         Ok(durability) => {
-            core.accumulator().durability(&topic, durability.effective());
-            let is_requested = core.shared.config.require_min_insync_replicas.is_some();
-            if durability.effective() == 1 && durability.replicas > 1 && !is_requested {
+            core.accumulator().set_min_isr(&topic, durability.effective());
+
+            let followers_are_optional = durability.effective() == 1 && durability.replicas > 1;
+            let has_own_minimum = core.shared.config.require_min_insync_replicas.is_some();
+            if followers_are_optional && !has_own_minimum {
                 tracing::warn!(
                     "topic {topic} has min.insync.replicas=1: acks=all may succeed with the leader as the \
                      only copy"
@@ -465,6 +522,7 @@ async fn refresh_durability(core: Arc<ProducerState>, topic: String) {
         }
         Err(error) => {
             tracing::debug!("min.insync.replicas of {topic} is not known: {error}");
+            // Keep the claim during the backoff, or the very next batch would repeat the request.
             tokio::time::sleep(core.shared.config.retry_backoff_max).await;
             core.durability_cache.release_check(&topic);
         }

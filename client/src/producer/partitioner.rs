@@ -8,46 +8,56 @@ use minikafka_model::batch::HEADER_BYTES;
 use crate::config::Partitioner;
 use crate::metadata::TopicView;
 
-const SEED: u32 = 0x9747_b28c;
-const M: u32 = 0x5bd1_e995;
-const R: u32 = 24;
+const MURMUR_SEED: u32 = 0x9747_b28c;
+const MURMUR_MULTIPLIER: u32 = 0x5bd1_e995;
+const MURMUR_SHIFT: u32 = 24;
+
+const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
+const FNV_PRIME: u32 = 0x0100_0193;
 
 /// The 32-bit murmur2 hash with Kafka's seed, which the Java client applies to keys.
 pub fn murmur2(data: &[u8]) -> i32 {
     // Lengths beyond 4 GiB do not fit a record.
-    let mut hash = SEED ^ (data.len() as u32);
+    let mut hash = MURMUR_SEED ^ (data.len() as u32);
+
     let (words, tail) = data.as_chunks::<4>();
     for word in words {
-        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
-        k ^= k >> R;
-        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
+        let mut mixed = u32::from_le_bytes(*word).wrapping_mul(MURMUR_MULTIPLIER);
+        mixed ^= mixed >> MURMUR_SHIFT;
+        hash = hash.wrapping_mul(MURMUR_MULTIPLIER) ^ mixed.wrapping_mul(MURMUR_MULTIPLIER);
     }
     if !tail.is_empty() {
         for (i, byte) in tail.iter().enumerate() {
             hash ^= u32::from(*byte) << (8 * i);
         }
-        hash = hash.wrapping_mul(M);
+        hash = hash.wrapping_mul(MURMUR_MULTIPLIER);
     }
+
     hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
+    hash = hash.wrapping_mul(MURMUR_MULTIPLIER);
     hash ^= hash >> 15;
     hash.cast_signed()
 }
 
 /// Returns the default partitioner's choice for a key, given the number of partitions.
 pub fn partition_of_key(key: &[u8], partitions: i32) -> PartitionIndex {
-    PartitionIndex((murmur2(key) & i32::MAX) % partitions.max(1))
+    // The Java client clears the sign bit, which differs from taking the absolute value.
+    let hash = murmur2(key) & i32::MAX;
+    PartitionIndex(hash % partitions.max(1))
 }
 
 /// The 32-bit FNV-1a hash. librdkafka follows Sarama in taking it as signed and dropping the sign.
 fn fnv1a(data: &[u8]) -> u32 {
-    let hash =
-        data.iter().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
+    let mut hash = FNV_OFFSET_BASIS;
+    for byte in data {
+        hash = (hash ^ u32::from(*byte)).wrapping_mul(FNV_PRIME);
+    }
     hash.cast_signed().unsigned_abs()
 }
 
 impl Partitioner {
-    /// Returns the partition of a key, or `None` if the record may go to any.
+    /// Returns the partition of a key, or `None` if the record may go to any. The variants that end in
+    /// `Random` return `None` for a missing key, and the others hash it as an empty one.
     pub(super) fn choose(self, key: Option<&[u8]>, partitions: i32) -> Option<PartitionIndex> {
         let of_hash = |hash: u32| PartitionIndex((hash % partitions.max(1).cast_unsigned()).cast_signed());
         Some(match self {
@@ -67,12 +77,14 @@ impl Partitioner {
 /// between batches, so that no nearly empty batch is left behind.
 #[derive(Debug, Default)]
 pub(crate) struct Sticky {
+    /// The current partition of each topic.
     chosen: BTreeMap<String, Chosen>,
 }
 
 #[derive(Debug)]
 struct Chosen {
     partition: PartitionIndex,
+    /// The size of the records that it has received since it was chosen.
     bytes: usize,
 }
 
@@ -95,32 +107,46 @@ impl Sticky {
         backlog: impl Fn(PartitionIndex) -> Backlog,
         mut draw: impl FnMut(usize) -> usize,
     ) -> PartitionIndex {
-        let is_led =
-            |index: &PartitionIndex| topic.partitions.get(index).is_some_and(|it| it.leader.is_some());
-        if let Some(kept) = self.chosen.get_mut(&topic.name)
-            && (kept.bytes + size + HEADER_BYTES <= batch_size || backlog(kept.partition).open)
-            && is_led(&kept.partition)
-        {
-            kept.bytes += size;
-            return kept.partition;
-        }
-        let mut candidate = || {
-            let any = PartitionIndex(i32::try_from(draw(topic.partitions.len().max(1))).unwrap_or(0));
-            if is_led(&any) {
-                return any;
+        if let Some(current) = self.chosen.get_mut(&topic.name) {
+            let is_within_one_batch = current.bytes + size + HEADER_BYTES <= batch_size;
+            let has_space = is_within_one_batch || backlog(current.partition).open;
+            if has_space && has_leader(topic, current.partition) {
+                current.bytes += size;
+                return current.partition;
             }
-            let led: Vec<PartitionIndex> = topic.partitions.keys().copied().filter(is_led).collect();
-            led.get(draw(led.len().max(1))).copied().unwrap_or(any)
-        };
+        }
+
         // Preferring the shorter of two queues keeps one slow partition from taking the whole buffer.
-        let partition = std::cmp::min_by_key(candidate(), candidate(), |index| backlog(*index).closed);
+        let first = random_partition(topic, &mut draw);
+        let second = random_partition(topic, &mut draw);
+        let partition = if backlog(first).closed <= backlog(second).closed { first } else { second };
+
         let chosen = Chosen { partition, bytes: size };
-        match self.chosen.get_mut(&topic.name) {
-            Some(known) => *known = chosen,
-            None => drop(self.chosen.insert(topic.name.clone(), chosen)),
+        if let Some(current) = self.chosen.get_mut(&topic.name) {
+            *current = chosen;
+        } else {
+            self.chosen.insert(topic.name.clone(), chosen);
         }
         partition
     }
+}
+
+/// Draws a partition that has a leader, or any partition if none has one.
+fn random_partition(topic: &TopicView, draw: &mut impl FnMut(usize) -> usize) -> PartitionIndex {
+    let drawn = draw(topic.partitions.len().max(1));
+    let any = PartitionIndex(i32::try_from(drawn).unwrap_or(0));
+    if has_leader(topic, any) {
+        return any;
+    }
+
+    let available: Vec<PartitionIndex> =
+        topic.partitions.keys().copied().filter(|index| has_leader(topic, *index)).collect();
+    let drawn = draw(available.len().max(1));
+    available.get(drawn).copied().unwrap_or(any)
+}
+
+fn has_leader(topic: &TopicView, index: PartitionIndex) -> bool {
+    topic.partitions.get(&index).is_some_and(|partition| partition.leader.is_some())
 }
 
 #[cfg(test)]

@@ -43,7 +43,8 @@ impl Rules {
     }
 
     /// Whether several batches of a partition can be in flight without reordering. `established` means that
-    /// the leader has state for this producer.
+    /// the leader has stored a batch of this producer's epoch, and so refuses one that is out of sequence.
+    /// With acks=0, no batch is sent twice.
     pub(crate) fn pipelines(&self, established: bool) -> bool {
         (self.idempotent && established) || self.acks == Acks::None
     }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::accumulator::{Identity, Job, Plan};
+use super::accumulator::{Identity, Job};
 use super::state::ProducerState;
 use super::worker::{self, Report};
 use crate::connection::OwnLane;
@@ -25,43 +25,51 @@ const MAX_REPORTS: usize = 1024;
 /// partition, so it is not repeated for each of them.
 const SATURATED_INTERVAL: Duration = Duration::from_millis(5);
 
-type Identifying = Pin<Box<dyn Future<Output = Result<Identity, Error>> + Send>>;
+type PendingInitProducerId = Pin<Box<dyn Future<Output = Result<Identity, Error>> + Send>>;
 
 /// The task's own state.
 pub(super) struct Sender {
     core: Arc<ProducerState>,
+    /// The request queue of each broker's worker task.
     workers: BTreeMap<BrokerId, mpsc::Sender<Job>>,
+    /// The connections that only this producer uses, so that other requests do not wait behind its writes.
     lane: Arc<OwnLane>,
-    reports: mpsc::Receiver<Report>,
-    reports_to: mpsc::Sender<Report>,
-    identifying: Option<Identifying>,
-    identity_failures: u32,
+    /// The completed requests of all workers.
+    reports_rx: mpsc::Receiver<Report>,
+    reports_tx: mpsc::Sender<Report>,
+    /// The InitProducerId request in progress, if any.
+    pending_init: Option<PendingInitProducerId>,
+    /// The number of consecutive InitProducerId failures. The backoff grows with it.
+    init_failures: u32,
 }
 
 impl Sender {
     pub(super) fn new(core: Arc<ProducerState>) -> Sender {
-        let (reports_to, reports) = mpsc::channel(MAX_REPORTS);
+        let (reports_tx, reports_rx) = mpsc::channel(MAX_REPORTS);
         Sender {
             lane: core.shared.pool.own_lane(),
             core,
             workers: BTreeMap::new(),
-            reports,
-            reports_to,
-            identifying: None,
-            identity_failures: 0,
+            reports_rx,
+            reports_tx,
+            pending_init: None,
+            init_failures: 0,
         }
     }
 
-    /// Runs until the producer is dropped and all its records have completed.
+    /// Sends what is ready, waits for anything that can make more ready, and repeats. It returns once the
+    /// producer is dropped, which cancels `stop`, and all its records have completed.
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut known = self.core.shared.metadata_cache.subscribe();
-        let mut last = None;
+        let mut metadata = self.core.shared.metadata_cache.subscribe();
+        // The last batch to wait for, once the producer is dropped.
+        let mut final_batch = None;
         loop {
-            let wake_at = self.send();
+            let wake_at = self.send_ready();
             let saturated = self.core.accumulator().is_saturated();
-            if last.is_some_and(|last| self.core.accumulator().is_resolved(last)) {
+            if final_batch.is_some_and(|order| self.core.accumulator().is_resolved(order)) {
                 break;
             }
+
             let timer = async {
                 match wake_at {
                     Some(moment) => sleep_until(moment).await,
@@ -74,110 +82,131 @@ impl Sender {
                     sleep(SATURATED_INTERVAL).await;
                 }
             };
-            let identified = async {
-                match &mut self.identifying {
-                    Some(identifying) => identifying.await,
+            let producer_id = async {
+                match &mut self.pending_init {
+                    Some(request) => request.await,
                     None => std::future::pending().await,
                 }
             };
+
             tokio::select! {
                 biased;
-                () = stop.cancelled(), if last.is_none() => last = Some(self.core.accumulator().flush()),
-                Some(report) = self.reports.recv() => self.take(report),
-                result = identified => self.identified(result),
+                () = stop.cancelled(), if final_batch.is_none() => {
+                    final_batch = Some(self.core.accumulator().flush());
+                }
+                Some(report) = self.reports_rx.recv() => self.handle_reports(report),
+                result = producer_id => self.handle_producer_id(result),
                 () = appended => {}
-                _ = known.changed() => {}
+                _ = metadata.changed() => {}
                 () = timer => {}
             }
         }
     }
 
-    /// Sends all requests that are ready and returns the next wake-up time.
-    fn send(&mut self) -> Option<Instant> {
+    /// Sends all requests that are ready, and requests a producer id or metadata if a batch waits for them.
+    /// Returns the next wake-up time, or `None` if nothing waits for a timer.
+    fn send_ready(&mut self) -> Option<Instant> {
         let view = self.core.shared.metadata_cache.view();
         let mut needs_leader = false;
+        // A plan has at most one request per broker, so it takes several to fill `max.in.flight`.
         loop {
-            let short = self.core.is_short_of_memory();
-            let plan = self.core.accumulator().plan(&view, Instant::now(), short);
-            let Plan { jobs, wake_at, released, expired, .. } = plan;
+            let short_of_memory = self.core.is_short_of_memory();
+            let plan = self.core.accumulator().plan(&view, Instant::now(), short_of_memory);
+
             needs_leader |= plan.needs_leader;
-            self.core.release(released);
-            if expired {
+            self.core.release(plan.released);
+            if plan.expired {
                 self.core.resolved.notify_waiters();
             }
-            if plan.needs_identity && self.identifying.is_none() {
-                self.identifying = Some(Box::pin(identify(self.core.clone(), self.identity_failures)));
+            if plan.needs_identity && self.pending_init.is_none() {
+                self.pending_init = Some(Box::pin(init_producer_id(self.core.clone(), self.init_failures)));
             }
-            let is_idle = jobs.is_empty();
-            for job in jobs {
+
+            let is_idle = plan.jobs.is_empty();
+            for job in plan.jobs {
                 self.dispatch(job);
             }
+
             if is_idle || self.core.accumulator().is_saturated() {
                 if needs_leader {
                     self.core.shared.metadata_cache.refresh();
                 }
-                return wake_at;
+                return plan.wake_at;
             }
         }
     }
 
+    /// Passes a request to its broker's worker, which is started on first use.
     fn dispatch(&mut self, job: Job) {
         let ProducerState { shared, rules, .. } = &*self.core;
         let worker = self.workers.entry(job.broker).or_insert_with(|| {
             // The accumulator limits the in-flight requests per broker to this capacity.
-            let (sender, receiver) = mpsc::channel(rules.max_in_flight);
-            let (lane, reports) = (self.lane.clone(), self.reports_to.clone());
-            tokio::spawn(worker::serve(shared.clone(), *rules, lane, receiver, reports));
-            sender
+            let (jobs_tx, jobs_rx) = mpsc::channel(rules.max_in_flight);
+            let lane = self.lane.clone();
+            let reports_tx = self.reports_tx.clone();
+            tokio::spawn(worker::serve(shared.clone(), *rules, lane, jobs_rx, reports_tx));
+            jobs_tx
         });
+
         if worker.try_send(job).is_err() {
             unreachable!("the worker is running and has capacity for every in-flight request");
         }
     }
 
-    fn take(&mut self, first: Report) {
+    /// Applies this completed request and all others that are queued. Then it frees their memory and wakes
+    /// `flush`, once for all of them.
+    fn handle_reports(&mut self, first: Report) {
         let now = Instant::now();
-        let mut refresh = false;
+        let mut needs_refresh = false;
         let mut released = 0;
+
         let mut next = Some(first);
-        while let Some((done, hints)) = next {
+        while let Some(Report { done, hints }) = next {
             if !hints.is_empty() {
                 self.core.shared.metadata_cache.hint(&hints);
             }
             let view = self.core.shared.metadata_cache.view();
             let settled = self.core.accumulator().complete(done, &view, now);
-            refresh |= settled.refresh;
+            needs_refresh |= settled.refresh;
             released += settled.released;
-            next = self.reports.try_recv().ok();
+            next = self.reports_rx.try_recv().ok();
         }
+
         self.core.release(released);
         self.core.resolved.notify_waiters();
-        if refresh {
+        if needs_refresh {
             self.core.shared.metadata_cache.refresh();
         }
     }
 
-    fn identified(&mut self, result: Result<Identity, Error>) {
-        self.identifying = None;
-        self.identity_failures = if result.is_ok() { 0 } else { self.identity_failures.saturating_add(1) };
+    /// Applies the result of InitProducerId. After a failure, the next batch that is ready causes a retry.
+    fn handle_producer_id(&mut self, result: Result<Identity, Error>) {
+        self.pending_init = None;
+        self.init_failures = if result.is_ok() { 0 } else { self.init_failures.saturating_add(1) };
+
         if let Err(error) = &result {
             tracing::debug!("no producer id yet: {error}");
-            if !error.is_retriable() && error.kafka_code() != Some(ErrorCode::UnknownServerError) {
+            // A producer that lacks permission, say, should not wait silently for its delivery timeout.
+            let is_permanent =
+                !error.is_retriable() && error.kafka_code() != Some(ErrorCode::UnknownServerError);
+            if is_permanent {
                 let view = self.core.shared.metadata_cache.view();
                 let released = self.core.accumulator().fail_queued(error, &view);
                 self.core.release(released);
                 self.core.resolved.notify_waiters();
             }
         }
+
         self.core.accumulator().identify(result);
     }
 }
 
-/// Requests a producer id from any broker, after the retry backoff.
-async fn identify(core: Arc<ProducerState>, failures: u32) -> Result<Identity, Error> {
+/// Requests a producer id from any broker, after a backoff if earlier requests have failed.
+async fn init_producer_id(core: Arc<ProducerState>, failures: u32) -> Result<Identity, Error> {
     if failures > 0 {
         sleep(core.rules.backoff.pause(failures - 1)).await;
     }
+
     let request = InitProducerIdRequest {
         transactional_id: None,
         // The value that the Java client sends without transactions.
@@ -188,7 +217,8 @@ async fn identify(core: Arc<ProducerState>, failures: u32) -> Result<Identity, E
     };
     let connection = core.shared.metadata_cache.any().await?;
     let response = connection.call(&request, core.rules.request_timeout).await?;
+
     BrokerError::check(response.error_code, None)
         .map_err(|error| Error::broker("getting a producer id", error))?;
-    Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
+    Ok(Identity { id: ProducerId(response.producer_id), epoch: ProducerEpoch(response.producer_epoch) })
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use minikafka_model::PartitionIndex;
 
+use super::accumulator::Identity;
 use super::rules::Rules;
 use super::{EnqueueError, ProduceError, Producer, Record};
 use crate::coordinator::Session;
@@ -19,26 +20,33 @@ impl Producer {
     }
 
     /// Restarts the sequences if the producer id or epoch has changed. Every record must have been delivered.
-    pub(crate) fn continue_in(&self, Session { id, epoch, .. }: Session) {
+    pub(crate) fn continue_in(&self, session: Session) {
+        let identity = Some(Identity { id: session.id, epoch: session.epoch });
         let mut accumulator = self.core.accumulator();
-        if accumulator.identity.replace((id, epoch)) != Some((id, epoch)) {
+        if accumulator.identity != identity {
+            accumulator.identity = identity;
+            // The queues hold each partition's next sequence.
             accumulator.queues.clear();
         }
     }
 
+    /// The first failed delivery, if any. It rules out the commit of the transaction.
     pub(crate) fn first_failure(&self) -> Option<ProduceError> {
         self.core.accumulator().first_failure.clone()
     }
 
-    /// Runs the partitioner without queueing the record.
+    /// Runs the partitioner without queueing the record. In version 1 of the transaction protocol, the
+    /// client must add the partition to the transaction before it writes there.
     pub(crate) async fn choose_partition(&self, record: &Record) -> Result<PartitionIndex, EnqueueError> {
         loop {
             if let Some(topic) = self.core.shared.metadata_cache.view().topic(&record.topic) {
-                let fixed = record
-                    .partition
-                    .map_or_else(|| self.fixed_partition(record, topic), |it| Ok(Some(it)))?;
-                let sticky = || self.core.accumulator().sticky_partition(record, topic, record.size());
-                return Ok(fixed.unwrap_or_else(sticky));
+                if let Some(partition) = record.partition {
+                    return Ok(partition);
+                }
+                if let Some(partition) = self.fixed_partition(record, topic)? {
+                    return Ok(partition);
+                }
+                return Ok(self.core.accumulator().sticky_partition(record, topic, record.size()));
             }
             self.await_metadata(&record.topic).await?;
         }

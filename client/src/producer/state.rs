@@ -12,6 +12,7 @@ use crate::shared::Shared;
 
 /// The shared state of a producer.
 pub(crate) struct ProducerState {
+    /// The client's configuration, connections and metadata cache.
     pub(super) shared: Arc<Shared>,
     pub(super) rules: Rules,
     pub(super) accumulator: Mutex<Accumulator>,
@@ -22,8 +23,9 @@ pub(crate) struct ProducerState {
     /// Signals that a batch has completed.
     pub(super) resolved: Notify,
     /// The number of callers waiting for buffer memory.
-    pub(super) short: AtomicUsize,
+    pub(super) memory_waiters: AtomicUsize,
     pub(super) durability_cache: DurabilityCache,
+    /// Whether `close` was called, after which records are refused.
     pub(super) closing: AtomicBool,
 }
 
@@ -32,13 +34,15 @@ impl ProducerState {
         self.accumulator.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns bytes to `buffer.memory`, which lets waiting `send` calls continue.
     pub(super) fn release(&self, bytes: usize) {
         if bytes > 0 {
             self.memory.add_permits(bytes);
         }
     }
 
+    /// Whether a `send` is waiting for buffer memory. Batches then do not linger.
     pub(super) fn is_short_of_memory(&self) -> bool {
-        self.short.load(Ordering::Relaxed) > 0
+        self.memory_waiters.load(Ordering::Relaxed) > 0
     }
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use minikafka_model::{ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, WallMs};
 use minikafka_wire::ApiKey;
 
-use super::accumulator::{Accumulator, Job};
+use super::accumulator::{Accumulator, Identity, Job};
 use super::completion::{BatchResponse, Done};
 use super::rules::Rules;
 use super::{Delivery, EnqueueError, GaveUp, Persisted, ProduceError, Producer, Record, Stored};
@@ -437,7 +437,7 @@ mod accumulator {
     use minikafka_model::{BrokerId, PartitionIndex, ProducerEpoch, ProducerId, WallMs};
     use tokio::time::Instant;
 
-    use super::super::accumulator::{Accumulator, Job};
+    use super::super::accumulator::{Accumulator, Identity, Job};
     use super::super::completion::{BatchResponse, Done};
     use super::super::rules::Rules;
     use super::*;
@@ -457,7 +457,7 @@ mod accumulator {
                 settings.set(key, value).expect("a good setting");
             }
             let mut accumulator = Accumulator::new(Rules::of(&settings.finish().expect("good")));
-            accumulator.identify(Ok((ProducerId(4), ProducerEpoch(0))));
+            accumulator.identify(Ok(Identity { id: ProducerId(4), epoch: ProducerEpoch(0) }));
             Fixture { accumulator, view: test_view(&[(1, 0)]), now: Instant::now() }
         }
 
@@ -572,7 +572,7 @@ mod accumulator {
 async fn a_batch_at_the_old_leader_stays_among_the_last_five() {
     let client = Scripted::start(1).await.client(&[("batch.size", "1")]);
     let mut accumulator = Accumulator::new(Rules::of(client.config()));
-    accumulator.identity = Some((ProducerId(1), ProducerEpoch(0)));
+    accumulator.identity = Some(Identity { id: ProducerId(1), epoch: ProducerEpoch(0) });
     let now = tokio::time::Instant::now();
     for _ in 0..10 {
         drop(accumulator.append(&Record::to("t").value("x"), PartitionIndex(0), WallMs(0), 100, || now));

@@ -1,4 +1,7 @@
 //! The per-broker task that sends Produce requests in order and reports their results.
+//!
+//! `send_request` runs for one request at a time, which keeps them in order on the connection.
+//! `await_response` runs for many at once, so a request does not wait for the response to the one before.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +17,7 @@ use super::batch::Batch;
 use super::completion::{BatchResponse, Done};
 use super::rules::Rules;
 use crate::config::Acks;
-use crate::connection::{Connection, OwnLane};
+use crate::connection::{Begun, Connection, OwnLane};
 use crate::coordinator::TransactionProtocol;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, LeaderHint, broker_from_wire, node};
@@ -24,13 +27,23 @@ use crate::shared::Shared;
 const FIRST_WITH_IDS: i16 = 13;
 /// The broker's timeout is shorter by this fraction, so that `REQUEST_TIMED_OUT` arrives before the client
 /// times out.
-const MARGIN_PART: u32 = 10;
+const MARGIN_DIVISOR: u32 = 10;
 const MAX_MARGIN: Duration = Duration::from_secs(1);
 
-/// A completed request and the leader hints in its response.
-pub(crate) type Report = (Done, Vec<LeaderHint>);
+/// What a worker returns to the sender for each request.
+pub(crate) struct Report {
+    pub(crate) done: Done,
+    /// The new leaders that the response names (KIP-951).
+    pub(crate) hints: Vec<LeaderHint>,
+}
 
-/// Serves one broker until the sender is gone.
+impl Report {
+    fn without_hints(broker: BrokerId, batches: BatchResponses) -> Report {
+        Report { done: Done { broker, batches }, hints: Vec::new() }
+    }
+}
+
+/// Sends one broker's `jobs` and returns a report for each, until the sender task is gone.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     rules: Rules,
@@ -38,91 +51,107 @@ pub(crate) async fn serve(
     jobs: mpsc::Receiver<Job>,
     reports: mpsc::Sender<Report>,
 ) {
-    let (shared, rules, lane, reports) = (&shared, &rules, &lane, &reports);
-    let started = stream::unfold((jobs, None), |(mut jobs, mut last)| async move {
+    // The `async move` blocks must capture references, because they are created once per request.
+    let shared = &shared;
+    let rules = &rules;
+    let lane = &lane;
+    let reports = &reports;
+
+    let requests = stream::unfold((jobs, None), |(mut jobs, mut connection)| async move {
         let job = jobs.recv().await?;
         let broker = job.broker;
-        let begun = start(shared, rules, lane, job, &mut last).await;
-        Some((begun.map_err(|batches| Done { broker, batches }), (jobs, last)))
+        let sent = send_request(shared, rules, lane, job, &mut connection).await;
+        let sent = sent.map_err(|batches| Report::without_hints(broker, batches));
+        Some((sent, (jobs, connection)))
     });
-    let report = |begun| async move {
-        let report = match begun {
-            Ok(begun) => finish(begun, rules).await,
-            Err(done) => (done, Vec::new()),
+    let report_result = |sent| async move {
+        let report = match sent {
+            Ok(request) => await_response(request, rules).await,
+            Err(report) => report,
         };
         // The sender is gone only when the producer was closed.
         let _ = reports.send(report).await;
     };
+
     // Responses are awaited concurrently with the next requests.
-    started.for_each_concurrent(None, report).await;
+    requests.for_each_concurrent(None, report_result).await;
 }
 
-enum Waiting {
-    ResponseSlot(crate::connection::Begun<ProduceRequest>),
-    /// With acks=0 there is no response.
-    Nothing,
-}
-
-struct Begun {
+/// A request that was passed to the connection.
+struct SentRequest {
     broker: BrokerId,
     batches: Vec<Batch>,
-    /// Batches abandoned before they were sent.
-    late: Vec<(Batch, BatchResponse)>,
-    waiting: Waiting,
+    /// Batches that were left out, because they timed out or the producer was closed before they were sent.
+    abandoned: BatchResponses,
+    /// The response to wait for. With acks=0 there is none.
+    pending_response: Option<Begun<ProduceRequest>>,
     /// Whether the response identifies topics by id.
     by_id: bool,
 }
 
-type NotBegun = Vec<(Batch, BatchResponse)>;
+type BatchResponses = Vec<(Batch, BatchResponse)>;
 
-fn all(batches: Vec<Batch>, reported: &BatchResponse) -> NotBegun {
-    batches.into_iter().map(|batch| (batch, reported.clone())).collect()
+/// Gives every batch the same result.
+fn all_with(batches: Vec<Batch>, response: &BatchResponse) -> BatchResponses {
+    batches.into_iter().map(|batch| (batch, response.clone())).collect()
 }
 
-async fn start(
+/// Connects, encodes and sends a request, without waiting for the response. If a step fails, the error
+/// returns every batch of the job with its result.
+async fn send_request(
     shared: &Shared,
     rules: &Rules,
     lane: &OwnLane,
     job: Job,
-    last: &mut Option<Arc<Connection>>,
-) -> Result<Begun, NotBegun> {
+    last_connection: &mut Option<Arc<Connection>>,
+) -> Result<SentRequest, BatchResponses> {
     let Job { broker, mut batches, deadline } = job;
-    let connection = match connect(shared, rules, lane, broker, last).await {
+    let connection = match connect(shared, rules, lane, broker, last_connection).await {
         Ok(connection) => connection,
-        Err(error) => return Err(all(batches, &BatchResponse::NotSent(error))),
+        Err(error) => return Err(all_with(batches, &BatchResponse::NotSent(error))),
     };
-    // From here on the batches may be stored. Hold back those that were abandoned in the meantime.
-    let late = batches.extract_if(.., |batch| !batch.outcome.mark_sent()).collect();
-    let mut late = all(late, &BatchResponse::NotSent(Error::Closed));
+
+    // From here on the batches may be stored. `mark_sent` refuses those that were abandoned in the meantime,
+    // because their errors may already say that they are not stored.
+    let abandoned = batches.extract_if(.., |batch| !batch.outcome.mark_sent()).collect();
+    let mut failed = all_with(abandoned, &BatchResponse::NotSent(Error::Closed));
     if batches.is_empty() {
-        return Err(late);
+        return Err(failed);
     }
-    let with_ids = set_topic_ids(&shared.metadata_cache.view(), &mut batches);
-    let version = match version(connection, rules, with_ids) {
+
+    let has_topic_ids = set_topic_ids(&shared.metadata_cache.view(), &mut batches);
+    let version = match produce_version(connection, rules, has_topic_ids) {
         Ok(version) => version,
         Err(error) => {
-            late.extend(all(batches, &BatchResponse::NotSent(error)));
-            return Err(late);
+            failed.extend(all_with(batches, &BatchResponse::NotSent(error)));
+            return Err(failed);
         }
     };
-    let request = match request(rules, &shared.config.transactional_id, &mut batches, deadline) {
+    let request = match build_request(rules, &shared.config.transactional_id, &mut batches, deadline) {
         Ok(request) => request,
         Err(reason) => {
-            late.extend(all(batches, &BatchResponse::Unsendable(reason)));
-            return Err(late);
+            failed.extend(all_with(batches, &BatchResponse::Unsendable(reason)));
+            return Err(failed);
         }
     };
-    let begun = if rules.acks == Acks::None {
-        let reported = connection.send_without_response(version, &request, rules.request_timeout).await;
-        reported.map(|()| Waiting::Nothing).map_err(BatchResponse::NoAnswer)
+
+    let sent = if rules.acks == Acks::None {
+        match connection.send_without_response(version, &request, rules.request_timeout).await {
+            Ok(()) => Ok(None),
+            // The request may have reached the broker although the write failed.
+            Err(error) => Err(BatchResponse::NoAnswer(error)),
+        }
     } else {
-        connection.begin(version, &request).await.map(Waiting::ResponseSlot).map_err(BatchResponse::NotSent)
+        connection.begin(version, &request).await.map(Some).map_err(BatchResponse::NotSent)
     };
-    match begun {
-        Ok(waiting) => Ok(Begun { broker, batches, late, waiting, by_id: version >= FIRST_WITH_IDS }),
-        Err(reported) => {
-            late.extend(all(batches, &reported));
-            Err(late)
+    match sent {
+        Ok(pending_response) => {
+            let by_id = version >= FIRST_WITH_IDS;
+            Ok(SentRequest { broker, batches, abandoned: failed, pending_response, by_id })
+        }
+        Err(response) => {
+            failed.extend(all_with(batches, &response));
+            Err(failed)
         }
     }
 }
@@ -139,39 +168,49 @@ async fn connect<'a>(
         // With acks=0, a closed connection is the only sign of a leader change.
         shared.metadata_cache.refresh();
     }
+
     let is_current = |connection: &mut Arc<Connection>| {
         let view = shared.metadata_cache.view();
         !connection.is_closed()
-            && view.brokers.get(&broker).is_some_and(|it| it.address == *connection.address())
+            && view.brokers.get(&broker).is_some_and(|known| known.address == *connection.address())
     };
     if let Some(connection) = last.take_if(is_current) {
         return Ok(last.insert(connection));
     }
+
     let connecting = tokio::time::timeout(rules.request_timeout, shared.broker(broker, lane.lane()));
-    let connection = Box::pin(connecting).await.map_err(|_| Error::TimedOut {
-        what: format!("connecting to broker {broker}"),
-        after: rules.request_timeout,
-        last: None,
-    })??;
-    Ok(last.insert(connection))
+    let Ok(connected) = Box::pin(connecting).await else {
+        let what = format!("connecting to broker {broker}");
+        return Err(Error::TimedOut { what, after: rules.request_timeout, last: None });
+    };
+    Ok(last.insert(connected?))
 }
 
 /// Groups the batches by topic and gives each its topic's id. Returns whether all ids are known.
 fn set_topic_ids(view: &ClusterView, batches: &mut [Batch]) -> bool {
     batches.sort_by(|a, b| a.topic.cmp(&b.topic));
-    for batches in batches.chunk_by_mut(|a, b| a.topic == b.topic) {
-        let id = view.topic(&batches[0].topic).and_then(|it| it.id).map_or(Uuid::ZERO, |TopicId(id)| id);
-        batches.iter_mut().for_each(|batch| batch.topic_id = id);
+    for same_topic in batches.chunk_by_mut(|a, b| a.topic == b.topic) {
+        let known_id = view.topic(&same_topic[0].topic).and_then(|topic| topic.id);
+        let id = known_id.map_or(Uuid::ZERO, |TopicId(id)| id);
+        for batch in same_topic {
+            batch.topic_id = id;
+        }
     }
     batches.iter().all(|batch| batch.topic_id != Uuid::ZERO)
 }
 
-fn version(connection: &Connection, rules: &Rules, with_ids: bool) -> Result<i16, Error> {
-    let most = rules.transactions.map_or(i16::MAX, TransactionProtocol::max_produce_version);
-    connection.version_of::<ProduceRequest>(if with_ids { most } else { most.min(FIRST_WITH_IDS - 1) })
+/// The highest version of Produce that the broker and the transaction protocol allow. If a topic's id is
+/// unknown, it is one that identifies topics by name.
+fn produce_version(connection: &Connection, rules: &Rules, has_topic_ids: bool) -> Result<i16, Error> {
+    let mut max_version = rules.transactions.map_or(i16::MAX, TransactionProtocol::max_produce_version);
+    if !has_topic_ids {
+        max_version = max_version.min(FIRST_WITH_IDS - 1);
+    }
+    connection.version_of::<ProduceRequest>(max_version)
 }
 
-fn request(
+/// Encodes the batches, which must be grouped by topic. Fails if one cannot be compressed.
+fn build_request(
     rules: &Rules,
     transactional_id: &str,
     batches: &mut [Batch],
@@ -193,17 +232,20 @@ fn request(
             partition_data,
         });
     }
+
     let timeout = broker_timeout(rules, deadline, Instant::now());
+    let is_transactional = rules.transactions.is_some();
     Ok(ProduceRequest {
-        transactional_id: rules.transactions.map(|_| transactional_id.to_owned()),
+        transactional_id: if is_transactional { Some(transactional_id.to_owned()) } else { None },
         acks: rules.acks.code(),
         timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
         topic_data,
     })
 }
 
+/// The time allowed for a response to arrive after the broker's timeout has expired.
 fn margin(rules: &Rules) -> Duration {
-    (rules.request_timeout / MARGIN_PART).min(MAX_MARGIN)
+    (rules.request_timeout / MARGIN_DIVISOR).min(MAX_MARGIN)
 }
 
 /// How long the broker may wait for the ISR. It should respond before the request or delivery times out.
@@ -212,91 +254,122 @@ fn broker_timeout(rules: &Rules, deadline: Instant, now: Instant) -> Duration {
     left.saturating_sub(margin(rules)).max(Duration::from_millis(1))
 }
 
-async fn finish(begun: Begun, rules: &Rules) -> Report {
-    let Begun { broker, batches, late, waiting, by_id } = begun;
-    let (mut done, hints) = match waiting {
-        Waiting::Nothing => {
+/// Waits for the response, and returns the result of every batch of the job.
+async fn await_response(request: SentRequest, rules: &Rules) -> Report {
+    let SentRequest { broker, batches, abandoned, pending_response, by_id } = request;
+    let mut report = match pending_response {
+        // With acks=0, a batch counts as delivered once it is written to the socket.
+        None => {
             let stored = BatchResponse::Stored { base: None, append_time: None };
-            (Done { broker, batches: all(batches, &stored) }, Vec::new())
+            Report::without_hints(broker, all_with(batches, &stored))
         }
-        Waiting::ResponseSlot(response) => {
-            // Even after the delivery deadline, the response is needed to update the sequences.
-            match response.finish(rules.request_timeout + margin(rules)).await {
-                Ok(response) => interpret_response(broker, batches, response, by_id),
-                Err(error) => {
-                    (Done { broker, batches: all(batches, &BatchResponse::NoAnswer(error)) }, Vec::new())
-                }
-            }
-        }
+        // Even after the delivery deadline, the response is needed to update the sequences.
+        Some(pending) => match pending.finish(rules.request_timeout + margin(rules)).await {
+            Ok(response) => interpret_response(broker, batches, response, by_id),
+            Err(error) => Report::without_hints(broker, all_with(batches, &BatchResponse::NoAnswer(error))),
+        },
     };
-    done.batches.extend(late);
-    (done, hints)
+
+    report.done.batches.extend(abandoned);
+    report
 }
 
+/// Pairs each batch with its partition's result, and collects the new leaders that the response names.
 fn interpret_response(
     broker: BrokerId,
     batches: Vec<Batch>,
-    response: ProduceResponse,
+    mut response: ProduceResponse,
     by_id: bool,
 ) -> Report {
-    let ProduceResponse { responses: mut topics, node_endpoints, .. } = response;
-    topics.sort_unstable_by(|a, b| (a.topic_id, &a.name).cmp(&(b.topic_id, &b.name)));
-    topics.iter_mut().for_each(|topic| topic.partition_responses.sort_unstable_by_key(|it| it.index));
-    let find = |batch: &Batch| {
-        let key = if by_id { (batch.topic_id, "") } else { (Uuid::ZERO, &*batch.topic) };
-        let topic = topics.binary_search_by(|it| (it.topic_id, &*it.name).cmp(&key)).ok()?;
-        let partitions = &topics[topic].partition_responses;
-        Some(partitions[partitions.binary_search_by_key(&batch.partition.0, |it| it.index).ok()?].clone())
-    };
+    response.responses.sort_unstable_by(|a, b| (a.topic_id, &a.name).cmp(&(b.topic_id, &b.name)));
+    for topic in &mut response.responses {
+        topic.partition_responses.sort_unstable_by_key(|partition| partition.index);
+    }
+
+    let mut results = Vec::with_capacity(batches.len());
     let mut hints = Vec::new();
-    let batches = batches.into_iter().map(|batch| {
-        let Some(response) = find(&batch) else { return (batch, BatchResponse::NoAnswer(left_out(broker))) };
-        let current = &response.current_leader;
-        if let Some(leader) = node(current.leader_id)
-            && current.leader_epoch >= 0
-        {
-            let endpoint = node_endpoints.iter().find(|it| it.node_id == leader.0);
-            hints.push(LeaderHint {
-                topic: batch.topic.to_string(),
-                partition: batch.partition,
-                leader,
-                epoch: LeaderEpoch(current.leader_epoch),
-                broker: endpoint
-                    .and_then(|it| broker_from_wire(it.node_id, &it.host, it.port, it.rack.as_deref())),
-            });
-        }
-        (batch, verdict(response))
-    });
-    (Done { broker, batches: batches.collect() }, hints)
+    for batch in batches {
+        let result = match find_partition(&response, &batch, by_id) {
+            Some(partition) => {
+                hints.extend(leader_hint(&response, partition, &batch));
+                batch_response(partition.clone())
+            }
+            None => BatchResponse::NoAnswer(missing_partition_error(broker)),
+        };
+        results.push((batch, result));
+    }
+    Report { done: Done { broker, batches: results }, hints }
 }
 
-fn left_out(broker: BrokerId) -> Error {
+/// Finds the result for a batch in a response whose topics and partitions are sorted.
+fn find_partition<'a>(
+    response: &'a ProduceResponse,
+    batch: &Batch,
+    by_id: bool,
+) -> Option<&'a PartitionResponse> {
+    // Each version has either the topic's id or its name, and the other is left empty.
+    let key = if by_id { (batch.topic_id, "") } else { (Uuid::ZERO, &*batch.topic) };
+    let topics = &response.responses;
+    let position = topics.binary_search_by(|topic| (topic.topic_id, &*topic.name).cmp(&key)).ok()?;
+
+    let partitions = &topics[position].partition_responses;
+    let position = partitions.binary_search_by_key(&batch.partition.0, |partition| partition.index).ok()?;
+    Some(&partitions[position])
+}
+
+/// The partition's current leader, if the response names one. The retry then need not wait for metadata.
+fn leader_hint(
+    response: &ProduceResponse,
+    partition: &PartitionResponse,
+    batch: &Batch,
+) -> Option<LeaderHint> {
+    let current = &partition.current_leader;
+    let leader = node(current.leader_id)?;
+    if current.leader_epoch < 0 {
+        return None;
+    }
+
+    let endpoint = response.node_endpoints.iter().find(|endpoint| endpoint.node_id == leader.0);
+    let broker = endpoint.and_then(|endpoint| {
+        broker_from_wire(endpoint.node_id, &endpoint.host, endpoint.port, endpoint.rack.as_deref())
+    });
+    Some(LeaderHint {
+        topic: batch.topic.to_string(),
+        partition: batch.partition,
+        leader,
+        epoch: LeaderEpoch(current.leader_epoch),
+        broker,
+    })
+}
+
+fn missing_partition_error(broker: BrokerId) -> Error {
     let message = Some(format!("the response from broker {broker} omits this partition"));
     let error = BrokerError::from_wire(ErrorCode::UnknownServerError.code(), message);
     Error::broker("a write", error.expect("not zero"))
 }
 
-fn verdict(response: PartitionResponse) -> BatchResponse {
+/// Converts a partition's result. The errors of single records become part of the error message.
+fn batch_response(response: PartitionResponse) -> BatchResponse {
+    // The protocol uses -1 for a missing offset or timestamp.
     let base = (response.base_offset >= 0).then_some(Offset(response.base_offset));
-    let records: Vec<String> = response
-        .record_errors
-        .iter()
-        .filter_map(|record| {
-            let message = record.batch_index_error_message.as_ref()?;
-            Some(format!("record {}: {message}", record.batch_index))
-        })
-        .collect();
-    let message = match (response.error_message, records.is_empty()) {
-        (message, true) => message,
-        (None, false) => Some(records.join("; ")),
-        (Some(message), false) => Some(format!("{message} ({})", records.join("; "))),
-    };
-    match BrokerError::from_wire(response.error_code, message) {
-        None => {
-            let append_time =
-                (response.log_append_time_ms >= 0).then_some(WallMs(response.log_append_time_ms));
-            BatchResponse::Stored { base, append_time }
+    let append_time = (response.log_append_time_ms >= 0).then_some(WallMs(response.log_append_time_ms));
+
+    let mut record_errors = Vec::new();
+    for record in &response.record_errors {
+        if let Some(message) = &record.batch_index_error_message {
+            record_errors.push(format!("record {}: {message}", record.batch_index));
         }
+    }
+    let message = if record_errors.is_empty() {
+        response.error_message
+    } else if let Some(message) = response.error_message {
+        Some(format!("{message} ({})", record_errors.join("; ")))
+    } else {
+        Some(record_errors.join("; "))
+    };
+
+    match BrokerError::from_wire(response.error_code, message) {
+        None => BatchResponse::Stored { base, append_time },
         Some(error) => BatchResponse::Refused { error, base },
     }
 }
