@@ -30,6 +30,27 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # One write, step by step
+//!
+//! To read the source, start at [`Producer::send`] in `producer/mod.rs`.
+//!
+//! 1. `producer/mod.rs` waits for the topic's metadata (`metadata/cache.rs`) and for buffer memory, and
+//!    chooses the partition (`producer/partitioner.rs`).
+//! 2. `producer/accumulator.rs` appends the record to that partition's open batch. The first `await` on
+//!    `send` ends here, with a [`Delivery`].
+//! 3. The background task in `producer/sender.rs` takes the batches that are full or have waited for
+//!    `linger.ms`. The accumulator gives them sequence numbers and groups them by leader.
+//! 4. That leader's task in `producer/worker.rs` encodes a Produce request, sends it through
+//!    `connection/mod.rs` and waits for the response.
+//! 5. `producer/completion.rs` decides whether each batch is delivered, retried, split or failed.
+//! 6. `producer/delivery.rs` ends the second `await`, with [`Stored`] or a [`ProduceError`].
+//!
+//! `docs/guide/1-one-write.md` shows what the brokers do during step 4, and
+//! `docs/guide/7-timeout-or-not-enough-replicas.md` explains the errors that a write gets when followers
+//! fail.
+//!
+//! The other clients are in `consumer/`, `group/`, `share/`, `transaction/` and `admin/`.
 
 #![warn(missing_docs)]
 
