@@ -1,4 +1,7 @@
 //! Passes one response to the replicas, with the metrics, traces and injected disk delays around that.
+//!
+//! A replica *holds* the first batches of a new leader epoch until that epoch is in its checkpoint file. The
+//! checkpoints that one response needs are collected, and written together at its end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +16,20 @@ use super::messages::decode_partition;
 use super::state::Fetcher;
 use crate::partition::Partition;
 
-/// Its lifetime counts as the fetcher's busy time.
+/// A partition whose batches wait for an epoch checkpoint.
+struct Held {
+    hosted: Arc<Partition>,
+    /// The effects still to be performed. One of them writes the checkpoint.
+    effects: Vec<Effect>,
+    /// The leader's log end offset in the response.
+    leader_end: Offset,
+}
+
+/// Appends one response. Its lifetime counts as the fetcher's busy time.
 pub(super) struct Appender<'a> {
     fetcher: &'a Fetcher,
     started: Instant,
-    /// Partitions whose batches wait for an epoch checkpoint, with their effects and the leader's log end offset.
-    held: BTreeMap<TopicPartition, (Arc<Partition>, Vec<Effect>, Offset)>,
+    held: BTreeMap<TopicPartition, Held>,
 }
 
 impl<'a> Appender<'a> {
@@ -26,19 +37,34 @@ impl<'a> Appender<'a> {
         Appender { fetcher, started: Instant::now(), held: BTreeMap::new() }
     }
 
-    /// Returns the partition's next step, or `None` if that comes from [`Appender::append_held`].
+    /// Passes one partition's data to its replica. Returns the partition's next step, or `None` if it is held
+    /// and the step comes from [`Appender::append_held`].
     pub(super) fn append(
         &mut self,
         partition: TopicPartition,
         mut data: PartitionData,
     ) -> Result<Option<Next>, Malformed> {
-        let Fetcher { context, traffic, .. } = self.fetcher;
-        // The command that removes it from this fetcher is on its way.
-        let Some(hosted) = context.replicas.get(partition) else { return Ok(Some(Next::Stop)) };
+        let Fetcher { context, traffic, source, index, partitions, .. } = self.fetcher;
+        debug_assert!(
+            partitions.contains(&partition),
+            "only the owner appends, but fetcher-{source}-{index} does not own {partition:?}"
+        );
+        debug_assert!(
+            !self.holds(partition),
+            "responses are appended in order, but {partition:?} has earlier batches held"
+        );
+
+        let Some(hosted) = context.replicas.get(partition) else {
+            // The command that removes it from this fetcher is on its way.
+            return Ok(Some(Next::Stop));
+        };
+
         let bytes = data.batches.iter().map(|batch| batch.len() as u64).sum();
         traffic.bytes.add(bytes);
         context.diagnostics.metrics.replication_in.add(bytes);
-        let (leader_end, traced) = (Offset(data.log_end_offset), std::mem::take(&mut data.traced));
+
+        let leader_end = Offset(data.log_end_offset);
+        let traced = std::mem::take(&mut data.traced);
         let fetched = Fetched { generation: data.generation, answer: decode_partition(data)? };
 
         let now = context.clock.now();
@@ -49,11 +75,15 @@ impl<'a> Appender<'a> {
         }
         let (next, effects) =
             context.replicas.input(&hosted, |replica, out| replica.fetched(now, fetched, out));
-        if traced.is_empty() && effects.iter().any(|it| matches!(it, Effect::WriteEpochs { .. })) {
+
+        // Traced batches are not put off, because their append is recorded below.
+        let needs_checkpoint = effects.iter().any(|effect| matches!(effect, Effect::WriteEpochs { .. }));
+        if needs_checkpoint && traced.is_empty() {
             traffic.appended(context.clock.mono());
-            self.held.insert(partition, (hosted, effects, leader_end));
+            self.held.insert(partition, Held { hosted, effects, leader_end });
             return Ok(None);
         }
+
         let next = context.replicas.perform(&hosted, effects).unwrap_or(next);
         traffic.appended(context.clock.mono());
         if !traced.is_empty() {
@@ -62,23 +92,31 @@ impl<'a> Appender<'a> {
         Ok(Some(next))
     }
 
+    /// Whether the partition has batches that wait for [`Appender::append_held`].
     pub(super) fn holds(&self, partition: TopicPartition) -> bool {
         self.held.contains_key(&partition)
     }
 
-    /// Writes the epoch checkpoints in parallel: after a failover, thousands of partitions may need one. Returns
-    /// each partition's next step, and the leader's log end offset.
+    /// Writes the epoch checkpoints and appends the held batches, in parallel: after a failover, thousands of
+    /// partitions may need that. Returns each partition's next step, and the leader's log end offset.
     pub(super) fn append_held(&mut self) -> Vec<(TopicPartition, Next, Offset)> {
         if self.held.is_empty() {
             return Vec::new();
         }
         let Fetcher { context, traffic, .. } = self.fetcher;
-        let held = std::mem::take(&mut self.held).into_iter();
-        let (effects, leader_ends): (Vec<_>, BTreeMap<_, _>) =
-            held.map(|(partition, (hosted, effects, end))| ((hosted, effects), (partition, end))).unzip();
+
+        let mut effects = Vec::with_capacity(self.held.len());
+        let mut leader_ends = BTreeMap::new();
+        for (partition, held) in std::mem::take(&mut self.held) {
+            effects.push((held.hosted, held.effects));
+            leader_ends.insert(partition, held.leader_end);
+        }
+
         traffic.start_append(context.clock.mono());
-        let steps = context.replicas.perform_all(effects, |_| false).into_iter();
-        let steps = steps.map(|(partition, next)| (partition, next, leader_ends[&partition])).collect();
+        // No slow checkpoint may be skipped, because every partition needs its next step.
+        let steps = context.replicas.perform_all(effects, |_| false);
+        let steps =
+            steps.into_iter().map(|(partition, next)| (partition, next, leader_ends[&partition])).collect();
         traffic.appended(context.clock.mono());
         steps
     }
@@ -91,7 +129,9 @@ impl<'a> Appender<'a> {
         bounds: Result<LeaderBounds, ErrorCode>,
     ) -> Option<Next> {
         let context = &self.fetcher.context;
-        let (hosted, now) = (context.replicas.get(partition)?, context.clock.now());
+        let hosted = context.replicas.get(partition)?;
+        let now = context.clock.now();
+
         let (next, effects) = context
             .replicas
             .input(&hosted, |replica, out| replica.leader_bounds(now, generation, bounds, out));
@@ -101,6 +141,11 @@ impl<'a> Appender<'a> {
 
 impl Drop for Appender<'_> {
     fn drop(&mut self) {
+        debug_assert!(
+            self.held.is_empty() || std::thread::panicking(),
+            "held batches are appended before their response ends, but not those of {:?}",
+            self.held.keys()
+        );
         self.fetcher.traffic.busy(self.started.elapsed());
     }
 }

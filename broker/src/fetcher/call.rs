@@ -1,5 +1,5 @@
-//! The `Fetch` call of a follower, directly on an HTTP/2 stream. The generated client would copy every record,
-//! and pass each message through two more tasks.
+//! The `Fetch` call of a follower, directly on an HTTP/2 stream. The generated client would copy every
+//! record, and pass each message through two more tasks.
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, STREAM_WINDOW};
 /// The leader is pinged this often, so that a healthy connection always carries bytes.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The HTTP/2 window grows with the requests in flight, up to 64 MiB. It bounds what a fetcher thread has received
-/// and not appended.
+/// The HTTP/2 window grows with the requests in flight, up to 64 MiB. It bounds what a fetcher thread has
+/// received and not appended.
 const MAX_WINDOW_SCALE: usize = 8;
 
 /// Why a call has failed.
@@ -44,6 +44,9 @@ pub(super) enum CallError {
 pub(super) struct FetchCall {
     requests: SendStream<Bytes>,
     responses: MessageReader,
+    /// The sequence number of the last request sent.
+    last_sequence: u64,
+    /// The connection's tasks, which are aborted on drop.
     _tasks: JoinSet<()>,
 }
 
@@ -73,25 +76,36 @@ impl FetchCall {
                 tokio::time::sleep(PING_INTERVAL).await;
             }
         });
+
         let request = hyper::Request::post(format!("http://{address}{FETCH_PATH}"))
             .header(header::TE, "trailers")
             .header(header::CONTENT_TYPE, CONTENT_TYPE)
             .body(())?;
         let (response, mut requests) = client.ready().await?.send_request(request, false)?;
         requests.send_data(encode_request(first), false)?;
+
         let response = response.await?;
         check_status(response.headers())?;
         if !response.status().is_success() {
             return Err(CallError::NotGrpc(response.status()));
         }
-        // A follower must copy whatever its leader has stored, and a batch of up to 2 GiB may have been written
-        // under an earlier configuration.
+
+        // A follower must copy whatever its leader has stored, and a batch of up to 2 GiB may have been
+        // written under an earlier configuration.
         let responses = MessageReader::new(response.into_body(), usize::MAX);
-        Ok(FetchCall { requests, responses, _tasks: tasks })
+        Ok(FetchCall { requests, responses, last_sequence: first.sequence, _tasks: tasks })
     }
 
     /// Queues a request. The session limits how many are outstanding.
     pub(super) fn send(&mut self, request: &FetchRequest) {
+        // Each request lists only the changes since the previous one.
+        debug_assert_eq!(
+            request.sequence,
+            self.last_sequence + 1,
+            "a stream sends each request of its session once and in order"
+        );
+        self.last_sequence = request.sequence;
+
         // If the call has ended, `message` tells why.
         let _ended = self.requests.send_data(encode_request(request), false);
     }
@@ -101,12 +115,19 @@ impl FetchCall {
         if let Some(message) = poll_fn(|context| self.responses.poll_message(context)).await? {
             return Ok(message);
         }
-        self.responses.body.trailers().await?.as_ref().map_or(Ok(()), check_status)?;
+
+        // The body has ended, and gRPC puts the reason in the trailers.
+        if let Some(trailers) = self.responses.body.trailers().await? {
+            check_status(&trailers)?;
+        }
         Err(CallError::Closed)
     }
 }
 
+/// Fails if the headers or trailers have a gRPC status other than OK.
 fn check_status(headers: &HeaderMap) -> Result<(), CallError> {
-    let failure = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok);
-    failure.map_or(Ok(()), |status| Err(CallError::Status(status.message().to_owned())))
+    match Status::from_header_map(headers) {
+        Some(status) if status.code() != Code::Ok => Err(CallError::Status(status.message().to_owned())),
+        _ => Ok(()),
+    }
 }

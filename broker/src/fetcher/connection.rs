@@ -20,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::call::{FetchCall, PING_INTERVAL};
 use super::inbox::Inbox;
-use super::messages::message;
+use super::messages::request_message;
 use super::state::{Fetcher, FetcherContext};
 use crate::faulty_link::FaultyLink;
 use crate::grpc_limits::{CONNECTION_WINDOW, FRAME, PEER_TIMEOUT, STREAM_WINDOW};
@@ -36,6 +36,7 @@ const MIN_PROGRESS: u64 = 16 << 10;
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StreamEnd {
+    /// Not a failure: the thread must stop, has no partitions left, or is paused by an injected fault.
     #[error("stopped")]
     Stop,
     #[error("no address of broker {0} is known yet")]
@@ -67,12 +68,28 @@ pub(super) enum Event {
     },
     /// The inbox has changed.
     Commands,
+    /// A deadline has passed, or the injected faults have changed.
     Timer,
+}
+
+/// The last moment at which a response was known to make progress.
+struct Progress {
+    at: Instant,
+    /// The bytes read from the connection until then.
+    received: u64,
+}
+
+impl Progress {
+    fn now(received: &Count) -> Progress {
+        Progress { at: Instant::now(), received: received.get() }
+    }
 }
 
 pub(super) struct LeaderConnection {
     call: FetchCall,
+    /// Requests that an injected fault delays.
     outbound: FaultyLink<FetchRequest>,
+    /// Responses that an injected fault delays.
     inbound: FaultyLink<FetchResponse>,
     offsets: Arc<OffsetsClient>,
     /// In-flight requests for the leader's log start and end offsets.
@@ -82,12 +99,11 @@ pub(super) struct LeaderConnection {
     timer: LazyTimer,
     /// Bytes read from the connection.
     received: Arc<Count>,
-    /// When a response last made progress, and the value of `received` then.
-    progress: (Instant, u64),
+    progress: Progress,
 }
 
 impl LeaderConnection {
-    /// Connects, and then opens the stream with `first_request`.
+    /// Connects, and then opens the stream with `first_request`. Gives up as soon as the thread must stop.
     pub(super) async fn open(
         fetcher: &Fetcher,
         first_request: impl FnOnce() -> Option<SessionRequest>,
@@ -99,35 +115,31 @@ impl LeaderConnection {
             .and_then(|broker| broker.listener(&settings.inter_broker_listener))
             .ok_or(StreamEnd::Unknown(fetcher.source.0))?;
         let address = net::host_port(&listener.host, listener.port);
-        let broker_epoch = fetcher.context.epoch.get().ok_or(StreamEnd::Unknown(fetcher.context.id.0))?;
-        let caller = PeerBroker {
-            cluster: fetcher.context.cluster.clone(),
-            broker: fetcher.context.id,
-            directory: fetcher.context.directory,
-            broker_epoch,
-            protocol_level: PROTOCOL_LEVEL,
-            fetcher: u32::try_from(fetcher.index).unwrap_or(u32::MAX),
-        };
-        let hello = Hello::from(&caller);
+        let hello = introduce(fetcher)?;
+
+        // Opening the stream sends the first request, so it is recorded and delayed like any other.
         fetcher.traffic.record_request(fetcher.context.clock.mono());
-        // The first request opens the stream.
         let faults = &fetcher.context.faults;
         tokio::select! {
             biased;
             passed = faults.pass(FaultKind::Replication, fetcher.source.0, Direction::Out) => passed?,
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         }
+
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
         let received = Arc::new(Count::default());
         let target = fetcher.context.target(fetcher.source, &address);
         let http2 = FetchCall::settings(settings.replica_fetch_outstanding);
         let watch = |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(Arc::clone(&received));
         let connection = tokio::select! {
-            reached = target.http2(&http2, watch) => reached.map_err(|it| fail(it.to_string()))?.connection,
+            reached = target.http2(&http2, watch) => {
+                reached.map_err(|error| fail(error.to_string()))?.connection
+            }
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
         };
+
         let first = first_request().ok_or(StreamEnd::NothingToFetch)?;
-        let first = FetchRequest { hello: Some(hello.clone()), ..message(&first) };
+        let first = FetchRequest { hello: Some(hello.clone()), ..request_message(&first) };
         let opened = tokio::select! {
             opened = timeout(PEER_TIMEOUT, FetchCall::open(connection, &address, &first)) => opened,
             () = fetcher.inbox.stopped() => return Err(StreamEnd::Stop),
@@ -137,8 +149,9 @@ impl LeaderConnection {
             Ok(Err(error)) => return Err(fail(error.to_string())),
             Err(_) => return Err(fail(format!("no response within {PEER_TIMEOUT:?}"))),
         };
+
         let offsets = Arc::new(OffsetsClient { target, hello, channel: Mutex::default() });
-        let progress = (Instant::now(), received.get());
+        let progress = Progress::now(&received);
         Ok(LeaderConnection {
             call,
             outbound: FaultyLink::new(faults, fetcher.source, Direction::Out),
@@ -152,24 +165,31 @@ impl LeaderConnection {
         })
     }
 
-    /// Ends a stream that has stalled, or that the lab has stopped.
+    /// Ends a stream that has stalled, or that an injected fault has stopped. A large response that is
+    /// still arriving gets more time.
     pub(super) fn check(&mut self, fetcher: &Fetcher) -> Result<(), StreamEnd> {
         if Instant::now() >= self.stall_deadline(fetcher) {
-            if self.received.get() - self.progress.1 < MIN_PROGRESS {
+            if self.received.get() - self.progress.received < MIN_PROGRESS {
                 return Err(StreamEnd::Lost(format!("no response for {STALL_TIMEOUT:?}")));
             }
-            self.progress = (Instant::now(), self.received.get());
+            self.progress = Progress::now(&self.received);
         }
-        fetcher.context.faults.fetching_stopped().map_or(Ok(()), |_| Err(StreamEnd::Stop))
+
+        if fetcher.context.faults.fetching_stopped().is_some() {
+            return Err(StreamEnd::Stop);
+        }
+        Ok(())
     }
 
+    /// When to check for a stall. A leader without new records may hold a request for the whole fetch wait.
     fn stall_deadline(&self, fetcher: &Fetcher) -> Instant {
-        self.progress.0 + fetcher.context.settings.replica_fetch_wait + STALL_TIMEOUT
+        self.progress.at + fetcher.context.settings.replica_fetch_wait + STALL_TIMEOUT
     }
 
+    /// Sends a request. If an injected fault delays it, `next_event` transmits it later.
     pub(super) fn send(&mut self, fetcher: &Fetcher, request: &SessionRequest) {
         fetcher.traffic.record_request(fetcher.context.clock.mono());
-        if let Some(request) = self.outbound.pass(message(request)) {
+        if let Some(request) = self.outbound.pass(request_message(request)) {
             self.transmit(fetcher, &request);
         }
     }
@@ -179,6 +199,8 @@ impl LeaderConnection {
         fetcher.traffic.requests.one();
     }
 
+    /// Requests the leader's log start and end offsets, which a replica needs after OFFSET_OUT_OF_RANGE. They
+    /// arrive as [`Event::Bounds`].
     pub(super) fn request_bounds(
         &mut self,
         partition: TopicPartition,
@@ -190,7 +212,8 @@ impl LeaderConnection {
             .push(Box::pin(async move { Event::Bounds { partition, generation, bounds: bounds.await } }));
     }
 
-    /// Waits for an event, at most until `wake`.
+    /// Waits for an event, at most until `wake` or, without one, the stall deadline. Meanwhile it transmits
+    /// the requests whose injected delay is over.
     pub(super) async fn next_event(
         &mut self,
         fetcher: &Fetcher,
@@ -198,10 +221,11 @@ impl LeaderConnection {
     ) -> Result<Event, StreamEnd> {
         let wake = wake.map_or(self.stall_deadline(fetcher), |at| fetcher.context.clock.instant(at));
         if fetcher.context.settings.replica_fetch_outstanding > 1 {
-            // The task that writes the requests shares this thread. An acknowledgement must not wait until all
-            // responses that have arrived are appended.
+            // The task that writes the requests shares this thread. An acknowledgement must not wait until
+            // all responses that have arrived are appended.
             tokio::task::yield_now().await;
         }
+
         let response = loop {
             let may_receive = !self.inbound.is_full();
             tokio::select! {
@@ -219,8 +243,9 @@ impl LeaderConnection {
                 () = poll_fn(|context| self.timer.poll_until(context, wake)) => return Ok(Event::Timer),
             }
         };
+
         fetcher.traffic.record_response();
-        self.progress = (Instant::now(), self.received.get());
+        self.progress = Progress::now(&self.received);
         if response.error_code != 0 {
             return Err(StreamEnd::Lost(format!(
                 "refused with {}: {}",
@@ -231,6 +256,22 @@ impl LeaderConnection {
     }
 }
 
+/// Identifies this broker and thread to the leader. Fails while the broker has no broker epoch.
+fn introduce(fetcher: &Fetcher) -> Result<Hello, StreamEnd> {
+    let context = &fetcher.context;
+    let broker_epoch = context.epoch.get().ok_or(StreamEnd::Unknown(context.id.0))?;
+    Ok(Hello::from(&PeerBroker {
+        cluster: context.cluster.clone(),
+        broker: context.id,
+        directory: context.directory,
+        broker_epoch,
+        protocol_level: PROTOCOL_LEVEL,
+        fetcher: u32::try_from(fetcher.index).unwrap_or(u32::MAX),
+    }))
+}
+
+/// Yields an event whenever the inbox or the injected faults change.
+///
 /// One wait lasts across many responses, which saves registering it for each of them.
 fn changes(fetcher: &Fetcher) -> BoxStream<'static, Event> {
     let sources = (Arc::clone(&fetcher.inbox), Arc::clone(&fetcher.context.faults));
@@ -263,7 +304,9 @@ pub(crate) async fn connect(target: &Target) -> Result<Channel, String> {
             .max_frame_size(FRAME)
     };
     let watch = move |stream| IdleTimeout::new(stream, IDLE_TIMEOUT);
-    target.channel(configure, watch).await.map(|it| it.connection).map_err(|error| error.to_string())
+
+    let reached = target.channel(configure, watch).await.map_err(|error| error.to_string())?;
+    Ok(reached.connection)
 }
 
 /// Requests the leader's log bounds. That is rare, so it connects on first use.
@@ -288,6 +331,7 @@ impl OffsetsClient {
         leader_epoch: LeaderEpoch,
     ) -> Result<LeaderBounds, ErrorCode> {
         let mut client = ReplicaClient::new(self.channel().await.map_err(|_| ErrorCode::NetworkException)?);
+
         let key = PartitionKey::from(partition);
         let mut request = Request::new(ReplicaOffsetsRequest {
             caller: Some(self.hello.clone()),
@@ -296,6 +340,7 @@ impl OffsetsClient {
             current_leader_epoch: leader_epoch.0,
         });
         request.set_timeout(PEER_TIMEOUT);
+
         match client.list_offsets(request).await.map(tonic::Response::into_inner) {
             Ok(response) if response.error_code == 0 => Ok(LeaderBounds {
                 log_start: Offset(response.log_start_offset),
@@ -306,6 +351,7 @@ impl OffsetsClient {
                 Err(code.unwrap_or(ErrorCode::UnknownServerError))
             }
             Err(_) => {
+                // The next request connects again.
                 *self.channel.lock().await = None;
                 Err(ErrorCode::NetworkException)
             }

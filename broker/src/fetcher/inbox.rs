@@ -26,6 +26,7 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
+    /// Queues a command and wakes the thread. It replaces an unread command for the same partition.
     pub(super) fn put(&self, command: Command) {
         match command {
             Command::Fetch(at) | Command::Remove(at) => {
@@ -36,10 +37,10 @@ impl Inbox {
         self.changed.notify_one();
     }
 
-    /// Takes the pending commands. The flag is true if the thread must stop.
-    pub(super) fn take(&self) -> (Vec<Command>, bool) {
+    /// Takes the pending commands. Returns `None` if the thread must stop.
+    pub(super) fn take(&self) -> Option<Vec<Command>> {
         let commands = std::mem::take(&mut *self.commands.lock()).into_values().collect();
-        (commands, self.stop.is_cancelled())
+        if self.stop.is_cancelled() { None } else { Some(commands) }
     }
 
     /// Completes when the thread must stop.
@@ -47,6 +48,7 @@ impl Inbox {
         self.stop.cancelled().await;
     }
 
+    /// Completes when a command has been queued, including `Stop`.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -5,18 +5,19 @@ use minikafka_proto::replica::{FetchPartition, FetchRequest, PartitionData, Part
 use minikafka_proto::{Malformed, PartitionFetch};
 use minikafka_replication::{Divergence, FetchResponse, FetchState, SessionRequest};
 
-pub(super) fn message(request: &SessionRequest) -> FetchRequest {
-    let narrow = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+/// Builds the gRPC request. A limit that exceeds its 32-bit field is capped.
+pub(super) fn request_message(request: &SessionRequest) -> FetchRequest {
+    let capped = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     FetchRequest {
         sequence: request.sequence,
         hello: None,
         partitions: request.partitions.iter().map(|(at, fetch)| encode_partition(*at, fetch)).collect(),
         forgotten: request.forgotten.iter().map(|at| PartitionKey::from(*at)).collect(),
         max_wait_ms: u32::try_from(request.max_wait.as_millis()).unwrap_or(u32::MAX),
-        max_bytes: narrow(request.max_bytes),
-        max_partition_bytes: narrow(request.max_partition_bytes),
+        max_bytes: capped(request.max_bytes),
+        max_partition_bytes: capped(request.max_partition_bytes),
         trace_parent: String::new(),
-        max_outstanding: narrow(request.max_outstanding),
+        max_outstanding: capped(request.max_outstanding),
     }
 }
 
@@ -33,6 +34,7 @@ fn encode_partition(partition: TopicPartition, fetch: &FetchState) -> FetchParti
     FetchPartition { cannot_append: fetch.cannot_append, ..position }
 }
 
+/// Decodes one partition of a response: an error, the point at which the logs diverge, or records.
 pub(super) fn decode_partition(data: PartitionData) -> Result<FetchResponse, Malformed> {
     if data.error_code != 0 {
         let code = i16::try_from(data.error_code).ok().and_then(ErrorCode::from_code);
@@ -41,6 +43,7 @@ pub(super) fn decode_partition(data: PartitionData) -> Result<FetchResponse, Mal
     if let Some((epoch, end_offset)) = data.divergence()? {
         return Ok(FetchResponse::Diverging(Divergence { epoch, end_offset }));
     }
+
     Ok(FetchResponse::Data {
         high_watermark: Offset(data.high_watermark),
         log_start: Offset(data.log_start_offset),

@@ -1,6 +1,7 @@
 //! Replica fetchers: OS threads that copy records from leaders, `num.replica.fetchers` per source broker.
 //!
-//! `stream.rs` has the fetch loop. The rules for each partition are in `minikafka_replication`.
+//! Read `stream.rs` first: it has the fetch loop. `pool.rs` decides which thread owns a partition. The rules
+//! for each partition are in `minikafka_replication`.
 
 mod append;
 mod call;

@@ -1,4 +1,10 @@
 //! Assigns partitions to fetcher threads, and starts and stops the threads.
+//!
+//! A partition has at most one owner, a thread that fetches from its leader (the *source*). It is handed over
+//! when its leader or `num.replica.fetchers` changes, and when a slow disk blocks the thread.
+//!
+//! A hand-over does not wait for the old owner, which may still append until it reads its inbox. That is safe
+//! because the new owner starts a new fetch generation, and a replica ignores responses of earlier ones.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +25,9 @@ use crate::settings::Spread;
 
 /// Pause before another attempt to start a thread.
 const START_BACKOFF: Duration = Duration::from_millis(500);
-/// The most partitions that get a thread of their own for a slow disk, and for how long after their last stall.
+/// The most partitions that can be isolated, which means having a thread of their own for a slow disk.
 const MAX_ISOLATED: usize = 8;
+/// How long a partition stays isolated after its last stall.
 const ISOLATION: Duration = Duration::from_secs(30);
 
 /// Identifies a fetcher thread.
@@ -31,6 +38,7 @@ struct Key {
 }
 
 impl Key {
+    /// Whether this is one of the `num.replica.fetchers` threads. Higher indexes are for isolated partitions.
     fn is_shared(self) -> bool {
         self.index < spread::MAX_THREADS
     }
@@ -50,24 +58,37 @@ pub(crate) struct FetcherStatus {
     pub(crate) ended: bool,
 }
 
+/// The manager's handle to a thread.
 #[derive(Debug)]
 struct Running {
     inbox: Arc<Inbox>,
     traffic: Arc<FetcherMetrics>,
+    /// How many partitions it owns.
     partitions: usize,
     thread: JoinHandle<()>,
 }
 
+#[derive(Debug)]
+struct Isolation {
+    /// The index of the partition's own thread.
+    index: usize,
+    last_stall: Instant,
+}
+
 #[derive(Debug, Default)]
 struct Threads {
+    /// `num.replica.fetchers`: the most shared threads for each source.
+    per_source: usize,
     running: BTreeMap<Key, Running>,
+    /// The owner of each partition.
     assigned: BTreeMap<TopicPartition, Key>,
     /// Partitions whose thread failed to start.
     unassigned: BTreeSet<TopicPartition>,
-    /// Partitions with a slow disk: the index of their own thread, and their last stall.
-    isolated: BTreeMap<TopicPartition, (usize, Instant)>,
+    /// Partitions with a slow disk.
+    isolated: BTreeMap<TopicPartition, Isolation>,
     /// Threads that are stopping and have not been joined.
     stopping: Vec<JoinHandle<()>>,
+    /// The broker is shutting down, so no thread may start.
     stopped: bool,
 }
 
@@ -76,9 +97,10 @@ struct Threads {
 pub(crate) struct ReplicaFetcherManager {
     context: Arc<FetcherContext>,
     spread: Spread,
-    threads: Mutex<(usize, Threads)>,
+    threads: Mutex<Threads>,
     /// Held from reading a partition's leader until it is assigned, so that an older leader never wins.
     routing: Mutex<()>,
+    /// Wakes `retry_unassigned`.
     start_failed: Notify,
 }
 
@@ -90,40 +112,41 @@ impl ReplicaFetcherManager {
         ReplicaFetcherManager {
             context,
             spread,
-            threads: Mutex::new((per_source, Threads::default())),
+            threads: Mutex::new(Threads { per_source, ..Threads::default() }),
             routing: Mutex::default(),
             start_failed: Notify::new(),
         }
     }
 
-    /// Returns the partition's leader if the local replica is a follower.
+    /// Returns the partition's leader if the local replica is a follower and is not suspended for a hung
+    /// disk.
     fn source_of(&self, at: TopicPartition) -> Option<BrokerId> {
-        let hosted = self.context.replicas.get(at).filter(|it| !it.is_suspended())?;
+        let hosted = self.context.replicas.get(at).filter(|hosted| !hosted.is_suspended())?;
         let (leader, _) = hosted.summary().leader?;
-        (leader != self.context.id).then_some(leader)
+        if leader == self.context.id { None } else { Some(leader) }
     }
 
     /// Updates a partition's assignment after its leader or fetch position changed.
     fn route(&self, at: TopicPartition) {
         let _routing = self.routing.lock();
         let source = self.source_of(at);
-        let mut guard = self.threads.lock();
-        let (per_source, threads) = &mut *guard;
+        let mut threads = self.threads.lock();
         if threads.stopped {
             return;
         }
-        let current = threads.assigned.get(&at).copied();
-        match (current, source) {
-            (Some(key), Some(source)) if key.source == source => threads.send(key, Command::Fetch(at)),
-            (current, source) => {
-                if let Some(key) = current {
-                    threads.unassign(at, key);
-                }
-                if let Some(source) = source {
-                    let index = self.index_for(at, source, *per_source, threads);
-                    self.assign(at, Key { source, index }, threads);
-                }
+
+        if let Some(owner) = threads.assigned.get(&at).copied() {
+            if source == Some(owner.source) {
+                // The owner stays, and fetches again from the replica's current position.
+                threads.send(owner, Command::Fetch(at));
+                return;
             }
+            threads.unassign(at, owner);
+        }
+
+        if let Some(source) = source {
+            let index = self.index_for(at, source, &threads);
+            self.assign(at, Key { source, index }, &mut threads);
         }
     }
 
@@ -132,7 +155,10 @@ impl ReplicaFetcherManager {
         let updates = &self.context.replicas.fetcher_updates;
         loop {
             updates.changed().await;
-            updates.threads().into_iter().for_each(|threads| self.resize(threads));
+            if let Some(per_source) = updates.threads() {
+                self.resize(per_source);
+            }
+
             for at in updates.take() {
                 self.route(at);
                 // This thread also sends the heartbeats.
@@ -146,15 +172,20 @@ impl ReplicaFetcherManager {
         loop {
             self.start_failed.notified().await;
             tokio::time::sleep(START_BACKOFF).await;
-            let unassigned = std::mem::take(&mut self.threads.lock().1.unassigned);
-            unassigned.into_iter().for_each(|at| self.route(at));
+
+            let unassigned = std::mem::take(&mut self.threads.lock().unassigned);
+            for at in unassigned {
+                self.route(at);
+            }
         }
     }
 
-    fn index_for(&self, at: TopicPartition, source: BrokerId, per_source: usize, threads: &Threads) -> usize {
-        if let Some((index, _)) = threads.isolated.get(&at) {
-            return *index;
+    /// Chooses which of the source's threads gets the partition.
+    fn index_for(&self, at: TopicPartition, source: BrokerId, threads: &Threads) -> usize {
+        if let Some(isolation) = threads.isolated.get(&at) {
+            return isolation.index;
         }
+
         match self.spread {
             Spread::Even => {
                 let counts = threads
@@ -163,16 +194,20 @@ impl ReplicaFetcherManager {
                     .filter(|(key, _)| key.source == source)
                     .map(|(key, running)| (key.index, running.partitions))
                     .collect();
-                spread::fewest(per_source, &counts)
+                spread::fewest(threads.per_source, &counts)
             }
             Spread::Kafka => {
                 let topic = self.context.replicas.get(at).map(|hosted| Arc::clone(&hosted.topic));
-                spread::kafka(topic.as_deref().unwrap_or_default(), at.partition.0, per_source)
+                spread::kafka(topic.as_deref().unwrap_or_default(), at.partition.0, threads.per_source)
             }
         }
     }
 
+    /// Makes a thread the owner of a partition that has none, and starts the thread if necessary. If that
+    /// fails, the partition is left to `retry_unassigned`.
     fn assign(&self, at: TopicPartition, key: Key, threads: &mut Threads) {
+        debug_assert!(!threads.stopped, "no fetcher gets work after shutdown, but {key:?} gets {at:?}");
+
         let running = match threads.running.entry(key) {
             Entry::Occupied(running) => running.into_mut(),
             Entry::Vacant(place) => match self.start(key) {
@@ -187,17 +222,20 @@ impl ReplicaFetcherManager {
                 }
             },
         };
+
         running.partitions += 1;
         running.inbox.put(Command::Fetch(at));
-        threads.assigned.insert(at, key);
+        threads.set_owner(at, key);
     }
 
+    /// Starts a thread without partitions.
     fn start(&self, key: Key) -> std::io::Result<Running> {
         let inbox = Arc::new(Inbox::default());
         let context = Arc::clone(&self.context);
         let traffic = Arc::new(FetcherMetrics::default());
         let fetcher = Fetcher::new(context, key.source, key.index, Arc::clone(&inbox), Arc::clone(&traffic));
         let name = format!("fetcher-{}-{}", key.source, key.index);
+
         // Waking a task is cheaper than waking the thread's main future, which polls for I/O first.
         let thread = block_on_thread(&name, move || async move {
             if let Err(error) = tokio::spawn(fetcher.run()).await {
@@ -207,63 +245,95 @@ impl ReplicaFetcherManager {
         Ok(Running { inbox, traffic, partitions: 0, thread })
     }
 
-    /// Applies a new `num.replica.fetchers` at run time.
+    /// Applies a new `num.replica.fetchers` at run time, and spreads the partitions again. Isolated
+    /// partitions keep their threads.
     fn resize(&self, per_source: usize) {
-        let mut guard = self.threads.lock();
-        let (current, threads) = &mut *guard;
+        let mut threads = self.threads.lock();
         let per_source = per_source.clamp(1, spread::MAX_THREADS);
-        if threads.stopped || *current == per_source {
+        if threads.stopped || threads.per_source == per_source {
             return;
         }
-        *current = per_source;
-        let all: Vec<(TopicPartition, Key)> = threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
-        let mut in_turn = spread::RoundRobin::new(per_source);
-        for (at, key) in all.into_iter().filter(|(_, key)| key.is_shared()) {
+        threads.per_source = per_source;
+
+        let owners: Vec<(TopicPartition, Key)> =
+            threads.assigned.iter().map(|(at, key)| (*at, *key)).collect();
+        let mut round_robin = spread::RoundRobin::new(per_source);
+        for (at, owner) in owners {
+            if !owner.is_shared() {
+                continue;
+            }
             let index = match self.spread {
-                Spread::Even => in_turn.next(key.source),
-                Spread::Kafka => self.index_for(at, key.source, per_source, threads),
+                Spread::Even => round_robin.next(owner.source),
+                Spread::Kafka => self.index_for(at, owner.source, &threads),
             };
-            if index != key.index {
-                threads.unassign(at, key);
-                self.assign(at, Key { source: key.source, index }, threads);
+            if index != owner.index {
+                threads.unassign(at, owner);
+                self.assign(at, Key { source: owner.source, index }, &mut threads);
+            }
+        }
+
+        debug_assert!(
+            threads.running.keys().all(|key| !key.is_shared() || key.index < per_source),
+            "a resize stops the fetchers beyond {per_source} per source, but these run: {:?}",
+            threads.running.keys()
+        );
+    }
+
+    /// Keeps a slow disk operation from delaying the replication of other partitions. The operation runs on
+    /// the thread `blocked`, and `at` is its partition, if it has one.
+    ///
+    /// That partition gets a thread of its own. Up to two shared fetchers are replaced: the partition's
+    /// owner, and `blocked` if it is a fetcher.
+    pub(crate) fn isolate(&self, at: Option<TopicPartition>, blocked: ThreadId) {
+        let mut threads = self.threads.lock();
+
+        // A suspended replica does not fetch, so it needs no thread.
+        let mut owner = None;
+        if let Some(at) = at
+            && self.context.replicas.get(at).is_some_and(|hosted| !hosted.is_suspended())
+        {
+            let Some(index) = threads.isolation_index(at) else {
+                // The disk is slow as a whole, and more threads would not help.
+                return;
+            };
+            threads.isolated.insert(at, Isolation { index, last_stall: Instant::now() });
+            owner = threads.assigned.get(&at).copied();
+        }
+
+        let blocked_fetcher = threads.key_of(blocked);
+        for key in [owner, blocked_fetcher].into_iter().flatten() {
+            if key.is_shared() {
+                self.replace_thread(key, &mut threads);
             }
         }
     }
 
-    /// Gives a stalled partition a thread of its own, and moves the other partitions off the threads that it blocks:
-    /// its fetcher, and the one that runs the operation.
-    pub(crate) fn isolate(&self, at: Option<TopicPartition>, blocked: ThreadId) {
-        let threads = &mut self.threads.lock().1;
-        let is_suspended = at.and_then(|at| self.context.replicas.get(at)).is_none_or(|it| it.is_suspended());
-        let mut fetcher = None;
-        if let Some(at) = at
-            && !is_suspended
-        {
-            let own = threads.isolated.get(&at).map(|(index, _)| *index);
-            let mut indexes = (spread::MAX_THREADS..).take(MAX_ISOLATED);
-            let free = indexes.find(|index| threads.isolated.values().all(|(used, _)| used != index));
-            // The disk is slow as a whole, and more threads would not help.
-            let Some(index) = own.or(free) else { return };
-            threads.isolated.insert(at, (index, Instant::now()));
-            fetcher = threads.assigned.get(&at).copied();
-        }
-        let running =
-            threads.running.iter().find(|(_, it)| it.thread.thread().id() == blocked).map(|(key, _)| *key);
-        for key in fetcher.into_iter().chain(running).filter(|key| key.is_shared()) {
-            let moved: Vec<_> = threads.assigned.extract_if(.., |_, it| *it == key).collect();
-            threads.stop_thread(key);
-            moved.into_iter().for_each(|(at, _)| self.context.replicas.fetcher_updates.put(at));
+    /// Stops a thread, and queues its partitions to be routed again.
+    fn replace_thread(&self, key: Key, threads: &mut Threads) {
+        let moved: Vec<_> = threads.assigned.extract_if(.., |_, owner| *owner == key).collect();
+        debug_assert_eq!(
+            moved.len(),
+            threads.running.get(&key).map_or(0, |running| running.partitions),
+            "a replaced fetcher hands over as many partitions as it owns: {key:?}"
+        );
+        threads.stop_thread(key);
+
+        for (at, _) in moved {
+            self.context.replicas.fetcher_updates.put(at);
         }
     }
 
     /// Returns the partitions whose disk has recovered to the shared threads.
     pub(crate) fn end_isolations(&self) {
-        let threads = &mut self.threads.lock().1;
-        let ended: Vec<_> =
-            threads.isolated.extract_if(.., |_, (_, stall)| stall.elapsed() >= ISOLATION).collect();
-        for (at, _) in ended {
-            if let Some(key) = threads.assigned.get(&at).copied() {
-                threads.unassign(at, key);
+        let mut threads = self.threads.lock();
+        let recovered: Vec<_> = threads
+            .isolated
+            .extract_if(.., |_, isolation| isolation.last_stall.elapsed() >= ISOLATION)
+            .collect();
+
+        for (at, _) in recovered {
+            if let Some(owner) = threads.assigned.get(&at).copied() {
+                threads.unassign(at, owner);
                 self.context.replicas.fetcher_updates.put(at);
             }
         }
@@ -278,23 +348,23 @@ impl ReplicaFetcherManager {
             traffic: Arc::clone(&running.traffic),
             ended: running.thread.is_finished(),
         };
-        self.threads.lock().1.running.iter().map(snapshot).collect()
+        self.threads.lock().running.iter().map(snapshot).collect()
     }
 
     /// Returns the metrics of the thread that fetches this partition, if any.
     pub(crate) fn fetching(&self, at: TopicPartition) -> Option<Arc<FetcherMetrics>> {
-        let guard = self.threads.lock();
-        let key = guard.1.assigned.get(&at)?;
-        guard.1.running.get(key).map(|running| Arc::clone(&running.traffic))
+        let threads = self.threads.lock();
+        let key = threads.assigned.get(&at)?;
+        threads.running.get(key).map(|running| Arc::clone(&running.traffic))
     }
 
     /// Stops all threads and waits for them.
     pub(crate) fn stop(&self) {
         let stopping = {
-            let mut guard = self.threads.lock();
-            let threads = &mut guard.1;
+            let mut threads = self.threads.lock();
             threads.stopped = true;
             threads.assigned.clear();
+
             let mut stopping = std::mem::take(&mut threads.stopping);
             for (_, running) in std::mem::take(&mut threads.running) {
                 running.inbox.put(Command::Stop);
@@ -302,6 +372,7 @@ impl ReplicaFetcherManager {
             }
             stopping
         };
+
         for thread in stopping {
             if thread.join().is_err() {
                 tracing::error!("a fetcher thread has panicked");
@@ -311,28 +382,117 @@ impl ReplicaFetcherManager {
 }
 
 impl Threads {
-    fn send(&self, key: Key, command: Command) {
-        if let Some(running) = self.running.get(&key) {
+    /// Sends a command to the owner of its partition.
+    fn send(&self, owner: Key, command: Command) {
+        debug_assert!(
+            self.running.contains_key(&owner),
+            "an owner must be running, but {command:?} goes to the stopped {owner:?}"
+        );
+        if let Some(running) = self.running.get(&owner) {
             running.inbox.put(command);
         }
     }
 
+    /// Returns `None` if the OS thread is not a running fetcher.
+    fn key_of(&self, thread: ThreadId) -> Option<Key> {
+        let (key, _) = self.running.iter().find(|(_, running)| running.thread.thread().id() == thread)?;
+        Some(*key)
+    }
+
+    /// The index for a partition's own thread: the one that it has, or a free one. `None` if all are taken.
+    fn isolation_index(&self, at: TopicPartition) -> Option<usize> {
+        if let Some(isolation) = self.isolated.get(&at) {
+            return Some(isolation.index);
+        }
+
+        let is_free = |index: &usize| self.isolated.values().all(|isolation| isolation.index != *index);
+        (spread::MAX_THREADS..spread::MAX_THREADS + MAX_ISOLATED).find(is_free)
+    }
+
+    /// Records the owner of a partition that has none. Two owners would keep invalidating each other's
+    /// fetches.
+    fn set_owner(&mut self, at: TopicPartition, owner: Key) {
+        let previous = self.assigned.insert(at, owner);
+        debug_assert!(
+            previous.is_none(),
+            "a partition has one fetcher at a time, but {at:?} has {previous:?} and {owner:?}"
+        );
+    }
+
     /// Removes a partition from its thread, and stops the thread if it was the last.
-    fn unassign(&mut self, at: TopicPartition, key: Key) {
-        self.assigned.remove(&at);
-        let Some(running) = self.running.get_mut(&key) else { return };
+    fn unassign(&mut self, at: TopicPartition, owner: Key) {
+        let previous = self.assigned.remove(&at);
+        debug_assert_eq!(previous, Some(owner), "only its owner gives up a partition: {at:?}");
+        self.send(owner, Command::Remove(at));
+
+        let Some(running) = self.running.get_mut(&owner) else { return };
         running.partitions -= 1;
-        running.inbox.put(Command::Remove(at));
         if running.partitions == 0 {
-            self.stop_thread(key);
+            self.stop_thread(owner);
         }
     }
 
+    /// Tells a thread to stop. It may be blocked on the disk, so this does not wait for it.
     fn stop_thread(&mut self, key: Key) {
+        debug_assert_eq!(
+            self.assigned.iter().find(|(_, owner)| **owner == key),
+            None,
+            "a fetcher hands over its partitions before it stops"
+        );
         if let Some(running) = self.running.remove(&key) {
             running.inbox.put(Command::Stop);
             self.stopping.retain(|thread| !thread.is_finished());
             self.stopping.push(running.thread);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
+    const OLD: Key = Key { source: BrokerId(1), index: 0 };
+    const NEW: Key = Key { source: BrokerId(2), index: 0 };
+
+    fn owned_by_old() -> Threads {
+        let thread = std::thread::spawn(|| {});
+        let running = Running { inbox: Arc::default(), traffic: Arc::default(), partitions: 1, thread };
+        let mut threads = Threads::default();
+        threads.running.insert(OLD, running);
+        threads.set_owner(AT, OLD);
+        threads
+    }
+
+    #[test]
+    fn handing_over_the_last_partition_stops_the_old_owner() {
+        let mut threads = owned_by_old();
+        let inbox = Arc::clone(&threads.running[&OLD].inbox);
+        threads.unassign(AT, OLD);
+        threads.set_owner(AT, NEW);
+        assert_eq!(inbox.take(), None);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "one fetcher at a time")]
+    fn a_second_owner_panics() {
+        owned_by_old().set_owner(AT, NEW);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "only its owner gives up")]
+    fn unassigning_from_another_thread_panics() {
+        owned_by_old().unassign(AT, NEW);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "before it stops")]
+    fn stopping_an_owner_panics() {
+        owned_by_old().stop_thread(OLD);
     }
 }

@@ -1,4 +1,7 @@
 //! A fetch session from which throttled partitions are kept out until it is their turn.
+//!
+//! Each fetch carries its replica's *generation*. Restarting a fetch raises it, and responses of an earlier
+//! generation are ignored.
 
 use std::sync::Arc;
 
@@ -12,7 +15,9 @@ use super::throttle::ThrottleQueue;
 pub(super) struct FetchSession {
     context: Arc<FetcherContext>,
     leader: BrokerId,
+    /// The partitions that are being fetched.
     session: FollowerSession,
+    /// The partitions that wait for the follower throttle.
     throttled: ThrottleQueue,
 }
 
@@ -32,10 +37,12 @@ impl FetchSession {
         }
     }
 
-    /// Starts fetching a partition from its log end, in a new generation.
+    /// Starts fetching a partition from its log end, in a new generation. A throttled one is queued instead.
     pub(super) fn add(&mut self, partition: TopicPartition) {
         self.throttled.remove(partition);
-        let fetch = if self.throttled.delay(partition) { None } else { self.restart_fetch(partition) };
+        let is_delayed = self.throttled.delay(partition);
+
+        let fetch = if is_delayed { None } else { self.restart_fetch(partition) };
         match fetch {
             Some(fetch) => self.session.add(partition, fetch),
             None => self.session.remove(partition),
@@ -57,8 +64,11 @@ impl FetchSession {
         }
     }
 
+    /// Returns the next request, if one may be sent. Requests go on while all partitions wait for the
+    /// throttle.
     pub(super) fn next_request(&mut self, now: Mono) -> Option<SessionRequest> {
-        self.session.set_keep_alive(self.throttled.next_wake().is_some());
+        let has_throttled = self.throttled.next_wake().is_some();
+        self.session.set_keep_alive(has_throttled);
         self.session.next_request(now)
     }
 
@@ -67,13 +77,15 @@ impl FetchSession {
         self.session.next_wake(now).into_iter().chain(self.throttled.next_wake()).min()
     }
 
+    /// Counts one request as no longer in flight.
     pub(super) fn response_complete(&mut self) {
         self.session.handle_response();
     }
 
-    /// Whether the data belongs to the partition's current fetch. The throttle is charged either way.
-    pub(super) fn accepts(&mut self, partition: TopicPartition, data: &PartitionData) -> bool {
+    /// Charges the throttle for received data. Returns whether it belongs to the partition's current fetch.
+    pub(super) fn receive(&mut self, partition: TopicPartition, data: &PartitionData) -> bool {
         self.throttled.record(partition, data.batches.iter().map(bytes::Bytes::len).sum());
+
         let is_current = self.session.expects(partition, data.generation);
         if is_current {
             self.throttled.responded(partition);
@@ -81,21 +93,32 @@ impl FetchSession {
         is_current
     }
 
-    /// A throttled follower that has reached `leader_end` reports that without delay, in order to join the ISR.
+    /// Applies the step that the replica has chosen. `leader_end` is the leader's log end offset, if known.
     pub(super) fn advance(&mut self, partition: TopicPartition, next: Next, leader_end: Option<Offset>) {
-        let is_behind = matches!(next, Next::Ask(fetch) if Some(fetch.position) < leader_end);
         if matches!(next, Next::Ignore) {
-            // The replica has started another generation, perhaps for a thread that no longer has the partition. The
-            // leader sends nothing more in this one, so the thread that has it must start again.
+            // The replica has started another generation, perhaps for a former owner of the partition. The
+            // leader sends nothing more in this one, so the current owner must start again.
             self.context.replicas.fetcher_updates.put(partition);
-        } else if is_behind && self.throttled.delay(partition) {
-            self.session.remove(partition);
-        } else {
-            self.session.next(partition, next);
+            return;
         }
+
+        // A throttled follower that has caught up reports that without delay, in order to join the ISR.
+        let is_behind = match (next, leader_end) {
+            (Next::Ask(fetch), Some(leader_end)) => fetch.position < leader_end,
+            _ => false,
+        };
+        if is_behind {
+            let is_delayed = self.throttled.delay(partition);
+            if is_delayed {
+                self.session.remove(partition);
+                return;
+            }
+        }
+
+        self.session.next(partition, next);
     }
 
-    /// `None` if the replica no longer follows this session's leader.
+    /// Starts a new generation. `None` if the replica is gone, cannot fetch or follows another leader.
     fn restart_fetch(&self, partition: TopicPartition) -> Option<FetchState> {
         let hosted = self.context.replicas.get(partition)?;
         hosted.lock().replica.restart_fetch_from(self.leader)

@@ -7,7 +7,8 @@ use minikafka_model::BrokerId;
 /// The most threads for one source, whatever `num.replica.fetchers` says. Each takes file descriptors.
 pub(crate) const MAX_THREADS: usize = 256;
 
-/// Returns the thread with the fewest partitions. The lowest index wins a tie.
+/// Returns the thread with the fewest partitions. The lowest index wins a tie. `counts` maps the index of
+/// each running thread to its number of partitions.
 pub(crate) fn fewest(threads: usize, counts: &BTreeMap<usize, usize>) -> usize {
     (0..threads).min_by_key(|index| counts.get(index).copied().unwrap_or(0)).unwrap_or(0)
 }
@@ -16,6 +17,7 @@ pub(crate) fn fewest(threads: usize, counts: &BTreeMap<usize, usize>) -> usize {
 /// spread. Equal counts alone could leave the one busy topic on a single thread.
 pub(crate) struct RoundRobin {
     threads: usize,
+    /// How many partitions of each source have been dealt.
     dealt: BTreeMap<BrokerId, usize>,
 }
 
@@ -24,10 +26,12 @@ impl RoundRobin {
         RoundRobin { threads, dealt: BTreeMap::new() }
     }
 
+    /// Returns the thread index for the source's next partition.
     pub(crate) fn next(&mut self, source: BrokerId) -> usize {
         let dealt = self.dealt.entry(source).or_default();
+        let index = *dealt % self.threads;
         *dealt += 1;
-        (*dealt - 1) % self.threads
+        index
     }
 }
 

@@ -31,13 +31,18 @@ pub(crate) struct FetcherContext {
     pub(crate) faults: Arc<Faults>,
 }
 
+/// One fetcher thread.
 pub(super) struct Fetcher {
     pub(super) context: Arc<FetcherContext>,
+    /// The leader that it fetches from.
     pub(super) source: BrokerId,
+    /// Its index among the threads of the same source.
     pub(super) index: usize,
     pub(super) inbox: Arc<Inbox>,
     pub(super) traffic: Arc<FetcherMetrics>,
+    /// The partitions that it owns, according to the commands that it has read so far.
     pub(super) partitions: BTreeSet<TopicPartition>,
+    /// The reason that `report` emitted last.
     last_event: String,
 }
 
@@ -49,8 +54,15 @@ impl Fetcher {
         inbox: Arc<Inbox>,
         traffic: Arc<FetcherMetrics>,
     ) -> Fetcher {
-        let (partitions, last_event) = (BTreeSet::new(), String::new());
-        Fetcher { context, source, index, inbox, traffic, partitions, last_event }
+        Fetcher {
+            context,
+            source,
+            index,
+            inbox,
+            traffic,
+            partitions: BTreeSet::new(),
+            last_event: String::new(),
+        }
     }
 
     /// Updates the set of assigned partitions.

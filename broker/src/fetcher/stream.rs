@@ -5,7 +5,7 @@
 //! `minikafka.replica.fetch.max.in.flight`, several such cycles overlap.
 
 use minikafka_model::{Offset, TopicPartition};
-use minikafka_proto::replica::FetchResponse;
+use minikafka_proto::replica::{FetchResponse, PartitionData};
 use minikafka_replication::Next;
 
 use super::append::Appender;
@@ -18,6 +18,7 @@ use super::state::Fetcher;
 pub(super) struct LeaderStream {
     connection: LeaderConnection,
     session: FetchSession,
+    /// How many complete responses have arrived.
     response_count: u64,
 }
 
@@ -26,7 +27,9 @@ impl LeaderStream {
     pub(super) async fn open(fetcher: &Fetcher) -> Result<LeaderStream, StreamEnd> {
         let mut session = FetchSession::new(fetcher);
         let connection = LeaderConnection::open(fetcher, || {
-            fetcher.partitions.iter().for_each(|partition| session.add(*partition));
+            for partition in &fetcher.partitions {
+                session.add(*partition);
+            }
             session.next_request(fetcher.context.clock.mono())
         })
         .await?;
@@ -42,8 +45,10 @@ impl LeaderStream {
         }
     }
 
+    /// Sends the requests that are due, then waits for one event and handles it.
     async fn step(&mut self, fetcher: &mut Fetcher) -> Result<(), StreamEnd> {
         self.connection.check(fetcher)?;
+
         let now = fetcher.context.clock.mono();
         self.session.poll(now);
         while let Some(request) = self.session.next_request(now) {
@@ -62,28 +67,47 @@ impl LeaderStream {
         Ok(())
     }
 
+    /// Appends one message of a response. A large response has several, of which the final one is `last`.
     fn handle_response(&mut self, fetcher: &Fetcher, response: FetchResponse) -> Result<(), StreamEnd> {
         if response.last {
             self.session.response_complete();
             self.response_count += 1;
         }
+
         let mut appender = Appender::new(fetcher);
-        let result = response.partitions.into_iter().try_for_each(|data| {
-            let (partition, leader_end) = (data.key()?, Offset(data.log_end_offset));
-            if appender.holds(partition) {
-                self.append_held(&mut appender);
-            }
-            if self.session.accepts(partition, &data)
-                && let Some(next) = appender.append(partition, data)?
-            {
-                self.advance(partition, next, Some(leader_end));
-            }
-            Ok(())
-        });
+        let result =
+            response.partitions.into_iter().try_for_each(|data| self.handle_partition(&mut appender, data));
+
+        // Even after a malformed partition, the effects of those before it must be performed.
         self.append_held(&mut appender);
         result
     }
 
+    /// Appends one partition's data, unless it responds to an outdated fetch.
+    fn handle_partition(
+        &mut self,
+        appender: &mut Appender<'_>,
+        data: PartitionData,
+    ) -> Result<(), StreamEnd> {
+        let partition = data.key()?;
+        let leader_end = Offset(data.log_end_offset);
+
+        // If a message lists a partition twice, the earlier batches go first.
+        if appender.holds(partition) {
+            self.append_held(appender);
+        }
+
+        let is_current = self.session.receive(partition, &data);
+        if !is_current {
+            return Ok(());
+        }
+        if let Some(next) = appender.append(partition, data)? {
+            self.advance(partition, next, Some(leader_end));
+        }
+        Ok(())
+    }
+
+    /// Appends the batches that were held until their new leader epoch is checkpointed.
     fn append_held(&mut self, appender: &mut Appender<'_>) {
         for (partition, next, leader_end) in appender.append_held() {
             self.advance(partition, next, Some(leader_end));
@@ -98,11 +122,11 @@ impl LeaderStream {
         }
     }
 
+    /// Adds and removes partitions as the manager has ordered. Ends the stream if the thread must stop or has
+    /// no partitions left.
     fn handle_commands(&mut self, fetcher: &mut Fetcher) -> Result<(), StreamEnd> {
-        let (commands, stop) = fetcher.inbox.take();
-        if stop {
-            return Err(StreamEnd::Stop);
-        }
+        let Some(commands) = fetcher.inbox.take() else { return Err(StreamEnd::Stop) };
+
         fetcher.apply_commands(&commands);
         for command in commands {
             match command {
@@ -111,6 +135,7 @@ impl LeaderStream {
                 Command::Stop => {}
             }
         }
+
         if fetcher.partitions.is_empty() { Err(StreamEnd::Stop) } else { Ok(()) }
     }
 }

@@ -13,22 +13,25 @@ use super::stream::LeaderStream;
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 
 impl Fetcher {
-    /// Fetches until the manager stops the thread.
+    /// Fetches until the manager stops the thread. A stream that fails is opened again after a backoff.
     pub(super) async fn run(mut self) {
         let faults = Arc::clone(&self.context.faults);
         let mut backoff = FIRST_BACKOFF;
         loop {
-            let (commands, stop) = self.inbox.take();
-            if stop {
-                // A thread that was blocked may have disturbed the fetches of its successor, which then start again.
-                self.partitions.iter().for_each(|at| self.context.replicas.fetcher_updates.put(*at));
+            let Some(commands) = self.inbox.take() else {
+                // A thread that was blocked may have started a fetch generation after its successor did,
+                // which invalidates the successor's fetch. These updates make the current owners start again.
+                for at in &self.partitions {
+                    self.context.replicas.fetcher_updates.put(*at);
+                }
                 return;
-            }
+            };
             self.apply_commands(&commands);
             if self.partitions.is_empty() {
                 self.inbox.changed().await;
                 continue;
             }
+
             let faults_changed = faults.changed();
             if let Some(until) = faults.fetching_stopped() {
                 self.report("fetching is stopped by an injected fault");
@@ -41,6 +44,7 @@ impl Fetcher {
                 continue;
             }
             self.traffic.set_paused(false);
+
             let end = match LeaderStream::open(&self).await {
                 Ok(stream) => {
                     self.report("opened a stream");
@@ -55,6 +59,7 @@ impl Fetcher {
             if let StreamEnd::Stop = end {
                 continue;
             }
+
             self.traffic.record_error(end.to_string());
             self.report(&format!("{end}; partitions waiting: {}", self.partitions.len()));
             tokio::select! {

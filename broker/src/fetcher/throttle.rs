@@ -15,6 +15,7 @@ use crate::replica_manager::THROTTLE_INTERVAL;
 #[derive(Default)]
 struct Waiting {
     by_turn: BTreeMap<u64, TopicPartition>,
+    /// The inverse of `by_turn`.
     turns: BTreeMap<TopicPartition, u64>,
 }
 
@@ -22,7 +23,8 @@ impl Waiting {
     /// A partition that already waits keeps its turn.
     fn push(&mut self, at: TopicPartition) {
         let next = self.by_turn.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.by_turn.insert(*self.turns.entry(at).or_insert(next), at);
+        let turn = *self.turns.entry(at).or_insert(next);
+        self.by_turn.insert(turn, at);
     }
 
     fn pop(&mut self) -> Option<TopicPartition> {
@@ -47,6 +49,7 @@ pub(super) struct ThrottleQueue {
     waiting: Waiting,
     /// Released partitions whose response has not arrived.
     in_flight: BTreeSet<TopicPartition>,
+    /// When to look again for waiting partitions that the throttle has stopped applying to.
     next_check: Mono,
 }
 
@@ -60,6 +63,7 @@ impl ThrottleQueue {
         }
     }
 
+    /// Whether the replica is throttled and outside the ISR. Delaying a member would delay `acks=all` writes.
     fn must_wait(&self, at: TopicPartition) -> bool {
         let FetcherContext { id, replicas, metadata, .. } = &*self.context;
         replicas.follower_throttle.applies(at, *id)
@@ -88,6 +92,7 @@ impl ThrottleQueue {
         }
     }
 
+    /// Ends the turn of a released partition.
     pub(super) fn responded(&mut self, at: TopicPartition) {
         self.in_flight.remove(&at);
     }
@@ -98,6 +103,8 @@ impl ThrottleQueue {
         if self.waiting.is_empty() {
             return released;
         }
+
+        // A partition that has joined the ISR, or whose throttle was removed, needs no turn.
         if self.next_check <= now {
             self.next_check = now.after(THROTTLE_INTERVAL);
             released.extend(self.waiting.by_turn.values().filter(|at| !self.must_wait(**at)));
@@ -105,8 +112,11 @@ impl ThrottleQueue {
                 self.waiting.remove(*at);
             }
         }
+
+        // The others take turns, as many at once as the available bytes allow.
         let available = self.context.replicas.follower_throttle.bucket.lock().available(now);
-        while self.in_flight.len() < available.div_ceil(self.context.settings.replica_fetch_max_bytes.max(1))
+        let max_in_flight = available.div_ceil(self.context.settings.replica_fetch_max_bytes.max(1));
+        while self.in_flight.len() < max_in_flight
             && let Some(at) = self.waiting.pop()
         {
             self.in_flight.insert(at);
@@ -117,7 +127,7 @@ impl ThrottleQueue {
 
     /// When to call [`ThrottleQueue::release`] again, if any partition waits.
     pub(super) fn next_wake(&self) -> Option<Mono> {
-        (!self.waiting.is_empty()).then_some(self.next_check)
+        if self.waiting.is_empty() { None } else { Some(self.next_check) }
     }
 }
 
