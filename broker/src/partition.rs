@@ -1,8 +1,9 @@
 //! The partitions that this broker hosts, each with its replica behind its own lock.
 //!
-//! Appends hold that lock across a disk operation. While one is slow, the partition is *stalled*: its own requests
-//! wait, and tasks that also serve other partitions pass it over. If the operation hangs and the controller
-//! replaces the replica, it is *suspended*: requests get a stand-in without a log, which sends their clients on.
+//! Appends hold that lock across a disk operation. While one is slow, the partition is *stalled*: its own
+//! requests wait, and tasks that also serve other partitions skip it. If the operation hangs and the
+//! controller replaces the replica, it is *suspended*: requests get a *stand-in*, a replica without a log
+//! that refuses them, so that their clients look for the new leader.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,13 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use minikafka_log_manager::{LogManager, NewReplica, TopicSettings};
 use minikafka_metadata::Image;
 use minikafka_model::batch::ProducerStamp;
-use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, Ticket, TopicPartition};
 use minikafka_node::{IoKind, IoMonitor};
-use minikafka_replication::{Bounds, Replica, ReplicaStatus, RoleName};
+use minikafka_replication::{Bounds, Effect, Replica, ReplicaStatus, RoleName};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -29,6 +30,7 @@ const SHORT_HOLD: Duration = Duration::from_micros(200);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// With this many threads waiting for one partition, further requests wait without a thread.
 const MAX_WAITING_THREADS: usize = 4;
+/// The most producers whose refused batch is remembered during a suspension. The oldest is dropped first.
 const MAX_REFUSED_PRODUCERS: usize = 1024;
 /// Why a suspended replica is offline.
 pub(crate) const HUNG: &str = "its disk does not respond";
@@ -46,11 +48,16 @@ pub(crate) struct Partition {
     pub(crate) updates: JobQueue,
     /// Other work from tasks that serve many partitions.
     pub(crate) jobs: JobQueue,
+    pub(crate) write_audit: WriteAudit,
+    /// The replica itself, as opposed to `stand_in`.
     core: Mutex<LockedReplica>,
+    /// How many threads are blocked on a lock because the partition is stalled.
     waiting_threads: AtomicUsize,
+    /// The queue of requests that wait without a thread. A tokio mutex is granted in order of arrival.
     waiting_requests: tokio::sync::Mutex<()>,
     summary: Mutex<Summary>,
     settings: ArcSwap<TopicSettings>,
+    /// The directory of the log, by which `io` finds its disk operations.
     directory: PathBuf,
     io: Arc<IoMonitor>,
     /// Changes only under the lock of `stand_in`.
@@ -76,10 +83,14 @@ pub(crate) type ReplicaGuard<'a> = MutexGuard<'a, LockedReplica>;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Summary {
     pub(crate) leader: Option<(BrokerId, LeaderEpoch)>,
+    /// The epoch since which this broker has led without a gap. `None` if it does not lead.
     pub(crate) leader_since: Option<LeaderEpoch>,
+    /// `None` if the replica has no log.
     pub(crate) bounds: Option<Bounds>,
     pub(crate) last_stable: Option<Offset>,
+    /// Whether it has a log whose files may be changed.
     pub(crate) is_writable: bool,
+    /// Whether it leads, and may write or soon will.
     pub(crate) expects_writes: bool,
 }
 
@@ -93,6 +104,46 @@ impl Summary {
             is_writable: replica.writable_log().is_some(),
             expects_writes: replica.expects_writes(),
         }
+    }
+}
+
+/// Asserts that a replica completes each of its waiting writes exactly once. It is empty in release builds.
+///
+/// It is updated under the replica's lock. The purgatory cannot check this: it receives results after the
+/// lock is released, and fails the writes of a hung replica that may still complete them later.
+#[derive(Debug, Default)]
+pub(crate) struct WriteAudit {
+    waiting: Mutex<HashSet<Ticket>>,
+}
+
+impl WriteAudit {
+    /// Notes that the replica has made a write wait.
+    pub(crate) fn record_waiting(&self, ticket: Ticket) {
+        if cfg!(debug_assertions) {
+            self.waiting.lock().insert(ticket);
+        }
+    }
+
+    /// Checks the effects of one input. `is_leader` is the replica's role after it.
+    pub(crate) fn check_input(&self, at: TopicPartition, is_leader: bool, effects: &[Effect]) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+
+        let mut waiting = self.waiting.lock();
+        for effect in effects {
+            if let Effect::Produced { ticket, done } = effect {
+                let was_waiting = waiting.remove(ticket);
+                debug_assert!(
+                    was_waiting,
+                    "a write is completed once, but {ticket:?} does not wait on {at:?} and got {done:?}"
+                );
+            }
+        }
+        debug_assert!(
+            is_leader || waiting.is_empty(),
+            "a leader completes its writes when it steps down, but {at:?} forgot {waiting:?}"
+        );
     }
 }
 
@@ -111,6 +162,7 @@ impl Partition {
             watchers: AtomicUsize::new(0),
             updates: JobQueue::default(),
             jobs: JobQueue::default(),
+            write_audit: WriteAudit::default(),
             waiting_threads: AtomicUsize::new(0),
             waiting_requests: tokio::sync::Mutex::default(),
             summary: Mutex::new(Summary::of(&replica)),
@@ -129,9 +181,10 @@ impl Partition {
         }
     }
 
-    /// Locks the replica, or its stand-in once it is suspended. Never hold the lock across an await, and never hold two
-    /// at once.
+    /// Locks the replica, or its stand-in once it is suspended. Never hold the lock across an await, and
+    /// never hold two at once.
     pub(crate) fn lock(&self) -> ReplicaGuard<'_> {
+        // Both attempts fail only if the suspension ends between them.
         loop {
             if let Some(guard) = self.lock_unless_suspended(&self.core).or_else(|| self.stand_in()) {
                 return guard;
@@ -160,22 +213,27 @@ impl Partition {
         self.core.lock()
     }
 
-    /// Takes a lock that may be held across an operation on this partition's files.
+    /// Takes a lock that may be held across an operation on this partition's files. Waits through a stall,
+    /// and returns `None` once the partition is suspended.
     pub(crate) fn lock_unless_suspended<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
-        self.lock_unless_stalled(mutex).or_else(|| {
-            self.waiting_threads.fetch_add(1, Ordering::Relaxed);
-            let guard = self.lock_unless(mutex, || false);
-            self.waiting_threads.fetch_sub(1, Ordering::Relaxed);
-            guard
-        })
+        if let Some(guard) = self.lock_unless_stalled(mutex) {
+            return Some(guard);
+        }
+
+        // The wait may be long, so it counts towards `is_crowded`.
+        self.waiting_threads.fetch_add(1, Ordering::Relaxed);
+        let guard = self.lock_unless(mutex, || false);
+        self.waiting_threads.fetch_sub(1, Ordering::Relaxed);
+        guard
     }
 
-    /// Whether a request should keep away from the lock. Many clients of one slow file would occupy all threads.
+    /// Whether so many threads wait for the lock that no further request should. Otherwise the clients of one
+    /// slow file could occupy all threads.
     pub(crate) fn is_crowded(&self) -> bool {
         self.waiting_threads.load(Ordering::Relaxed) >= MAX_WAITING_THREADS
     }
 
-    /// Requests leave in the order of their arrival.
+    /// Waits, without blocking a thread, until the lock is not crowded. Requests leave in order of arrival.
     pub(crate) async fn until_not_crowded(&self) {
         if self.is_crowded() {
             let _first = self.waiting_requests.lock().await;
@@ -185,10 +243,13 @@ impl Partition {
         }
     }
 
+    /// Returns `None` if the partition is suspended, or if it is stalled and another thread has the lock.
     pub(crate) fn lock_unless_stalled<'a, T>(&self, mutex: &'a Mutex<T>) -> Option<MutexGuard<'a, T>> {
         self.lock_unless(mutex, || self.is_stalled())
     }
 
+    /// Waits for the lock in short attempts. Returns `None` if the partition is suspended, or if `give_up`
+    /// returns true after a failed attempt.
     fn lock_unless<'a, T>(
         &self,
         mutex: &'a Mutex<T>,
@@ -197,7 +258,9 @@ impl Partition {
         let mut timeout = SHORT_HOLD;
         while !self.is_suspended() {
             match mutex.try_lock_for(timeout) {
-                Some(guard) => return (!self.is_suspended()).then_some(guard),
+                // The suspension began during this attempt.
+                Some(_) if self.is_suspended() => break,
+                Some(guard) => return Some(guard),
                 None if give_up() => break,
                 None => timeout = RECHECK_INTERVAL,
             }
@@ -205,10 +268,11 @@ impl Partition {
         None
     }
 
+    /// Locks the stand-in. Returns `None` unless the partition is suspended.
     fn stand_in(&self) -> Option<ReplicaGuard<'_>> {
         // Under the lock, so that `try_resume` cannot end the suspension in between.
         let stand_in = self.stand_in.lock();
-        self.is_suspended().then_some(stand_in)
+        if self.is_suspended() { Some(stand_in) } else { None }
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -226,6 +290,7 @@ impl Partition {
 
     /// Waits for `future`, unless the partition is suspended first.
     pub(crate) async fn unless_suspended<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        // Created before the check, so that a suspension right after it is not missed.
         let became_suspended = self.became_suspended.notified();
         if self.is_suspended() {
             return None;
@@ -237,7 +302,7 @@ impl Partition {
         }
     }
 
-    /// Sends requests to `stand_in`. Returns whether they went to the replica until now.
+    /// Sends requests to `stand_in`. Returns false if the partition was suspended already.
     pub(crate) fn suspend(&self, stand_in: Replica) -> bool {
         let mut locked = self.stand_in.lock();
         locked.replica = stand_in;
@@ -247,12 +312,14 @@ impl Partition {
     }
 
     /// Sends requests to the replica again, unless it is busy or has yet to learn that another broker leads.
+    /// Returns whether it did.
     pub(crate) fn try_resume(&self) -> bool {
         let _no_more_refusals = self.stand_in.lock();
         if self.is_stalled() || !self.updates.is_idle() {
             return false;
         }
         let Some(mut core) = self.core.try_lock() else { return false };
+
         for stamp in std::mem::take(&mut *self.refused.lock()) {
             core.replica.batch_refused(stamp);
         }
@@ -260,13 +327,17 @@ impl Partition {
         true
     }
 
-    /// Call it under the lock for each batch. See [`Replica::batch_refused`].
+    /// During a suspension, remembers the first batch of each producer and epoch for
+    /// [`Replica::batch_refused`]. Otherwise the resumed replica could take a new producer's next batch for
+    /// its first. Call it under the lock for each batch.
     pub(crate) fn remember_if_refused(&self, stamp: ProducerStamp) {
         if !self.is_suspended() {
             return;
         }
+
         let mut refused = self.refused.lock();
-        if !refused.iter().any(|it| (it.id, it.epoch) == (stamp.id, stamp.epoch)) {
+        let is_known = refused.iter().any(|known| known.id == stamp.id && known.epoch == stamp.epoch);
+        if !is_known {
             if refused.len() == MAX_REFUSED_PRODUCERS {
                 refused.remove(0);
             }
@@ -278,22 +349,27 @@ impl Partition {
         *self.summary.lock()
     }
 
+    /// Updates the summary after an input. It always describes the replica itself, never the stand-in.
     pub(crate) fn publish_summary(&self, locked: &LockedReplica) {
         if !locked.is_stand_in {
             *self.summary.lock() = Summary::of(&locked.replica);
         }
     }
 
-    /// Never waits for the disk. During a stall, the status lacks the followers and takes its ISR from `image`.
+    /// Returns the status and the last stable offset, without waiting for the disk. A suspended replica is
+    /// offline. During a stall, the status lacks the followers and takes its ISR from `image`.
     pub(crate) fn status(&self, image: &Image) -> (ReplicaStatus, Option<Offset>) {
         if let Some(locked) = self.lock_unless_stalled(&self.core) {
             return (locked.replica.status(), locked.replica.last_stable_offset());
         }
+
         let Summary { leader, leader_since, bounds, last_stable, .. } = self.summary();
         let offline = ReplicaStatus { bounds, ..Replica::offline(self.at, HUNG.to_owned()).status() };
-        let Some(state) = image.partition(self.at).filter(|_| !self.is_suspended()) else {
+        if self.is_suspended() {
             return (offline, last_stable);
-        };
+        }
+        let Some(state) = image.partition(self.at) else { return (offline, last_stable) };
+
         let status = ReplicaStatus {
             role: if leader_since.is_some() { RoleName::Leader } else { RoleName::Follower },
             leader: leader.map(|(id, _)| id),
@@ -327,6 +403,7 @@ type Map = HashMap<TopicPartition, Arc<Partition>>;
 #[derive(Debug, Default)]
 pub(crate) struct Partitions {
     map: ArcSwap<Map>,
+    /// Held while the map is copied and replaced, so that one change cannot undo another.
     changing: Mutex<()>,
 }
 
@@ -356,5 +433,57 @@ impl Partitions {
             map.remove(at);
         }
         self.map.store(Arc::new(map));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+    use minikafka_replication::{ProduceDone, Written};
+
+    use super::*;
+
+    const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
+    const WRITTEN: Written = Written {
+        base_offset: Offset(0),
+        last_offset: Offset(0),
+        log_append_time: None,
+        log_start_offset: Offset(0),
+        duplicate: false,
+    };
+
+    fn one_waiting() -> WriteAudit {
+        let audit = WriteAudit::default();
+        audit.record_waiting(Ticket(1));
+        audit
+    }
+
+    fn completion(done: ProduceDone) -> [Effect; 1] {
+        [Effect::Produced { ticket: Ticket(1), done }]
+    }
+
+    #[test]
+    fn a_write_that_expired_early_may_wait_again() {
+        let audit = one_waiting();
+        audit.check_input(AT, true, &[]);
+        audit.check_input(AT, true, &completion(ProduceDone::ExpiredEarly(WRITTEN)));
+        audit.record_waiting(Ticket(1));
+        audit.check_input(AT, false, &completion(ProduceDone::LeadershipLost(WRITTEN)));
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "a write is completed once")]
+    fn a_second_completion_panics() {
+        let audit = one_waiting();
+        audit.check_input(AT, true, &completion(ProduceDone::TimedOut(WRITTEN)));
+        audit.check_input(AT, true, &completion(ProduceDone::Committed(WRITTEN)));
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "completes its writes when it steps down")]
+    fn a_forgotten_write_panics() {
+        one_waiting().check_input(AT, false, &[]);
     }
 }

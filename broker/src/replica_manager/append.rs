@@ -1,4 +1,10 @@
 //! Appends producers' batches to the leader's log.
+//!
+//! Kafka handles a request in its *turn*, after it has responded to the connection's earlier requests. Here a
+//! write may be appended *early*, before its turn, but the client must see no difference:
+//!
+//! - An early write that would be refused is *held*: it goes back to the caller, to be tried in its turn.
+//! - Its timeout counts from its turn. If its provisional deadline passes, it *expires early* and is resumed.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -21,8 +27,8 @@ use crate::partition::Partition;
 /// A client's batch for one partition.
 #[derive(Debug)]
 pub(crate) struct Write {
-    /// It was validated without the lock, but its error is reported under the lock so that errors keep Kafka's
-    /// precedence.
+    /// It was validated without the lock, but its error is reported under the lock so that errors keep
+    /// Kafka's precedence.
     pub(crate) batch: Result<Batch<Checked>, BatchRefusal>,
     pub(crate) acks: Acks,
     pub(crate) timeout: Duration,
@@ -64,24 +70,30 @@ impl Received {
 /// A batch that is in the log and waits for the in-sync replicas.
 #[derive(Debug)]
 pub(crate) struct DelayedWrite {
+    /// Receives the result.
     pub(crate) done: oneshot::Receiver<ProduceDone>,
     ticket: Ticket,
     last_offset: Offset,
+    /// Identifies the leadership that appended it. Under a later one, the batch may have been replaced.
     leader_since: LeaderEpoch,
 }
 
 /// The replica's response to a write, and the receiver of its result if it waits.
-struct Attempt(Result<Produced, TransactionRefusal>, Option<DelayedWrite>);
+struct Attempt {
+    produced: Result<Produced, TransactionRefusal>,
+    delayed: Option<DelayedWrite>,
+}
 
 impl From<Attempt> for WriteStart {
     fn from(attempt: Attempt) -> WriteStart {
-        WriteStart::Done(match attempt {
-            Attempt(_, Some(receiver)) => return WriteStart::Waiting(receiver),
-            Attempt(Ok(Produced::Done(written) | Produced::Waiting(written)), _) => {
-                WriteOutcome::Written(written)
-            }
-            Attempt(Ok(Produced::Refused(refusal)), _) => WriteOutcome::Refused(refusal),
-            Attempt(Err(refusal), _) => WriteOutcome::TransactionRefused(refusal),
+        if let Some(delayed) = attempt.delayed {
+            return WriteStart::Waiting(delayed);
+        }
+
+        WriteStart::Done(match attempt.produced {
+            Ok(Produced::Done(written) | Produced::Waiting(written)) => WriteOutcome::Written(written),
+            Ok(Produced::Refused(refusal)) => WriteOutcome::Refused(refusal),
+            Err(refusal) => WriteOutcome::TransactionRefused(refusal),
         })
     }
 }
@@ -124,7 +136,9 @@ impl fmt::Display for WriteOutcome {
 }
 
 impl ReplicaManager {
-    /// Takes the guard for a transactional batch, before its coordinator is asked.
+    /// Takes the guard for a transactional batch, before its coordinator verifies the transaction. A marker
+    /// that ends the transaction in between invalidates the guard. `v2` means transaction version 2
+    /// (KIP-890).
     pub(crate) async fn begin_verification(
         &self,
         at: TopicPartition,
@@ -147,7 +161,7 @@ impl ReplicaManager {
         replica.batch_refused(stamp);
     }
 
-    /// Appends one batch. `guard` is that of a transactional batch.
+    /// Appends one batch, or holds it if it cannot be handled yet. `guard` is that of a transactional batch.
     pub(crate) fn write_verified(
         &self,
         hosted: &Arc<Partition>,
@@ -156,18 +170,21 @@ impl ReplicaManager {
     ) -> WriteStart {
         let now = self.clock.now();
         let (produce, received) = self.receive(hosted, now.mono, write);
+
         let (attempt, effects) = self.append(hosted, |replica, out| {
-            if replica.awaits_epoch_checkpoint()
-                || (received.is_early && !replica.accepts_early(&produce, guard))
-            {
+            let must_hold = replica.awaits_epoch_checkpoint()
+                || (received.is_early && !replica.accepts_early(&produce, guard));
+            if must_hold {
                 return ControlFlow::Break(received.hold(produce));
             }
+
             if let Some(stamp) = produce.batch.as_ref().ok().and_then(producer_stamp) {
                 hosted.remember_if_refused(stamp);
             }
             let produced = replica.produce_verified(now, produce, guard, out);
-            ControlFlow::Continue(self.register_received(replica, produced, &received))
+            ControlFlow::Continue(self.register_received(hosted, replica, produced, &received))
         });
+
         let started = match attempt {
             ControlFlow::Break(held) => held,
             ControlFlow::Continue(attempt) => self.record(hosted, &received, attempt),
@@ -176,30 +193,50 @@ impl ReplicaManager {
         started
     }
 
-    /// Appends early batches that need no guard in order, with one write if the replica accepts them all.
+    /// Appends early batches that need no guard in order, with one disk write if the replica accepts them
+    /// all. The first that it does not accept is held, and so are all after it. Returns one result for each
+    /// batch.
     pub(crate) fn write_all(&self, hosted: &Arc<Partition>, writes: Vec<Write>) -> Vec<WriteStart> {
         let now = self.clock.now();
         let (mut produces, received): (Vec<_>, Vec<_>) =
             writes.into_iter().map(|write| self.receive(hosted, now.mono, write)).unzip();
+
         let (attempts, effects) = self.append(hosted, |replica, out| {
-            let results = replica.produce_early(now, &mut produces, out).into_iter().zip(&received);
-            results.map(|(produced, it)| self.register_received(replica, produced, it)).collect::<Vec<_>>()
+            let results = replica.produce_early(now, &mut produces, out);
+            results
+                .into_iter()
+                .zip(&received)
+                .map(|(produced, write)| self.register_received(hosted, replica, produced, write))
+                .collect::<Vec<_>>()
         });
-        let held = received[attempts.len()..].iter().zip(produces).map(|(it, produce)| it.hold(produce));
-        let started =
-            attempts.into_iter().zip(&received).map(|(attempt, it)| self.record(hosted, it, attempt));
-        let started = started.chain(held).collect();
+
+        // The replica has left in `produces` the batches that it did not take.
+        let (taken, held) = received.split_at(attempts.len());
+        debug_assert_eq!(held.len(), produces.len(), "each write is either taken or held: {:?}", hosted.at);
+        let mut started = Vec::with_capacity(received.len());
+        for (write, attempt) in taken.iter().zip(attempts) {
+            started.push(self.record(hosted, write, attempt));
+        }
+        for (write, produce) in held.iter().zip(produces) {
+            started.push(write.hold(produce));
+        }
+
         self.perform(hosted, effects);
         started
     }
 
-    /// Waits while the partition's leader writes the checkpoint of a new epoch, or its lock is crowded.
+    /// Waits while the partition's leader writes the checkpoint of a new epoch, or while too many threads
+    /// wait for its lock.
     pub(crate) async fn until_writable(&self, at: TopicPartition) {
         let Some(hosted) = self.get(at) else { return };
         hosted.until_not_crowded().await;
+
         loop {
+            // Created before the check, so that a checkpoint that finishes right after it is not missed.
             let written = self.epochs_written.notified();
-            if !hosted.try_lock().is_some_and(|it| it.replica.awaits_epoch_checkpoint()) {
+            let awaits_checkpoint =
+                hosted.try_lock().is_some_and(|locked| locked.replica.awaits_epoch_checkpoint());
+            if !awaits_checkpoint {
                 return;
             }
             written.await;
@@ -213,7 +250,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Lets a write that has expired early wait until a later deadline.
+    /// Lets a write that has expired early wait until a later deadline, under the same ticket. It finishes
+    /// at once if it has been committed, or the leadership has ended, in the meantime.
     pub(crate) fn resume_write(
         &self,
         at: TopicPartition,
@@ -224,12 +262,14 @@ impl ReplicaManager {
         let DelayedWrite { ticket, leader_since, .. } = *expired;
         let Some(hosted) = self.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
         let now = self.clock.mono();
+
         let started = self.with_replica(&hosted, |replica, _| {
             match replica.resume_write(now, leader_since, written, ticket, deadline) {
-                Some(produced) => self.register(replica, Ok(produced), ticket).into(),
+                Some(produced) => self.register(&hosted, replica, Ok(produced), ticket).into(),
                 None => WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written))),
             }
         });
+
         if let WriteStart::Done(outcome) = &started {
             self.diagnostics.tracer.record_response(&hosted, ticket, outcome.code());
         }
@@ -245,32 +285,36 @@ impl ReplicaManager {
         timeout: Duration,
     ) -> WriteStart {
         let Some(hosted) = self.partitions.get(at) else { return WriteStart::Done(WriteOutcome::NotHosted) };
-        let (now, ticket) = (self.clock.now(), self.purgatory.ticket());
+        let now = self.clock.now();
+        let ticket = self.purgatory.ticket();
         let write = WriteMarker { marker, v2, acks: Acks::All, ticket, deadline: now.mono.after(timeout) };
+
         let (attempt, effects) = self.append(&hosted, |replica, out| {
             let produced = replica.write_marker(now, write, out);
-            self.register(replica, produced, ticket)
+            self.register(&hosted, replica, produced, ticket)
         });
         self.perform(&hosted, effects);
         attempt.into()
     }
 
+    /// Gives a write its ticket, traces its arrival, and splits it into the replica's input and the rest.
     fn receive(&self, hosted: &Partition, now: Mono, write: Write) -> (Produce, Received) {
         let Write { batch, acks, timeout, is_early, was_held } = write;
         let ticket = self.purgatory.ticket();
         let trace = batch.as_ref().ok().and_then(Batch::trace);
-        let (records, bytes) =
-            batch.as_ref().map_or((0, 0), |batch| (batch.header().count, batch.header().size));
-        if let Some(trace) = trace.filter(|_| !was_held) {
+        let records = batch.as_ref().map_or(0, |batch| batch.header().count);
+        let bytes = batch.as_ref().map_or(0, |batch| batch.header().size);
+
+        if !was_held && let Some(trace) = trace {
             self.diagnostics.tracer.record(hosted, trace, StepKind::Received { bytes, records });
         }
-        (
-            Produce { batch, acks, ticket, deadline: now.after(timeout) },
-            Received { ticket, trace, records, bytes, timeout, is_early },
-        )
+
+        let produce = Produce { batch, acks, ticket, deadline: now.after(timeout) };
+        let received = Received { ticket, trace, records, bytes, timeout, is_early };
+        (produce, received)
     }
 
-    /// Runs an input that appends. The caller must perform the effects.
+    /// Runs an input that appends, after any injected disk delay. The caller must perform the effects.
     fn append<T>(
         &self,
         hosted: &Arc<Partition>,
@@ -280,26 +324,33 @@ impl ReplicaManager {
         self.input(hosted, input)
     }
 
+    /// Enters the write in the purgatory if the replica has made it wait.
+    ///
     /// Call it under the replica's lock, because another thread may complete the write right afterwards.
     fn register(
         &self,
+        hosted: &Partition,
         replica: &Replica,
         produced: Result<Produced, TransactionRefusal>,
         ticket: Ticket,
     ) -> Attempt {
-        let Ok(Produced::Waiting(written)) = produced else { return Attempt(produced, None) };
+        let Ok(Produced::Waiting(written)) = produced else { return Attempt { produced, delayed: None } };
+
+        hosted.write_audit.record_waiting(ticket);
         let delayed = DelayedWrite {
             done: self.purgatory.write(ticket, replica.partition(), written),
             ticket,
             last_offset: written.last_offset,
             leader_since: replica.leader_since().expect("writes wait only on a leader"),
         };
-        Attempt(produced, Some(delayed))
+        Attempt { produced, delayed: Some(delayed) }
     }
 
-    /// Registers a client's write, whose timeout starts after the append and in its turn.
+    /// Registers a client's write, and starts its timeout unless it is early. As in Kafka, the time of the
+    /// append does not count: a slow disk would otherwise fail each attempt after storing it.
     fn register_received(
         &self,
+        hosted: &Partition,
         replica: &mut Replica,
         produced: Result<Produced, TransactionRefusal>,
         received: &Received,
@@ -308,35 +359,36 @@ impl ReplicaManager {
             if received.is_early {
                 replica.mark_early(received.ticket, last_offset);
             } else {
-                replica.postpone_write(
-                    received.ticket,
-                    last_offset,
-                    self.clock.mono().after(received.timeout),
-                );
+                let deadline = self.clock.mono().after(received.timeout);
+                replica.postpone_write(received.ticket, last_offset, deadline);
             }
         }
-        self.register(replica, produced, received.ticket)
+
+        self.register(hosted, replica, produced, received.ticket)
     }
 
-    /// Counts and traces an append.
+    /// Counts and traces an append, and returns the state of its write.
     fn record(&self, hosted: &Partition, received: &Received, attempt: Attempt) -> WriteStart {
-        match &attempt.0 {
+        match &attempt.produced {
             Ok(produced) => hosted.traffic.wrote(produced, (received.records, received.bytes)),
             Err(_) => hosted.traffic.writes.one(),
         }
-        if let (Some(trace), Ok(produced)) = (received.trace, &attempt.0) {
+        if let (Some(trace), Ok(produced)) = (received.trace, &attempt.produced) {
             self.diagnostics.tracer.record_produce(hosted, trace, produced, received.ticket);
         }
-        match attempt {
-            // The append has outlasted a handover, of which the replica has yet to learn.
-            Attempt(Ok(Produced::Done(written)), _) if hosted.is_suspended() => {
-                WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written)))
-            }
-            attempt => attempt.into(),
+
+        // The append hung for so long that the replica was replaced, which it has yet to learn. The next
+        // leader may lack the batch, so it must not be acknowledged.
+        if let Ok(Produced::Done(written)) = attempt.produced
+            && hosted.is_suspended()
+        {
+            return WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written)));
         }
+        attempt.into()
     }
 }
 
+/// The batch's producer id, epoch and first sequence. `None` if its producer is not idempotent.
 fn producer_stamp(batch: &Batch<Checked>) -> Option<ProducerStamp> {
     let header = batch.header();
     Some(ProducerStamp {

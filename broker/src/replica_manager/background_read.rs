@@ -1,4 +1,5 @@
-//! Reads a partition with a slow disk in the background, so that a fetch returns its other partitions meanwhile.
+//! Reads a partition with a slow disk in the background, so that a fetch returns its other partitions
+//! meanwhile.
 //!
 //! The result waits for the consumer's next fetch. Merely passing the partition over would starve it.
 
@@ -17,31 +18,38 @@ use crate::partition::Partition;
 const KEEP_RESULT: Duration = Duration::from_secs(10);
 
 impl ReplicaManager {
-    /// Returns the result of an earlier call's read, or no records.
+    /// Returns the result of an earlier call's read, with the partition's current offsets. Until there is
+    /// one, it returns no records.
     pub(super) fn read_in_background(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> ReadResult {
-        let result = self.find_or_start_read(hosted, request).map(|it| it.within(request.params.limit));
+        let result = self.find_or_start_read(hosted, request).map(|found| found.within(request.params.limit));
         let summary = hosted.summary();
         let Some((bounds, last_stable)) = summary.bounds.zip(summary.last_stable) else {
             return ReadResult::Refused(NotServed::Offline);
         };
-        let nothing = (Vec::new(), Vec::new(), ReadStop::End);
-        let (records, aborted, stop) = match result {
-            Some(ReadResult::Records { .. }) if request.params.position < bounds.log_start => {
-                return ReadResult::OutOfRange;
-            }
-            Some(ReadResult::Records { records, aborted, stop, .. }) => (records, aborted, stop),
-            None => nothing,
-            // The log has grown since.
-            Some(ReadResult::OutOfRange)
-                if (bounds.log_start..=bounds.log_end).contains(&request.params.position) =>
-            {
-                nothing
-            }
-            Some(failed) => return failed,
+
+        let position = request.params.position;
+        let is_in_range = (bounds.log_start..=bounds.log_end).contains(&position);
+        let no_records = ReadResult::Records {
+            records: Vec::new(),
+            aborted: Vec::new(),
+            stop: ReadStop::End,
+            bounds,
+            last_stable,
         };
-        ReadResult::Records { records, aborted, stop, bounds, last_stable }
+        match result {
+            // The records have been deleted since the read.
+            Some(ReadResult::Records { .. }) if position < bounds.log_start => ReadResult::OutOfRange,
+            Some(ReadResult::Records { records, aborted, stop, .. }) => {
+                ReadResult::Records { records, aborted, stop, bounds, last_stable }
+            }
+            // The log has grown since the read.
+            Some(ReadResult::OutOfRange) if is_in_range => no_records,
+            Some(failed) => failed,
+            None => no_records,
+        }
     }
 
+    /// Returns the result of a finished read. Otherwise starts one, unless it is running or too many are.
     fn find_or_start_read(&self, hosted: &Arc<Partition>, request: &ReadRequest) -> Option<ReadResult> {
         let leader = hosted.summary().leader;
         self.slow_reads.find_or_start(request, leader, |read| {
@@ -49,6 +57,8 @@ impl ReplicaManager {
         })
     }
 
+    /// Reads on a blocking thread, and keeps the result for [`KEEP_RESULT`]. If the partition is suspended
+    /// for a hung disk first, the read is forgotten at once.
     async fn run_slow_read(self: Arc<Self>, hosted: Arc<Partition>, read: Arc<SlowRead>) {
         let entry = Arc::downgrade(&read);
         let this = Arc::clone(&self);
@@ -56,7 +66,9 @@ impl ReplicaManager {
         let reading = tokio::task::spawn_blocking(move || {
             read.result.get_or_init(|| this.execute_read(&partition, partition.lock(), &read.request));
         });
-        if hosted.unless_suspended(reading).await.is_some() {
+
+        let has_finished = hosted.unless_suspended(reading).await.is_some();
+        if has_finished {
             tokio::time::sleep(KEEP_RESULT).await;
         }
         self.slow_reads.remove(&entry);

@@ -7,6 +7,7 @@ use minikafka_storage::Log;
 
 use super::replicas::ReplicaManager;
 
+/// The partition of an internal topic in which a coordinator shard stores its state.
 pub(crate) struct CoordinatorLog<'a> {
     pub(crate) replicas: &'a ReplicaManager,
     pub(crate) at: TopicPartition,
@@ -15,7 +16,8 @@ pub(crate) struct CoordinatorLog<'a> {
 }
 
 impl CoordinatorLog<'_> {
-    /// Applies an injected disk delay. Call it without the shard's lock.
+    /// Applies an injected disk delay once for all appends since the last call, if there were any.
+    /// Call it without the shard's lock.
     pub(crate) fn finish_appends(&mut self) {
         if self.append_started.take().is_some() {
             self.replicas.diagnostics.disk.apply_injected_delay();
@@ -32,6 +34,8 @@ impl PartitionLog for CoordinatorLog<'_> {
     fn read(&mut self, from: Offset) -> Result<Bytes, ShardError> {
         let hosted = self.replicas.get(self.at).ok_or(ShardError::NotLeader)?;
         let reader = hosted.lock().replica.log().map(Log::reader).ok_or(ShardError::NotLeader)?;
+
+        // The replica's lock is released, so the read delays no append.
         Ok(read_step(&reader, from).inspect_err(|error| self.replicas.read_failed(&hosted, error))?)
     }
 

@@ -20,6 +20,13 @@ const CHECKPOINT_THREADS: usize = 8;
 /// How long those threads may make no progress before their caller considers going on.
 const CHECKPOINT_WAIT: Duration = Duration::from_millis(250);
 
+/// A `leader-epoch-checkpoint` file to write.
+struct EpochWrite {
+    hosted: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    checkpoint: EpochCheckpoint,
+}
+
 impl ReplicaManager {
     /// Performs the effects of one replica. If batches were waiting for an epoch checkpoint, returns what the
     /// fetcher does next.
@@ -48,18 +55,19 @@ impl ReplicaManager {
         for (hosted, effects) in all {
             for effect in effects {
                 if let Effect::WriteEpochs { leader_epoch, checkpoint } = effect {
-                    to_write.push((Arc::clone(&hosted), leader_epoch, checkpoint));
+                    to_write.push(EpochWrite { hosted: Arc::clone(&hosted), leader_epoch, checkpoint });
                 } else {
                     self.perform_one(&hosted, effect);
                 }
             }
         }
-        let mut unfinished: BTreeMap<_, _> =
-            to_write.iter().map(|(it, ..)| (it.at, Arc::clone(it))).collect();
-        let mut steps = BTreeMap::new();
         if to_write.is_empty() {
-            return steps;
+            return BTreeMap::new();
         }
+
+        let mut unfinished: BTreeMap<_, _> =
+            to_write.iter().map(|write| (write.hosted.at, Arc::clone(&write.hosted))).collect();
+        let mut steps = BTreeMap::new();
         let results = self.start_writing_epochs(to_write);
         loop {
             match results.recv_timeout(CHECKPOINT_WAIT) {
@@ -67,32 +75,48 @@ impl ReplicaManager {
                     unfinished.remove(&at);
                     steps.insert(at, next);
                 }
-                Err(mpsc::RecvTimeoutError::Timeout) if !unfinished.values().all(|it| may_skip(it)) => {}
-                Err(_) => return steps,
+                Err(mpsc::RecvTimeoutError::Timeout) => {
+                    let may_skip_rest = unfinished.values().all(|hosted| may_skip(hosted));
+                    if may_skip_rest {
+                        return steps;
+                    }
+                }
+                // All writers have finished.
+                Err(mpsc::RecvTimeoutError::Disconnected) => return steps,
             }
         }
     }
 
-    fn start_writing_epochs(
-        &self,
-        checkpoints: Vec<(Arc<Partition>, LeaderEpoch, EpochCheckpoint)>,
-    ) -> mpsc::Receiver<(TopicPartition, Next)> {
+    /// Writes the checkpoints on new threads. The channel yields each partition's next fetcher step, and
+    /// closes when all are written.
+    fn start_writing_epochs(&self, checkpoints: Vec<EpochWrite>) -> mpsc::Receiver<(TopicPartition, Next)> {
         let threads = checkpoints.len().min(CHECKPOINT_THREADS);
         let queue = Arc::new(Mutex::new(checkpoints.into_iter()));
         let (sender, results) = mpsc::channel();
         let this = self.shared();
+
         let work = move || {
-            for (hosted, epoch, file) in std::iter::from_fn(|| queue.lock().next()) {
-                let _skipped = sender.send((hosted.at, this.write_epochs(&hosted, epoch, &file)));
+            // The queue is locked only to take a checkpoint, not while that is written.
+            let take = || queue.lock().next();
+            while let Some(EpochWrite { hosted, leader_epoch, checkpoint }) = take() {
+                let next = this.write_epochs(&hosted, leader_epoch, &checkpoint);
+                // The caller may have stopped waiting.
+                let _skipped = sender.send((hosted.at, next));
             }
         };
-        if (0..threads).any(|_| spawn_named("epoch-writer", work.clone()).is_err()) {
-            // The system has no thread to spare.
-            work();
+
+        for _ in 0..threads {
+            if spawn_named("epoch-writer", work.clone()).is_err() {
+                // The system has no thread to spare.
+                work();
+                break;
+            }
         }
         results
     }
 
+    /// Writes one checkpoint, after which a leader accepts writes and a follower appends the batches that it
+    /// held. Returns the fetcher's next step.
     fn write_epochs(
         &self,
         hosted: &Arc<Partition>,
@@ -105,7 +129,8 @@ impl ReplicaManager {
         self.perform(hosted, effects).unwrap_or(next)
     }
 
-    /// Passes on a follower that has delayed several partitions, so that the rest remove it in one batch.
+    /// Tallies the events about slow followers. One that has delayed several partitions is reported to all
+    /// replicas, so that the other leaders remove it from their ISRs in one batch.
     fn share_straggler(&self, at: TopicPartition, event: &ReplicaEvent) {
         let now = self.clock.mono();
         let Some(straggler) = self.stragglers.lock().record(now, at, event) else { return };
@@ -120,7 +145,9 @@ impl ReplicaManager {
                 if let ProduceDone::TimedOut(_) = done {
                     self.diagnostics.metrics.produce_expires.one();
                 }
-                if self.diagnostics.tracer.any() && !matches!(done, ProduceDone::ExpiredEarly(_)) {
+                // A write that has expired early will wait again, so its client gets no response yet.
+                let is_final = !matches!(done, ProduceDone::ExpiredEarly(_));
+                if self.diagnostics.tracer.any() && is_final {
                     self.diagnostics.tracer.record_response(hosted, ticket, done.code());
                 }
                 self.purgatory.written(ticket, done);
@@ -132,7 +159,9 @@ impl ReplicaManager {
             Effect::Emit(event) => {
                 self.diagnostics.metrics.count_replica_event(&event);
                 self.share_straggler(hosted.at, &event);
-                let (topic, partition) = (hosted.topic.to_string(), hosted.at.partition.0);
+
+                let topic = hosted.topic.to_string();
+                let partition = hosted.at.partition.0;
                 let silent = if event.is_about_isr() { self.diagnostics.silent_controllers() } else { None };
                 self.diagnostics.emit(BrokerEvent::Replica { topic, partition, event, silent });
             }

@@ -11,11 +11,13 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub(crate) struct FetcherUpdates {
     partitions: Mutex<BTreeSet<TopicPartition>>,
+    /// `num.replica.fetchers`, or 0 until it is set.
     threads: AtomicUsize,
     changed: Notify,
 }
 
 impl FetcherUpdates {
+    /// Makes the manager check which thread should own the partition, and restart its fetch.
     pub(crate) fn put(&self, at: TopicPartition) {
         self.partitions.lock().insert(at);
         self.changed.notify_one();
@@ -29,7 +31,10 @@ impl FetcherUpdates {
 
     /// Returns the thread count per source, or `None` if it was never set dynamically.
     pub(crate) fn threads(&self) -> Option<usize> {
-        Some(self.threads.load(Ordering::Acquire)).filter(|threads| *threads > 0)
+        match self.threads.load(Ordering::Acquire) {
+            0 => None,
+            threads => Some(threads),
+        }
     }
 
     /// Takes the partitions.

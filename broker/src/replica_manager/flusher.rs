@@ -11,11 +11,16 @@ use super::replicas::ReplicaManager;
 const MAX_CONCURRENT_SYNCS: usize = 16;
 
 impl ReplicaManager {
+    /// Starts the queued syncs, up to [`MAX_CONCURRENT_SYNCS`] at once. It never returns.
     pub(crate) async fn run_flushes(self: Arc<Self>) {
-        let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
+        let mut tasks = JoinSet::new();
+        let mut running = BTreeSet::new();
         loop {
+            // Syncs that hang do not count towards the limit, or they could block all other partitions. That
+            // of a removed partition is assumed to hang.
             let is_hung = |at| self.get(at).is_none() || self.hangs.load().replicas.contains_key(&at);
             let hung = running.iter().filter(|at| is_hung(**at)).count();
+
             while running.len() < MAX_CONCURRENT_SYNCS + hung
                 && let Some(at) = self.flushes.take_except(&running)
             {
@@ -27,6 +32,7 @@ impl ReplicaManager {
                     at
                 });
             }
+
             tokio::select! {
                 () = self.flushes.changed.notified() => {}
                 // A task fails only by a panic, which stops the broker.

@@ -19,7 +19,9 @@ impl IsrQueue {
     /// Otherwise one thread's late effect could withdraw or replace another's newer proposal, and the leader
     /// would wait for its response forever.
     pub(super) fn absorb(&self, at: TopicPartition, effects: &mut Vec<Effect>) {
-        for effect in effects.extract_if(.., |it| matches!(it, Effect::ProposeIsr(_) | Effect::WithdrawIsr)) {
+        let is_about_isr =
+            |effect: &mut Effect| matches!(effect, Effect::ProposeIsr(_) | Effect::WithdrawIsr);
+        for effect in effects.extract_if(.., is_about_isr) {
             match effect {
                 Effect::ProposeIsr(proposal) => self.put(at, proposal),
                 _ => self.withdraw(at),
@@ -41,10 +43,14 @@ impl IsrQueue {
         self.queue.lock().remove(&at);
     }
 
-    /// Takes up to `max` proposals.
+    /// Takes up to `max` proposals, in partition order.
     pub(crate) fn take(&self, max: usize) -> BTreeMap<TopicPartition, IsrProposal> {
         let mut queue = self.queue.lock();
-        let rest = queue.keys().nth(max).copied().map(|at| queue.split_off(&at)).unwrap_or_default();
+        let first_left_over = queue.keys().nth(max).copied();
+        let rest = match first_left_over {
+            Some(at) => queue.split_off(&at),
+            None => BTreeMap::new(),
+        };
         std::mem::replace(&mut *queue, rest)
     }
 

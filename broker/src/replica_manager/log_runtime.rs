@@ -26,6 +26,7 @@ impl Runtime for ReplicaManager {
         rand::random()
     }
 
+    /// Wraps each replica in a partition, and makes these visible to requests.
     fn add(&self, replicas: Vec<NewReplica>) -> Vec<Self::Handle> {
         let partitions = replicas.into_iter().map(|new| {
             let traffic = self.diagnostics.metrics.topic(&new.topic);
@@ -45,6 +46,7 @@ impl Runtime for ReplicaManager {
         hosted.set_settings(settings);
     }
 
+    /// Applies an input to the replica itself, even if that means waiting for a hung disk.
     fn lock<T>(
         &self,
         hosted: &Self::Handle,
@@ -53,24 +55,33 @@ impl Runtime for ReplicaManager {
         self.input_locked(hosted, hosted.lock_original(), input)
     }
 
+    /// Applies a metadata change and returns its effects, or queues it while the disk is slow.
     fn submit(&self, hosted: &Self::Handle, update: ReplicaUpdate) -> Vec<Effect> {
         self.update_or_queue(hosted, update)
     }
 
+    /// Whether the partition waits for its disk, or still has metadata changes queued from such a wait.
     fn is_stalled(&self, hosted: &Self::Handle) -> bool {
         // Trying the lock reveals a stall that has only just begun.
         !hosted.updates.is_idle() || hosted.try_lock().is_none() || hosted.is_stalled()
     }
 
+    /// Needs no replica lock. `None` if the log is offline or read-only.
     fn high_watermark(&self, hosted: &Self::Handle) -> Option<Offset> {
         let summary = hosted.summary();
-        summary.bounds.filter(|_| summary.is_writable).map(|it| it.high_watermark)
+        if !summary.is_writable {
+            return None;
+        }
+        summary.bounds.map(|bounds| bounds.high_watermark)
     }
 
+    /// Returns false if the replica is suspended, stays stalled for [`MAINTENANCE_WAIT`], or has metadata
+    /// changes queued.
     fn wait_until_available(&self, hosted: &Self::Handle) -> bool {
         hosted.lock_within(MAINTENANCE_WAIT).is_some() && hosted.updates.is_idle()
     }
 
+    /// Performs the effects. The epoch checkpoints of stalled partitions may finish in the background.
     fn perform(&self, effects: Vec<(Self::Handle, Vec<Effect>)>) {
         self.perform_all(effects, Partition::is_stalled);
     }
@@ -79,6 +90,7 @@ impl Runtime for ReplicaManager {
         self.metadata.publish_to_clients();
     }
 
+    /// Queues a request to give up the leadership, unless the partition has an unsent ISR proposal.
     fn resign(&self, at: TopicPartition, resignation: IsrProposal) {
         self.isr_queue.put_if_absent(at, resignation);
     }
@@ -96,6 +108,7 @@ impl Runtime for ReplicaManager {
         }
     }
 
+    /// Takes every replica offline, and wakes the task that waits for this failure.
     fn directory_failed(&self, reason: &str) {
         self.diagnostics.emit(NodeEvent::LogDirectoryOffline { reason: reason.to_owned() });
         for hosted in self.partitions.all() {
@@ -105,6 +118,7 @@ impl Runtime for ReplicaManager {
         self.directory_failed.notify_one();
     }
 
+    /// Maps `items` on up to `threads` threads. The results keep the order of the items.
     fn parallel<T: Sync, U: Send>(
         &self,
         items: &[T],
@@ -115,13 +129,16 @@ impl Runtime for ReplicaManager {
         if items.len() <= 1 || threads <= 1 {
             return run(items);
         }
+
         std::thread::scope(|scope| {
+            // A chunk whose thread cannot start comes back as the error, and runs on this thread.
             let spawn =
                 |chunk| std::thread::Builder::new().spawn_scoped(scope, move || run(chunk)).or(Err(chunk));
-            let workers: Vec<_> = items.chunks(items.len().div_ceil(threads)).map(spawn).collect();
+            let chunk_size = items.len().div_ceil(threads);
+            let workers: Vec<_> = items.chunks(chunk_size).map(spawn).collect();
+
             let results = workers.into_iter().flat_map(|worker| match worker {
                 Ok(worker) => worker.join().expect("a log worker thread panicked"),
-                // The system has no thread to spare.
                 Err(chunk) => run(chunk),
             });
             results.collect()

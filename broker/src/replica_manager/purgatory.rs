@@ -14,6 +14,7 @@ use tokio::sync::{Notify, oneshot};
 /// limits on connections and in-flight requests.
 #[derive(Debug, Default)]
 pub(crate) struct Purgatory {
+    /// The next ticket or stream id.
     next: AtomicU64,
     writes: Mutex<HashMap<Ticket, WaitingWrite>>,
     fetches: Mutex<HashMap<Ticket, Arc<FetchWakes>>>,
@@ -30,35 +31,49 @@ struct WaitingWrite {
 /// What the replicas report to a consumer's fetch.
 #[derive(Debug, Default)]
 pub(super) struct FetchWakes {
+    /// The partitions that have changed since the fetch last took them.
     pub(super) changed: Mutex<HashSet<TopicPartition>>,
     pub(super) notify: Notify,
     /// Set while a connection keeps its partitions parked between two requests.
     pub(super) is_between_requests: AtomicBool,
 }
 
-/// The changed partitions that a follower stream has not processed yet. A replica wakes a stream once for each
-/// time that it has parked, which bounds their number.
+/// The changed partitions that a follower stream has not processed yet. A replica wakes a stream once for
+/// each time that it has parked, which bounds their number.
 #[derive(Debug, Default)]
-pub(crate) struct StreamWakes(Mutex<(Vec<TopicPartition>, Option<Waker>)>);
+pub(crate) struct StreamWakes {
+    pending: Mutex<PendingWakes>,
+}
+
+#[derive(Debug, Default)]
+struct PendingWakes {
+    partitions: Vec<TopicPartition>,
+    /// Wakes the stream's task.
+    waker: Option<Waker>,
+}
 
 impl StreamWakes {
     /// Passes the changed partitions to `wake`, or has the task woken when there are some.
     pub(crate) fn poll_take(&self, context: &Context<'_>, wake: impl FnMut(TopicPartition)) -> Poll<()> {
-        let (partitions, waker) = &mut *self.0.lock();
-        if !partitions.is_empty() {
-            partitions.drain(..).for_each(wake);
+        let mut pending = self.pending.lock();
+        if !pending.partitions.is_empty() {
+            pending.partitions.drain(..).for_each(wake);
             return Poll::Ready(());
         }
-        if !waker.as_ref().is_some_and(|it| it.will_wake(context.waker())) {
-            *waker = Some(context.waker().clone());
+
+        let is_registered = pending.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker()));
+        if !is_registered {
+            pending.waker = Some(context.waker().clone());
         }
         Poll::Pending
     }
 
+    /// Adds a changed partition. Only the first wakes the task, which then takes them all.
     fn push(&self, partition: TopicPartition) {
-        let (partitions, waker) = &mut *self.0.lock();
-        partitions.push(partition);
-        if let (1, Some(waker)) = (partitions.len(), waker) {
+        let mut pending = self.pending.lock();
+        let is_first = pending.partitions.is_empty();
+        pending.partitions.push(partition);
+        if is_first && let Some(waker) = &pending.waker {
             waker.wake_by_ref();
         }
     }
@@ -70,7 +85,7 @@ impl Purgatory {
         Ticket(self.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Registers a write that waits.
+    /// Registers a write that waits, and returns the receiver of its result.
     pub(crate) fn write(
         &self,
         ticket: Ticket,
@@ -78,14 +93,20 @@ impl Purgatory {
         written: Written,
     ) -> oneshot::Receiver<ProduceDone> {
         let (sender, receiver) = oneshot::channel();
-        self.writes.lock().insert(ticket, WaitingWrite { at, written, sender });
+        let previous = self.writes.lock().insert(ticket, WaitingWrite { at, written, sender });
+        debug_assert!(
+            previous.is_none(),
+            "a ticket belongs to one waiting write, but {ticket:?} on {at:?} replaces {previous:?}"
+        );
         receiver
     }
 
-    /// Completes a delayed write.
+    /// Completes a delayed write, unless [`Purgatory::fail_writes`] has done so while its replica hung.
     pub(crate) fn written(&self, ticket: Ticket, done: ProduceDone) {
         let waiting = self.writes.lock().remove(&ticket);
-        if let Some(WaitingWrite { sender, .. }) = waiting {
+        if let Some(WaitingWrite { at, written, sender }) = waiting {
+            debug_assert_eq!(done.written(), written, "a write gets its own result: {ticket:?} on {at:?}");
+
             // The client may have disconnected. The record stays in the log.
             let _disconnected = sender.send(done);
         }
@@ -115,8 +136,8 @@ impl Purgatory {
         }
     }
 
-    /// Marks a partition as changed for the fetches that these effects will wake. Call it under the replica's lock:
-    /// a fetch that follows an acknowledged write must not take the partition for unchanged.
+    /// Marks a partition as changed for the fetches that these effects will wake. Call it under the
+    /// replica's lock: a fetch that follows an acknowledged write must not take the partition for unchanged.
     pub(super) fn mark_changed(&self, at: TopicPartition, effects: &[Effect]) {
         for effect in effects {
             if let Effect::WakeFetch { ticket } = effect
@@ -159,7 +180,65 @@ impl Purgatory {
         self.writes.lock().len()
     }
 
+    /// Counts the delayed fetches, without the connections that only watch between two requests.
     pub(crate) fn fetches_waiting(&self) -> usize {
-        self.fetches.lock().values().filter(|it| !it.is_between_requests.load(Ordering::Relaxed)).count()
+        self.fetches
+            .lock()
+            .values()
+            .filter(|wakes| !wakes.is_between_requests.load(Ordering::Relaxed))
+            .count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::{Offset, PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    const AT: TopicPartition = TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(0) };
+    const WRITTEN: Written = Written {
+        base_offset: Offset(0),
+        last_offset: Offset(0),
+        log_append_time: None,
+        log_start_offset: Offset(0),
+        duplicate: false,
+    };
+
+    #[test]
+    fn the_late_result_of_a_hung_replica_is_dropped() {
+        let purgatory = Purgatory::default();
+        let mut done = purgatory.write(Ticket(1), AT, WRITTEN);
+        purgatory.fail_writes(AT);
+        purgatory.written(Ticket(1), ProduceDone::Committed(WRITTEN));
+        assert_eq!(done.try_recv(), Ok(ProduceDone::Offline(WRITTEN)));
+    }
+
+    #[test]
+    fn a_resumed_write_completes_after_its_client_has_left() {
+        let purgatory = Purgatory::default();
+        let _expired = purgatory.write(Ticket(1), AT, WRITTEN);
+        purgatory.written(Ticket(1), ProduceDone::ExpiredEarly(WRITTEN));
+        drop(purgatory.write(Ticket(1), AT, WRITTEN));
+        purgatory.written(Ticket(1), ProduceDone::Committed(WRITTEN));
+        assert_eq!(purgatory.writes_waiting(), 0);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "a ticket belongs to one waiting write")]
+    fn a_shared_ticket_panics() {
+        let purgatory = Purgatory::default();
+        let _first = purgatory.write(Ticket(1), AT, WRITTEN);
+        let _second = purgatory.write(Ticket(1), AT, WRITTEN);
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "a write gets its own result")]
+    fn the_result_of_another_write_panics() {
+        let purgatory = Purgatory::default();
+        let _done = purgatory.write(Ticket(1), AT, WRITTEN);
+        purgatory.written(Ticket(1), ProduceDone::Committed(Written { last_offset: Offset(7), ..WRITTEN }));
     }
 }

@@ -26,6 +26,7 @@ impl LogOffsets {
         LogOffsets { log_start: bounds.log_start, high_watermark: bounds.high_watermark, last_stable }
     }
 
+    /// The offset below which a consumer with this isolation level may read.
     pub(crate) fn readable_end(self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::ReadCommitted => self.last_stable,
@@ -39,10 +40,16 @@ impl LogOffsets {
 pub(crate) enum Inspection {
     /// No records, until the watcher reports a change.
     Idle(LogOffsets),
-    /// Records. See [`ReadPlan::recent_size`].
+    /// There are records to read. See [`ReadPlan::recent_size`].
     Readable { recent_size: Option<usize> },
     /// The result itself: an error, or what a read in the background has so far.
     Read(ReadResult),
+}
+
+/// The replica's decision about a fetch, and its last stable offset at that moment.
+struct PlannedRead {
+    result: ConsumerFetchResult,
+    last_stable: Offset,
 }
 
 impl ReplicaManager {
@@ -61,15 +68,17 @@ impl ReplicaManager {
             *available = AvailableBytes::Uncounted;
             return Inspection::Read(self.read_in_background(&hosted, request));
         };
+
         if let Some(bounds) = locked.replica.bounds() {
-            // The last stable offset too advances only with the high watermark.
+            // This also serves `read_committed`: the last stable offset moves only with the high watermark.
             watcher.park_locked(&hosted, &mut locked, bounds.high_watermark);
         }
-        match plan(locked, request) {
-            (ConsumerFetchResult::Empty { bounds }, last_stable) => {
+
+        match plan_read(locked, request) {
+            PlannedRead { result: ConsumerFetchResult::Empty { bounds }, last_stable } => {
                 Inspection::Idle(LogOffsets::new(bounds, last_stable))
             }
-            (ConsumerFetchResult::Read { plan, .. }, _) => {
+            PlannedRead { result: ConsumerFetchResult::Read { plan, .. }, .. } => {
                 available.update(&plan);
                 Inspection::Readable { recent_size: plan.recent_size() }
             }
@@ -77,7 +86,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Reads without waiting. The read is planned under the replica's lock and runs outside it.
+    /// Reads without waiting for new records. A partition with a slow disk may be read in the background.
     pub(crate) fn read(&self, request: &ReadRequest) -> ReadResult {
         let Some(hosted) = self.partitions.get(request.at) else { return ReadResult::NotHosted };
         match lock_for(&hosted, request) {
@@ -86,28 +95,32 @@ impl ReplicaManager {
         }
     }
 
+    /// Plans a read under the replica's lock, and runs it after releasing the lock.
     pub(super) fn execute_read(
         &self,
         hosted: &Arc<Partition>,
         locked: ReplicaGuard<'_>,
         request: &ReadRequest,
     ) -> ReadResult {
-        self.run_plan(hosted, plan(locked, request), request)
+        self.run_plan(hosted, plan_read(locked, request), request)
     }
 
+    /// Reads the planned records, if any. The consumers of one partition share a cache of the log end.
     fn run_plan(
         &self,
         hosted: &Arc<Partition>,
-        (result, last_stable): (ConsumerFetchResult, Offset),
+        PlannedRead { result, last_stable }: PlannedRead,
         request: &ReadRequest,
     ) -> ReadResult {
         let run = |plan: ReadPlan| {
-            if hosted.watchers.load(Ordering::Relaxed) > 1 {
+            let has_other_consumers = hosted.watchers.load(Ordering::Relaxed) > 1;
+            if has_other_consumers {
                 self.shared_reads.with_cache(|cache| plan.run_with(request.isolation, Some(cache)))
             } else {
                 plan.run_with(request.isolation, None)
             }
         };
+
         match result {
             ConsumerFetchResult::Read { plan, bounds } => match run(plan) {
                 Ok((read, aborted)) => ReadResult::Records {
@@ -136,7 +149,7 @@ impl ReplicaManager {
 
     /// Whether this broker has led the partition without a gap from `epoch` on.
     pub(crate) fn has_led_since(&self, at: TopicPartition, epoch: LeaderEpoch) -> bool {
-        self.get(at).and_then(|hosted| hosted.summary().leader_since).is_some_and(|it| it <= epoch)
+        self.get(at).and_then(|hosted| hosted.summary().leader_since).is_some_and(|since| since <= epoch)
     }
 
     /// Reports a failed read: damage starts a repair, and a disk error takes the directory offline.
@@ -144,8 +157,8 @@ impl ReplicaManager {
         self.logs.replica_error(self, hosted, error);
     }
 
-    /// Reports a client's failed read, and returns its result. Clients retry KAFKA_STORAGE_ERROR in silence, which
-    /// suits damage only if another replica is about to take over.
+    /// Reports a client's failed read, and returns its result. Clients retry KAFKA_STORAGE_ERROR in silence,
+    /// which suits damage only if another replica is about to take over.
     pub(crate) fn client_read_failed(
         &self,
         hosted: &Arc<Partition>,
@@ -171,16 +184,18 @@ impl ReplicaManager {
     }
 }
 
-/// Returns `None` if the partition must be read in the background.
+/// Locks the replica for a read. Returns `None` if the partition must be read in the background.
+///
+/// Only a fetch without other partitions may wait for a slow disk, because it delays nothing else.
 fn lock_for<'a>(hosted: &'a Partition, request: &ReadRequest) -> Option<ReplicaGuard<'a>> {
     let is_busy = hosted.is_crowded() || (hosted.slow_time(IoKind::Read).is_some() && hosted.is_stalled());
     if request.is_alone && !is_busy { Some(hosted.lock()) } else { lock_if_quick(hosted) }
 }
 
-/// Also returns the last stable offset, and releases the lock.
-fn plan(locked: ReplicaGuard<'_>, request: &ReadRequest) -> (ConsumerFetchResult, Offset) {
+/// Lets the replica check the fetch and decide what to read, and releases its lock.
+fn plan_read(locked: ReplicaGuard<'_>, request: &ReadRequest) -> PlannedRead {
     let result = locked.replica.consumer_fetch_with(&request.params, request.isolation);
     let last_stable = locked.replica.last_stable_offset().unwrap_or(Offset::ZERO);
     drop(locked);
-    (result, last_stable)
+    PlannedRead { result, last_stable }
 }

@@ -50,7 +50,9 @@ impl ReadResult {
             let mut bytes = 0;
             for batch in std::mem::take(records).into_iter().flat_map(split_batches).map_while(Result::ok) {
                 bytes += batch.len();
-                if bytes > limit.max_bytes && !(limit.at_least_one && records.is_empty()) {
+                // A consumer could otherwise never get past a batch that exceeds its limit (KIP-74).
+                let may_exceed_limit = limit.at_least_one && records.is_empty();
+                if bytes > limit.max_bytes && !may_exceed_limit {
                     *stop = ReadStop::SizeLimit;
                     break;
                 }

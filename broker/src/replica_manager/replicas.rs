@@ -1,4 +1,7 @@
 //! Passes inputs and timer ticks to the replica state machines.
+//!
+//! An *input* is a call on a replica under its lock. It returns *effects*, such as completing a write, which
+//! are performed after the lock is released.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -24,7 +27,7 @@ use super::timers::Timers;
 use crate::diagnostics::Diagnostics;
 use crate::hangs::Hangs;
 use crate::metadata_cache::MetadataCache;
-use crate::partition::{Logs, Partition, Partitions, ReplicaGuard};
+use crate::partition::{LockedReplica, Logs, Partition, Partitions, ReplicaGuard};
 
 /// Drives the replicas of this broker.
 #[derive(Debug)]
@@ -39,13 +42,15 @@ pub(crate) struct ReplicaManager {
     pub(crate) logs: Arc<Logs>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) diagnostics: Arc<Diagnostics>,
+    /// The disk operations that hang, and their replicas.
     pub(crate) hangs: Arc<ArcSwap<Hangs>>,
     /// Held while replicas are suspended or resumed, so that every suspended one stays in `hangs`.
     pub(super) suspending: Mutex<()>,
-    /// From the last heartbeat response.
+    /// The controller's request to probe the disk, from the last heartbeat response.
     pub(crate) probe_request: Mutex<Option<ControllerTime>>,
     /// Whether the replicas lack metadata, because applying it waits for a hung disk.
     pub(super) is_metadata_blocked: AtomicBool,
+    /// Finds the followers that delay the writes of several partitions.
     pub(super) stragglers: Mutex<StragglerTally>,
     pub(super) slow_reads: SlowReads,
     pub(super) shared_reads: Arc<SharedReads>,
@@ -141,36 +146,46 @@ impl ReplicaManager {
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> (T, Vec<Effect>) {
         let mut effects = Vec::new();
-        let locked = Instant::now();
-        let log_end = core.replica.log().map(Log::end_offset);
+        let locked_at = Instant::now();
+        let old_log_end = core.replica.log().map(Log::end_offset);
         let result = input(&mut core.replica, &mut effects);
+
+        // These must see the replica's inputs in order, so they run under its lock.
+        if !core.is_stand_in {
+            hosted.write_audit.check_input(hosted.at, core.replica.is_leader(), &effects);
+        }
         self.isr_queue.absorb(hosted.at, &mut effects);
         self.purgatory.mark_changed(hosted.at, &effects);
-        let wake = core.replica.next_wake();
-        // An early tick is harmless, and moving the timer on each write would cost more than the write.
-        let rearm = match (core.armed, wake) {
-            (Some(armed), Some(wake)) => wake < armed,
-            (None, Some(_)) => true,
-            (_, None) => false,
-        };
-        if rearm {
-            self.timers.arm(hosted.at, core.armed, wake);
-            core.armed = wake;
-        }
-        let appended = core.replica.writable_log().filter(|log| Some(log.end_offset()) != log_end);
-        let next_segment = appended.is_some_and(Log::needs_next_segment);
-        let watched =
-            self.diagnostics.tracer.any().then(|| core.replica.bounds().map(|bounds| bounds.high_watermark));
+        self.arm_timer(hosted.at, &mut core);
+
+        let needs_next_segment = core.replica.writable_log().is_some_and(|log| {
+            let has_end_moved = Some(log.end_offset()) != old_log_end;
+            has_end_moved && log.needs_next_segment()
+        });
+        let is_tracing = self.diagnostics.tracer.any();
+        let traced_bounds = if is_tracing { core.replica.bounds() } else { None };
         hosted.publish_summary(&core);
         drop(core);
-        self.diagnostics.metrics.lock_hold.took(locked.elapsed());
-        if next_segment {
+
+        self.diagnostics.metrics.lock_hold.took(locked_at.elapsed());
+        if needs_next_segment {
             self.logs.prepare_next_segment(self, hosted.at);
         }
-        if let Some(high_watermark) = watched {
+        if is_tracing {
+            let high_watermark = traced_bounds.map(|bounds| bounds.high_watermark);
             self.diagnostics.tracer.record_high_watermark(hosted, high_watermark);
         }
         (result, effects)
+    }
+
+    /// Schedules the replica's next tick, unless an earlier one is scheduled. An early tick is harmless, and
+    /// moving the timer on each write would cost more than the write.
+    fn arm_timer(&self, at: TopicPartition, core: &mut LockedReplica) {
+        let Some(wake) = core.replica.next_wake() else { return };
+        if core.armed.is_none_or(|armed| wake < armed) {
+            self.timers.arm(at, core.armed, Some(wake));
+            core.armed = Some(wake);
+        }
     }
 
     /// Ticks the replicas until `stop`. Ticks expire waiting writes and shrink the ISR.
@@ -193,6 +208,7 @@ impl ReplicaManager {
             let Some(hosted) = self.partitions.get(at) else { continue };
             self.when_unlocked(&hosted, move |this, hosted, mut core| {
                 core.armed = None;
+                // A leader that was paused could serve no fetches, so all its followers would seem to lag.
                 core.replica.postpone_late_isr_check(this.clock.mono());
                 let ((), effects) = this.input_locked(hosted, core, |replica, out| replica.tick(now, out));
                 this.perform(hosted, effects);

@@ -14,11 +14,14 @@ const MAX_READS_PER_PARTITION: usize = 8;
 const MAX_READ_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
-pub(super) struct SlowReads(Mutex<Vec<Arc<SlowRead>>>);
+pub(super) struct SlowReads {
+    /// Oldest first.
+    reads: Mutex<Vec<Arc<SlowRead>>>,
+}
 
 impl SlowReads {
     pub(super) fn has_partition(&self, at: TopicPartition) -> bool {
-        self.0.lock().iter().any(|it| it.request.at == at)
+        self.reads.lock().iter().any(|read| read.request.at == at)
     }
 
     /// Returns the result of a finished read for this request. If there is no such read, finished or running,
@@ -29,23 +32,27 @@ impl SlowReads {
         leader: Option<(BrokerId, LeaderEpoch)>,
         start: impl FnOnce(Arc<SlowRead>),
     ) -> Option<ReadResult> {
-        let mut reads = self.0.lock();
-        if let Some(index) = reads.iter().position(|it| it.leader == leader && it.serves(request)) {
+        let mut reads = self.reads.lock();
+        if let Some(index) = reads.iter().position(|read| read.leader == leader && read.serves(request)) {
             let result = reads[index].result.get()?.clone();
-            // Committed records stay true, and a fetch that waits for more bytes reads them again.
-            if !matches!(&result, ReadResult::Records { records, .. } if !records.is_empty()) {
+            // Records are kept: they are committed, and a fetch that waits for more bytes reads them again.
+            // Any other result can become outdated, so it is used once.
+            let has_records = matches!(&result, ReadResult::Records { records, .. } if !records.is_empty());
+            if !has_records {
                 reads.remove(index);
             }
             return Some(result);
         }
-        let running = reads.iter().filter(|it| it.request.at == request.at && it.result.get().is_none());
+
+        let running = reads.iter().filter(|read| read.request.at == request.at && !read.is_finished());
         if running.count() == MAX_READS_PER_PARTITION {
             return None;
         }
         if reads.len() == MAX_READS {
-            let finished = reads.iter().position(|it| it.result.get().is_some())?;
-            reads.remove(finished);
+            let oldest_finished = reads.iter().position(|read| read.is_finished())?;
+            reads.remove(oldest_finished);
         }
+
         let mut request = *request;
         request.params.limit.max_bytes = request.params.limit.max_bytes.min(MAX_READ_BYTES);
         request.params.limit.at_least_one = true;
@@ -56,23 +63,31 @@ impl SlowReads {
     }
 
     pub(super) fn remove(&self, read: &Weak<SlowRead>) {
-        self.0.lock().retain(|it| Arc::as_ptr(it) != read.as_ptr());
+        self.reads.lock().retain(|listed| Arc::as_ptr(listed) != read.as_ptr());
     }
 }
 
 #[derive(Debug)]
 pub(super) struct SlowRead {
     pub(super) request: ReadRequest,
-    /// Under another leader the log may have other records.
+    /// The leader when the read started. Under another one, the log may have other records.
     leader: Option<(BrokerId, LeaderEpoch)>,
+    /// Set when the read finishes.
     pub(super) result: OnceLock<ReadResult>,
 }
 
 impl SlowRead {
+    fn is_finished(&self) -> bool {
+        self.result.get().is_some()
+    }
+
+    /// Whether `request` is the same fetch as this read's, with the same or a larger size limit.
     fn serves(&self, request: &ReadRequest) -> bool {
         let own = &self.request;
-        let params = ConsumerFetch { limit: own.params.limit, ..request.params };
-        (own.at, own.isolation, own.params) == (request.at, request.isolation, params)
+        let is_same_but_for_limit = own.params == ConsumerFetch { limit: own.params.limit, ..request.params };
+        own.at == request.at
+            && own.isolation == request.isolation
+            && is_same_but_for_limit
             && own.params.limit.max_bytes <= request.params.limit.max_bytes
     }
 }

@@ -1,4 +1,8 @@
 //! Keeps a partition that waits for its disk from delaying the tasks that it shares with others.
+//!
+//! A partition is *stalled* while a disk operation is slow, and work for it is then queued. If the operation
+//! hangs and the controller replaces the replica, it is *suspended*: requests go to a *stand-in*, a replica
+//! without a log that refuses them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,37 +35,44 @@ impl ReplicaManager {
         });
     }
 
+    /// Runs `work` with the lock of the replica itself, never of its stand-in. If that would wait for the
+    /// disk, `work` runs later on another task.
     pub(super) fn when_unlocked(
         &self,
         hosted: &Arc<Partition>,
         work: impl FnOnce(&ReplicaManager, &Arc<Partition>, ReplicaGuard<'_>) + Send + 'static,
     ) {
-        if let Some(core) = hosted.try_lock().filter(|it| !it.is_stand_in) {
+        if let Some(core) = hosted.try_lock().filter(|locked| !locked.is_stand_in) {
             return work(self, hosted, core);
         }
+
         let this = self.shared();
         let later = Arc::clone(hosted);
         self.enqueue(hosted, move || work(&this, &later, later.lock_original()));
     }
 
     /// Applies a metadata change, or queues it during a stall. A new role may sync the log, so a free lock is
-    /// not enough.
+    /// not enough. Returns the effects to perform, which are none for a queued change.
     pub(super) fn update_or_queue(&self, hosted: &Arc<Partition>, update: ReplicaUpdate) -> Vec<Effect> {
         if hosted.updates.is_idle()
             && !hosted.is_stalled()
-            && let Some(core) = hosted.try_lock().filter(|it| !it.is_stand_in)
+            && let Some(core) = hosted.try_lock().filter(|locked| !locked.is_stand_in)
         {
             return self.apply_update(hosted, core, update);
         }
+
         if let ReplicaUpdate::Removal = update {
-            // The disk watchdog no longer finds it.
+            // The disk watchdog cannot find a removed partition, so it would never suspend this one.
             self.refuse_requests(hosted, Replica::removed(hosted.at));
         }
+
+        // An update replaces a queued one of the same kind.
         let kind = std::mem::discriminant(&update);
         let this = self.shared();
         let later = Arc::clone(hosted);
         let job = move || {
-            this.perform(&later, this.apply_update(&later, later.lock_original(), update));
+            let effects = this.apply_update(&later, later.lock_original(), update);
+            this.perform(&later, effects);
         };
         if let Some(task) = hosted.updates.push(Some(kind), Box::new(job)) {
             self.diagnostics.disk.detach(task);
@@ -75,29 +86,39 @@ impl ReplicaManager {
         core: ReplicaGuard<'_>,
         update: ReplicaUpdate,
     ) -> Vec<Effect> {
-        self.input_locked(hosted, core, |replica, out| update.apply(self.clock.now(), replica, out)).1
+        let ((), effects) =
+            self.input_locked(hosted, core, |replica, out| update.apply(self.clock.now(), replica, out));
+        effects
     }
 
-    /// Publishes what hangs now, and returns to service the suspended replicas that no longer do.
+    /// Publishes what hangs now, and returns to service the suspended replicas that no longer do. One that
+    /// cannot resume yet stays listed, so that the next call tries again.
     pub(crate) fn set_hangs(&self, mut hangs: Hangs) -> Arc<Hangs> {
         let _suspending = self.suspending.lock();
         for (at, operation) in &self.hangs.load().replicas {
-            if !hangs.replicas.contains_key(at) && !self.try_resume(*at) {
+            if hangs.replicas.contains_key(at) {
+                continue;
+            }
+            let is_resumed = self.try_resume(*at);
+            if !is_resumed {
                 hangs.replicas.insert(*at, operation.clone());
             }
         }
+
         let hangs = Arc::new(hangs);
         self.hangs.store(Arc::clone(&hangs));
         hangs
     }
 
-    /// Suspends the hung replicas that the controller has replaced. They no longer fetch, so they neither truncate
-    /// nor join the ISR again.
+    /// Suspends the hung replicas that the controller has replaced. They no longer fetch, so they neither
+    /// truncate nor join the ISR again.
     pub(crate) fn suspend_replaced(&self, me: BrokerId) {
         let _suspending = self.suspending.lock();
         let image = self.metadata.image();
         for &at in self.hangs.load().replicas.keys() {
-            let (Some(hosted), Some(state)) = (self.get(at), image.partition(at)) else { continue };
+            let Some(hosted) = self.get(at) else { continue };
+            let Some(state) = image.partition(at) else { continue };
+
             let last_leader = hosted.summary().leader.map(|(id, _)| id);
             if hosted.is_suspended() && state.leader == Some(me) {
                 // It was elected again, for want of another replica.
@@ -108,8 +129,11 @@ impl ReplicaManager {
         }
     }
 
+    /// Suspends the partition, or replaces its stand-in. A new suspension releases the requests that wait for
+    /// the replica, and takes it off its fetcher.
     fn refuse_requests(&self, hosted: &Partition, stand_in: Replica) {
-        if hosted.suspend(stand_in) {
+        let is_newly_suspended = hosted.suspend(stand_in);
+        if is_newly_suspended {
             self.purgatory.fail_writes(hosted.at);
             self.purgatory.wake_all_fetches(hosted.at);
             self.epochs_written.notify_waiters();
@@ -117,16 +141,23 @@ impl ReplicaManager {
         }
     }
 
-    /// Returns a replica to service if its operations have returned and it has its current role.
+    /// Returns a replica to service if its operations have returned and it has its current role. Returns
+    /// false if it stays suspended.
     fn try_resume(&self, at: TopicPartition) -> bool {
         let Some(hosted) = self.get(at).filter(|hosted| hosted.is_suspended()) else { return true };
-        let resumed = !self.is_metadata_blocked() && hosted.try_resume();
+
+        if self.is_metadata_blocked() {
+            return false;
+        }
+
+        let resumed = hosted.try_resume();
         if resumed {
             self.fetcher_updates.put(at);
         }
         resumed
     }
 
+    /// Whether the replicas lack metadata, because applying it waits for a hung disk.
     pub(crate) fn is_metadata_blocked(&self) -> bool {
         self.is_metadata_blocked.load(Ordering::Acquire)
     }

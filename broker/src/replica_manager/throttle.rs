@@ -20,15 +20,19 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Sets the rate in bytes per second, and reads each topic's throttled replicas from `key`.
+    /// Sets the rate in bytes per second, and reads each topic's throttled replicas from its config `key`.
+    /// A negative rate means no limit.
     pub(crate) fn configure(&self, now: Mono, rate: i64, image: &Image, key: &str) {
         self.bucket.lock().set_rate(now, u64::try_from(rate).unwrap_or(u64::MAX));
+
         let listed = |id: &TopicId| {
-            Some((*id, ThrottledReplicas::parse(image.config(ConfigResource::Topic(*id), key)?)))
+            let value = image.config(ConfigResource::Topic(*id), key)?;
+            Some((*id, ThrottledReplicas::parse(value)))
         };
         self.topics.store(Arc::new(image.topics().keys().filter_map(listed).collect()));
     }
 
+    /// Whether the topic's config lists this broker's replica of the partition as throttled.
     pub(crate) fn applies(&self, at: TopicPartition, broker: BrokerId) -> bool {
         self.topics.load().get(&at.topic).is_some_and(|replicas| replicas.contains(at.partition, broker))
     }

@@ -14,17 +14,19 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Moves a replica's deadline from `old` to `new`.
+    /// Moves a replica's deadline from `old` to `new`, and wakes the timer task if that is the earliest.
     pub(crate) fn arm(&self, partition: TopicPartition, old: Option<Mono>, new: Option<Mono>) {
         let mut due = self.due.lock();
-        let first = due.first().map(|(at, _)| *at);
+        let earliest = due.first().map(|(deadline, _)| *deadline);
+
         if let Some(old) = old {
             due.remove(&(old, partition));
         }
         let Some(new) = new else { return };
         due.insert((new, partition));
         drop(due);
-        if first.is_none_or(|first| new < first) {
+
+        if earliest.is_none_or(|earliest| new < earliest) {
             self.earlier.notify_one();
         }
     }

@@ -1,4 +1,7 @@
 //! Wakes a delayed request when one of its partitions changes, and says which.
+//!
+//! The request is *parked* in each replica, which wakes it once. Parking takes the replica's lock, so a
+//! partition with a slow disk is *polled* instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +18,7 @@ use crate::partition::{LockedReplica, Partition, ReplicaGuard};
 /// How often a waiting request looks at a partition whose disk is slow.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Dropping it unregisters it from the replicas.
+/// Watches the partitions of one request or connection. Dropping it unregisters it from the replicas.
 #[derive(Debug)]
 pub(crate) struct PartitionWatcher {
     replicas: Arc<ReplicaManager>,
@@ -28,6 +31,7 @@ pub(crate) struct PartitionWatcher {
 }
 
 impl ReplicaManager {
+    /// Creates a watcher without partitions.
     pub(crate) fn watch_partitions(self: &Arc<Self>) -> PartitionWatcher {
         let ticket = self.purgatory.ticket();
         PartitionWatcher {
@@ -42,7 +46,10 @@ impl ReplicaManager {
 
 /// Returns `None` if the lock or a read would wait for a slow disk.
 pub(super) fn lock_if_quick(hosted: &Partition) -> Option<ReplicaGuard<'_>> {
-    hosted.try_lock().filter(|it| it.is_stand_in || hosted.slow_time(IoKind::Read).is_none())
+    let locked = hosted.try_lock()?;
+    // The stand-in for a hung replica has no log, and refuses a read at once.
+    let is_quick = locked.is_stand_in || hosted.slow_time(IoKind::Read).is_none();
+    if is_quick { Some(locked) } else { None }
 }
 
 impl PartitionWatcher {
@@ -51,34 +58,43 @@ impl PartitionWatcher {
     pub(crate) fn park(&mut self, at: TopicPartition, position: Offset) -> bool {
         let Some(hosted) = self.replicas.get(at) else { return false };
         self.poll_if_read_in_background(at);
-        let Some(mut locked) = lock_if_quick(&hosted).filter(|it| !it.is_stand_in) else {
+
+        let Some(mut locked) = lock_if_quick(&hosted).filter(|locked| !locked.is_stand_in) else {
             self.poll(at);
             return true;
         };
         self.park_locked(&hosted, &mut locked, position)
     }
 
+    /// Like [`PartitionWatcher::park`], for a caller that has the replica's lock.
     pub(super) fn park_locked(
         &mut self,
         hosted: &Arc<Partition>,
         locked: &mut LockedReplica,
         position: Offset,
     ) -> bool {
-        if !self.parked.insert(hosted.at, Arc::clone(hosted)).is_some_and(|known| Arc::ptr_eq(&known, hosted))
-        {
+        // A replica that was removed and added again is another `Partition`, with a count of its own.
+        let previous = self.parked.insert(hosted.at, Arc::clone(hosted));
+        let is_counted = previous.is_some_and(|known| Arc::ptr_eq(&known, hosted));
+        if !is_counted {
             hosted.watchers.fetch_add(1, Ordering::Relaxed);
         }
+
         locked.replica.park(self.ticket, position)
     }
 
+    /// Makes the partition count as changed after [`POLL_INTERVAL`] at the latest.
     pub(super) fn poll(&mut self, at: TopicPartition) {
         self.polled.insert(at);
     }
 
-    /// Returns whether the last read may have passed over records that are there already.
+    /// Polls the partition if it has a background read, and returns whether it has. The last read may then
+    /// have returned nothing although there are records.
     pub(crate) fn poll_if_read_in_background(&mut self, at: TopicPartition) -> bool {
         let is_slow = self.replicas.slow_reads.has_partition(at);
-        self.polled.extend(is_slow.then_some(at));
+        if is_slow {
+            self.poll(at);
+        }
         is_slow
     }
 
@@ -104,7 +120,7 @@ impl PartitionWatcher {
         self.polled.clear();
     }
 
-    /// Whether it counts as a delayed request.
+    /// Sets whether the metrics count it as a delayed request.
     pub(crate) fn set_waiting(&self, is_waiting: bool) {
         self.wakes.is_between_requests.store(!is_waiting, Ordering::Relaxed);
     }
@@ -114,6 +130,7 @@ impl Drop for PartitionWatcher {
     fn drop(&mut self) {
         let ticket = self.ticket;
         self.replicas.purgatory.forget_fetch(ticket);
+
         for hosted in self.parked.values() {
             hosted.watchers.fetch_sub(1, Ordering::Relaxed);
             self.replicas.when_unlocked(hosted, move |_, _, mut locked| locked.replica.forget(ticket));
