@@ -1,4 +1,25 @@
-//! The broker. Start one with [`Broker::start`], or run it as a process with [`run()`].
+//! The broker: it serves Kafka clients, stores their records and copies records from other brokers. Start one
+//! with [`Broker::start`], or run it as a process with [`run()`].
+//!
+//! The rules are state machines in the crates under `core/`. This crate gives them sockets, threads, locks
+//! and clocks, and performs the effects that they return.
+//!
+//! # One write with `acks=all`
+//!
+//! 1. `kafka/connection.rs` reads the Produce request, and `kafka/dispatch.rs` routes it to
+//!    `kafka/handlers/produce/`, which validates its batch.
+//! 2. `replica_manager/append.rs` locks the replica (`partition.rs`) and appends the batch. The write then
+//!    waits in `replica_manager/purgatory.rs`.
+//! 3. `rpc/stream.rs` sends the batch to the followers, in response to their fetches.
+//! 4. On each follower, `fetcher/stream.rs` appends it and fetches again, which reports the new log end.
+//! 5. Once all in-sync replicas have done so, the leader's high watermark passes the batch, and
+//!    `replica_manager/effects.rs` completes the write.
+//! 6. `kafka/response_writer.rs` sends the response, in request order.
+//!
+//! Read `replica_manager/append.rs` first. `docs/guide/1-one-write.md` explains this path, and
+//! `docs/guide/8-fetcher-threads.md` the follower's side.
+//!
+//! # Layers
 //!
 //! The modules form layers, and each imports only from its own layer or those below:
 //!
