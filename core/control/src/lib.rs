@@ -7,6 +7,24 @@
 //! responds once they are committed. A response without records waits for all earlier entries.
 //!
 //! The rules follow KIP-631, KIP-497 and KIP-966, and the messages that clients see match Kafka's.
+//!
+//! # One request: a leader shrinks its ISR
+//!
+//! 1. [`Control::handle`] (`control.rs`) receives a [`Command::AlterPartition`] and starts a *draft*
+//!    (`draft.rs`): a copy of the metadata image, with the records and events decided so far. Every request
+//!    handler in this crate is a method of the draft.
+//! 2. `alter_partition.rs` checks that the sender leads the partition, that its epochs are current, and that
+//!    every proposed member is eligible.
+//! 3. [`change_partition`] (`election.rs`) computes the partition's next state: its leader, its ISR, its
+//!    eligible leader replicas (ELR) and its epochs.
+//! 4. The draft turns the difference into a `PartitionChange` record and a [`ControlEvent::IsrShrink`].
+//! 5. `control.rs` applies the record to the speculative image, so that the next command sees it, and returns
+//!    the decision. `core/quorum/src/event_queue.rs` holds the response until the record is committed.
+//!
+//! Work without a request, such as fencing a silent broker, starts in [`Control::tick`] (`background.rs`).
+//!
+//! Read `control.rs` first, and then `election.rs`. `docs/guide/5-fencing-and-quorum.md` and
+//! `docs/guide/6-min-isr-and-elections.md` explain the protocol.
 
 mod acls;
 mod alter_partition;
