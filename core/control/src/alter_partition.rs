@@ -18,12 +18,14 @@ use crate::seeded::{Faults, SeededBug};
 type Rejection = (ErrorCode, String);
 
 impl Draft<'_> {
-    pub(crate) fn alter_partition(&mut self, it: &AlterPartition) -> Response {
-        if let Err(refusal) = self.check_identity(it.from) {
+    /// Checks the sender's broker epoch, and then accepts or refuses each proposal on its own.
+    pub(crate) fn alter_partition(&mut self, request: &AlterPartition) -> Response {
+        if let Err(refusal) = self.check_identity(request.from) {
             return Response::Refused(refusal);
         }
-        let leader = it.from.broker;
-        let results = it
+
+        let leader = request.from.broker;
+        let results = request
             .items
             .iter()
             .map(|item| AlteredPartition { at: item.at, outcome: self.alter_one(leader, item) })
@@ -31,13 +33,16 @@ impl Draft<'_> {
         Response::AlteredPartitions(results)
     }
 
+    /// Applies one proposal, and returns the partition's state afterwards.
     fn alter_one(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionOutcome, ErrorCode> {
+        // With an empty ISR, a damaged or offline replica asks for its own removal (`resignation.rs`).
         if item.isr.is_empty() {
             return self.resign(sender, item).map(outcome);
         }
+
         let at = item.at;
         if let Err((code, why)) = self.check_new_isr(sender, item) {
-            let topic = self.name(at.topic);
+            let topic = self.topic_name(at.topic);
             let partition = at.partition;
             let code_number = code.code();
             self.emit(ControlEvent::IsrRefused {
@@ -50,30 +55,35 @@ impl Draft<'_> {
             });
             return Err(code);
         }
+
         let update = PartitionUpdate {
             recovery: Some(if item.recovering { Recovery::Recovering } else { Recovery::Recovered }),
             ..PartitionUpdate::isr(item.isr.iter().map(|member| member.broker).collect())
         };
         let kind = self.default_election_kind(at.topic);
-        let change = self.edit(at, update, kind, Exclusion::default(), Reason::LeaderProposed);
+        let change = self.update_partition(at, update, kind, Exclusion::default(), Reason::LeaderProposed);
+
         let after = match change {
+            // The change stands, but it has completed a reassignment that removes the sender.
             Some(change) if change.after.leader != Some(sender) => return Err(ErrorCode::NewLeaderElected),
             Some(change) => change.after,
-            None => self
-                .image
-                .partition(at)
-                .map(|state| PartitionState::clone(state))
-                .ok_or(ErrorCode::UnknownServerError)?,
+            // The proposal equals the current state.
+            None => {
+                let current = self.image.partition(at).ok_or(ErrorCode::UnknownServerError)?;
+                PartitionState::clone(current)
+            }
         };
         Ok(outcome(after))
     }
 
     fn check_new_isr(&self, sender: BrokerId, item: &NewIsr) -> Result<(), Rejection> {
-        let topic = self.image.topic(item.at.topic);
-        let topic = topic.ok_or((ErrorCode::UnknownTopicId, "the topic does not exist".to_owned()))?;
-        let state = topic.partitions.get(&item.at.partition);
-        let state =
-            state.ok_or((ErrorCode::UnknownTopicOrPartition, "the partition does not exist".to_owned()))?;
+        let Some(topic) = self.image.topic(item.at.topic) else {
+            return Err((ErrorCode::UnknownTopicId, "the topic does not exist".to_owned()));
+        };
+        let Some(state) = topic.partitions.get(&item.at.partition) else {
+            return Err((ErrorCode::UnknownTopicOrPartition, "the partition does not exist".to_owned()));
+        };
+
         check_epochs(state, sender, item, self.config.faults)?;
         check_shape(state, item)?;
         self.check_members(item)
@@ -104,13 +114,14 @@ impl Draft<'_> {
     }
 }
 
+/// The part of a partition's state that the response carries.
 fn outcome(state: PartitionState) -> PartitionOutcome {
     let PartitionState { leader, leader_epoch, partition_epoch, isr, recovery, .. } = state;
     PartitionOutcome { leader, leader_epoch, partition_epoch, isr, recovery }
 }
 
-/// A proposal is a compare-and-set on the state that its leader saw. A deposed leader could otherwise shrink the
-/// ISR to itself, and a delayed proposal could undo a later one.
+/// A proposal is a compare-and-set on the state that its leader saw. A deposed leader could otherwise shrink
+/// the ISR to itself, and a delayed proposal could undo a later one.
 fn check_epochs(
     state: &PartitionState,
     sender: BrokerId,
@@ -119,6 +130,8 @@ fn check_epochs(
 ) -> Result<(), Rejection> {
     let leader_epoch = state.leader_epoch;
     let partition_epoch = state.partition_epoch;
+
+    // The sender has seen metadata that this controller lacks, so another controller has probably taken over.
     if item.leader_epoch > leader_epoch || item.partition_epoch > partition_epoch {
         return Err((
             ErrorCode::NotController,
@@ -129,6 +142,7 @@ fn check_epochs(
             ),
         ));
     }
+
     seeded_bug!(faults, OldLeaderEpochTaken => let leader_epoch = item.leader_epoch);
     if item.leader_epoch < leader_epoch {
         return Err((
@@ -142,6 +156,7 @@ fn check_epochs(
     if state.leader != Some(sender) {
         return Err((ErrorCode::InvalidRequest, format!("broker {sender} does not lead the partition")));
     }
+
     seeded_bug!(faults, OldPartitionEpochTaken => return Ok(()));
     if item.partition_epoch < partition_epoch {
         return Err((
@@ -155,10 +170,15 @@ fn check_epochs(
     Ok(())
 }
 
+/// Checks that the proposed ISR consists of distinct replicas including the leader, and that it agrees with
+/// the leader recovery state, which an unclean election sets (KIP-704).
 fn check_shape(state: &PartitionState, item: &NewIsr) -> Result<(), Rejection> {
     let members: BTreeSet<BrokerId> = item.isr.iter().map(|member| member.broker).collect();
     let invalid = |text: &str| Err((ErrorCode::InvalidRequest, text.to_owned()));
-    if members.len() < item.isr.len() || members.iter().any(|id| !state.replicas.contains(id)) {
+
+    let has_duplicate = members.len() < item.isr.len();
+    let has_non_replica = members.iter().any(|id| !state.replicas.contains(id));
+    if has_duplicate || has_non_replica {
         return invalid("the ISR contains a duplicate broker or one that is not a replica");
     }
     if state.leader.is_none_or(|leader| !members.contains(&leader)) {

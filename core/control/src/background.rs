@@ -1,7 +1,7 @@
 //! Periodic controller tasks: fencing expired brokers, unclean elections and preferred leader elections.
 
 use minikafka_metadata::{MAX_LEVEL, MINIKAFKA_VERSION};
-use minikafka_model::{BrokerId, Mono, TopicPartition};
+use minikafka_model::{Mono, TopicPartition};
 
 use crate::control::{Control, Decision, is_new};
 use crate::draft::{DecisionContext, Draft, Exclusion};
@@ -20,117 +20,169 @@ impl Control {
     /// # Panics
     /// If the decision violates a metadata invariant, so that it is never written.
     pub fn tick(&mut self, at: &DecisionContext) -> Option<Decision> {
-        let first = self.begin_cluster(at).or_else(|| self.auto_finalize(at));
-        first.or_else(|| self.sweep(at)).or_else(|| self.unclean_elections(at)).or_else(|| self.rebalance(at))
+        self.begin_cluster(at)
+            .or_else(|| self.auto_finalize(at))
+            .or_else(|| self.fence_expired_broker(at))
+            .or_else(|| self.unclean_elections(at))
+            .or_else(|| self.preferred_elections(at))
     }
 
     /// When [`Control::tick`] is next due. `None` while this controller is inactive.
     pub fn next_wake(&self) -> Option<Mono> {
         let active = self.active.as_ref()?;
         if is_new(&active.image) {
+            // Time zero has always passed, so the first records are written at once.
             return Some(Mono::default());
         }
-        let rebalance = self.config.auto_rebalance.then_some(active.next_rebalance);
-        [Some(active.next_sweep), Some(active.next_unclean), rebalance].into_iter().flatten().min()
+
+        let next = active.next_sweep.min(active.next_unclean);
+        if self.config.auto_rebalance { Some(next.min(active.next_rebalance)) } else { Some(next) }
     }
 
     /// Writes the initial feature levels and credentials of a new cluster.
     fn begin_cluster(&mut self, at: &DecisionContext) -> Option<Decision> {
-        let active = self.active.as_mut().filter(|active| is_new(&active.image))?;
+        let active = self.active.as_mut()?;
+        if !is_new(&active.image) {
+            return None;
+        }
+
         let mut draft = active.draft(&self.config, at);
         draft.set_features_of_new_cluster(&self.voters);
-        self.config.rules.initial_records().iter().for_each(|record| draft.put(record.clone()));
+        for record in self.config.rules.initial_records() {
+            draft.put(record.clone());
+        }
         Some(active.settle(at, draft, Response::Background(Background::NewCluster)))
     }
 
+    /// Raises `minikafka.version` to this release's highest level, once every node supports that.
     fn auto_finalize(&mut self, at: &DecisionContext) -> Option<Decision> {
         if !self.config.auto_finalize {
             return None;
         }
-        let active = self.active.as_mut().filter(|active| active.image.level() < MAX_LEVEL)?;
+        let active = self.active.as_mut()?;
+        if active.image.level() >= MAX_LEVEL {
+            return None;
+        }
         let nodes = NodeLevels { voters: &self.voters, sessions: &active.sessions };
-        nodes.require(&active.image, MAX_LEVEL).ok()?;
+        let all_nodes_support_it = nodes.require(&active.image, MAX_LEVEL).is_ok();
+        if !all_nodes_support_it {
+            return None;
+        }
+
         let mut draft = active.draft(&self.config, at);
         draft.update_feature(MINIKAFKA_VERSION, MAX_LEVEL);
         Some(active.settle(at, draft, Response::Background(Background::Finalized)))
     }
 
-    fn sweep(&mut self, at: &DecisionContext) -> Option<Decision> {
+    /// Fences one broker whose session has expired. `None` if the check is not due or finds no such broker.
+    fn fence_expired_broker(&mut self, at: &DecisionContext) -> Option<Decision> {
         let now = at.now.mono;
         let period = self.sweep_period();
-        let active = self.active.as_mut().filter(|active| active.next_sweep <= now)?;
+        let active = self.active.as_mut()?;
+        if now < active.next_sweep {
+            return None;
+        }
+
         while let Some((broker, session)) = active.sessions.expired(now, self.config.session_timeout) {
             active.sessions.end(broker);
-            let known =
-                active.image.broker(broker).filter(|known| known.epoch == session.epoch && !known.fenced);
-            let Some(known) = known.cloned() else { continue };
-            let silent = u64::try_from(now.since(session.contact).as_millis()).unwrap_or(u64::MAX);
+            let Some(known) = active.image.broker(broker) else { continue };
+            let needs_fencing = known.epoch == session.epoch && !known.fenced;
+            if !needs_fencing {
+                continue;
+            }
+
+            let silent_ms = u64::try_from(now.since(session.contact).as_millis()).unwrap_or(u64::MAX);
             let mut draft = active.draft(&self.config, at);
             let reason = if session.crashed { Reason::ConnectionRefused } else { Reason::SessionTimedOut };
-            draft.fence(&known, reason, Some(silent));
+            draft.fence(known, reason, Some(silent_ms));
             // Leave the check due, so that the next expired broker is fenced immediately.
             return Some(active.settle(at, draft, Response::Background(Background::Fenced(broker))));
         }
+
         active.next_sweep = now.after(period);
         None
     }
 
+    /// Tries to elect any live replica for each leaderless partition whose topic allows unclean elections.
+    /// Returns `None` if the task is not due or changes nothing.
     fn unclean_elections(&mut self, at: &DecisionContext) -> Option<Decision> {
         let now = at.now.mono;
-        let active = self.active.as_mut().filter(|active| active.next_unclean <= now)?;
+        let active = self.active.as_mut()?;
+        if now < active.next_unclean {
+            return None;
+        }
         active.next_unclean = now.after(self.config.unclean_interval);
+
         let mut draft = active.draft(&self.config, at);
         for (partition, _) in draft.partitions_where(|state| state.leader.is_none()) {
             if draft.unclean_allowed(partition.topic) {
                 let kind = ElectionKind::Unclean;
                 let exclusion = Exclusion::default();
-                draft.edit(partition, PartitionUpdate::default(), kind, exclusion, Reason::UncleanEnabled);
+                draft.update_partition(
+                    partition,
+                    PartitionUpdate::default(),
+                    kind,
+                    exclusion,
+                    Reason::UncleanEnabled,
+                );
             }
         }
-        let something = !draft.records.is_empty();
-        let decision = active.settle(at, draft, Response::Background(Background::UncleanElections));
-        something.then_some(decision)
+
+        if draft.records.is_empty() {
+            return None;
+        }
+        Some(active.settle(at, draft, Response::Background(Background::UncleanElections)))
     }
 
-    fn rebalance(&mut self, at: &DecisionContext) -> Option<Decision> {
+    /// Moves leaderships back to the preferred (first) replicas, for `auto.leader.rebalance.enable`. Returns
+    /// `None` if the task is not due or changes nothing.
+    fn preferred_elections(&mut self, at: &DecisionContext) -> Option<Decision> {
         if !self.config.auto_rebalance {
             return None;
         }
         let now = at.now.mono;
-        let active = self.active.as_mut().filter(|active| active.next_rebalance <= now)?;
+        let active = self.active.as_mut()?;
+        if now < active.next_rebalance {
+            return None;
+        }
+
         let mut draft = active.draft(&self.config, at);
-        // A broker that has not sent this controller a heartbeat yet may be full.
-        draft
-            .avoided_leaders
-            .extend(active.image.brokers().keys().filter(|id| active.sessions.space(**id).is_none()));
-        for partition in draft.away_from_preferred() {
+        // A broker that has not sent this controller a heartbeat yet may have a full disk.
+        let unreported = active.image.brokers().keys().filter(|id| active.sessions.space(**id).is_none());
+        draft.avoided_leaders.extend(unreported);
+
+        for partition in draft.imbalanced_partitions() {
             if draft.records.len() == MAX_ELECTIONS {
                 break;
             }
             let exclusion = Exclusion::default();
             let change =
-                draft.plan(partition, PartitionUpdate::default(), ElectionKind::Preferred, exclusion);
-            // Skip elections that would not choose the preferred leader.
-            if let Some(change) = change.filter(|c| c.after.leader == c.after.preferred_leader()) {
-                draft.commit(partition, &change, Reason::PreferredLeader);
+                draft.plan_change(partition, PartitionUpdate::default(), ElectionKind::Preferred, exclusion);
+            if let Some(change) = change
+                && change.after.leader == change.after.preferred_leader()
+            {
+                draft.write_change(partition, &change, Reason::PreferredLeader);
             }
         }
+
+        // At the limit the task stays due, so that the next tick continues it.
         if draft.records.len() < MAX_ELECTIONS {
             active.next_rebalance = now.after(self.config.rebalance_interval);
         }
-        let something = !draft.records.is_empty();
-        let decision = active.settle(at, draft, Response::Background(Background::PreferredElections));
-        something.then_some(decision)
+        if draft.records.is_empty() {
+            return None;
+        }
+        Some(active.settle(at, draft, Response::Background(Background::PreferredElections)))
     }
 }
 
 impl Draft<'_> {
-    fn away_from_preferred(&self) -> Vec<TopicPartition> {
-        let preferred_is_there = |id: Option<BrokerId>| id.is_some_and(|id| self.image.is_active(id));
+    /// The partitions whose preferred leader is active but does not lead.
+    fn imbalanced_partitions(&self) -> Vec<TopicPartition> {
         self.image
             .partitions()
             .filter(|(_, state)| state.leader != state.preferred_leader())
-            .filter(|(_, state)| preferred_is_there(state.preferred_leader()))
+            .filter(|(_, state)| state.preferred_leader().is_some_and(|id| self.image.is_active(id)))
             .map(|(at, _)| at)
             .collect()
     }

@@ -14,40 +14,52 @@ use crate::size_limits::MAX_STRING_BYTES;
 
 /// The lowest level at which every node is known to read quota records.
 const QUOTAS_LEVEL: u16 = 1;
+/// Quotas arrive as floating-point numbers. One with a fraction up to this counts as an integer.
+const FRACTION_TOLERANCE: f64 = 1e-6;
 
 fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
 impl Draft<'_> {
-    pub(crate) fn alter_client_quotas(&mut self, it: &AlterClientQuotas, nodes: NodeLevels<'_>) -> Response {
+    /// Validates and applies each entry on its own, and returns the results in request order.
+    pub(crate) fn alter_client_quotas(
+        &mut self,
+        request: &AlterClientQuotas,
+        nodes: NodeLevels<'_>,
+    ) -> Response {
         let readable = self.check_quotas_readable(nodes);
-        let entities: Vec<_> = it.entries.iter().map(entity).collect();
+        let entities: Vec<_> = request.entries.iter().map(parse_entity).collect();
         let mut counts = BTreeMap::new();
         for entity in entities.iter().flatten() {
             *counts.entry(entity).or_insert(0) += 1;
         }
+
         let alter = |(entry, entity): (&QuotaAlteration, &Result<QuotaEntity, Refusal>)| {
             let entity = entity.as_ref().map_err(Refusal::clone)?;
             if counts[entity] > 1 {
                 return invalid(format!("The request alters the quotas of {entity} more than once."));
             }
-            let changes = changes(entry)?;
-            if changes.values().any(Option::is_some) {
+            let changes = parse_changes(entry)?;
+            let sets_a_quota = changes.values().any(Option::is_some);
+            if sets_a_quota {
                 readable.clone()?;
             }
+
             for (kind, value) in changes {
-                if !it.validate_only && self.image.client_quotas().get(entity, kind) != value {
+                if !request.validate_only && self.image.client_quotas().get(entity, kind) != value {
                     self.put(Record::ClientQuota { entity: entity.clone(), kind, value });
                 }
             }
             Ok(())
         };
-        Response::AlteredClientQuotas(it.entries.iter().zip(&entities).map(alter).collect())
+        Response::AlteredClientQuotas(request.entries.iter().zip(&entities).map(alter).collect())
     }
 
-    /// A node at level 0 may run the release before 0.2.0, which exits at a quota record. The two have the same
-    /// handshake, but a quota in the metadata shows that no such node is running.
+    /// Checks that every node can read quota records.
+    ///
+    /// A node at level 0 may run 0.2.0, or the release before it, which exits at a quota record. The two have
+    /// the same handshake, but a quota in the metadata shows that the older one is not running.
     fn check_quotas_readable(&self, nodes: NodeLevels<'_>) -> Result<(), Refusal> {
         if self.image.level() >= QUOTAS_LEVEL || !self.image.client_quotas().is_empty() {
             return Ok(());
@@ -60,10 +72,12 @@ impl Draft<'_> {
     }
 }
 
-fn entity(entry: &QuotaAlteration) -> Result<QuotaEntity, Refusal> {
+/// Reads whose quotas an entry changes: a user, a client id or both. A missing name stands for the default.
+fn parse_entity(entry: &QuotaAlteration) -> Result<QuotaEntity, Refusal> {
     if entry.entity.is_empty() {
         return invalid("Invalid empty client quota entity");
     }
+
     let mut entity = QuotaEntity { user: EntityName::Absent, client_id: EntityName::Absent };
     for (kind, name) in &entry.entity {
         let part = match kind.as_str() {
@@ -77,10 +91,11 @@ fn entity(entry: &QuotaAlteration) -> Result<QuotaEntity, Refusal> {
             IP => return invalid("Quotas of IP addresses are not supported. Use max.connections."),
             _ => return invalid(format!("Unhandled client quota entity type: {kind:.255}")),
         };
+        if *part != EntityName::Absent {
+            return invalid(format!("The entity has more than one {kind}."));
+        }
+
         *part = match name {
-            _ if *part != EntityName::Absent => {
-                return invalid(format!("The entity has more than one {kind}."));
-            }
             None => EntityName::Default,
             Some(name) if name.is_empty() => return invalid(format!("Empty {kind} not supported")),
             Some(name) if name.len() > MAX_STRING_BYTES => {
@@ -95,7 +110,8 @@ fn entity(entry: &QuotaAlteration) -> Result<QuotaEntity, Refusal> {
     Ok(entity)
 }
 
-fn changes(entry: &QuotaAlteration) -> Result<BTreeMap<QuotaType, Option<QuotaValue>>, Refusal> {
+/// Reads the new value of each quota in an entry. `None` removes the quota.
+fn parse_changes(entry: &QuotaAlteration) -> Result<BTreeMap<QuotaType, Option<QuotaValue>>, Refusal> {
     let mut changes = BTreeMap::new();
     for (key, value) in &entry.ops {
         let kind = match (QuotaType::from_key(key), value) {
@@ -104,14 +120,21 @@ fn changes(entry: &QuotaAlteration) -> Result<BTreeMap<QuotaType, Option<QuotaVa
             (None, None) => continue,
             (None, Some(_)) => return invalid(format!("Invalid configuration key {key:.255}")),
         };
-        if changes.insert(kind, value.map(|value| checked(kind, value)).transpose()?).is_some() {
+        let value = match value {
+            Some(value) => Some(check_quota_value(kind, *value)?),
+            None => None,
+        };
+
+        let earlier = changes.insert(kind, value);
+        if earlier.is_some() {
             return invalid(format!("The request alters {key} more than once."));
         }
     }
     Ok(changes)
 }
 
-fn checked(kind: QuotaType, QuotaValue(value): QuotaValue) -> Result<QuotaValue, Refusal> {
+/// Returns the value if it is positive and finite. A byte rate must also be an integer that fits a Java long.
+fn check_quota_value(kind: QuotaType, QuotaValue(value): QuotaValue) -> Result<QuotaValue, Refusal> {
     let key = kind.key();
     let is_bytes = matches!(kind, QuotaType::Produce | QuotaType::Fetch);
     if !value.is_finite() {
@@ -120,7 +143,7 @@ fn checked(kind: QuotaType, QuotaValue(value): QuotaValue) -> Result<QuotaValue,
         invalid(format!("Quota {key} must be greater than 0"))
     } else if is_bytes && value > i64::MAX as f64 {
         invalid(format!("Proposed value for {key} is too large for a LONG."))
-    } else if is_bytes && (value.fract() > 1e-6 || value < 1.0) {
+    } else if is_bytes && (value.fract() > FRACTION_TOLERANCE || value < 1.0) {
         invalid(format!("{key} cannot be a fractional value."))
     } else {
         Ok(QuotaValue(value))

@@ -88,6 +88,7 @@ pub struct RegisterBroker {
     pub log_dirs: Vec<DirectoryId>,
     /// The epoch noted at its last clean shutdown; none after an unclean one.
     pub previous_epoch: Option<BrokerEpoch>,
+    /// What the broker remembers of the metadata, from which the controllers detect that they have lost some.
     /// `None` from a new directory and from release 0.2.0.
     pub history: Option<BrokerHistory>,
     /// The operator lets a former directory take the broker id back.
@@ -96,6 +97,7 @@ pub struct RegisterBroker {
     pub max_level: u16,
 }
 
+/// A broker's periodic report, which renews its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender.
@@ -112,7 +114,7 @@ pub struct Heartbeat {
     pub cannot_append: bool,
     /// Its replicas that wait for a disk operation which does not return.
     pub hung_replicas: Vec<TopicPartition>,
-    /// The last probe request that it had received when it found them.
+    /// The last probe request that it had received when it found `hung_replicas`.
     pub hangs_seen_after: Option<ControllerTime>,
     /// The last probe request that it had received when it began a probe write that has succeeded.
     pub probed_after: Option<ControllerTime>,
@@ -140,7 +142,7 @@ pub struct NewIsr {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch it was built on.
     pub partition_epoch: PartitionEpoch,
-    /// The proposed members.
+    /// The proposed members. An empty list means that the sender resigns from the ISR and the ELR.
     pub isr: Vec<IsrMember>,
     /// The leader has not recovered from its unclean election yet.
     pub recovering: bool,
@@ -300,7 +302,7 @@ pub enum NamedResource {
 }
 
 impl NamedResource {
-    /// The resource in records; a topic is looked up with `topic`.
+    /// The resource as metadata records identify it, or `None` if `topic` finds no id for the topic's name.
     pub(crate) fn resolve(&self, topic: impl Fn(&str) -> Option<TopicId>) -> Option<ConfigResource> {
         match self {
             NamedResource::Topic(name) => topic(name).map(ConfigResource::Topic),

@@ -34,7 +34,7 @@ pub struct ControlConfig {
     pub elr_of_new_cluster: u16,
     /// `minikafka.auto.finalize.enable`.
     pub auto_finalize: bool,
-    /// The configuration keys.
+    /// Validates dynamic configs and resolves their effective values.
     pub rules: Arc<dyn ConfigRules>,
     /// Seeded bugs, enabled only in tests.
     pub faults: Faults,

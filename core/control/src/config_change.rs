@@ -20,38 +20,46 @@ use crate::topic_name::check_topic_name;
 type Changes = BTreeMap<String, Option<String>>;
 
 impl Draft<'_> {
-    pub(crate) fn incremental_alter_configs(&mut self, it: IncrementalAlterConfigs) -> Response {
-        let keys = |ops: &KeyedOps| {
-            let lacks = |op: &ConfigOp| {
+    /// Sets, deletes, appends to or subtracts from the listed keys. Other keys keep their values.
+    pub(crate) fn incremental_alter_configs(&mut self, request: IncrementalAlterConfigs) -> Response {
+        let check = |ops: &KeyedOps| {
+            let lacks_value = |op: &ConfigOp| {
                 matches!(op, ConfigOp::Set(None) | ConfigOp::Append(None) | ConfigOp::Subtract(None))
             };
-            check_keys(ops.iter().map(|(key, op)| (key.as_str(), lacks(op))))
+            check_keys(ops.iter().map(|(key, op)| (key.as_str(), lacks_value(op))))
         };
-        self.alter_each(it.resources, it.validate_only, keys, |draft, resource, now, ops| {
-            ops.into_iter()
-                .map(|(key, op)| {
-                    let value = draft.new_value(resource, now.get(&key), &key, op)?;
-                    Ok((key, value))
-                })
-                .collect()
+
+        self.alter_each(request.resources, request.validate_only, check, |draft, resource, current, ops| {
+            let mut changes = Changes::new();
+            for (key, op) in ops {
+                let value = draft.new_value(resource, current.get(&key), &key, op)?;
+                changes.insert(key, value);
+            }
+            Ok(changes)
         })
     }
 
-    pub(crate) fn alter_configs(&mut self, it: AlterConfigs) -> Response {
-        let keys = |values: &KeyedValues| {
+    /// Replaces the overrides of each resource, so keys that the request omits are deleted.
+    pub(crate) fn alter_configs(&mut self, request: AlterConfigs) -> Response {
+        let check = |values: &KeyedValues| {
             check_keys(values.iter().map(|(key, value)| (key.as_str(), value.is_none())))
         };
-        self.alter_each(it.resources, it.validate_only, keys, |_, _, now, values| {
-            // Keys that the request omits lose their overrides. Group configs are resources of their own.
-            let own = now.keys().filter(|key| GroupKey::group_of(key).is_none() && *key != STATIC_CORDON);
+
+        self.alter_each(request.resources, request.validate_only, check, |_, _, current, values| {
+            // Two kinds of keys are only stored among the broker configs, and stay: the configs of groups,
+            // and the static cordon that heartbeats report.
+            let own = current.keys().filter(|key| GroupKey::group_of(key).is_none() && *key != STATIC_CORDON);
             let mut changes: Changes = own.map(|key| (key.clone(), None)).collect();
             changes.extend(values);
             Ok(changes)
         })
     }
 
-    /// Validates in Kafka's order: the keys, the operations, the topic name, each value, and finally that the
-    /// topic exists.
+    /// Validates and changes each resource on its own, for both kinds of request. `T` is what the request
+    /// says about one resource, and `changes_of` turns that and the current overrides into new values.
+    ///
+    /// It validates in Kafka's order: the keys, the operations, the topic name, each value, and finally that
+    /// the topic exists.
     fn alter_each<T>(
         &mut self,
         resources: Vec<(NamedResource, T)>,
@@ -63,32 +71,29 @@ impl Draft<'_> {
         for (resource, _) in &resources {
             *count.entry(resource.clone()).or_default() += 1;
         }
+
         let mut change = |resource: &NamedResource, update| {
             if count[resource] > 1 {
                 return Err(Refusal::new(ErrorCode::InvalidRequest, EACH_ONCE));
             }
             check_keys(&update)?;
+
             let target = resource.resolve(|name| self.image.topic_id(name));
-            let now = target.map_or_else(Overrides::new, |target| self.overrides(target));
-            let changes = changes_of(self, resource, &now, update)?;
-            check_name(resource)?;
-            for (key, value) in &changes {
-                self.check_value(resource, key, value.as_deref())?;
-            }
-            if matches!(resource, NamedResource::Topic(_)) {
-                check_compaction_lags(|key| changes.get(key).map_or(now.get(key), Option::as_ref))
-                    .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
-            }
+            let current = target.map_or_else(Overrides::new, |target| self.overrides(target));
+            let changes = changes_of(self, resource, &current, update)?;
+            self.check_changes(resource, &current, &changes)?;
+
             let target = target.ok_or_else(|| {
                 let name = if let NamedResource::Topic(name) = resource { name } else { "" };
                 let text = format!("The topic '{name}' does not exist.");
                 Refusal::new(ErrorCode::UnknownTopicOrPartition, text)
             })?;
             if !validate_only {
-                self.change_resource(resource, target, &now, changes);
+                self.change_resource(resource, target, &current, changes);
             }
             Ok(())
         };
+
         let results = resources
             .into_iter()
             .map(|(resource, update)| {
@@ -99,10 +104,35 @@ impl Draft<'_> {
         Response::AlteredConfigs(results)
     }
 
+    /// Validates the resource's name and each new value, and that a topic's compaction lags agree afterwards.
+    fn check_changes(
+        &self,
+        resource: &NamedResource,
+        current: &Overrides,
+        changes: &Changes,
+    ) -> Result<(), Refusal> {
+        check_name(resource)?;
+        for (key, value) in changes {
+            self.check_value(resource, key, value.as_deref())?;
+        }
+
+        if matches!(resource, NamedResource::Topic(_)) {
+            check_compaction_lags(|key| match changes.get(key) {
+                Some(changed) => changed.as_ref(),
+                None => current.get(key),
+            })
+            .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
+        }
+        Ok(())
+    }
+
+    /// A copy of the dynamic configs that are set on this resource itself.
     fn overrides(&self, target: ConfigResource) -> Overrides {
         self.image.configs(target).map(|map| map.as_ref().clone()).unwrap_or_default()
     }
 
+    /// The value of a key after an operation, or `None` if the key is deleted.
+    ///
     /// List operations start from the resource's own value or else the built-in default, ignoring other
     /// sources.
     fn new_value(
@@ -112,14 +142,16 @@ impl Draft<'_> {
         key: &str,
         op: ConfigOp,
     ) -> Result<Option<String>, Refusal> {
-        let (word, value, append) = match op {
+        let is_append = matches!(op, ConfigOp::Append(_));
+        let value = match op {
             ConfigOp::Delete => return Ok(None),
             ConfigOp::Set(value) => return Ok(value),
-            ConfigOp::Append(value) => ("append", value.unwrap_or_default(), true),
-            ConfigOp::Subtract(value) => ("subtract", value.unwrap_or_default(), false),
+            ConfigOp::Append(value) | ConfigOp::Subtract(value) => value.unwrap_or_default(),
         };
         check_config(key, &value)?;
+
         let Some(default) = self.config.rules.default_list(resource, key) else {
+            let word = if is_append { "append" } else { "subtract" };
             let text = match resource {
                 NamedResource::Topic(_) => {
                     format!("Can't {} to key {key} because its type is not LIST.", word.to_uppercase())
@@ -130,35 +162,43 @@ impl Draft<'_> {
             };
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         };
-        let now = current.map_or(default, String::as_str);
-        let mut parts: Vec<&str> = now.split(',').filter(|part| !part.is_empty()).collect();
-        // Split as Java does: trailing commas are dropped, but an empty string is one empty element, which
-        // some lists reject.
-        let given = value.trim_end_matches(',');
-        let given = given.split(',').filter(|_| !given.is_empty() || value.is_empty());
-        if append {
-            let mut present: BTreeSet<&str> = parts.iter().copied().collect();
-            parts.extend(given.filter(|part| present.insert(part)));
+
+        let list = current.map_or(default, String::as_str);
+        let mut elements: Vec<&str> = list.split(',').filter(|element| !element.is_empty()).collect();
+        let given = split_like_java(&value);
+        if is_append {
+            let mut present: BTreeSet<&str> = elements.iter().copied().collect();
+            for element in given {
+                let is_new = present.insert(element);
+                if is_new {
+                    elements.push(element);
+                }
+            }
         } else {
-            let removed: BTreeSet<&str> = given.collect();
-            parts.retain(|part| !removed.contains(part));
+            let removed: BTreeSet<&str> = given.into_iter().collect();
+            elements.retain(|element| !removed.contains(element));
         }
-        Ok(Some(parts.join(",")))
+        Ok(Some(elements.join(",")))
     }
 
+    /// Writes the validated changes that differ from the `current` overrides. A change of the minimum ISR
+    /// also clears the eligible leader replicas (ELR), whose guarantee rests on the old minimum.
     fn change_resource(
         &mut self,
         named: &NamedResource,
         target: ConfigResource,
-        now: &Overrides,
+        current: &Overrides,
         changes: Changes,
     ) {
         let mut min_isr_changed = false;
         for (key, value) in changes {
-            if now.get(&key) == value.as_ref() {
+            if current.get(&key) == value.as_ref() {
                 continue;
             }
-            min_isr_changed |= key == MIN_ISR;
+            if key == MIN_ISR {
+                min_isr_changed = true;
+            }
+
             let resource = match named {
                 NamedResource::Topic(name) => format!("topic {name}"),
                 NamedResource::Broker(id) => format!("broker {id}"),
@@ -168,6 +208,7 @@ impl Draft<'_> {
             self.emit(ControlEvent::ConfigChange { resource, key: key.clone(), value: shown });
             self.put(Record::Config { resource: target, key, value });
         }
+
         if min_isr_changed && self.image.elr_enabled() {
             match target {
                 ConfigResource::Topic(id) => self.clear_elr(Some(id)),
@@ -177,15 +218,21 @@ impl Draft<'_> {
         }
     }
 
-    /// Clears the ELRs after a change of the minimum ISR. A partition without a leader keeps its candidates,
+    /// Clears the ELRs of one topic, or of all for `None`. A partition without a leader keeps its candidates,
     /// or it could never elect one again.
     fn clear_elr(&mut self, topic: Option<TopicId>) {
         let leaderless = self.image.partitions_of(topic).filter(|(_, state)| state.leader.is_none());
         let leaderless: Vec<_> = leaderless.map(|(at, state)| (at, Arc::clone(state))).collect();
         self.put(Record::ClearElr { topic });
+
+        // That record spares no partition, so the leaderless ones get their candidates back.
         for (at, before) in leaderless {
-            let cleared = self.image.partition(at).filter(|it| it.partition_epoch != before.partition_epoch);
-            let Some(cleared) = cleared else { continue };
+            let Some(cleared) = self.image.partition(at) else { continue };
+            let had_nothing_to_clear = cleared.partition_epoch == before.partition_epoch;
+            if had_nothing_to_clear {
+                continue;
+            }
+
             let mut after = PartitionState::clone(&before);
             after.partition_epoch = cleared.partition_epoch.next();
             if self.min_isr(at) == 1 {
@@ -196,16 +243,22 @@ impl Draft<'_> {
         }
     }
 
+    /// Validates the new value of one key, or its deletion if `value` is `None`.
     fn check_value(&self, target: &NamedResource, key: &str, value: Option<&str>) -> Result<(), Refusal> {
-        value.map_or(Ok(()), |value| check_config(key, value))?;
+        if let Some(value) = value {
+            check_config(key, value)?;
+        }
+
         let rules = &self.config.rules;
-        let refused = match (target, value) {
+        let checked = match (target, value) {
             (NamedResource::Topic(_), Some(value)) => rules.check_topic(key, value),
             (NamedResource::Topic(_), None) => Ok(()),
             (NamedResource::Broker(_), value) => rules.check_broker(key, value, true),
             (NamedResource::ClusterDefault, value) => rules.check_broker(key, value, false),
         };
-        refused.map_err(|refusal| Refusal::new(refusal.code, refusal.message))?;
+        checked.map_err(|refusal| Refusal::new(refusal.code, refusal.message))?;
+
+        // ELR requires the same minimum ISR on all brokers (KIP-966).
         if key == MIN_ISR && self.image.elr_enabled() {
             let text = match (target, value) {
                 (NamedResource::Broker(_), _) => {
@@ -220,6 +273,14 @@ impl Draft<'_> {
         }
         Ok(())
     }
+}
+
+/// Splits a list as Java does: trailing commas are dropped, but an empty string is one empty element, which
+/// some lists reject.
+fn split_like_java(list: &str) -> Vec<&str> {
+    let trimmed = list.trim_end_matches(',');
+    let has_only_commas = trimmed.is_empty() && !list.is_empty();
+    if has_only_commas { Vec::new() } else { trimmed.split(',').collect() }
 }
 
 /// Validates a topic's name. Other resource names need no check.

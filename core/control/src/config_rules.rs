@@ -16,11 +16,11 @@ pub struct ConfigEntry {
     pub name: String,
     /// The value; none where there is none or it is secret.
     pub value: Option<String>,
-    /// It cannot be changed while the cluster runs.
+    /// Whether it cannot be changed while the cluster runs.
     pub read_only: bool,
     /// Where it comes from.
     pub source: ConfigSource,
-    /// It is secret.
+    /// Whether the value is secret.
     pub sensitive: bool,
 }
 

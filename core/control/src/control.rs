@@ -30,6 +30,7 @@ pub struct Decision {
 }
 
 impl Decision {
+    /// A decision that writes nothing and responds with an error.
     pub(crate) fn refused(refusal: Refusal) -> Decision {
         Decision { records: Vec::new(), answer: Response::Refused(refusal), events: Vec::new() }
     }
@@ -39,7 +40,9 @@ impl Decision {
 #[derive(Debug)]
 pub struct Control {
     pub(crate) config: ControlConfig,
+    /// `None` while this controller is a standby.
     pub(crate) active: Option<Active>,
+    /// The highest level of `minikafka.version` that each of the other controllers supports.
     pub(crate) voters: VoterLevels,
 }
 
@@ -48,14 +51,19 @@ pub struct Control {
 pub(crate) struct Active {
     /// Committed metadata and what was decided on top of it.
     pub(crate) image: Image,
+    /// What the brokers' heartbeats have reported to this controller.
     pub(crate) sessions: Sessions,
     /// Whether this controller has been active since the cluster began, and so has lost nothing.
     is_founder: bool,
+    /// An estimate of the size of all metadata, for refusing additions beyond the limit.
     snapshot_size: SnapshotSize,
     /// The usage of `controller_mutation_rate`. A new active controller starts without any.
     mutations: Buckets,
+    /// When to look for expired broker sessions.
     pub(crate) next_sweep: Mono,
+    /// When to try unclean elections for the partitions without a leader.
     pub(crate) next_unclean: Mono,
+    /// When to move leaderships back to the preferred leaders.
     pub(crate) next_rebalance: Mono,
 }
 
@@ -73,6 +81,7 @@ impl Control {
     pub fn activate(&mut self, now: Mono, image: Image) {
         let sessions = Sessions::fresh(&image, now);
         seeded_bug!(self.config.faults, NoFreshSessions => let sessions = Sessions::default());
+
         self.active = Some(Active {
             sessions,
             is_founder: is_new(&image),
@@ -105,6 +114,7 @@ impl Control {
         &self.config
     }
 
+    /// The time between two checks for expired broker sessions.
     pub(crate) fn sweep_period(&self) -> Duration {
         self.config.session_timeout / SWEEPS_IN_A_SESSION
     }
@@ -119,8 +129,8 @@ impl Control {
         }
     }
 
-    /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is not
-    /// connected. Every other voter must have been named before [`Control::activate`].
+    /// Records the highest level of `minikafka.version` that another voter supports, or `None` while it is
+    /// not connected. Every other voter must have been named before [`Control::activate`].
     pub fn set_voter_level(&mut self, voter: ControllerId, max_level: Option<u16>) {
         self.voters.insert(voter, max_level);
     }
@@ -135,6 +145,7 @@ impl Control {
     pub fn broker_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(active) = &mut self.active {
             active.sessions.mark_crashed(broker, epoch);
+            // Time zero has always passed, so the check is due at once.
             active.next_sweep = Mono::default();
         }
     }
@@ -148,7 +159,8 @@ impl Control {
 
     /// The processes that keep trying to register with the id of another broker.
     pub fn duplicates(&self, now: Mono) -> Vec<Duplicate> {
-        self.active.iter().flat_map(|active| active.sessions.duplicates.confirmed(now)).cloned().collect()
+        let Some(active) = &self.active else { return Vec::new() };
+        active.sessions.duplicates.confirmed(now).cloned().collect()
     }
 
     /// Advances past a Raft entry that contains no metadata.
@@ -169,8 +181,11 @@ impl Control {
         if at.deadline.is_some_and(|deadline| deadline <= at.now.mono) {
             return Decision::refused(Refusal::bare(ErrorCode::RequestTimedOut));
         }
+
         let mut draft = active.draft(&self.config, at);
         let response = draft.decide(&self.voters, &mut active.sessions, &mut active.mutations, command);
+
+        // A draft that exceeds a size limit is dropped, which leaves the image as it was.
         match active.snapshot_size.admit(&active.image, &draft) {
             Ok(()) => active.settle(at, draft, response),
             Err(refusal) => Decision::refused(refusal),
@@ -179,15 +194,17 @@ impl Control {
 }
 
 impl Active {
+    /// Starts a decision on a copy of the image. It changes no metadata until [`Active::settle`].
     pub(crate) fn draft<'a>(&self, config: &'a ControlConfig, at: &DecisionContext) -> Draft<'a> {
         let mut draft = Draft::new(config, at, self.image.clone(), self.sessions.unable_to_append());
         if !self.is_founder {
+            // The metadata may come from a backup that lacks the latest producer id blocks.
             draft.min_producer_id = first_id_by_clock(at.now.wall);
         }
         draft
     }
 
-    /// Applies a draft to the speculative image.
+    /// Finishes a decision: applies the draft's records to the image, although they are not committed yet.
     pub(crate) fn settle(&mut self, at: &DecisionContext, draft: Draft<'_>, response: Response) -> Decision {
         let Draft { records, events, .. } = draft;
         if !records.is_empty()
@@ -200,6 +217,7 @@ impl Active {
 }
 
 impl Draft<'_> {
+    /// Passes a command to its handler, which adds records and events to this draft.
     fn decide(
         &mut self,
         voters: &VoterLevels,
@@ -208,27 +226,31 @@ impl Draft<'_> {
         command: Command,
     ) -> Response {
         match command {
-            Command::RegisterBroker(it) => self.register_broker(sessions, it),
-            Command::Heartbeat(it) => self.heartbeat(sessions, &it),
-            Command::AlterPartition(it) => self.alter_partition(&it),
+            Command::RegisterBroker(request) => self.register_broker(sessions, request),
+            Command::Heartbeat(request) => self.heartbeat(sessions, &request),
+            Command::AlterPartition(request) => self.alter_partition(&request),
             Command::AllocateProducerIds(from) => self.allocate_producer_ids(from),
-            Command::CreateTopics(it) => self.create_topics(sessions, it, None),
+            Command::CreateTopics(request) => self.create_topics(sessions, request, None),
             Command::CreateTopicsOnce { request_id, command } => {
                 self.create_topics(sessions, command, Some(request_id))
             }
-            Command::DeleteTopics(it) => self.delete_topics(&it),
-            Command::CreatePartitions(it) => self.create_partitions(&it),
-            Command::ElectLeaders(it) => self.elect_leaders(it),
-            Command::ReassignPartitions(it) => self.reassign_partitions(it),
-            Command::ListReassignments(which) => self.list_reassignments(which.as_deref()),
-            Command::IncrementalAlterConfigs(it) => self.incremental_alter_configs(it),
-            Command::AlterConfigs(it) => self.alter_configs(it),
+            Command::DeleteTopics(request) => self.delete_topics(&request),
+            Command::CreatePartitions(request) => self.create_partitions(&request),
+            Command::ElectLeaders(request) => self.elect_leaders(request),
+            Command::ReassignPartitions(request) => self.reassign_partitions(request),
+            Command::ListReassignments(partitions) => self.list_reassignments(partitions.as_deref()),
+            Command::IncrementalAlterConfigs(request) => self.incremental_alter_configs(request),
+            Command::AlterConfigs(request) => self.alter_configs(request),
             Command::UnregisterBroker(broker) => self.unregister_broker(sessions, broker),
-            Command::UpdateFeatures(it) => self.update_features(it, NodeLevels { voters, sessions }),
+            Command::UpdateFeatures(request) => {
+                self.update_features(request, NodeLevels { voters, sessions })
+            }
             Command::CreateAcls(acls) => self.create_acls(acls),
             Command::DeleteAcls(filters) => self.delete_acls(filters),
             Command::AlterScramCredentials(changes) => self.alter_scram_credentials(changes),
-            Command::AlterClientQuotas(it) => self.alter_client_quotas(&it, NodeLevels { voters, sessions }),
+            Command::AlterClientQuotas(request) => {
+                self.alter_client_quotas(&request, NodeLevels { voters, sessions })
+            }
             Command::OnBehalfOf { client, command } => {
                 self.within_quota(&client, mutations, |draft, mutations| {
                     draft.decide(voters, sessions, mutations, *command)

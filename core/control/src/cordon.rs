@@ -1,4 +1,7 @@
 //! Keeps new replicas off cordoned brokers (KIP-1066).
+//!
+//! A cordon comes from `cordoned.log.dirs`, in the broker's static configuration or as a dynamic config. The
+//! metadata stores both as configs of the broker, under different keys.
 
 use minikafka_metadata::{ConfigResource, Record, STATIC_CORDON};
 use minikafka_model::config::keys;
@@ -8,9 +11,11 @@ use crate::draft::Draft;
 use crate::response::Refusal;
 
 impl Draft<'_> {
-    /// Stores what a heartbeat reports, so that it holds while the broker is down and after a failover.
+    /// Stores the static cordon that a heartbeat reports, so that it holds while the broker is down and after
+    /// a controller failover.
     pub(crate) fn set_static_cordon(&mut self, broker: BrokerId, cordoned: bool) {
-        self.set_broker_config(broker, STATIC_CORDON, cordoned.then_some("true"));
+        let value = if cordoned { Some("true") } else { None };
+        self.set_broker_config(broker, STATIC_CORDON, value);
     }
 
     /// Cordons a broker as a drain does, so that the operator lifts it in the same way.
@@ -18,7 +23,7 @@ impl Draft<'_> {
         self.set_broker_config(broker, keys::CORDONED_LOG_DIRS.name(), Some("*"));
     }
 
-    /// A later broker with the id of an unregistered one must not inherit its cordon.
+    /// Lifts both kinds of cordon, so that a later broker with the same id does not inherit them.
     pub(crate) fn remove_cordon(&mut self, broker: BrokerId) {
         self.set_static_cordon(broker, false);
         self.set_broker_config(broker, keys::CORDONED_LOG_DIRS.name(), None);
@@ -26,14 +31,16 @@ impl Draft<'_> {
 
     /// Checks the brokers that a manual assignment gives a new replica.
     pub(crate) fn check_not_cordoned(&self, brokers: &[BrokerId]) -> Result<(), Refusal> {
-        brokers.iter().filter(|id| self.image.is_cordoned(**id)).min().map_or(Ok(()), |id| {
-            let text = format!(
-                "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
-            );
-            Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
-        })
+        let lowest_cordoned = brokers.iter().filter(|id| self.image.is_cordoned(**id)).min();
+        let Some(id) = lowest_cordoned else { return Ok(()) };
+
+        let text = format!(
+            "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
+        );
+        Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
     }
 
+    /// Sets a broker's dynamic config, or deletes it for `None`. Writes nothing if it is unchanged.
     fn set_broker_config(&mut self, broker: BrokerId, key: &str, value: Option<&str>) {
         let resource = ConfigResource::Broker(broker);
         if self.image.config(resource, key) != value {

@@ -1,4 +1,4 @@
-//! CreatePartitions. Error codes and messages match Kafka 4.4.
+//! CreatePartitions: adds partitions to existing topics. Error codes and messages match Kafka 4.4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,38 +12,43 @@ use crate::event::ControlEvent;
 use crate::response::{Refusal, Response, TopicResult};
 use crate::topic_create::MAX_PARTITIONS_PER_REQUEST;
 
-fn too_many_more() -> Refusal {
+fn too_many_partitions() -> Refusal {
     let text = "Excessively large number of additional partitions per request.";
     Refusal::new(ErrorCode::PolicyViolation, text)
 }
 
 impl Draft<'_> {
-    pub(crate) fn create_partitions(&mut self, it: &CreatePartitions) -> Response {
-        let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-        for topic in &it.topics {
-            *count.entry(&topic.topic).or_default() += 1;
+    /// Grows each listed topic. A topic that is listed more than once gets a single error instead.
+    pub(crate) fn create_partitions(&mut self, request: &CreatePartitions) -> Response {
+        let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
+        for topic in &request.topics {
+            *occurrences.entry(&topic.topic).or_default() += 1;
         }
+
         let mut results: Vec<TopicResult> = Vec::new();
-        let mut repeated = BTreeSet::new();
-        let mut left = MAX_PARTITIONS_PER_REQUEST;
-        for topic in &it.topics {
-            if count[topic.topic.as_str()] > 1 {
-                if repeated.insert(&topic.topic) {
+        let mut reported = BTreeSet::new();
+        let mut budget = MAX_PARTITIONS_PER_REQUEST;
+        for topic in &request.topics {
+            if occurrences[topic.topic.as_str()] > 1 {
+                let is_first_occurrence = reported.insert(&topic.topic);
+                if is_first_occurrence {
                     let refusal = Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
                     results.push(TopicResult { name: topic.topic.clone(), outcome: Err(refusal) });
                 }
                 continue;
             }
-            let outcome = self.more_partitions(topic, &mut left, it.validate_only);
+            let outcome = self.grow_topic(topic, &mut budget, request.validate_only);
             results.push(TopicResult { name: topic.topic.clone(), outcome });
         }
         Response::CreatedPartitions(results)
     }
 
-    fn more_partitions(
+    /// Grows a topic to the requested total, with the replication factor of its partition 0. The new
+    /// partitions are subtracted from `budget`, the number that this request may still create.
+    fn grow_topic(
         &mut self,
         topic: &NewPartitions,
-        left: &mut usize,
+        budget: &mut usize,
         validate_only: bool,
     ) -> Result<(), Refusal> {
         let Some(known) = self.image.topic_by_name(&topic.topic) else {
@@ -51,22 +56,25 @@ impl Draft<'_> {
         };
         let id = known.id;
         let name = known.name.clone();
-        let has = known.partitions.len();
+        let existing = known.partitions.len();
         let replicas = known.partitions.get(&PartitionIndex::ZERO).map_or(0, |first| first.replicas.len());
         let count = usize::try_from(topic.count).unwrap_or(0);
-        if count == has {
-            let text = format!("Topic already has {has} partition(s).");
+
+        if count == existing {
+            let text = format!("Topic already has {existing} partition(s).");
             return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
         }
-        if count < has {
+        if count < existing {
             return Err(Refusal::new(
                 ErrorCode::InvalidPartitions,
                 format!(
-                    "The topic {name} currently has {has} partition(s); {} would not be an increase.",
+                    "The topic {name} currently has {existing} partition(s); {} would not be an increase.",
                     topic.count
                 ),
             ));
         }
+
+        // Groups and transactional ids are hashed over the number of partitions of these two topics.
         if *name == *OFFSETS_TOPIC {
             let text = format!("Adding partitions to {name} would separate groups from their offsets.");
             return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
@@ -75,24 +83,29 @@ impl Draft<'_> {
             let text = format!("Adding partitions to {name} would separate producers from their state.");
             return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
         }
-        *left = left.checked_sub(count - has).ok_or_else(too_many_more)?;
-        let states = self.new_states(topic, has, count - has, replicas)?;
+
+        let additional = count - existing;
+        *budget = budget.checked_sub(additional).ok_or_else(too_many_partitions)?;
+        let states = self.additional_partitions(topic, existing, additional, replicas)?;
         self.charge_mutations(states.len())?;
         if validate_only {
             return Ok(());
         }
-        self.emit(ControlEvent::PartitionsCreated { topic: name, from: has, to: count });
-        for (index, state) in (has..).zip(states) {
+
+        self.emit(ControlEvent::PartitionsCreated { topic: name, from: existing, to: count });
+        for (index, state) in (existing..).zip(states) {
             let partition = PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX));
             self.put(Record::Partition { at: TopicPartition { topic: id, partition }, state });
         }
         Ok(())
     }
 
-    fn new_states(
+    /// The initial states of `more` partitions that follow the `existing` ones. Their replicas come from the
+    /// request's assignments, or else are placed automatically.
+    fn additional_partitions(
         &mut self,
         topic: &NewPartitions,
-        has: usize,
+        existing: usize,
         more: usize,
         replicas: usize,
     ) -> Result<Vec<PartitionState>, Refusal> {
@@ -109,7 +122,8 @@ impl Draft<'_> {
                 ),
             ));
         }
-        (has..)
+
+        (existing..)
             .zip(assignments)
             .map(|(index, brokers)| {
                 let partition = PartitionIndex(i32::try_from(index).unwrap_or(i32::MAX));

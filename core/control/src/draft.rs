@@ -1,4 +1,7 @@
 //! A decision under construction: its records, its events and an image with those records applied.
+//!
+//! Request handlers are methods of [`Draft`]. They read its image, add metadata records with [`Draft::put`]
+//! and report what they did with [`Draft::emit`]. All records of a draft become one metadata entry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +27,11 @@ pub(crate) const MIN_ISR: &str = keys::topic::MIN_INSYNC_REPLICAS.name();
 /// The quota of the client that a decision is for.
 #[derive(Debug)]
 pub(crate) struct MutationQuota {
+    /// The client's token bucket, which is charged for each partition created or deleted.
     pub(crate) bucket: Bucket,
+    /// Whether the client understands THROTTLING_QUOTA_EXCEEDED, so that its topics can be refused.
     pub(crate) strict: bool,
+    /// How long the response tells the client to wait.
     pub(crate) throttle_time: Duration,
 }
 
@@ -43,28 +49,35 @@ pub struct DecisionContext {
     pub deadline: Option<Mono>,
 }
 
+/// The working state of one command or periodic task.
 #[derive(Debug)]
 pub(crate) struct Draft<'a> {
     pub(crate) config: &'a ControlConfig,
+    /// The time and the log position of this decision.
     pub(crate) at: DecisionContext,
+    /// A copy of the controller's metadata, with `records` applied.
     pub(crate) image: Image,
+    /// The metadata records decided so far, in order.
     pub(crate) records: Vec<Record>,
+    /// The events for the operator, which are not part of the metadata.
     pub(crate) events: Vec<ControlEvent>,
     pub(crate) rng: SeededRng,
     /// Brokers that are elected only if no other is equally eligible.
     pub(crate) avoided_leaders: BTreeSet<BrokerId>,
+    /// Set while a command runs for a client that has a `controller_mutation_rate`.
     pub(crate) mutation_quota: Option<MutationQuota>,
+    /// Filled in by CreateTopics, to find names that differ only in letter case.
     pub(crate) letter_case: LetterCase,
-    /// Lower ids may have been allocated in metadata that was lost.
+    /// The lowest producer id to allocate. Lower ids may have been allocated in metadata that was lost.
     pub(crate) min_producer_id: ProducerId,
 }
 
 /// Exceptions to the rule that active brokers may lead.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Exclusion {
-    /// A broker that is being fenced or shut down.
+    /// A broker that must give up leadership, for example because it is being fenced or shut down.
     pub(crate) leaving: Option<BrokerId>,
-    /// May have lost records.
+    /// A broker that must not lead because it may have lost records.
     pub(crate) unclean: Option<BrokerId>,
 }
 
@@ -101,10 +114,12 @@ impl<'a> Draft<'a> {
         self.events.push(event);
     }
 
-    pub(crate) fn name(&self, topic: TopicId) -> Arc<str> {
+    /// The topic's name for events, or its id if the topic does not exist.
+    pub(crate) fn topic_name(&self, topic: TopicId) -> Arc<str> {
         self.image.topic_name(topic).cloned().unwrap_or_else(|| topic.to_string().into())
     }
 
+    /// The topic's effective settings for the ISR and elections.
     fn replication_config(&self, topic: TopicId) -> ReplicationConfig {
         let none = Arc::new(Overrides::new());
         let own = self.image.configs(ConfigResource::Topic(topic)).unwrap_or(&none);
@@ -112,12 +127,13 @@ impl<'a> Draft<'a> {
         ReplicationConfig::read(|key| self.config.rules.topic_value(key.name(), own, cluster))
     }
 
-    /// The effective min ISR of a partition: no more than its own replicas, as its leader counts it.
+    /// A partition's `min.insync.replicas`, capped at its number of replicas as on its leader.
     pub(crate) fn min_isr(&self, at: TopicPartition) -> usize {
         let config = self.replication_config(at.topic);
-        self.image
-            .partition(at)
-            .map_or(config.min_insync_replicas, |state| config.min_isr(state.replicas.len()))
+        match self.image.partition(at) {
+            Some(state) => config.min_isr(state.replicas.len()),
+            None => config.min_insync_replicas,
+        }
     }
 
     /// Whether the topic enables unclean leader election.
@@ -138,18 +154,20 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Whether a broker is available to lead: it is not excluded, fenced or shutting down, and the log
+    /// directory of its replica has not failed. The election checks whether it is in sync.
     fn may_lead(&self, state: &PartitionState, id: BrokerId, exclusion: Exclusion) -> bool {
         if exclusion.leaving == Some(id) || exclusion.unclean == Some(id) {
             return false;
         }
-        self.image.broker(id).is_some_and(|broker| {
-            let online = state.directory(id).is_none_or(|dir| broker.log_dirs.contains(&dir));
-            broker.is_active() && online
-        })
+        let Some(broker) = self.image.broker(id) else { return false };
+        let directory_is_online = state.directory(id).is_none_or(|dir| broker.log_dirs.contains(&dir));
+        broker.is_active() && directory_is_online
     }
 
-    /// Computes a partition change without applying it.
-    pub(crate) fn plan(
+    /// Computes a partition's state after `update` and an election, without writing it. Returns `None` if
+    /// nothing would change or the partition does not exist.
+    pub(crate) fn plan_change(
         &self,
         at: TopicPartition,
         update: PartitionUpdate,
@@ -169,8 +187,8 @@ impl<'a> Draft<'a> {
         change_partition(before, update, &rules)
     }
 
-    /// Applies and returns a partition change. `None` if nothing changes.
-    pub(crate) fn edit(
+    /// Applies `update` to a partition, runs an election and writes the result. `None` if nothing changes.
+    pub(crate) fn update_partition(
         &mut self,
         at: TopicPartition,
         update: PartitionUpdate,
@@ -178,22 +196,24 @@ impl<'a> Draft<'a> {
         exclusion: Exclusion,
         reason: Reason,
     ) -> Option<Change> {
-        let change = self.plan(at, update, kind, exclusion)?;
-        self.commit(at, &change, reason);
+        let change = self.plan_change(at, update, kind, exclusion)?;
+        self.write_change(at, &change, reason);
         Some(change)
     }
 
-    /// Writes a planned change.
-    pub(crate) fn commit(&mut self, at: TopicPartition, change: &Change, reason: Reason) {
+    /// Adds the record and the events of a planned change to the draft.
+    pub(crate) fn write_change(&mut self, at: TopicPartition, change: &Change, reason: Reason) {
         let Some(before) = self.image.partition(at).cloned() else { return };
         self.emit_change(at, &before, change, reason);
         self.put(Record::PartitionChange(PartitionChange::between(at, &before, &change.after)));
     }
 
+    /// Emits an event for each part of a change: a completed reassignment, a new ISR and a new leader.
     fn emit_change(&mut self, at: TopicPartition, before: &PartitionState, change: &Change, reason: Reason) {
-        let topic = self.name(at.topic);
+        let topic = self.topic_name(at.topic);
         let partition = at.partition;
         let after = &change.after;
+
         if change.completed_reassignment {
             self.emit(ControlEvent::Reassignment {
                 topic: Arc::clone(&topic),
@@ -204,22 +224,24 @@ impl<'a> Draft<'a> {
                 removing: Vec::new(),
             });
         }
+
         let from = before.isr.clone();
         let to = after.isr.clone();
-        let was: BTreeSet<_> = before.isr_set();
-        let is: BTreeSet<_> = after.isr_set();
+        let old_members: BTreeSet<_> = before.isr_set();
+        let new_members: BTreeSet<_> = after.isr_set();
         let partition_epoch = after.partition_epoch;
         let needed = self.min_isr(at).min(after.replicas.len());
         // Electing a leader from outside the ISR replaces the ISR, which the election event already reports.
-        let replaced = change.elected.is_some_and(|how| how != Elected::FromIsr);
-        if was != is && !replaced {
+        let isr_was_replaced = change.elected.is_some_and(|how| how != Elected::FromIsr);
+        if old_members != new_members && !isr_was_replaced {
             let topic = Arc::clone(&topic);
-            self.emit(if is.is_subset(&was) {
+            self.emit(if new_members.is_subset(&old_members) {
                 ControlEvent::IsrShrink { topic, partition, from, to, partition_epoch, needed, reason }
             } else {
                 ControlEvent::IsrExpand { topic, partition, from, to, partition_epoch, reason }
             });
         }
+
         if before.leader != after.leader {
             self.emit(ControlEvent::Election {
                 topic,

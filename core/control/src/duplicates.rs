@@ -1,7 +1,7 @@
 //! The processes that keep trying to register with the id of another broker.
 //!
-//! A broker that restarts after a crash is refused too, until the session of its predecessor has expired. So a
-//! refusal counts only once the registered process has shown that it still runs.
+//! A broker that restarts after a crash is refused too, until the session of its predecessor has expired. So
+//! a refusal counts only once the registered process has shown that it still runs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,11 @@ use minikafka_model::{BrokerId, DirectoryId, Mono};
 use crate::command::RegisterBroker;
 use crate::former_directories::addresses;
 
-/// Longer than the pause between two attempts, also if systemd restarts the process in between.
+/// How long an attempt is remembered. This is longer than the pause between two attempts, even if
+/// systemd restarts the process in between.
 const LIFETIME: Duration = Duration::from_secs(10);
-/// A process that has just died may have had one heartbeat under way.
+/// How many heartbeats show that the registered process still runs. One is too few, because a process that
+/// has just died may have had one heartbeat under way.
 const HEARTBEATS_OF_LIVE_BROKER: u32 = 2;
 const MAX_DUPLICATES: usize = 64;
 
@@ -25,12 +27,14 @@ pub struct Duplicate {
     pub addresses: String,
     /// Whether it stays refused after the other has stopped.
     pub is_superseded: bool,
+    /// When it last tried to register.
     last_attempt: Mono,
-    /// Those of the registered process since the first attempt.
+    /// How many heartbeats the registered process has sent since the first attempt.
     heartbeats: u32,
 }
 
 impl Duplicate {
+    /// Whether the registered process has shown that it is alive since this one first tried to register.
     fn runs_beside_other(&self) -> bool {
         self.heartbeats >= HEARTBEATS_OF_LIVE_BROKER
     }
@@ -40,12 +44,16 @@ impl Duplicate {
     }
 }
 
+/// The refused processes, by the broker id that they claim and by their log directory.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates(BTreeMap<(BrokerId, DirectoryId), Duplicate>);
 
 impl Duplicates {
+    /// Records a refused registration, and forgets the processes that have stopped trying. A repeated attempt
+    /// keeps its count of heartbeats.
     pub(crate) fn record_attempt(&mut self, now: Mono, attempt: &RegisterBroker, is_superseded: bool) {
         self.0.retain(|_, duplicate| duplicate.keeps_trying(now));
+
         let broker = attempt.broker;
         for directory in &attempt.log_dirs {
             let heartbeats = self.0.remove(&(broker, *directory)).map_or(0, |known| known.heartbeats);
@@ -60,22 +68,33 @@ impl Duplicates {
     /// Counts a heartbeat of the registered process, and returns the directories that have run beside it.
     pub(crate) fn record_heartbeat(&mut self, broker: BrokerId) -> Vec<DirectoryId> {
         let mut directories = Vec::new();
-        for ((_, directory), duplicate) in self.0.iter_mut().filter(|(_, it)| it.broker == broker) {
+        for ((_, directory), duplicate) in &mut self.0 {
+            if duplicate.broker != broker {
+                continue;
+            }
             duplicate.heartbeats = duplicate.heartbeats.saturating_add(1);
-            directories.extend(duplicate.runs_beside_other().then_some(*directory));
+            if duplicate.runs_beside_other() {
+                directories.push(*directory);
+            }
         }
         directories
     }
 
-    /// Another process has registered. Its heartbeats say nothing about the attempts before it started.
+    /// Records an accepted registration. It forgets the sender's own attempts, and those for its id that are
+    /// unproven: the sender's heartbeats say nothing about attempts from before it started.
     pub(crate) fn record_registration(&mut self, registration: &RegisterBroker) {
         self.0.retain(|(broker, directory), duplicate| {
-            *broker != registration.broker
-                || (duplicate.runs_beside_other() && !registration.log_dirs.contains(directory))
+            let is_other_broker = *broker != registration.broker;
+            let is_sender = registration.log_dirs.contains(directory);
+            is_other_broker || (duplicate.runs_beside_other() && !is_sender)
         });
     }
 
+    /// The processes that are still trying, and are known not to be a restart of the registered one.
     pub(crate) fn confirmed(&self, now: Mono) -> impl Iterator<Item = &Duplicate> {
-        self.0.values().filter(move |it| it.keeps_trying(now) && (it.is_superseded || it.runs_beside_other()))
+        self.0.values().filter(move |duplicate| {
+            let is_proven = duplicate.is_superseded || duplicate.runs_beside_other();
+            duplicate.keeps_trying(now) && is_proven
+        })
     }
 }

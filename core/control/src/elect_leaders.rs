@@ -8,21 +8,21 @@ use crate::election::{ElectionKind, PartitionUpdate};
 use crate::reason::Reason;
 use crate::response::{ElectedPartition, Refusal, Response};
 
-const REASON: Reason = Reason::ElectionAskedFor;
-
 impl Draft<'_> {
-    pub(crate) fn elect_leaders(&mut self, it: ElectLeaders) -> Response {
-        let all = it.partitions.is_none();
-        let wanted = it.partitions.unwrap_or_else(|| self.all_partition_names());
-        let results = wanted
-            .into_iter()
-            .map(|at| {
-                let outcome = self.elect_one(&at, it.kind);
-                ElectedPartition { at, outcome }
-            })
+    /// Runs an election for each listed partition, or for all partitions if the request has no list.
+    pub(crate) fn elect_leaders(&mut self, request: ElectLeaders) -> Response {
+        let is_for_all = request.partitions.is_none();
+        let partitions = request.partitions.unwrap_or_else(|| self.all_partition_names());
+
+        let mut results = Vec::new();
+        for at in partitions {
+            let outcome = self.elect_one(&at, request.kind);
             // A request for all partitions omits those that need no election.
-            .filter(|result| !all || !is_needless(&result.outcome))
-            .collect();
+            if is_for_all && is_election_not_needed(&outcome) {
+                continue;
+            }
+            results.push(ElectedPartition { at, outcome });
+        }
         Response::Elected(results)
     }
 
@@ -38,6 +38,7 @@ impl Draft<'_> {
             .collect()
     }
 
+    /// Runs one election. It fails if the partition needs none, or if it leaves the partition unchanged.
     fn elect_one(&mut self, at: &PartitionName, kind: ElectionKind) -> Result<(), Refusal> {
         let unknown = |text: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
         let topic = self
@@ -48,17 +49,25 @@ impl Draft<'_> {
             .partitions
             .get(&at.partition)
             .ok_or_else(|| unknown(format!("No such partition as {}-{}", at.topic, at.partition)))?;
-        let needless = match kind {
+
+        let has_wanted_leader = match kind {
             ElectionKind::Preferred => state.leader.is_some() && state.leader == state.preferred_leader(),
             ElectionKind::Online | ElectionKind::Unclean => state.leader.is_some(),
         };
-        if needless {
+        if has_wanted_leader {
             return Err(Refusal::new(
                 ErrorCode::ElectionNotNeeded,
                 "Leader election not needed for topic partition.",
             ));
         }
+
         let id = TopicPartition { topic: topic.id, partition: at.partition };
+        let update = PartitionUpdate::default();
+        let change = self.update_partition(id, update, kind, Exclusion::default(), Reason::ElectionAskedFor);
+        if change.is_some() {
+            return Ok(());
+        }
+
         let (code, text) = match kind {
             ElectionKind::Preferred => {
                 (ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.")
@@ -68,12 +77,10 @@ impl Draft<'_> {
                 "Eligible topic partition leaders are not available.",
             ),
         };
-        self.edit(id, PartitionUpdate::default(), kind, Exclusion::default(), REASON)
-            .map(|_| ())
-            .ok_or_else(|| Refusal::new(code, text))
+        Err(Refusal::new(code, text))
     }
 }
 
-fn is_needless(outcome: &Result<(), Refusal>) -> bool {
+fn is_election_not_needed(outcome: &Result<(), Refusal>) -> bool {
     matches!(outcome, Err(refusal) if refusal.code == ErrorCode::ElectionNotNeeded)
 }

@@ -52,8 +52,8 @@ pub struct ElectionRules<'a> {
     pub min_isr: usize,
     /// Whether a broker may lead: active, and its directory of this replica is online.
     pub acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// Brokers that cannot append. One becomes leader only if no other is equally eligible, even in a preferred
-    /// election. One that already leads is not deposed by this.
+    /// Brokers that cannot append. One becomes leader only if no other is equally eligible, even in a
+    /// preferred election. One that already leads is not deposed by this.
     pub avoided: &'a BTreeSet<BrokerId>,
     /// Seeded bugs, enabled only in tests.
     pub faults: Faults,
@@ -73,7 +73,7 @@ pub enum Elected {
 }
 
 impl Elected {
-    /// Records may be lost.
+    /// Whether the new leader may lack committed records.
     pub fn is_unclean(self) -> bool {
         matches!(self, Elected::LastKnownLeader | Elected::Unclean)
     }
@@ -85,7 +85,7 @@ pub struct Change {
     pub after: PartitionState,
     /// How the new leader was chosen, if one was elected.
     pub elected: Option<Elected>,
-    /// A reassignment was completed by it.
+    /// Whether this change completes a reassignment.
     pub completed_reassignment: bool,
 }
 
@@ -101,7 +101,9 @@ pub fn change_partition(
         after.recovery = recovery;
     }
     if let Some(replicas) = update.replicas {
-        (after.replicas, after.directories) = replicas.into_iter().unzip();
+        let (brokers, directories) = replicas.into_iter().unzip();
+        after.replicas = brokers;
+        after.directories = directories;
     }
     if let Some(adding) = update.adding {
         after.adding = adding;
@@ -109,6 +111,7 @@ pub fn change_partition(
     if let Some(removing) = update.removing {
         after.removing = removing;
     }
+
     let completed_reassignment = complete_reassignment(&mut after, &mut isr);
     let mut elr = if rules.elr {
         target_elr(before, &after.replicas, &isr, &update.unclean_shutdown, rules)
@@ -118,7 +121,9 @@ pub fn change_partition(
 
     let found = elect(before, &after.replicas, &isr, &elr, rules);
     let leader = found.map(|(leader, _)| leader);
-    let elected = found.filter(|_| leader != before.leader).map(|(_, how)| how);
+    let leader_changed = leader != before.leader;
+    let elected = if leader_changed { found.map(|(_, how)| how) } else { None };
+    // A leader from outside the ISR becomes its only member.
     match found {
         Some((leader, Elected::FromElr)) => {
             elr.retain(|id| *id != leader);
@@ -131,6 +136,7 @@ pub fn change_partition(
         }
         Some((_, Elected::FromIsr)) | None => {}
     }
+
     if isr.is_empty() && !rules.elr {
         // Without ELR the last member stays in the ISR, to record which replica has all committed records.
         isr = before.isr.iter().copied().filter(|id| after.replicas.contains(id)).collect();
@@ -143,22 +149,25 @@ pub fn change_partition(
     if after == *before {
         return None;
     }
+
     // A new leader epoch fences the old leader, and replicas that a reassignment has removed.
     let lost_replicas = before.replicas.iter().any(|id| !after.replicas.contains(id));
     seeded_bug!(rules.faults, EpochStaysOnRemoval => let lost_replicas = false);
     // An unclean election starts a new epoch even if it chooses the same leader.
-    let elected_again =
-        leader.is_some() && leader == before.leader && found.is_some_and(|(_, how)| how.is_unclean());
-    if leader != before.leader || lost_replicas || elected_again {
+    let elected_uncleanly = found.is_some_and(|(_, how)| how.is_unclean());
+    if leader_changed || lost_replicas || elected_uncleanly {
         after.leader_epoch = before.leader_epoch.next();
     }
     after.partition_epoch = before.partition_epoch.next();
+
     assert!(leader.is_none_or(|id| after.isr.contains(&id)), "the leader is outside the ISR: {after:?}");
     Some(Change { after, elected, completed_reassignment })
 }
 
 /// Completes a reassignment once all added replicas are in sync or, if none are added, once a remaining
 /// replica is. If the replication factor decreases, all remaining replicas must be in sync (KAFKA-15665).
+///
+/// Returns whether it did, in which case the removed replicas are gone from `after` and from `isr`.
 fn complete_reassignment(after: &mut PartitionState, isr: &mut Vec<BrokerId>) -> bool {
     if !after.is_reassigning() {
         return false;
@@ -166,14 +175,18 @@ fn complete_reassignment(after: &mut PartitionState, isr: &mut Vec<BrokerId>) ->
     let stays = |id: &BrokerId| !after.removing.contains(id);
     let target: Vec<BrokerId> = after.replicas.iter().copied().filter(stays).collect();
     let target_isr: Vec<BrokerId> = isr.iter().copied().filter(stays).collect();
-    let shrinks = after.removing.len() > after.adding.len();
-    let complete = !target.is_empty()
+
+    let lowers_replication_factor = after.removing.len() > after.adding.len();
+    let added_are_in_sync = after.adding.iter().all(|id| target_isr.contains(id));
+    let all_are_in_sync = target.iter().all(|id| target_isr.contains(id));
+    let is_complete = !target.is_empty()
         && !target_isr.is_empty()
-        && after.adding.iter().all(|id| target_isr.contains(id))
-        && (!shrinks || target.iter().all(|id| target_isr.contains(id)));
-    if !complete {
+        && added_are_in_sync
+        && (all_are_in_sync || !lowers_replication_factor);
+    if !is_complete {
         return false;
     }
+
     after.directories = target.iter().map(|id| after.directory(*id)).collect();
     after.replicas = target;
     after.adding.clear();
@@ -197,11 +210,14 @@ fn target_elr(
     if can_commit {
         return Vec::new();
     }
-    // Brokers acknowledge records before they sync them, so one that crashed may have lost some (KAFKA-18106).
+
+    // Brokers acknowledge records before they sync them, so one that crashed may have lost some
+    // (KAFKA-18106).
     seeded_bug!(rules.faults, UncleanStaysInElr => let unclean_shutdown = &[]);
     let mut elr: Vec<BrokerId> = Vec::new();
     for id in before.elr.iter().chain(&before.isr) {
-        if replicas.contains(id) && !isr.contains(id) && !unclean_shutdown.contains(id) && !elr.contains(id) {
+        let is_eligible = replicas.contains(id) && !isr.contains(id) && !unclean_shutdown.contains(id);
+        if is_eligible && !elr.contains(id) {
             elr.push(*id);
         }
     }
@@ -239,10 +255,16 @@ fn elect(
 
     let unclean_allowed = rules.kind == ElectionKind::Unclean;
     seeded_bug!(rules.faults, UncleanWithoutLeave => let unclean_allowed = true);
-    live.next().filter(|_| unclean_allowed).map(|id| (id, Elected::Unclean))
+    let first_live = live.next()?;
+    if unclean_allowed { Some((first_live, Elected::Unclean)) } else { None }
 }
 
-/// Chooses from the ISR or, if that is empty, from the ELR.
+/// Chooses from the ISR or, if that is empty, from the ELR. Candidates are tried in this order:
+///
+/// 1. The preferred (first) replica, if this is a preferred election and it is not avoided.
+/// 2. The current leader.
+/// 3. The replicas that are not avoided, in the order of the assignment.
+/// 4. The avoided replicas.
 fn elect_cleanly(
     before: &PartitionState,
     replicas: &[BrokerId],
@@ -252,27 +274,37 @@ fn elect_cleanly(
 ) -> Option<(BrokerId, Elected)> {
     let use_elr = rules.elr && isr.is_empty();
     seeded_bug!(rules.faults, ElrBeforeIsr => let use_elr = rules.elr);
-    let can_append = replicas.iter().filter(|id| !rules.avoided.contains(id));
-    let preferred =
-        replicas.first().filter(|id| rules.kind == ElectionKind::Preferred && !rules.avoided.contains(id));
-    let in_order = preferred.into_iter().chain(&before.leader).chain(can_append).chain(replicas);
-    in_order.filter(|id| (rules.acceptable)(**id)).find_map(|id| {
-        if isr.contains(id) {
-            Some((*id, Elected::FromIsr))
-        } else {
-            (use_elr && elr.contains(id)).then_some((*id, Elected::FromElr))
+
+    let preferred = match rules.kind {
+        ElectionKind::Preferred => replicas.first().filter(|id| !rules.avoided.contains(id)),
+        ElectionKind::Online | ElectionKind::Unclean => None,
+    };
+    let not_avoided = replicas.iter().filter(|id| !rules.avoided.contains(id));
+    let candidates = preferred.into_iter().chain(&before.leader).chain(not_avoided).chain(replicas);
+
+    for id in candidates {
+        if !(rules.acceptable)(*id) {
+            continue;
         }
-    })
+        if isr.contains(id) {
+            return Some((*id, Elected::FromIsr));
+        }
+        if use_elr && elr.contains(id) {
+            return Some((*id, Elected::FromElr));
+        }
+    }
+    None
 }
 
-/// The last known leader is set when a partition loses its leader and cleared when it gets one.
+/// The new value of `last_known_elr`: the last leader of a leaderless partition, on which `elect` falls back.
+/// It is set when a partition loses its leader and cleared when it gets one.
 fn last_known_leader(
     before: &PartitionState,
     leader: Option<BrokerId>,
     isr: &[BrokerId],
-    elr: bool,
+    elr_enabled: bool,
 ) -> Option<BrokerId> {
-    if leader.is_some() || !elr {
+    if leader.is_some() || !elr_enabled {
         None
     } else if isr.is_empty() && before.leader.is_some() {
         before.leader

@@ -217,7 +217,7 @@ impl fmt::Display for ControlEvent {
             | ControlEvent::IsrShrink { .. }
             | ControlEvent::IsrExpand { .. }
             | ControlEvent::IsrRefused { .. }
-            | ControlEvent::Reassignment { .. } => self.of_partition(f),
+            | ControlEvent::Reassignment { .. } => self.fmt_partition_event(f),
             ControlEvent::Registration { broker, broker_epoch, reason } => {
                 write!(f, "Registered broker {broker} with broker epoch {broker_epoch} ({reason})")
             }
@@ -226,11 +226,17 @@ impl fmt::Display for ControlEvent {
             }
             ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms } => {
                 write!(f, "Fencing broker {broker} with broker epoch {broker_epoch}: {reason}")?;
-                silent_ms.map_or(Ok(()), |ms| write!(f, ", last heartbeat {ms} ms ago"))
+                if let Some(ms) = silent_ms {
+                    write!(f, ", last heartbeat {ms} ms ago")?;
+                }
+                Ok(())
             }
             ControlEvent::Unfencing { broker, broker_epoch, metadata_offset } => {
                 write!(f, "Unfencing broker {broker} with broker epoch {broker_epoch}")?;
-                metadata_offset.map_or(Ok(()), |at| write!(f, ", caught up to metadata offset {at}"))
+                if let Some(at) = metadata_offset {
+                    write!(f, ", caught up to metadata offset {at}")?;
+                }
+                Ok(())
             }
             ControlEvent::ControlledShutdown { broker, broker_epoch, led } => write!(
                 f,
@@ -274,7 +280,7 @@ impl fmt::Display for ControlEvent {
 }
 
 impl ControlEvent {
-    /// The partition it is about, if it is about one.
+    /// The topic name and the partition index, if this event is about one partition.
     pub fn partition(&self) -> Option<(&Arc<str>, PartitionIndex)> {
         match self {
             ControlEvent::Election { topic, partition, .. }
@@ -286,7 +292,8 @@ impl ControlEvent {
         }
     }
 
-    fn of_partition(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Writes the log message of an event about a partition, and nothing for any other event.
+    fn fmt_partition_event(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ControlEvent::Election {
                 topic,
@@ -309,11 +316,13 @@ impl ControlEvent {
                     Some(to) => write!(f, "Elected broker {to} leader of {topic}-{partition}")?,
                     None => write!(f, "No leader for {topic}-{partition}")?,
                 }
+
                 let isr = Members(isr);
                 write!(f, " in leader epoch {leader_epoch} (partition epoch {partition_epoch}, ISR {isr}")?;
                 if !elr.is_empty() {
                     write!(f, ", ELR {}", Members(elr))?;
                 }
+
                 f.write_str(") after ")?;
                 match from {
                     Some(from) => write!(f, "broker {from}: {reason}"),
@@ -357,7 +366,7 @@ impl ControlEvent {
     }
 }
 
-/// A JSON value cannot hold a 128-bit number.
+/// Serializes a topic id as text, because a JSON value cannot hold a 128-bit number.
 fn as_text<S: serde::Serializer>(id: &TopicId, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&id.0)
 }

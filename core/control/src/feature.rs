@@ -1,4 +1,7 @@
 //! Cluster-wide feature levels (KIP-584).
+//!
+//! This module sets the levels of a new cluster and handles UpdateFeatures. When eligible leader replicas
+//! (ELR, KIP-966) are switched on or off, it also converts the partitions that have no leader.
 
 use std::collections::BTreeMap;
 
@@ -59,13 +62,15 @@ pub fn bootstrap_records(elr: u16) -> Vec<Record> {
 }
 
 impl Draft<'_> {
-    pub(crate) fn update_features(&mut self, it: UpdateFeatures, nodes: NodeLevels<'_>) -> Response {
+    /// Applies all updates of a request, or none if any is invalid.
+    pub(crate) fn update_features(&mut self, request: UpdateFeatures, nodes: NodeLevels<'_>) -> Response {
         // If a feature is listed more than once, the last update wins.
-        let wanted: BTreeMap<String, FeatureUpdate> = it
+        let wanted: BTreeMap<String, FeatureUpdate> = request
             .updates
             .into_iter()
             .map(|update| (update.name.clone(), self.keep_higher_level(update)))
             .collect();
+
         for update in wanted.values() {
             if let Err(problem) = self.check_feature(update, nodes) {
                 return Response::Refused(Refusal::new(
@@ -77,20 +82,20 @@ impl Draft<'_> {
                 ));
             }
         }
-        let results = wanted
-            .into_values()
-            .map(|update| {
-                let level = u16::try_from(update.level).unwrap_or(0);
-                if !it.validate_only && self.image.feature(&update.name) != level {
-                    self.update_feature(&update.name, level);
-                }
-                FeatureResult { name: update.name, level }
-            })
-            .collect();
+
+        let mut results = Vec::with_capacity(wanted.len());
+        for update in wanted.into_values() {
+            let level = u16::try_from(update.level).unwrap_or(0);
+            if !request.validate_only && self.image.feature(&update.name) != level {
+                self.update_feature(&update.name, level);
+            }
+            results.push(FeatureResult { name: update.name, level });
+        }
         Response::UpdatedFeatures(results)
     }
 
-    /// A script that finalizes the level of an earlier release must also succeed on a cluster that has passed it.
+    /// Turns an upgrade of `minikafka.version` to a level that the cluster has passed into one that changes
+    /// nothing. A script that finalizes the level of an earlier release must still succeed.
     fn keep_higher_level(&self, mut update: FeatureUpdate) -> FeatureUpdate {
         if update.name == MINIKAFKA_VERSION && update.kind == UpgradeType::Upgrade && update.level > 0 {
             update.level = update.level.max(self.image.level().cast_signed());
@@ -98,10 +103,13 @@ impl Draft<'_> {
         update
     }
 
+    /// Checks that this controller supports the level, that the feature may move in that direction, and that
+    /// the cluster is ready for it. The error is the message for the client.
     fn check_feature(&self, update: &FeatureUpdate, nodes: NodeLevels<'_>) -> Result<(), String> {
         let FeatureUpdate { name, level, kind } = update;
         let invalid = |why: String| Err(format!("Invalid update version {level} for feature {name}. {why}"));
         let controller = self.config.id;
+
         if *kind == UpgradeType::Unknown {
             return invalid("The controller does not support the given upgrade type.".to_owned());
         }
@@ -119,6 +127,7 @@ impl Draft<'_> {
                 range.min, range.max
             ));
         }
+
         let current = self.image.feature(name);
         let is_permanent = name == MINIKAFKA_VERSION || name == KRAFT_VERSION;
         if wanted < current && *kind == UpgradeType::Upgrade && !is_permanent {
@@ -146,6 +155,7 @@ impl Draft<'_> {
                 "It cannot be lowered, because the logs may hold records of level {current}."
             ));
         }
+
         if name == KRAFT_VERSION && wanted > current && self.image.level() < DYNAMIC_VOTERS_LEVEL {
             return invalid(format!("Finalize {MINIKAFKA_VERSION}={DYNAMIC_VOTERS_LEVEL} first."));
         }
@@ -155,61 +165,75 @@ impl Draft<'_> {
         Ok(())
     }
 
+    /// Writes the first feature levels. `minikafka.version` gets the highest that all controllers support.
     pub(crate) fn set_features_of_new_cluster(&mut self, voters: &VoterLevels) {
         self.set_feature(METADATA_VERSION, METADATA_VERSION_LEVEL);
         self.set_feature(ELIGIBLE_LEADER_REPLICAS, self.config.elr_of_new_cluster);
         self.set_feature(TRANSACTION_VERSION, TRANSACTIONS.max);
+
         // The first election needs every vote, so the voters have reported. No broker is known yet.
         let level = voters.values().map(|level| level.unwrap_or(0)).fold(MAX_LEVEL, u16::min);
         if level > 0 {
             self.set_feature(MINIKAFKA_VERSION, level);
         }
+
+        // Time 0 is reserved for clusters that began without a founding id.
         self.draw_founding_id(self.at.now.wall.max(WallMs(1)));
     }
 
-    /// Changes a level of an existing cluster.
+    /// Changes a level of an existing cluster. One without a founding id gets it once the level allows that.
     pub(crate) fn update_feature(&mut self, name: &str, level: u16) {
         self.set_feature(name, level);
         self.draw_founding_id(Founding::WITHOUT_ID.time);
     }
 
-    /// Gives the cluster its id, in the entry that finalizes the level for it.
+    /// Writes the random id that tells this cluster from one founded again with the same cluster id. Does
+    /// nothing if it has one, or if its level of `minikafka.version` is too low for the record.
     fn draw_founding_id(&mut self, time: WallMs) {
         if !self.image.identity_enabled() || self.image.founding().is_some_and(Founding::has_id) {
             return;
         }
-        let id = std::iter::repeat_with(|| Uuid::from_random(self.rng.wide())).flatten().next();
-        self.put(Record::Founding(Founding::new(id.unwrap_or_default(), time)));
+
+        let id = loop {
+            if let Some(id) = Uuid::from_random(self.rng.wide()) {
+                break id;
+            }
+        };
+        self.put(Record::Founding(Founding::new(id, time)));
     }
 
+    /// Writes a feature level. If that switches ELR on or off, it converts the metadata to the new rules.
     fn set_feature(&mut self, name: &str, level: u16) {
         let before = self.image.feature(name);
         self.put(Record::FeatureLevel { name: name.to_owned(), level });
         self.emit(ControlEvent::FeatureLevel { feature: name.to_owned(), level });
-        match (name == ELIGIBLE_LEADER_REPLICAS, before, level) {
-            (true, 1.., 0) => {
-                self.list_one_in_empty_isrs();
-                self.put(Record::ClearElr { topic: None });
-            }
-            (true, 0, 1..) => {
-                self.pin_min_isr();
-                self.empty_isrs_of_the_leaderless();
-            }
-            _ => {}
+
+        if name != ELIGIBLE_LEADER_REPLICAS {
+            return;
+        }
+        let was_enabled = before > 0;
+        let is_enabled = level > 0;
+        if was_enabled && !is_enabled {
+            self.list_one_in_empty_isrs();
+            self.put(Record::ClearElr { topic: None });
+        } else if !was_enabled && is_enabled {
+            self.pin_min_isr();
+            self.empty_isrs_of_the_leaderless();
         }
     }
 
-    /// Without ELR an ISR is never empty. Lists a replica with all committed records, to lead when it
-    /// returns.
+    /// Puts one replica into each empty ISR, to lead when it returns: without ELR an ISR is never empty. It
+    /// takes the last leader if that is in the ELR or the ELR is empty, and otherwise the first of the ELR.
     fn list_one_in_empty_isrs(&mut self) {
         for (at, state) in self.partitions_where(|state| state.isr.is_empty()) {
-            let last = state
+            let last_leader = state
                 .last_known_elr
                 .filter(|id| state.replicas.contains(id) && (state.elr.is_empty() || state.elr.contains(id)));
-            let Some(keeper) = last.or_else(|| state.elr.first().copied()) else { continue };
-            let update = PartitionUpdate::isr(vec![keeper]);
+            let Some(member) = last_leader.or_else(|| state.elr.first().copied()) else { continue };
+
+            let update = PartitionUpdate::isr(vec![member]);
             let kind = self.default_election_kind(at.topic);
-            self.edit(at, update, kind, Exclusion::default(), Reason::ElrOff);
+            self.update_partition(at, update, kind, Exclusion::default(), Reason::ElrOff);
         }
     }
 
@@ -219,7 +243,7 @@ impl Draft<'_> {
             let isr = state.isr.iter().copied().filter(|id| self.image.is_active(*id)).collect();
             let update = PartitionUpdate::isr(isr);
             let kind = self.default_election_kind(at.topic);
-            self.edit(at, update, kind, Exclusion::default(), Reason::ElrOn);
+            self.update_partition(at, update, kind, Exclusion::default(), Reason::ElrOn);
         }
     }
 
@@ -236,6 +260,7 @@ impl Draft<'_> {
                 value: Some(value),
             });
         }
+
         let brokers: Vec<BrokerId> = self.image.brokers().keys().copied().collect();
         for broker in brokers {
             let resource = ConfigResource::Broker(broker);

@@ -1,4 +1,6 @@
-//! What the active controller knows about hung replicas, and about the disks of the other brokers since.
+//! Tracks the replicas whose disk hangs, and which brokers have shown since then that their own disk works.
+//!
+//! A broker shows that with a *probe*, a test write. `hung_replicas.rs` decides on this evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +15,7 @@ pub(crate) struct Hang {
     pub(crate) probes: BTreeMap<BrokerId, Mono>,
 }
 
+/// The current hangs, by broker and partition.
 #[derive(Debug, Default)]
 pub(crate) struct HungReplicas {
     /// Only brokers with a hang have an entry.
@@ -28,19 +31,23 @@ impl HungReplicas {
         self.by_broker.get(&broker)?.get(&at)
     }
 
-    /// Replaces a broker's hangs. Those that go on keep their evidence.
+    /// Replaces a broker's hangs with those in its latest heartbeat. A hang that continues keeps the time of
+    /// its first report, and its probes.
     pub(crate) fn report(&mut self, broker: BrokerId, partitions: &BTreeSet<TopicPartition>, now: Mono) {
         let mut known = self.by_broker.remove(&broker).unwrap_or_default();
         let mut hangs = BTreeMap::new();
         for at in partitions {
-            hangs.insert(*at, known.remove(at).unwrap_or(Hang { reported: now, probes: BTreeMap::new() }));
+            let hang = known.remove(at).unwrap_or(Hang { reported: now, probes: BTreeMap::new() });
+            hangs.insert(*at, hang);
         }
+
         if !hangs.is_empty() {
             self.by_broker.insert(broker, hangs);
         }
     }
 
     /// Records that a broker has completed a probe write that it began after `begun_after`.
+    /// It counts only for the hangs reported by then: it may have finished before a later one began.
     pub(crate) fn probe_completed(&mut self, broker: BrokerId, begun_after: Mono, now: Mono) {
         let hangs = self.by_broker.values_mut().flat_map(BTreeMap::values_mut);
         for hang in hangs.filter(|hang| hang.reported <= begun_after) {

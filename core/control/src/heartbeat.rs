@@ -19,8 +19,11 @@ use crate::session::{Session, Sessions, SpaceReport};
 /// A broker's state as the controller sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// May neither lead nor join an ISR.
     Fenced,
+    /// In normal service.
     Unfenced,
+    /// Has given up its leaderships, and keeps running until the other brokers know that.
     ControlledShutdown,
     /// Fenced and allowed to shut down.
     ShutdownNow,
@@ -36,31 +39,42 @@ impl State {
     }
 }
 
+/// New values for the flags of a broker's registration. `None` leaves a flag as it is.
+#[derive(Clone, Copy)]
+struct Flags {
+    fenced: Option<bool>,
+    in_controlled_shutdown: Option<bool>,
+}
+
 impl Draft<'_> {
-    pub(crate) fn heartbeat(&mut self, sessions: &mut Sessions, it: &Heartbeat) -> Response {
-        let broker = it.from.broker;
+    /// Renews the sender's session, moves it to its next state, and acts on what it reports about its disks.
+    pub(crate) fn heartbeat(&mut self, sessions: &mut Sessions, request: &Heartbeat) -> Response {
+        let broker = request.from.broker;
         let Some(known) = self.image.broker(broker).cloned() else {
             return Response::Refused(not_registered(broker));
         };
-        if known.epoch != it.from.epoch {
+        if known.epoch != request.from.epoch {
             return Response::Refused(Refusal::new(
                 ErrorCode::StaleBrokerEpoch,
-                format!("broker {broker} has broker epoch {}, not {}", known.epoch, it.from.epoch),
+                format!("broker {broker} has broker epoch {}, not {}", known.epoch, request.from.epoch),
             ));
         }
+
         let session = sessions.contact(broker, known.epoch, self.at.now.mono);
-        session.metadata_offset = session.metadata_offset.max(it.metadata_offset);
-        let space = SpaceReport::after(session.space, it.cannot_append, self.at.now.mono);
+        session.metadata_offset = session.metadata_offset.max(request.metadata_offset);
+        let space = SpaceReport::after(session.space, request.cannot_append, self.at.now.mono);
         session.space = Some(space);
-        session.max_level = Some(it.max_level);
-        session.ignores_case = it.ignores_case;
+        session.max_level = Some(request.max_level);
+        session.ignores_case = request.ignores_case;
         let session = *session;
         self.avoided_leaders = sessions.unable_to_append();
-        // Until then the broker would act on the roles of its previous incarnation.
+
+        // Until it has applied its own registration, the broker would act on the roles of its previous
+        // incarnation.
         let caught_up = session.metadata_offset >= Some(known.registered_at());
         seeded_bug!(self.config.faults, UnfencedTooEarly => let caught_up = true);
-        let next = self.next_state(sessions, &session, &known, it, caught_up);
-        self.enter(&known, next, &session);
+        let next = self.next_state(sessions, &session, &known, request, caught_up);
+        self.enter_state(&known, next, &session);
         if next == State::ControlledShutdown && session.shutdown_offset.is_none() {
             let shutdown_offset = Some(self.shutdown_offset());
             sessions.contact(broker, known.epoch, self.at.now.mono).shutdown_offset = shutdown_offset;
@@ -69,13 +83,18 @@ impl Draft<'_> {
             // End the session now, so that the next incarnation need not wait for it to expire.
             sessions.end(broker);
         }
-        self.mark_duplicates(broker, &sessions.duplicates.record_heartbeat(broker));
-        self.set_static_cordon(broker, it.statically_cordoned);
-        self.take_dirs_offline(broker, &it.offline_log_dirs);
-        let probe_request = self.handle_hung_replicas(sessions, it);
-        if it.cannot_append && next == State::Unfenced {
-            self.hand_over(sessions, broker, space);
+
+        // This process is alive, so others that try to register with its id are not its restart.
+        let duplicate_directories = sessions.duplicates.record_heartbeat(broker);
+        self.mark_duplicates(broker, &duplicate_directories);
+
+        self.set_static_cordon(broker, request.statically_cordoned);
+        self.take_dirs_offline(broker, &request.offline_log_dirs);
+        let probe_request = self.handle_hung_replicas(sessions, request);
+        if request.cannot_append && next == State::Unfenced {
+            self.hand_over_leaderships(sessions, broker, space);
         }
+
         Response::Heartbeat(HeartbeatReply {
             caught_up,
             fenced: matches!(next, State::Fenced | State::ShutdownNow),
@@ -84,8 +103,8 @@ impl Draft<'_> {
         })
     }
 
-    /// The offset that other brokers must apply before this one may exit: the current entry, or else the
-    /// last.
+    /// The offset that other brokers must apply before this one may exit: that of this decision's entry or,
+    /// if it has no records, that of the last entry.
     fn shutdown_offset(&self) -> MetadataOffset {
         if self.records.is_empty() {
             self.image.offset().unwrap_or(self.at.next.offset)
@@ -94,25 +113,28 @@ impl Draft<'_> {
         }
     }
 
+    /// The state that a broker enters with this heartbeat. A leader that wants to shut down goes through
+    /// controlled shutdown, unless it also asks to be fenced.
     fn next_state(
         &self,
         sessions: &Sessions,
         session: &Session,
         known: &BrokerRegistration,
-        it: &Heartbeat,
+        request: &Heartbeat,
         caught_up: bool,
     ) -> State {
+        let Heartbeat { want_fence, want_shut_down, .. } = *request;
         match State::of(known) {
-            State::Fenced | State::ShutdownNow if it.want_shut_down => State::ShutdownNow,
-            State::Fenced | State::ShutdownNow if !it.want_fence && caught_up => State::Unfenced,
+            State::Fenced | State::ShutdownNow if want_shut_down => State::ShutdownNow,
+            State::Fenced | State::ShutdownNow if !want_fence && caught_up => State::Unfenced,
             State::Fenced | State::ShutdownNow => State::Fenced,
-            State::Unfenced if it.want_fence && it.want_shut_down => State::ShutdownNow,
-            State::Unfenced if it.want_fence => State::Fenced,
-            State::Unfenced if it.want_shut_down && self.leaderships(known.id) > 0 => {
-                State::ControlledShutdown
-            }
-            State::Unfenced if it.want_shut_down => State::ShutdownNow,
+
+            State::Unfenced if want_fence && want_shut_down => State::ShutdownNow,
+            State::Unfenced if want_fence => State::Fenced,
+            State::Unfenced if want_shut_down && self.leaderships(known.id) > 0 => State::ControlledShutdown,
+            State::Unfenced if want_shut_down => State::ShutdownNow,
             State::Unfenced => State::Unfenced,
+
             State::ControlledShutdown if self.leaderships(known.id) > 0 => State::ControlledShutdown,
             State::ControlledShutdown => {
                 let known_by_all =
@@ -130,7 +152,8 @@ impl Draft<'_> {
         })
     }
 
-    fn enter(&mut self, known: &BrokerRegistration, next: State, session: &Session) {
+    /// Writes the records and events that take a broker from its registered state to `next`.
+    fn enter_state(&mut self, known: &BrokerRegistration, next: State, session: &Session) {
         let broker = known.id;
         let broker_epoch = known.epoch;
         match (State::of(known), next) {
@@ -146,13 +169,13 @@ impl Draft<'_> {
             (_, State::Unfenced) => {
                 let metadata_offset = session.metadata_offset;
                 self.emit(ControlEvent::Unfencing { broker, broker_epoch, metadata_offset });
-                self.change(known, Some(false), Some(false));
+                self.set_flags(known, Flags { fenced: Some(false), in_controlled_shutdown: Some(false) });
                 self.elect_where_leaderless(Reason::BrokerUnfenced);
             }
             (_, State::ControlledShutdown) => {
                 let led = self.leaderships(broker);
                 self.emit(ControlEvent::ControlledShutdown { broker, broker_epoch, led });
-                self.change(known, None, Some(true));
+                self.set_flags(known, Flags { fenced: None, in_controlled_shutdown: Some(true) });
                 self.remove_from_isrs(broker, Reason::ControlledShutdown);
             }
         }
@@ -165,19 +188,22 @@ impl Draft<'_> {
         let broker_epoch = known.epoch;
         self.emit(ControlEvent::Fencing { broker, broker_epoch, reason, silent_ms });
         self.remove_from_isrs(broker, Reason::BrokerFenced);
-        self.change(known, Some(true), None);
+        self.set_flags(known, Flags { fenced: Some(true), in_controlled_shutdown: None });
     }
 
-    fn change(&mut self, known: &BrokerRegistration, fenced: Option<bool>, leaving: Option<bool>) {
+    /// Writes a change of the registration. The record omits a shutdown flag that already has its value.
+    fn set_flags(&mut self, known: &BrokerRegistration, flags: Flags) {
+        let Flags { fenced, in_controlled_shutdown } = flags;
         self.put(Record::BrokerChange(BrokerChange {
             broker: known.id,
             epoch: known.epoch,
             fenced,
-            in_controlled_shutdown: leaving.filter(|leaving| *leaving != known.in_controlled_shutdown),
+            in_controlled_shutdown: in_controlled_shutdown.filter(|new| *new != known.in_controlled_shutdown),
             log_dirs: None,
         }));
     }
 
+    /// Removes newly failed log directories from the registration, and their replicas from the ISRs.
     fn take_dirs_offline(&mut self, broker: BrokerId, offline: &[DirectoryId]) {
         let Some(known) = self.image.broker(broker) else { return };
         let (failed, left): (Vec<DirectoryId>, Vec<DirectoryId>) =
@@ -185,6 +211,7 @@ impl Draft<'_> {
         if failed.is_empty() {
             return;
         }
+
         let epoch = known.epoch;
         self.emit(ControlEvent::LogDirsOffline { broker, failed: failed.len(), left: left.len() });
         self.put(Record::BrokerChange(BrokerChange {

@@ -1,15 +1,18 @@
-//! Takes a replica whose disk hangs out of the ISR, and moves its leadership, once another disk is known to work.
+//! Takes a replica whose disk hangs out of the ISR, and moves its leadership, once another disk is known to
+//! work.
 //!
-//! Brokers often share a disk, and then all hang at once. They notice the start and the end of such a stall at
-//! different times, so a broker that reports no hang is not therefore healthy. It takes three steps, in this order:
+//! Brokers often share a disk, and then all hang at once. They notice the start and the end of such a stall
+//! at different times, so a broker that reports no hang may still have one. A removal therefore takes three
+//! steps, in this order:
 //!
 //! 1. Broker 1 reports a hung replica.
 //! 2. Broker 2, another member of the ISR, then begins a probe write and completes it.
 //! 3. Broker 1 then looks again, and the replica still hangs.
 //!
-//! In a shared stall the probe waits until the stall is over, and step 3 finds nothing. Heartbeats may wait in a
-//! queue, so their arrival proves no order. Instead the responses carry the controller's time while any replica
-//! hangs, and a broker names the last one that it had received when it began its probe, or looked.
+//! In a shared stall the probe waits until the stall is over, and step 3 finds nothing. Heartbeats may wait
+//! in a queue, so their arrival proves no order. Instead the responses carry the controller's time while any
+//! replica hangs. A broker reports the last such time that it had received when it began its probe
+//! (`probed_after`), and when it looked at its replicas (`hangs_seen_after`).
 //!
 //! Unlike a damaged replica, a hung one has lost nothing, so it may enter the ELR.
 
@@ -28,8 +31,9 @@ use crate::session::Sessions;
 const SETTLE: Duration = Duration::from_secs(1);
 
 impl Draft<'_> {
-    /// Records what a heartbeat says about its sender's disk, and removes those of its hung replicas that can be
-    /// replaced. Returns the time for the response, which requests a probe write.
+    /// Records what a heartbeat says about its sender's disk, and removes those of its hung replicas that
+    /// can be replaced. While any replica hangs, it returns the time for the response, which requests a probe
+    /// write.
     pub(crate) fn handle_hung_replicas(
         &mut self,
         sessions: &mut Sessions,
@@ -37,7 +41,11 @@ impl Draft<'_> {
     ) -> Option<ControllerTime> {
         let sender = heartbeat.from.broker;
         let now = ControllerTime { term: self.at.next.term, mono: self.at.now.mono };
-        let own_time = |time: Option<ControllerTime>| time.filter(|it| it.term == now.term).map(|it| it.mono);
+        // A time from another Raft term may be from another controller's clock, and is ignored.
+        let own_time = |time: Option<ControllerTime>| match time {
+            Some(time) if time.term == now.term => Some(time.mono),
+            _ => None,
+        };
 
         let is_replaceable = |at: &TopicPartition| {
             self.image.partition(*at).is_some_and(|state| state.isr.contains(&sender) && state.isr.len() > 1)
@@ -54,6 +62,7 @@ impl Draft<'_> {
                 self.remove_hung_replica(sender, at, &healthy);
             }
         }
+
         if sessions.hung_replicas.is_empty() { None } else { Some(now) }
     }
 
@@ -65,20 +74,22 @@ impl Draft<'_> {
         at: TopicPartition,
         seen_after: Mono,
     ) -> BTreeSet<BrokerId> {
-        let (Some(hang), Some(state)) = (sessions.hung_replicas.get(hung, at), self.image.partition(at))
-        else {
-            return BTreeSet::new();
-        };
+        let Some(hang) = sessions.hung_replicas.get(hung, at) else { return BTreeSet::new() };
+        let Some(state) = self.image.partition(at) else { return BTreeSet::new() };
+
         let is_healthy = |member: &BrokerId| {
             let has_probed = hang.probes.get(member).is_some_and(|probed| probed.after(SETTLE) <= seen_after);
             // A leader that hands over to a dead broker may be unable to lead again when its disk returns.
             let silence = sessions.last_contact(*member).map(|contact| self.at.now.mono.since(contact));
             let is_alive = silence.is_some_and(|silence| silence <= self.config.session_timeout / 2);
-            has_probed && is_alive && sessions.hung_replicas.get(*member, at).is_none()
+            let hangs_too = sessions.hung_replicas.get(*member, at).is_some();
+            has_probed && is_alive && !hangs_too
         };
         state.isr.iter().copied().filter(is_healthy).collect()
     }
 
+    /// Takes `hung` out of the ISR, provided that some member is healthy, and that the partition either keeps
+    /// its leader or gets a healthy one.
     fn remove_hung_replica(&mut self, hung: BrokerId, at: TopicPartition, healthy: &BTreeSet<BrokerId>) {
         let Some(before) = self.image.partition(at).cloned() else { return };
         if healthy.is_empty() {
@@ -87,16 +98,21 @@ impl Draft<'_> {
         let others: Vec<_> = before.isr.iter().copied().filter(|id| *id != hung).collect();
         let unproven = others.iter().copied().filter(|id| !healthy.contains(id)).collect();
 
+        // For this election only, the members whose disk is not known to work are tried last.
         let avoided = std::mem::replace(&mut self.avoided_leaders, unproven);
-        let planned = self.plan(at, PartitionUpdate::isr(others), ElectionKind::Online, Exclusion::default());
+        let planned =
+            self.plan_change(at, PartitionUpdate::isr(others), ElectionKind::Online, Exclusion::default());
         self.avoided_leaders = avoided;
 
         let may_lead = |id: BrokerId| healthy.contains(&id) || before.leader == Some(id);
-        let Some(mut change) = planned.filter(|change| change.after.leader.is_some_and(may_lead)) else {
+        let Some(mut change) = planned else { return };
+        if !change.after.leader.is_some_and(may_lead) {
             return;
-        };
-        // Within an epoch, the high watermark would keep waiting for a follower that was caught up so recently.
+        }
+
+        // Without a new leader epoch, the high watermark would keep waiting for the hung follower, because it
+        // was caught up so recently.
         change.after.leader_epoch = before.leader_epoch.next();
-        self.commit(at, &change, Reason::DiskHung);
+        self.write_change(at, &change, Reason::DiskHung);
     }
 }

@@ -11,6 +11,7 @@ use crate::reason::Reason;
 use crate::seeded::SeededBug;
 
 impl Draft<'_> {
+    /// The partitions that match `wanted`, in a list of their own, so that the caller can change them.
     pub(crate) fn partitions_where(
         &self,
         wanted: impl Fn(&PartitionState) -> bool,
@@ -24,7 +25,8 @@ impl Draft<'_> {
         self.image.partitions().filter(|(_, state)| state.leader == Some(broker)).count()
     }
 
-    /// Takes a broker out of every ISR, with elections where it led. It stays in the ELR.
+    /// Takes a broker out of every ISR, with elections where it led. It has lost no records, so it may
+    /// stay in or enter the eligible leader replicas (ELR).
     pub(crate) fn remove_from_isrs(&mut self, broker: BrokerId, reason: Reason) {
         seeded_bug!(self.config.faults, FencedStaysInIsr => return);
         let exclusion = Exclusion { leaving: Some(broker), unclean: None };
@@ -33,8 +35,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Takes a broker that may have lost records exclusion of every ISR and, where ELR is kept, exclusion of every ELR.
-    pub(crate) fn remove_unclean(&mut self, broker: BrokerId, reason: Reason) {
+    /// Takes a broker that may have lost records out of every ISR and every ELR, with elections where it led.
+    pub(crate) fn remove_from_isrs_and_elrs(&mut self, broker: BrokerId, reason: Reason) {
         let exclusion = Exclusion { leaving: Some(broker), unclean: Some(broker) };
         let listed = |state: &PartitionState| state.isr.contains(&broker) || state.elr.contains(&broker);
         for (at, _) in self.partitions_where(listed) {
@@ -49,13 +51,16 @@ impl Draft<'_> {
         failed: &[DirectoryId],
         reason: Reason,
     ) {
-        let hit = |state: &PartitionState| state.directory(broker).is_some_and(|dir| failed.contains(&dir));
-        for (at, _) in self.partitions_where(|state| state.isr.contains(&broker) && hit(state)) {
+        let is_in_failed_dir =
+            |state: &PartitionState| state.directory(broker).is_some_and(|dir| failed.contains(&dir));
+        for (at, _) in self.partitions_where(|state| state.isr.contains(&broker) && is_in_failed_dir(state)) {
             let exclusion = Exclusion { leaving: Some(broker), unclean: None };
             self.remove_from_isr(at, broker, exclusion, Vec::new(), reason);
         }
     }
 
+    /// Takes a broker out of one ISR and runs an election. The brokers in `exclusion` cannot win it, and
+    /// those in `unclean_shutdown` are kept out of the ELR.
     fn remove_from_isr(
         &mut self,
         at: TopicPartition,
@@ -67,13 +72,13 @@ impl Draft<'_> {
         let Some(state) = self.image.partition(at) else { return };
         let isr = state.isr.iter().copied().filter(|id| *id != broker).collect();
         let update = PartitionUpdate { unclean_shutdown, ..PartitionUpdate::isr(isr) };
-        self.edit(at, update, self.default_election_kind(at.topic), exclusion, reason);
+        self.update_partition(at, update, self.default_election_kind(at.topic), exclusion, reason);
     }
 
     /// Retries the election for every leaderless partition after a broker becomes available.
     pub(crate) fn elect_where_leaderless(&mut self, reason: Reason) {
         for (at, _) in self.partitions_where(|state| state.leader.is_none()) {
-            self.edit(
+            self.update_partition(
                 at,
                 PartitionUpdate::default(),
                 self.default_election_kind(at.topic),

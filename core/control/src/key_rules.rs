@@ -46,6 +46,7 @@ impl ConfigRules for KeyRules {
             .map_err(|refusal| ConfigRefusal { code: ErrorCode::InvalidConfig, message: refusal.to_string() })
     }
 
+    /// Validates a dynamic value for one broker, or for all. Deleting a key (`None`) is always allowed.
     fn check_broker(&self, key: &str, value: Option<&str>, one_broker: bool) -> Result<(), ConfigRefusal> {
         let Some(value) = value else { return Ok(()) };
         check_dynamic_broker_value(key, value, one_broker)
@@ -55,14 +56,20 @@ impl ConfigRules for KeyRules {
             .map_err(|message| ConfigRefusal { code: ErrorCode::InvalidConfig, message })
     }
 
+    /// The built-in value of a list key, which may be empty. `None` if the key is unknown or not a list.
     fn default_list(&self, resource: &NamedResource, key: &str) -> Option<&'static str> {
         let definition = match resource {
             NamedResource::Topic(_) => topic_key(key),
             NamedResource::Broker(_) | NamedResource::ClusterDefault => broker_key(key),
         };
-        definition.filter(|it| it.kind == Kind::List).map(|it| it.default.unwrap_or_default())
+        match definition {
+            Some(definition) if definition.kind == Kind::List => Some(definition.default.unwrap_or_default()),
+            _ => None,
+        }
     }
 
+    /// A key's effective value: the topic's override, the cluster's dynamic default, this node's static value
+    /// or the built-in default, in that order. The overrides of single brokers do not count.
     fn topic_value(
         &self,
         key: &str,
@@ -73,6 +80,7 @@ impl ConfigRules for KeyRules {
         self.config.topic_value(key, topic, dynamic)?.value
     }
 
+    /// All effective values of a topic for the CreateTopics response, with secret values left out.
     fn topic_entries(
         &self,
         topic: &BTreeMap<String, String>,
@@ -84,7 +92,7 @@ impl ConfigRules for KeyRules {
             .into_iter()
             .map(|value| ConfigEntry {
                 name: value.key.name.to_owned(),
-                value: value.value.filter(|_| !value.key.is_secret()),
+                value: if value.key.is_secret() { None } else { value.value },
                 read_only: false,
                 source: value.source,
                 sensitive: value.key.is_secret(),

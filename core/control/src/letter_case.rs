@@ -1,7 +1,7 @@
 //! Refuses a topic whose directories a broker could not tell from those of another topic.
 //!
-//! On a disk that ignores letter case, as a Mac's does, `Orders-0` and `orders-0` are one directory. Brokers report
-//! such a disk in their heartbeats. Everywhere else both names are legal, as in Kafka.
+//! On a disk that ignores letter case, as a Mac's does, `Orders-0` and `orders-0` are one directory.
+//! Brokers report such a disk in their heartbeats. Everywhere else both names are legal, as in Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +12,17 @@ use crate::draft::Draft;
 use crate::response::Refusal;
 use crate::topic_name::METADATA_TOPIC;
 
-/// What one decision knows about letter case.
+/// What one CreateTopics request needs to find names that differ only in letter case.
 #[derive(Debug, Default)]
 pub(crate) struct LetterCase {
-    /// The brokers whose disk ignores it.
+    /// The brokers whose disk ignores letter case.
     brokers: BTreeSet<BrokerId>,
     /// The topics' names by their lower case. Empty without such brokers.
     names: BTreeMap<String, String>,
 }
 
 impl LetterCase {
+    /// Indexes the existing topic names, unless `brokers`, those whose disk ignores letter case, is empty.
     pub(crate) fn new(brokers: BTreeSet<BrokerId>, image: &Image) -> LetterCase {
         if brokers.is_empty() {
             return LetterCase::default();
@@ -35,7 +36,8 @@ impl LetterCase {
 }
 
 impl Draft<'_> {
-    /// Checks the name of a new topic with these partitions, and reserves it for the rest of the request.
+    /// Refuses a new topic whose name differs from another's only in letter case, and otherwise reserves the
+    /// name for the rest of the request. It does neither if no replica is on a disk that ignores case.
     pub(crate) fn check_letter_case(
         &mut self,
         name: &str,

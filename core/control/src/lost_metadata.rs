@@ -1,6 +1,7 @@
 //! Keeps controllers that were restored from an older copy from using a producer id or an epoch twice.
 //!
-//! They cannot see the loss themselves, so each broker reports what it remembers when it registers. Otherwise:
+//! They cannot see the loss themselves, so each broker reports what it remembers when it registers.
+//! Otherwise:
 //!
 //! 1. A producer gets the id 1000 and writes sequence 0. The controllers are restored to an earlier time.
 //! 2. Another producer gets the id 1000. The leader acknowledges its first batch as a retry, and drops it.
@@ -20,9 +21,9 @@ use crate::response::{Background, Refusal, Response};
 
 /// How many epochs are skipped while nodes of release 0.2.0 may run. They need one record for each.
 const SKIPPED_SINGLY: i32 = 100;
-/// Keeps those records within one entry.
+/// The most single-epoch records over all partitions, so that they fit into one metadata entry.
 const MAX_SINGLE_STEPS: i64 = 200_000;
-/// Leaves room for later elections.
+/// Caps the epoch that a broker reports, so that later elections do not overflow it.
 const MAX_EPOCH: i32 = i32::MAX / 2;
 
 impl Control {
@@ -32,9 +33,12 @@ impl Control {
         let Command::RegisterBroker(RegisterBroker { history: Some(history), .. }) = command else {
             return None;
         };
-        if history.loss != MetadataLoss::Accepted || at.next.offset > history.used.applied.offset {
+        let operator_accepted_loss = history.loss == MetadataLoss::Accepted;
+        let epoch_is_unused = at.next.offset > history.used.applied.offset;
+        if !operator_accepted_loss || epoch_is_unused {
             return None;
         }
+
         let active = self.active.as_mut()?;
         let mut draft = active.draft(&self.config, at);
         draft.put(Record::NoOp);
@@ -43,31 +47,40 @@ impl Control {
 }
 
 impl Draft<'_> {
-    /// Skips what the broker has seen in use, if metadata was lost. That includes a broker which is then
-    /// refused, because others that saw nothing of the lost metadata may be serving.
-    pub(crate) fn check_history(&mut self, it: &RegisterBroker) -> Result<(), Refusal> {
-        let Some(BrokerHistory { used, loss }) = it.history else { return Ok(()) };
-        let known = self.image.broker(it.broker);
-        let is_retry = known.is_some_and(|known| known.incarnation == it.incarnation);
+    /// Checks whether a registering broker has seen metadata that the controllers lack. If so, this skips the
+    /// producer ids and epochs that it has seen in use, and refuses it unless the operator accepts the loss.
+    ///
+    /// They are skipped even for a refused broker, because others that saw nothing of the lost metadata may
+    /// be serving.
+    pub(crate) fn check_history(&mut self, request: &RegisterBroker) -> Result<(), Refusal> {
+        let Some(BrokerHistory { used, loss }) = request.history else { return Ok(()) };
+        let known = self.image.broker(request.broker);
+        let is_retry = known.is_some_and(|known| known.incarnation == request.incarnation);
         // This shows a loss even after a snapshot has replaced the entry that the broker names.
         let lacks_registration = known.is_some_and(|known| known.epoch < used.broker_epoch);
+        // Controllers that start on empty directories found the cluster a second time.
         let is_other_founding = Founding::check(self.image.founding(), used.founding).is_err();
-        if is_retry || (loss == MetadataLoss::Unknown && !lacks_registration && !is_other_founding) {
+        let is_metadata_lost = loss != MetadataLoss::Unknown || lacks_registration || is_other_founding;
+        if is_retry || !is_metadata_lost {
             return Ok(());
         }
-        self.skip_producer_ids(it.broker, &used);
+
+        self.skip_producer_ids(request.broker, &used);
         let skipped = self.skip_partition_epochs(&used);
         if loss == MetadataLoss::Accepted {
             return skipped;
         }
+
         let text = format!(
             "broker {} has applied metadata up to offset {}, and the controllers have lost some of it",
-            it.broker, used.applied.offset
+            request.broker, used.applied.offset
         );
         Err(Refusal::new(ErrorCode::OffsetOutOfRange, text))
     }
 
-    /// Always writes a record, so that the response waits for a commit. A deposed controller also lacks
+    /// Moves the next producer id far beyond those that the broker has seen, unless it is there already.
+    ///
+    /// It always writes a record, so that the response waits for a commit. A deposed controller also lacks
     /// entries, and must not make a broker exit.
     fn skip_producer_ids(&mut self, broker: BrokerId, used: &UsedIds) {
         let unused = ProducerId(used.next_producer_id.0.saturating_add(SKIPPED_PRODUCER_IDS));
@@ -75,7 +88,10 @@ impl Draft<'_> {
         self.put(Record::ProducerIds { broker, epoch: used.broker_epoch, next });
     }
 
-    /// Covers all partitions, because the brokers that return later may host others.
+    /// Raises leader epochs well above any that the broker has seen, and partition epochs by as much. The
+    /// broker reports its highest partition epoch, which no leader epoch exceeds.
+    ///
+    /// This covers all partitions, because the brokers that return later may host others.
     fn skip_partition_epochs(&mut self, used: &UsedIds) -> Result<(), Refusal> {
         let in_one_step = self.image.epoch_skips_enabled();
         let margin = if in_one_step { SKIPPED_EPOCHS } else { SKIPPED_SINGLY };
@@ -83,6 +99,7 @@ impl Draft<'_> {
         let distance = |state: &PartitionState| target - state.leader_epoch.0;
         // Half of the margin is enough, so that the next broker's report changes nothing.
         let behind = self.partitions_where(|state| distance(state) >= margin / 2);
+
         let steps: i64 = behind.iter().map(|(_, state)| i64::from(distance(state))).sum();
         if !in_one_step && steps > MAX_SINGLE_STEPS {
             return Err(Refusal::new(
@@ -91,6 +108,7 @@ impl Draft<'_> {
                  the controllers (\"Forcing a recovery\" in docs/operating/lost-quorum.md)",
             ));
         }
+
         for (at, state) in behind {
             let step = if in_one_step { distance(&state) } else { 1 };
             let mut state = PartitionState::clone(&state);

@@ -10,7 +10,8 @@ use crate::draft::{Draft, MutationQuota};
 use crate::response::{Refusal, Response};
 
 impl Draft<'_> {
-    /// Runs `decide` with the client's quota, if it has one.
+    /// Runs `decide` with the client's quota, if it has one. If the client must wait, the response is wrapped
+    /// in [`Response::Throttled`].
     pub(crate) fn within_quota(
         &mut self,
         client: &QuotaClient,
@@ -23,10 +24,13 @@ impl Draft<'_> {
             &client.client_id,
         );
         let Some(quota) = quota else { return decide(self, buckets) };
+
+        // `charge_mutations` works on a copy of the bucket in the draft, which is stored back afterwards.
         let bucket = *buckets.get(&quota, self.at.now.mono);
         self.mutation_quota =
             Some(MutationQuota { bucket, strict: client.strict, throttle_time: Duration::ZERO });
         let response = decide(self, buckets);
+
         let Some(MutationQuota { bucket, throttle_time: time, .. }) = self.mutation_quota.take() else {
             return response;
         };
@@ -35,7 +39,8 @@ impl Draft<'_> {
     }
 
     /// Charges for the partitions of one topic. A topic of any size passes unless the quota is already
-    /// exceeded. An older client does not know the error, so its topics always pass and it waits afterwards.
+    /// exceeded. A client that is not `strict` is too old to know THROTTLING_QUOTA_EXCEEDED, so its topics
+    /// always pass and it waits afterwards.
     pub(crate) fn charge_mutations(&mut self, partitions: usize) -> Result<(), Refusal> {
         let Some(quota) = &mut self.mutation_quota else { return Ok(()) };
         if !quota.strict {

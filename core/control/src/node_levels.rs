@@ -29,7 +29,8 @@ pub(crate) struct NodeLevels<'a> {
 }
 
 impl NodeLevels<'_> {
-    /// Checks that every voter and every registered broker supports `level`.
+    /// Checks that every voter and every registered broker supports `level`. A node without a current report
+    /// counts as level 0.
     pub(crate) fn require(self, image: &Image, level: u16) -> Result<(), OldNodes> {
         let voters = self.voters.iter().map(|(id, max_level)| Node {
             role: "Controller",
@@ -41,12 +42,14 @@ impl NodeLevels<'_> {
             id: broker.id.0,
             max_level: self.sessions.get(broker.id, broker.epoch).and_then(|session| session.max_level),
         });
+
         let old: Vec<Node> =
             voters.chain(brokers).filter(|node| node.max_level.unwrap_or(0) < level).collect();
         if old.is_empty() { Ok(()) } else { Err(OldNodes(old)) }
     }
 }
 
+/// A controller or a broker, with the highest level that it has reported, if any.
 #[derive(Debug)]
 struct Node {
     role: &'static str,

@@ -14,7 +14,7 @@ use crate::rng::SeededRng;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     pub broker: BrokerId,
-    /// Its rack; brokers without one share one.
+    /// Its rack. All brokers without a rack count as one rack.
     pub rack: Option<String>,
     /// Fenced brokers are taken last, and never as first replica.
     pub fenced: bool,
@@ -42,7 +42,7 @@ pub enum PlacementError {
     NotPositive(usize),
 }
 
-/// The replicas of `count` new partitions.
+/// Returns the replica lists of `count` new partitions. The first broker of each is unfenced.
 ///
 /// # Errors
 /// Fewer brokers than replicas, or nobody who could lead.
@@ -65,27 +65,35 @@ pub fn place(
             registered: candidates.len(),
         });
     }
+
     let mut racks = Racks::new(candidates, rng);
-    Ok((0..count)
-        .map(|n| {
-            if n > 0 && n % unfenced == 0 {
-                racks.shuffle(rng);
-            }
-            racks.next_partition(n, replication_factor)
-        })
-        .collect())
+    let mut partitions = Vec::with_capacity(count);
+    for round in 0..count {
+        let pattern_would_repeat = round > 0 && round % unfenced == 0;
+        if pattern_would_repeat {
+            racks.shuffle(rng);
+        }
+        partitions.push(racks.next_partition(round, replication_factor));
+    }
+    Ok(partitions)
 }
 
-/// Brokers of one kind in one rack, each taken at most once in a round (one partition).
+/// The fenced or the unfenced brokers of one rack. A *round* places one partition, and takes each broker at
+/// most once.
 #[derive(Debug, Default)]
 struct Ring {
     brokers: Vec<BrokerId>,
+    /// The index of the broker that is taken first in the current round.
     start: usize,
+    /// How many brokers the current round has taken.
     taken: usize,
+    /// The last round that has used this ring.
     round: usize,
 }
 
 impl Ring {
+    /// Takes the next broker, or returns `None` if this round has taken them all. A new round starts one
+    /// broker further than the last.
     fn next(&mut self, round: usize) -> Option<BrokerId> {
         if self.brokers.is_empty() {
             return None;
@@ -95,6 +103,7 @@ impl Ring {
             self.taken = 0;
             self.start = (self.start + 1) % self.brokers.len();
         }
+
         if self.taken == self.brokers.len() {
             return None;
         }
@@ -113,10 +122,12 @@ struct Rack {
 #[derive(Debug)]
 struct Racks {
     racks: Vec<Rack>,
+    /// The index of the rack at which the next partition starts, modulo the number of racks.
     start: usize,
 }
 
 impl Racks {
+    /// Groups the brokers by rack, and picks a random start among the racks and within each.
     fn new(candidates: &[Candidate], rng: &mut SeededRng) -> Racks {
         let mut sorted: Vec<&Candidate> = candidates.iter().collect();
         sorted.sort_by_key(|candidate| candidate.broker);
@@ -126,6 +137,7 @@ impl Racks {
             let ring = if candidate.fenced { &mut rack.fenced } else { &mut rack.unfenced };
             ring.brokers.push(candidate.broker);
         }
+
         let mut racks: Vec<Rack> = racks.into_values().collect();
         for rack in &mut racks {
             rack.unfenced.start = rng.below(rack.unfenced.brokers.len());
@@ -145,30 +157,37 @@ impl Racks {
         }
     }
 
-    /// The replicas of one partition. There are enough brokers and an unfenced one among them.
+    /// Chooses the replicas of one partition. The caller has checked that there are enough brokers, and an
+    /// unfenced one among them.
     fn next_partition(&mut self, round: usize, replication_factor: usize) -> Vec<BrokerId> {
         let racks = self.racks.len();
         let start = self.start % racks;
         self.start = start + 1;
         let mut replicas = Vec::with_capacity(replication_factor);
-        // If this rack has no unfenced broker, the next rack provides the first replica.
-        let mut leads = None;
-        for at in (0..racks).map(|n| (start + n) % racks) {
-            if let Some(broker) = self.racks[at].unfenced.next(round) {
+
+        // The leader comes from the first rack that has an unfenced broker.
+        let mut rack_to_skip = None;
+        for step in 0..racks {
+            let index = (start + step) % racks;
+            if let Some(broker) = self.racks[index].unfenced.next(round) {
                 replicas.push(broker);
-                leads = Some(at);
+                rack_to_skip = Some(index);
                 break;
             }
         }
-        let mut at = start;
+
+        // The racks provide the followers in turn. The leader's rack has had its first turn already.
+        let mut index = start;
         while replicas.len() < replication_factor {
-            if leads == Some(at) {
-                leads = None;
-            } else {
-                let rack = &mut self.racks[at];
-                replicas.extend(rack.unfenced.next(round).or_else(|| rack.fenced.next(round)));
+            let rack = &mut self.racks[index];
+            if rack_to_skip == Some(index) {
+                rack_to_skip = None;
+            } else if let Some(unfenced) = rack.unfenced.next(round) {
+                replicas.push(unfenced);
+            } else if let Some(fenced) = rack.fenced.next(round) {
+                replicas.push(fenced);
             }
-            at = (at + 1) % racks;
+            index = (index + 1) % racks;
         }
         replicas
     }

@@ -14,17 +14,22 @@ pub const PRODUCER_ID_BLOCK: u32 = 1000;
 /// 2025-01-01. At one block for each millisecond since then, ids stay exact in JSON for centuries.
 const CLOCK_ORIGIN: WallMs = WallMs(1_735_689_600_000);
 
-/// The lowest id for a controller that has taken the metadata over. It may be running on an old copy, and all
-/// brokers that could tell may be down. The clock is then the only thing that has not gone back.
+/// The lowest producer id that a controller may allocate, unless it has been active since the cluster began.
+///
+/// Its metadata may be restored from an old copy, and all brokers that know of later ids may be down. The
+/// clock is then the only thing that has not gone back.
 pub(crate) fn first_id_by_clock(now: WallMs) -> ProducerId {
-    ProducerId(now.0.saturating_sub(CLOCK_ORIGIN.0).saturating_mul(PRODUCER_ID_BLOCK.into()))
+    let elapsed_ms = now.0.saturating_sub(CLOCK_ORIGIN.0);
+    ProducerId(elapsed_ms.saturating_mul(PRODUCER_ID_BLOCK.into()))
 }
 
 impl Draft<'_> {
+    /// Gives a broker the next block of ids, and records where the block after it starts.
     pub(crate) fn allocate_producer_ids(&mut self, from: BrokerIdentity) -> Response {
         if let Err(refusal) = self.check_identity(from) {
             return Response::Refused(refusal);
         }
+
         let first = self.image.next_producer_id().max(self.min_producer_id);
         let Some(next) = first.0.checked_add(i64::from(PRODUCER_ID_BLOCK)) else {
             return Response::Refused(Refusal::new(
@@ -32,6 +37,7 @@ impl Draft<'_> {
                 "producer ids are exhausted",
             ));
         };
+
         self.put(Record::ProducerIds { broker: from.broker, epoch: from.epoch, next: ProducerId(next) });
         self.emit(ControlEvent::ProducerIds { broker: from.broker, first, count: PRODUCER_ID_BLOCK });
         Response::ProducerIds { first, count: PRODUCER_ID_BLOCK }

@@ -15,22 +15,21 @@ use crate::reason::Reason;
 use crate::response::{OngoingReassignment, ReassignedPartition, Refusal, Response};
 
 impl Draft<'_> {
-    pub(crate) fn reassign_partitions(&mut self, it: ReassignPartitions) -> Response {
-        let results = it
-            .partitions
-            .into_iter()
-            .map(|item| {
-                let outcome = match &item.replicas {
-                    Some(target) => self.reassign(&item.at, target, it.allow_replication_factor_change),
-                    None => self.cancel(&item.at),
-                };
-                ReassignedPartition { at: item.at, outcome }
-            })
-            .collect();
+    /// Starts or cancels the reassignment of each listed partition. Each succeeds or fails on its own.
+    pub(crate) fn reassign_partitions(&mut self, request: ReassignPartitions) -> Response {
+        let mut results = Vec::with_capacity(request.partitions.len());
+        for item in request.partitions {
+            let outcome = match &item.replicas {
+                Some(target) => self.reassign(&item.at, target, request.allow_replication_factor_change),
+                None => self.cancel_reassignment(&item.at),
+            };
+            results.push(ReassignedPartition { at: item.at, outcome });
+        }
         Response::Reassigned(results)
     }
 
-    fn reassigned_state(&self, at: &PartitionName) -> Result<(TopicPartition, Arc<PartitionState>), Refusal> {
+    /// Looks up a partition by its topic's name, and returns its id and its current state.
+    fn find_partition(&self, at: &PartitionName) -> Result<(TopicPartition, Arc<PartitionState>), Refusal> {
         let unknown = |text: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
         let topic = self
             .image
@@ -43,14 +42,20 @@ impl Draft<'_> {
         Ok((TopicPartition { topic: topic.id, partition: at.partition }, Arc::clone(state)))
     }
 
-    fn reassign(&mut self, at: &PartitionName, target: &[BrokerId], any_size: bool) -> Result<(), Refusal> {
-        let (id, state) = self.reassigned_state(at)?;
+    /// Starts to move a partition to the `target` replicas. From `[1, 2]` to `[2, 3]`, the replicas become
+    /// `[2, 3, 1]`, with 3 being added and 1 being removed.
+    fn reassign(
+        &mut self,
+        at: &PartitionName,
+        target: &[BrokerId],
+        allow_replication_factor_change: bool,
+    ) -> Result<(), Refusal> {
+        let (id, state) = self.find_partition(at)?;
         self.check_assignment(target, None)?;
-        // Kafka also rejects replicas that stay, so one cordoned broker would block the drain of another.
+        // Only new replicas are checked. Kafka also rejects those that stay, with which one cordoned broker
+        // would block the drain of another.
         self.check_not_cordoned(&without(target, &state.replicas))?;
-        // Start from the original replicas, because a new reassignment replaces an ongoing one.
-        let settled: Vec<BrokerId> = without(&state.replicas, &state.adding);
-        if !any_size {
+        if !allow_replication_factor_change {
             let current = without(&state.replicas, &state.removing).len();
             if current != target.len() {
                 return Err(Refusal::new(
@@ -59,7 +64,10 @@ impl Draft<'_> {
                 ));
             }
         }
-        let adding = without(target, &settled);
+
+        // Start from the original replicas, because a new reassignment replaces an ongoing one.
+        let original = without(&state.replicas, &state.adding);
+        let adding = without(target, &original);
         let removing = without(&state.replicas, target);
         let replicas: Vec<BrokerId> = target.iter().chain(&removing).copied().collect();
         let update = PartitionUpdate {
@@ -69,27 +77,31 @@ impl Draft<'_> {
             ..PartitionUpdate::default()
         };
         let kind = self.default_election_kind(id.topic);
-        let Some(change) = self.plan(id, update, kind, Exclusion::default()) else { return Ok(()) };
+        let Some(change) = self.plan_change(id, update, kind, Exclusion::default()) else { return Ok(()) };
+
         self.emit(ControlEvent::Reassignment {
-            topic: self.name(id.topic),
+            topic: self.topic_name(id.topic),
             partition: id.partition,
             reason: Reason::Begun,
             replicas,
             adding,
             removing,
         });
-        self.commit(id, &change, Reason::Reassignment);
+        self.write_change(id, &change, Reason::Reassignment);
         Ok(())
     }
 
-    fn cancel(&mut self, at: &PartitionName) -> Result<(), Refusal> {
-        let (id, state) = self.reassigned_state(at)?;
+    /// Drops the replicas being added, and keeps those being removed. If none of the remaining replicas is in
+    /// sync, the topic must allow an unclean election, and that must find a leader.
+    fn cancel_reassignment(&mut self, at: &PartitionName) -> Result<(), Refusal> {
+        let (id, state) = self.find_partition(at)?;
         if !state.is_reassigning() {
             return Err(Refusal::bare(ErrorCode::NoReassignmentInProgress));
         }
+
         let replicas = without(&state.replicas, &state.adding);
         let isr = without(&state.isr, &state.adding);
-        let unclean = isr.is_empty();
+        let needs_unclean_election = isr.is_empty();
         let impossible = || {
             Refusal::new(
                 ErrorCode::InvalidReplicaAssignment,
@@ -101,9 +113,10 @@ impl Draft<'_> {
             )
         };
         let kind = self.default_election_kind(id.topic);
-        if unclean && kind != ElectionKind::Unclean {
+        if needs_unclean_election && kind != ElectionKind::Unclean {
             return Err(impossible());
         }
+
         let update = PartitionUpdate {
             isr: Some(isr),
             replicas: Some(self.with_directories(&state, &replicas)),
@@ -111,23 +124,25 @@ impl Draft<'_> {
             removing: Some(Vec::new()),
             ..PartitionUpdate::default()
         };
-        let Some(change) = self.plan(id, update, kind, Exclusion::default()) else { return Ok(()) };
-        if unclean && change.after.leader.is_none() {
+        let Some(change) = self.plan_change(id, update, kind, Exclusion::default()) else { return Ok(()) };
+        if needs_unclean_election && change.after.leader.is_none() {
             return Err(impossible());
         }
+
         self.emit(ControlEvent::Reassignment {
-            topic: self.name(id.topic),
+            topic: self.topic_name(id.topic),
             partition: id.partition,
             reason: Reason::Cancelled,
             replicas,
             adding: Vec::new(),
             removing: Vec::new(),
         });
-        self.commit(id, &change, Reason::ReassignmentCancelled);
+        self.write_change(id, &change, Reason::ReassignmentCancelled);
         Ok(())
     }
 
-    /// Replicas keep their directories; new ones get the only one of their broker.
+    /// Pairs each replica with its log directory. An existing replica keeps its own. A new one gets its
+    /// broker's only directory, or none if the broker has several.
     fn with_directories(
         &self,
         state: &PartitionState,
@@ -139,29 +154,32 @@ impl Draft<'_> {
         replicas.iter().map(|id| (*id, directory(*id))).collect()
     }
 
+    /// Lists the ongoing reassignments of the given partitions, or of all if `which` is `None`.
     pub(crate) fn list_reassignments(&self, which: Option<&[PartitionName]>) -> Response {
         let which: Option<BTreeSet<_>> =
             which.map(|list| list.iter().map(|at| (at.topic.clone(), at.partition)).collect());
         let wanted = |topic: &str, partition| {
             which.as_ref().is_none_or(|set| set.contains(&(topic.to_owned(), partition)))
         };
-        let ongoing = self
-            .image
-            .topics_by_name()
-            .flat_map(|topic| topic.partitions.iter().map(move |(index, state)| (&topic.name, *index, state)))
-            .filter(|(name, index, state)| state.is_reassigning() && wanted(name, *index))
-            .map(|(name, partition, state)| OngoingReassignment {
-                topic: name.to_string(),
-                partition,
-                replicas: state.replicas.clone(),
-                adding: state.adding.clone(),
-                removing: state.removing.clone(),
-            })
-            .collect();
+
+        let mut ongoing = Vec::new();
+        for topic in self.image.topics_by_name() {
+            for (partition, state) in &topic.partitions {
+                if state.is_reassigning() && wanted(&topic.name, *partition) {
+                    ongoing.push(OngoingReassignment {
+                        topic: topic.name.to_string(),
+                        partition: *partition,
+                        replicas: state.replicas.clone(),
+                        adding: state.adding.clone(),
+                        removing: state.removing.clone(),
+                    });
+                }
+            }
+        }
         Response::Reassignments(ongoing)
     }
 }
 
-fn without(list: &[BrokerId], out: &[BrokerId]) -> Vec<BrokerId> {
-    list.iter().copied().filter(|id| !out.contains(id)).collect()
+fn without(list: &[BrokerId], excluded: &[BrokerId]) -> Vec<BrokerId> {
+    list.iter().copied().filter(|id| !excluded.contains(id)).collect()
 }

@@ -1,11 +1,14 @@
 //! Broker registration and unregistration (KIP-631).
+//!
+//! Each start of a broker process is an *incarnation*. It registers, receives a new broker epoch, and stays
+//! fenced until its heartbeats show that it has caught up with the metadata.
 
 use std::collections::BTreeSet;
 
 use minikafka_metadata::{
     BrokerRegistration, PartitionState, Record, RegisterBroker as RegisterBrokerRecord,
 };
-use minikafka_model::{BrokerEpoch, BrokerId, ErrorCode, seeded_bug};
+use minikafka_model::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, Uuid, seeded_bug};
 
 use crate::command::RegisterBroker;
 use crate::draft::{Draft, Exclusion};
@@ -20,65 +23,93 @@ use crate::session::Sessions;
 const RESERVED_DIRECTORY_IDS: u128 = 100;
 
 impl Draft<'_> {
-    pub(crate) fn register_broker(&mut self, sessions: &mut Sessions, it: RegisterBroker) -> Response {
-        // A broker that was killed and rolled back must wait for the session of its newer predecessor to
-        // expire. It counts as old from its first attempt.
-        sessions.cap_level(it.broker, it.max_level);
-        if let Err(refusal) = self.check_registration(sessions, &it).and_then(|()| self.check_history(&it)) {
-            if refusal.code == ErrorCode::DuplicateBrokerRegistration {
-                let is_superseded = self.check_not_superseded(&it).is_err();
-                sessions.duplicates.record_attempt(self.at.now.mono, &it, is_superseded);
-            }
-            self.emit(ControlEvent::RegistrationRefused {
-                broker: it.broker,
-                code: refusal.code.code(),
-                reason: refusal.code.name(),
-                why: refusal.message.clone().unwrap_or_default(),
-            });
-            return Response::Refused(refusal);
+    /// Handles a registration, and responds with the broker epoch.
+    pub(crate) fn register_broker(&mut self, sessions: &mut Sessions, request: RegisterBroker) -> Response {
+        // A broker that was killed and rolled back to an older release must wait for its old session to
+        // expire. Its lower feature level counts from its first attempt, even if that is refused.
+        sessions.cap_level(request.broker, request.max_level);
+
+        if let Err(refusal) = self.check_registration(sessions, &request) {
+            return self.refuse_registration(sessions, &request, refusal);
+        }
+        if let Err(refusal) = self.check_history(&request) {
+            return self.refuse_registration(sessions, &request, refusal);
         }
 
-        sessions.duplicates.record_registration(&it);
-        let known = self.image.broker(it.broker).cloned();
+        sessions.duplicates.record_registration(&request);
+        let known = self.image.broker(request.broker).cloned();
         match known {
-            Some(known) if known.incarnation == it.incarnation => self.amend(&known, it),
+            Some(known) if known.incarnation == request.incarnation => {
+                self.amend_registration(&known, request)
+            }
             Some(known) => {
-                self.clean_up_after(&known, it.previous_epoch);
-                sessions.end(it.broker);
-                self.register_again(it)
+                self.clean_up_after(&known, request.previous_epoch);
+                sessions.end(request.broker);
+                self.register_new_incarnation(request)
             }
             None => {
-                // A removed broker that boots again must not be given replicas, because it will be switched off.
-                if self.former_directory(&it).is_some() {
-                    self.cordon(it.broker);
+                // A removed broker that boots again must not get replicas, because it will be switched off.
+                let was_removed = self.former_directory(&request).is_some();
+                if was_removed {
+                    self.cordon(request.broker);
                 }
-                self.register_again(it)
+                self.register_new_incarnation(request)
             }
         }
     }
 
-    fn check_registration(&self, sessions: &Sessions, it: &RegisterBroker) -> Result<(), Refusal> {
-        if it.cluster != *self.image.cluster() {
+    /// Reports a refused registration, and remembers the sender if its broker id belongs to another process.
+    fn refuse_registration(
+        &mut self,
+        sessions: &mut Sessions,
+        request: &RegisterBroker,
+        refusal: Refusal,
+    ) -> Response {
+        if refusal.code == ErrorCode::DuplicateBrokerRegistration {
+            let is_superseded = self.check_not_superseded(request).is_err();
+            sessions.duplicates.record_attempt(self.at.now.mono, request, is_superseded);
+        }
+
+        self.emit(ControlEvent::RegistrationRefused {
+            broker: request.broker,
+            code: refusal.code.code(),
+            reason: refusal.code.name(),
+            why: refusal.message.clone().unwrap_or_default(),
+        });
+        Response::Refused(refusal)
+    }
+
+    /// Checks that the sender belongs to this cluster, supports its feature level, may use the broker id and
+    /// has valid log directories.
+    fn check_registration(&self, sessions: &Sessions, request: &RegisterBroker) -> Result<(), Refusal> {
+        if request.cluster != *self.image.cluster() {
             return Err(Refusal::new(
                 ErrorCode::InconsistentClusterId,
                 format!(
                     "broker {} has cluster id {}, this cluster has {}",
-                    it.broker,
-                    it.cluster,
+                    request.broker,
+                    request.cluster,
                     self.image.cluster()
                 ),
             ));
         }
-        self.image.check_node_level(it.max_level).map_err(|why| {
-            Refusal::new(ErrorCode::UnsupportedVersion, format!("broker {} is too old: {why}", it.broker))
+        self.image.check_node_level(request.max_level).map_err(|why| {
+            Refusal::new(
+                ErrorCode::UnsupportedVersion,
+                format!("broker {} is too old: {why}", request.broker),
+            )
         })?;
-        self.check_not_superseded(it)?;
-        let other = self.image.broker(it.broker).filter(|known| known.incarnation != it.incarnation);
-        // A broker in controlled shutdown is about to exit, so its successor need not wait.
-        if let Some(known) = other.filter(|known| !known.in_controlled_shutdown) {
+        self.check_not_superseded(request)?;
+
+        // Another process keeps the id until its session expires. One in controlled shutdown is about to
+        // exit, so its successor need not wait.
+        if let Some(known) = self.image.broker(request.broker)
+            && known.incarnation != request.incarnation
+            && !known.in_controlled_shutdown
+        {
             let now = self.at.now.mono;
             let timeout = self.config.session_timeout;
-            let left = sessions.left(it.broker, known.epoch, now, timeout);
+            let left = sessions.left(request.broker, known.epoch, now, timeout);
             seeded_bug!(self.config.faults, LiveBrokerReplaced => let left = None);
             if let Some(left) = left {
                 return Err(Refusal::new(
@@ -86,32 +117,36 @@ impl Draft<'_> {
                     format!(
                         "another process is registered as broker {}; its session expires in {} ms unless it \
                          sends a heartbeat",
-                        it.broker,
+                        request.broker,
                         left.as_millis()
                     ),
                 ));
             }
         }
-        self.check_log_dirs(it).map_err(|text| Refusal::new(ErrorCode::InvalidRegistration, text))
+
+        self.check_log_dirs(request).map_err(|text| Refusal::new(ErrorCode::InvalidRegistration, text))
     }
 
-    fn check_log_dirs(&self, it: &RegisterBroker) -> Result<(), String> {
-        if it.log_dirs.is_empty() {
+    /// Checks that there is a log directory, and that no id is repeated, reserved or used by another broker.
+    fn check_log_dirs(&self, request: &RegisterBroker) -> Result<(), String> {
+        if request.log_dirs.is_empty() {
             return Err("the registration lists no log directory".into());
         }
-        let distinct: BTreeSet<_> = it.log_dirs.iter().collect();
-        if distinct.len() < it.log_dirs.len() {
+        let distinct: BTreeSet<_> = request.log_dirs.iter().collect();
+        if distinct.len() < request.log_dirs.len() {
             return Err("the registration lists a log directory twice".into());
         }
-        for dir in &it.log_dirs {
-            if dir.0.0 < RESERVED_DIRECTORY_IDS {
+
+        for dir in &request.log_dirs {
+            let DirectoryId(Uuid(number)) = *dir;
+            if number < RESERVED_DIRECTORY_IDS {
                 return Err(format!("the directory id {dir} is reserved"));
             }
             let owner = self
                 .image
                 .brokers()
                 .values()
-                .find(|other| other.id != it.broker && other.log_dirs.contains(dir));
+                .find(|other| other.id != request.broker && other.log_dirs.contains(dir));
             if let Some(owner) = owner {
                 return Err(format!("the log directory {dir} belongs to broker {}", owner.id));
             }
@@ -120,15 +155,18 @@ impl Draft<'_> {
     }
 
     /// Re-registers the same incarnation. Its listeners may change, but not its epoch or state.
-    fn amend(&mut self, known: &BrokerRegistration, it: RegisterBroker) -> Response {
-        let same = known.listeners == it.listeners && known.rack == it.rack && known.log_dirs == it.log_dirs;
-        if !same {
+    fn amend_registration(&mut self, known: &BrokerRegistration, request: RegisterBroker) -> Response {
+        let is_unchanged = known.listeners == request.listeners
+            && known.rack == request.rack
+            && known.log_dirs == request.log_dirs;
+        if !is_unchanged {
             self.put(Record::RegisterBroker(RegisterBrokerRecord {
                 fenced: known.fenced,
                 in_controlled_shutdown: known.in_controlled_shutdown,
-                ..fenced_registration(it, known.epoch)
+                ..fenced_registration(request, known.epoch)
             }));
         }
+
         self.emit(ControlEvent::Registration {
             broker: known.id,
             broker_epoch: known.epoch,
@@ -137,22 +175,29 @@ impl Draft<'_> {
         Response::Registered(known.epoch)
     }
 
-    /// Cleans up after the previous incarnation. These records precede the new registration.
+    /// Removes the previous incarnation from every ISR, and after a crash from every ELR too, because it may
+    /// have lost records. `previous_epoch` is the broker epoch that the broker noted at a clean shutdown.
+    /// These records precede the new registration.
     fn clean_up_after(&mut self, known: &BrokerRegistration, previous_epoch: Option<BrokerEpoch>) {
         seeded_bug!(self.config.faults, NewLifeKeepsIsr => return);
-        if self.image.elr_enabled() && previous_epoch != Some(known.epoch) {
-            self.remove_unclean(known.id, Reason::UncleanShutdown);
+        let was_shut_down_cleanly = previous_epoch == Some(known.epoch);
+        if self.image.elr_enabled() && !was_shut_down_cleanly {
+            self.remove_from_isrs_and_elrs(known.id, Reason::UncleanShutdown);
         } else {
             self.remove_from_isrs(known.id, Reason::Reregistered);
         }
     }
 
-    fn register_again(&mut self, it: RegisterBroker) -> Response {
-        let broker = it.broker;
+    /// Registers a process that has just started. Its broker epoch is the offset of this metadata entry, and
+    /// is therefore above all earlier ones.
+    fn register_new_incarnation(&mut self, request: RegisterBroker) -> Response {
+        let broker = request.broker;
         let epoch = BrokerEpoch(self.at.next.offset.0);
-        self.supersede_directories(broker, &it.log_dirs);
-        self.put(Record::RegisterBroker(fenced_registration(it, epoch)));
+
+        self.supersede_directories(broker, &request.log_dirs);
+        self.put(Record::RegisterBroker(fenced_registration(request, epoch)));
         self.move_to_known_dirs(broker);
+
         self.emit(ControlEvent::Registration { broker, broker_epoch: epoch, reason: Reason::NewIncarnation });
         Response::Registered(epoch)
     }
@@ -161,16 +206,17 @@ impl Draft<'_> {
     /// directory. With several directories they become unassigned.
     fn move_to_known_dirs(&mut self, broker: BrokerId) {
         let Some(known) = self.image.broker(broker).cloned() else { return };
-        let gone = |state: &PartitionState| {
+        let directory_is_gone = |state: &PartitionState| {
             state.directory(broker).is_some_and(|dir| !known.log_dirs.contains(&dir))
         };
-        let now = self.only_directory(broker);
-        for (at, state) in self.partitions_where(gone) {
-            let place = |id: BrokerId| if id == broker { now } else { state.directory(id) };
-            let replicas = state.replicas.iter().map(|id| (*id, place(*id))).collect();
+        let new_directory = self.only_directory(broker);
+
+        for (at, state) in self.partitions_where(directory_is_gone) {
+            let directory_of = |id: BrokerId| if id == broker { new_directory } else { state.directory(id) };
+            let replicas = state.replicas.iter().map(|id| (*id, directory_of(*id))).collect();
             let update = PartitionUpdate { replicas: Some(replicas), ..PartitionUpdate::default() };
             let kind = self.default_election_kind(at.topic);
-            self.edit(at, update, kind, Exclusion::default(), Reason::LogDirReplaced);
+            self.update_partition(at, update, kind, Exclusion::default(), Reason::LogDirReplaced);
         }
     }
 
@@ -180,9 +226,11 @@ impl Draft<'_> {
         let Some(known) = self.image.broker(broker).cloned() else {
             return Response::Refused(not_registered(broker));
         };
-        self.remove_unclean(broker, Reason::Unregistered);
+
+        self.remove_from_isrs_and_elrs(broker, Reason::Unregistered);
         self.remove_cordon(broker);
         self.supersede_directories(broker, &[]);
+
         self.put(Record::UnregisterBroker { broker, epoch: known.epoch });
         self.emit(ControlEvent::Unregistration { broker, broker_epoch: known.epoch });
         sessions.end(broker);

@@ -14,23 +14,27 @@ use crate::seeded::SeededBug;
 
 impl Draft<'_> {
     /// Removes `sender` from the ISR and the ELR, provided that a replica with every committed record leads
-    /// afterwards. `unclean.leader.election.enable` does not apply: it is for partitions without a leader, and
-    /// this one still serves what is intact.
+    /// afterwards, and returns the new state. `unclean.leader.election.enable` does not apply: it is for
+    /// partitions without a leader, and this one still serves what is intact.
     pub(crate) fn resign(&mut self, sender: BrokerId, item: &NewIsr) -> Result<PartitionState, ErrorCode> {
         let before = self.image.partition(item.at).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if !before.replicas.contains(&sender) {
             return Err(ErrorCode::InvalidRequest);
         }
         // A delayed duplicate must not remove a replica that has been repaired since.
-        if (item.leader_epoch, item.partition_epoch) != (before.leader_epoch, before.partition_epoch) {
+        let is_current =
+            item.leader_epoch == before.leader_epoch && item.partition_epoch == before.partition_epoch;
+        if !is_current {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
+
         let isr = before.isr.iter().copied().filter(|id| *id != sender).collect();
         let update = PartitionUpdate { unclean_shutdown: vec![sender], ..PartitionUpdate::isr(isr) };
         let excluded = Exclusion { leaving: None, unclean: Some(sender) };
         let kind = ElectionKind::Online;
         seeded_bug!(self.config.faults, UncleanResignation => let kind = self.default_election_kind(item.at.topic));
-        let planned = self.plan(item.at, update, kind, excluded);
+        let planned = self.plan_change(item.at, update, kind, excluded);
+        // A sender outside the ISR and the ELR changes neither, but still needs the new epochs below.
         let mut change = planned.unwrap_or_else(|| Change {
             after: PartitionState::clone(before),
             elected: None,
@@ -39,11 +43,12 @@ impl Draft<'_> {
         if change.after.leader.is_none() {
             return Err(ErrorCode::EligibleLeadersNotAvailable);
         }
+
         // In a new leader epoch the leader forgets how far the sender had fetched, so it cannot put the
         // sender back into the ISR for records that the repair is about to set aside.
         change.after.leader_epoch = before.leader_epoch.next();
         change.after.partition_epoch = before.partition_epoch.next();
-        self.commit(item.at, &change, Reason::ReplicaResigned);
+        self.write_change(item.at, &change, Reason::ReplicaResigned);
         Ok(change.after)
     }
 }

@@ -14,6 +14,7 @@ use crate::response::{Refusal, Response};
 const MAX_FIELD_BYTES: usize = 4096;
 
 impl Draft<'_> {
+    /// Applies at most one change for each user, and returns the results in request order.
     pub(crate) fn alter_scram_credentials(&mut self, changes: Vec<ScramChange>) -> Response {
         let users: Vec<String> = changes.iter().map(|change| change.user.clone()).collect();
 
@@ -32,10 +33,20 @@ impl Draft<'_> {
             by_user.insert(user, outcome);
         }
 
-        let apply = |user: &String| by_user[user].clone().map(|record| self.put(record));
-        Response::AlteredScramCredentials(users.iter().map(apply).collect())
+        let mut results = Vec::with_capacity(users.len());
+        for user in &users {
+            match by_user[user].clone() {
+                Ok(record) => {
+                    self.put(record);
+                    results.push(Ok(()));
+                }
+                Err(refusal) => results.push(Err(refusal)),
+            }
+        }
+        Response::AlteredScramCredentials(results)
     }
 
+    /// Validates a change, and returns the record that would set or delete the credential.
     fn scram_record(&self, change: ScramChange) -> Result<Record, Refusal> {
         let ScramChange { user, mechanism, credential } = change;
         let unacceptable = |message: &str| Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
@@ -45,13 +56,14 @@ impl Draft<'_> {
         let Some(mechanism) = mechanism else {
             return Err(Refusal::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"));
         };
+
         match credential {
-            Some(it) if it.iterations < *ITERATIONS.start() => unacceptable("Too few iterations"),
-            Some(it) if it.iterations > *ITERATIONS.end() => unacceptable("Too many iterations"),
-            Some(it) if it.salt.len().max(user.len()) > MAX_FIELD_BYTES => {
+            Some(new) if new.iterations < *ITERATIONS.start() => unacceptable("Too few iterations"),
+            Some(new) if new.iterations > *ITERATIONS.end() => unacceptable("Too many iterations"),
+            Some(new) if new.salt.len() > MAX_FIELD_BYTES || user.len() > MAX_FIELD_BYTES => {
                 unacceptable(&format!("The username and salt may each have at most {MAX_FIELD_BYTES} bytes"))
             }
-            Some(it) if it.salt.is_empty() => unacceptable("Salt must not be empty"),
+            Some(new) if new.salt.is_empty() => unacceptable("Salt must not be empty"),
             Some(credential) => Ok(Record::ScramCredential { user, mechanism, credential }),
             None if self.image.scram_credential(&user, mechanism).is_some() => {
                 Ok(Record::RemoveScramCredential { user, mechanism })

@@ -71,7 +71,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// With one fault.
+    /// Enables one seeded bug.
     #[cfg(feature = "seeded-bugs")]
     pub fn plant(bug: SeededBug) -> Faults {
         Faults { planted: Some(bug) }

@@ -13,14 +13,21 @@ use crate::hang_reports::HungReplicas;
 /// An unbroken series of heartbeats that agree on whether the broker can append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SpaceReport {
+    /// Whether the broker lacks the disk space or the file descriptors to append.
     pub(crate) cannot_append: bool,
+    /// The time of the first heartbeat in the series.
     pub(crate) first: Mono,
+    /// The time of the latest one.
     pub(crate) last: Mono,
 }
 
 impl SpaceReport {
+    /// Adds a heartbeat to the previous series, or starts a new series if it reports the opposite.
     pub(crate) fn after(previous: Option<SpaceReport>, cannot_append: bool, now: Mono) -> SpaceReport {
-        let first = previous.filter(|it| it.cannot_append == cannot_append).map_or(now, |it| it.first);
+        let first = match previous {
+            Some(series) if series.cannot_append == cannot_append => series.first,
+            _ => now,
+        };
         SpaceReport { cannot_append, first, last: now }
     }
 }
@@ -32,7 +39,7 @@ pub(crate) struct Session {
     pub(crate) epoch: BrokerEpoch,
     /// The time of the last heartbeat.
     pub(crate) contact: Mono,
-    /// How far it had applied the metadata then.
+    /// The highest metadata offset that the broker has reported as applied.
     pub(crate) metadata_offset: Option<MetadataOffset>,
     /// The offset of the entry that started its controlled shutdown.
     pub(crate) shutdown_offset: Option<MetadataOffset>,
@@ -61,10 +68,14 @@ impl Session {
     }
 }
 
+/// Everything that the active controller knows about brokers besides the metadata.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
+    /// An expired session stays here until the periodic check ends it.
     by_broker: BTreeMap<BrokerId, Session>,
+    /// The replicas whose disk does not respond.
     pub(crate) hung_replicas: HungReplicas,
+    /// The processes that were refused because their broker id belongs to another.
     pub(crate) duplicates: Duplicates,
 }
 
@@ -80,10 +91,12 @@ impl Sessions {
         Sessions { by_broker, ..Sessions::default() }
     }
 
+    /// The broker's session, unless it belongs to another registration than `epoch`.
     pub(crate) fn get(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<&Session> {
         self.by_broker.get(&broker).filter(|session| session.epoch == epoch)
     }
 
+    /// Whether the broker can append, and since when. `None` until its session has had a heartbeat.
     pub(crate) fn space(&self, broker: BrokerId) -> Option<SpaceReport> {
         self.by_broker.get(&broker)?.space
     }
@@ -104,7 +117,8 @@ impl Sessions {
         Some(self.by_broker.get(&broker)?.contact)
     }
 
-    /// Records a heartbeat. Neither the contact time nor the broker epoch can decrease.
+    /// Records a heartbeat and returns its session, which is new if the broker had none or has registered
+    /// again. Neither the contact time nor the broker epoch can decrease.
     pub(crate) fn contact(&mut self, broker: BrokerId, epoch: BrokerEpoch, at: Mono) -> &mut Session {
         let fresh = Session::new(epoch, at);
         let session = self.by_broker.entry(broker).or_insert(fresh);
@@ -123,19 +137,23 @@ impl Sessions {
         }
     }
 
+    /// Makes [`Sessions::expired`] return the session of this registration without waiting for its timeout.
     pub(crate) fn mark_crashed(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
-        if let Some(session) = self.by_broker.get_mut(&broker).filter(|session| session.epoch == epoch) {
+        if let Some(session) = self.by_broker.get_mut(&broker)
+            && session.epoch == epoch
+        {
             session.crashed = true;
         }
     }
 
-    /// Lowers the level that a broker has reported, until its next heartbeat.
+    /// Lowers the level of `minikafka.version` that a broker has reported, until its next heartbeat.
     pub(crate) fn cap_level(&mut self, broker: BrokerId, max_level: u16) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             session.max_level = session.max_level.map(|reported| reported.min(max_level));
         }
     }
 
+    /// Forgets a broker's session and its hung replicas. This does not fence the broker.
     pub(crate) fn end(&mut self, broker: BrokerId) {
         self.by_broker.remove(&broker);
         self.hung_replicas.forget(broker);
@@ -150,10 +168,11 @@ impl Sessions {
         timeout: Duration,
     ) -> Option<Duration> {
         let contact = self.get(broker, epoch)?.contact;
-        timeout.checked_sub(now.since(contact)).filter(|left| !left.is_zero())
+        let silence = now.since(contact);
+        if silence < timeout { Some(timeout - silence) } else { None }
     }
 
-    /// The expired session with the oldest contact.
+    /// Among the sessions that have timed out or whose broker has crashed, the one silent for longest.
     pub(crate) fn expired(&self, now: Mono, timeout: Duration) -> Option<(BrokerId, Session)> {
         self.by_broker
             .iter()

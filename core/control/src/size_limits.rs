@@ -12,15 +12,23 @@ use crate::response::Refusal;
 
 /// The longest string that Kafka's clients decode.
 pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
-/// The records of one request. Raft, the metadata log's segments and the feed to brokers take four times that.
+/// The limit for the records of one request. Raft, the metadata log's segments and the feed to brokers accept
+/// four times as much.
 pub(crate) const MAX_ENTRY_BYTES: usize = MAX_RECORD_BYTES;
-/// All metadata together. Nodes receive snapshots of eight times that, which leaves space for the changes
-/// that are never refused.
+/// The limit for all metadata together. Nodes accept snapshots of eight times that size, which leaves space
+/// for the changes that are never refused.
 const MAX_SNAPSHOT_BYTES: usize = 128 << 20;
+/// A group's config is stored as `group/GROUP/KEY`. The text around the group id is shorter than this.
+const GROUP_KEY_OVERHEAD_BYTES: usize = 256;
 
 /// Checks the length of a config that is being set.
 pub(crate) fn check_config(key: &str, value: &str) -> Result<(), Refusal> {
-    let name = GroupKey::group_of(key).filter(|group| key.len() - group.len() < 256).unwrap_or(key);
+    // For a group's config, the limit applies to the group id and not to the longer stored name.
+    let name = match GroupKey::group_of(key) {
+        Some(group) if key.len() - group.len() < GROUP_KEY_OVERHEAD_BYTES => group,
+        _ => key,
+    };
+
     let text = if name.len() > MAX_STRING_BYTES {
         format!("A configuration name has {} bytes; the limit is {MAX_STRING_BYTES}.", name.len())
     } else if value.len() > MAX_STRING_BYTES {
@@ -32,7 +40,7 @@ pub(crate) fn check_config(key: &str, value: &str) -> Result<(), Refusal> {
 }
 
 /// An upper bound on the size of the image's snapshot. Measuring visits all metadata, so it is done only for
-/// the first addition and near the limit.
+/// the first addition and near the limit. The value is in bytes, and `None` until it is first measured.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSize(Option<usize>);
 
@@ -43,6 +51,7 @@ impl SnapshotSize {
         if !draft.records.iter().any(adds_metadata) {
             return Ok(());
         }
+
         let refused = |text| Err(Refusal::new(ErrorCode::PolicyViolation, text));
         let entry: usize = draft.records.iter().map(encoded_len).sum();
         if entry > MAX_ENTRY_BYTES {
@@ -50,8 +59,13 @@ impl SnapshotSize {
                 "The request needs {entry} bytes of metadata; the limit is {MAX_ENTRY_BYTES}. Split it."
             ));
         }
-        let bound = self.0.map(|size| size + entry).filter(|size| *size <= MAX_SNAPSHOT_BYTES);
-        let size = bound.unwrap_or_else(|| snapshot_len(&draft.image));
+
+        let size = match self.0 {
+            Some(bound) if bound + entry <= MAX_SNAPSHOT_BYTES => bound + entry,
+            // The bound is unknown, or may be too high because it ignores deletions.
+            _ => snapshot_len(&draft.image),
+        };
+        // Above the limit, a decision still passes if it does not make the metadata larger.
         if size > MAX_SNAPSHOT_BYTES && size > snapshot_len(image) {
             return refused(format!(
                 "The cluster's metadata would grow to {size} bytes; the limit is {MAX_SNAPSHOT_BYTES}. Delete \
@@ -63,6 +77,7 @@ impl SnapshotSize {
     }
 }
 
+/// Whether a record creates or sets something, and is therefore subject to the size limits.
 fn adds_metadata(record: &Record) -> bool {
     matches!(
         record,
@@ -75,7 +90,8 @@ fn adds_metadata(record: &Record) -> bool {
     )
 }
 
-/// Every Metadata response repeats a broker's host and rack, so one that is too long would break them all.
+/// Refuses an oversized broker registration, and passes all other records. Every Metadata response repeats a
+/// broker's host and rack, so one that is too long would break them all.
 fn check_registration(record: &Record) -> Result<(), Refusal> {
     let Record::RegisterBroker(registration) = record else { return Ok(()) };
     match encoded_len(record) {

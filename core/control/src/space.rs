@@ -1,7 +1,7 @@
 //! Moves leadership away from brokers that cannot append, to in-sync replicas that can.
 //!
-//! Brokers report a shortage of space or file descriptors in their heartbeats. The reports are not metadata, so
-//! a newly active controller knows nothing until the next heartbeats.
+//! Brokers report a shortage of space or file descriptors in their heartbeats. The reports are not metadata,
+//! so a newly active controller knows nothing until the next heartbeats.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,11 +19,21 @@ const SETTLE: Duration = Duration::from_millis(1500);
 
 impl Draft<'_> {
     /// Moves each partition that `leader` leads to a replica with space, if it has one in its ISR.
-    pub(crate) fn hand_over(&mut self, sessions: &Sessions, leader: BrokerId, shortage: SpaceReport) {
+    /// `shortage` is the series of heartbeats in which the leader has reported that it cannot append.
+    pub(crate) fn hand_over_leaderships(
+        &mut self,
+        sessions: &Sessions,
+        leader: BrokerId,
+        shortage: SpaceReport,
+    ) {
         let is_successor = |report: &SpaceReport| {
-            !report.cannot_append
-                && report.last.since(report.first.max(shortage.first)) >= SETTLE
-                && self.at.now.mono.since(report.last) <= self.config.session_timeout / 2
+            if report.cannot_append {
+                return false;
+            }
+            let overlap_start = report.first.max(shortage.first);
+            let has_kept_space = report.last.since(overlap_start) >= SETTLE;
+            let is_alive = self.at.now.mono.since(report.last) <= self.config.session_timeout / 2;
+            has_kept_space && is_alive
         };
         let (successors, others): (BTreeSet<_>, BTreeSet<_>) = self
             .image
@@ -33,16 +43,19 @@ impl Draft<'_> {
         if successors.is_empty() {
             return;
         }
+
+        // For these elections only, every broker but the successors is tried last. The ISR does not change.
         let avoided = std::mem::replace(&mut self.avoided_leaders, others);
-        let out = Exclusion { leaving: Some(leader), unclean: None };
-        for (at, _) in self.partitions_where(|state| {
+        let exclusion = Exclusion { leaving: Some(leader), unclean: None };
+        let movable = self.partitions_where(|state| {
             state.leader == Some(leader) && state.isr.iter().any(|id| successors.contains(id))
-        }) {
-            let change = self.plan(at, PartitionUpdate::default(), ElectionKind::Online, out);
-            if let Some(change) =
-                change.filter(|it| it.after.leader.is_some_and(|id| successors.contains(&id)))
+        });
+        for (at, _) in movable {
+            let change = self.plan_change(at, PartitionUpdate::default(), ElectionKind::Online, exclusion);
+            if let Some(change) = change
+                && change.after.leader.is_some_and(|id| successors.contains(&id))
             {
-                self.commit(at, &change, Reason::LeaderCannotAppend);
+                self.write_change(at, &change, Reason::LeaderCannotAppend);
             }
         }
         self.avoided_leaders = avoided;

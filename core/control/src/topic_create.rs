@@ -1,4 +1,5 @@
-//! CreateTopics. Error codes and messages match Kafka 4.4.
+//! CreateTopics: validates each topic, places its replicas or takes the manual assignment, and writes the
+//! records of the topic, its configs and its partitions. Error codes and messages match Kafka 4.4.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,12 +26,14 @@ pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 /// recognises a resent request. The other bits are random, so a topic that is created again gets a new id.
 const REQUEST_BITS: u128 = (1 << 56) - 1;
 
+/// Replaces the low bits of a topic id with those of the request id, if there is one.
 fn with_request_bits(bits: u128, request_id: Option<u64>) -> u128 {
-    request_id.map_or(bits, |id| (bits & !REQUEST_BITS) | (u128::from(id) & REQUEST_BITS))
+    let Some(request_id) = request_id else { return bits };
+    (bits & !REQUEST_BITS) | (u128::from(request_id) & REQUEST_BITS)
 }
 
-/// Whether a broker is still handing its partitions over. Once it has stopped, it keeps the flag until it registers
-/// again, but takes replicas like any fenced broker.
+/// Whether a broker is still handing its partitions over. Once it has stopped, it keeps the flag until it
+/// registers again, but takes replicas like any fenced broker.
 fn is_stopping(broker: &BrokerRegistration) -> bool {
     broker.in_controlled_shutdown && !broker.fenced
 }
@@ -39,23 +42,31 @@ pub(crate) fn too_many_partitions() -> Refusal {
     Refusal::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")
 }
 
+/// The names that occur more than once.
+fn repeated_names(topics: &[NewTopic]) -> BTreeSet<String> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for topic in topics {
+        *counts.entry(&topic.name).or_default() += 1;
+    }
+    counts.into_iter().filter(|(_, count)| *count > 1).map(|(name, _)| name.to_owned()).collect()
+}
+
 impl Draft<'_> {
+    /// Creates the topics of a request, with one result for each name. With a `request_id`, a topic that an
+    /// earlier attempt of the same request created counts as a success.
     pub(crate) fn create_topics(
         &mut self,
         sessions: &Sessions,
-        it: CreateTopics,
+        request: CreateTopics,
         request_id: Option<u64>,
     ) -> Response {
         self.letter_case = LetterCase::new(sessions.ignoring_case(), &self.image);
-        let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-        for topic in &it.topics {
-            *count.entry(&topic.name).or_default() += 1;
-        }
-        let twice: BTreeSet<String> =
-            count.into_iter().filter(|(_, n)| *n > 1).map(|(name, _)| name.to_owned()).collect();
-        let once: Vec<NewTopic> =
-            it.topics.into_iter().filter(|topic| !twice.contains(&topic.name)).collect();
-        let mut results: Vec<CreatedTopic> = twice
+
+        // A name that is listed more than once gets a single error, and is not created.
+        let repeated = repeated_names(&request.topics);
+        let mut topics = request.topics;
+        topics.retain(|topic| !repeated.contains(&topic.name));
+        let mut results: Vec<CreatedTopic> = repeated
             .into_iter()
             .map(|name| CreatedTopic {
                 name,
@@ -63,14 +74,32 @@ impl Draft<'_> {
             })
             .collect();
 
-        let requested: usize = once.iter().map(|topic| self.partitions_requested(topic)).sum();
+        let requested: usize = topics.iter().map(|topic| self.partitions_requested(topic)).sum();
         if requested > MAX_PARTITIONS_PER_REQUEST {
-            let all = once.into_iter();
-            results.extend(all.map(|t| CreatedTopic { name: t.name, outcome: Err(too_many_partitions()) }));
+            for topic in topics {
+                results.push(CreatedTopic { name: topic.name, outcome: Err(too_many_partitions()) });
+            }
             return Response::CreatedTopics(results);
         }
-        // Names are checked only against existing topics, so two colliding names in one request are both
-        // created.
+
+        let name_checks = self.check_names(&topics);
+        for (topic, name_check) in topics.into_iter().zip(name_checks) {
+            let name = topic.name.clone();
+            let created_earlier = request_id.and_then(|id| self.created_by(id, &name));
+            let outcome = match (created_earlier, name_check) {
+                (Some(created), _) => Ok(created),
+                (None, Err(refusal)) => Err(refusal),
+                (None, Ok(())) => self.create_topic(topic, request.validate_only, request_id),
+            };
+            results.push(CreatedTopic { name, outcome });
+        }
+        Response::CreatedTopics(results)
+    }
+
+    /// Checks the name of each topic. Names are compared only with existing topics, so two colliding names in
+    /// one request, such as `a.b` and `a_b`, both pass.
+    fn check_names(&self, topics: &[NewTopic]) -> Vec<Result<(), Refusal>> {
+        // This index visits every topic, so it is built only if a new name could collide.
         let existing = LazyCell::new(|| {
             let mut names = BTreeMap::new();
             for name in self.image.topics_by_name().map(|topic| &*topic.name) {
@@ -80,31 +109,24 @@ impl Draft<'_> {
             }
             names
         });
-        let verdicts: Vec<Result<(), Refusal>> =
-            once.iter().map(|topic| self.check_name(&topic.name, |key| existing.get(key).copied())).collect();
-        for (topic, verdict) in once.into_iter().zip(verdicts) {
-            let name = topic.name.clone();
-            let outcome = match request_id.and_then(|id| self.created_by(id, &name)) {
-                Some(created) => Ok(created),
-                None => verdict.and_then(|()| self.create_topic(topic, it.validate_only, request_id)),
-            };
-            results.push(CreatedTopic { name, outcome });
-        }
-        Response::CreatedTopics(results)
+        topics.iter().map(|topic| self.check_name(&topic.name, |key| existing.get(key).copied())).collect()
     }
 
     /// Describes the topic of this name, if an earlier attempt of the request created it.
     fn created_by(&self, request_id: u64, name: &str) -> Option<NewTopicMetadata> {
         let topic = self.image.topic_by_name(name)?;
         let TopicId(Uuid(bits)) = topic.id;
-        if with_request_bits(bits, Some(request_id)) != bits {
+        let is_from_this_request = with_request_bits(bits, Some(request_id)) == bits;
+        if !is_from_this_request {
             return None;
         }
+
         let replication_factor = topic.partitions.get(&PartitionIndex::ZERO)?.replicas.len();
         let configs = self.image.configs(ConfigResource::Topic(topic.id)).cloned().unwrap_or_default();
         Some(self.describe_new_topic(topic.id, topic.partitions.len(), replication_factor, &configs))
     }
 
+    /// Describes a topic for the response, with the effective value of every config.
     fn describe_new_topic(
         &self,
         id: TopicId,
@@ -122,6 +144,7 @@ impl Draft<'_> {
         }
     }
 
+    /// How many partitions a topic counts towards the request's limit. A negative number counts as 0.
     fn partitions_requested(&self, topic: &NewTopic) -> usize {
         if topic.assignments.is_empty() {
             let requested = topic.partitions.unwrap_or(self.config.default_partitions);
@@ -131,7 +154,8 @@ impl Draft<'_> {
         }
     }
 
-    /// `colliding` looks up an existing topic by its collision key.
+    /// Checks that a name is legal and free. Names that differ only in `.` and `_` share a collision key, by
+    /// which `colliding` looks up an existing topic.
     fn check_name<'a>(&self, name: &str, colliding: impl Fn(&str) -> Option<&'a str>) -> Result<(), Refusal> {
         if name == METADATA_TOPIC {
             let text = format!("Creation of internal topic {name} is prohibited.");
@@ -144,6 +168,7 @@ impl Draft<'_> {
                 format!("Topic '{name}' already exists."),
             ));
         }
+
         match collision_key(name).and_then(|key| colliding(&key)) {
             Some(other) => Err(Refusal::new(
                 ErrorCode::InvalidTopicException,
@@ -153,6 +178,8 @@ impl Draft<'_> {
         }
     }
 
+    /// Creates one topic whose name has been checked. With `validate_only` it writes nothing, but still
+    /// charges the client's quota and returns the same description.
     fn create_topic(
         &mut self,
         topic: NewTopic,
@@ -160,13 +187,18 @@ impl Draft<'_> {
         request_id: Option<u64>,
     ) -> Result<NewTopicMetadata, Refusal> {
         let configs = self.check_topic_configs(&topic.configs)?;
-        let partitions =
-            if topic.assignments.is_empty() { self.placed(&topic)? } else { self.assigned(&topic)? };
+        let partitions = if topic.assignments.is_empty() {
+            self.automatic_partitions(&topic)?
+        } else {
+            self.manual_partitions(&topic)?
+        };
         self.check_letter_case(&topic.name, &partitions)?;
         self.charge_mutations(partitions.len())?;
+
         let replication_factor = partitions.first().map_or(0, |state| state.replicas.len());
         let id = self.new_topic_id(request_id);
         let metadata = self.describe_new_topic(id, partitions.len(), replication_factor, &configs);
+
         if !validate_only {
             let name: Arc<str> = topic.name.as_str().into();
             self.emit(ControlEvent::TopicCreated {
@@ -186,6 +218,7 @@ impl Draft<'_> {
         Ok(metadata)
     }
 
+    /// Validates a new topic's configs in request order, and returns them by key.
     fn check_topic_configs(&self, configs: &[(String, Option<String>)]) -> Result<Overrides, Refusal> {
         let nulls: Vec<&str> =
             configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key.as_str()).collect();
@@ -195,26 +228,33 @@ impl Draft<'_> {
                 format!("Null value not supported for topic configs: {}", nulls.join(",")),
             ));
         }
+
         // The last value of a repeated key wins.
         let overrides: Overrides =
             configs.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())).collect();
         let mut checked = BTreeSet::new();
-        for (key, _) in configs.iter().filter(|(key, _)| checked.insert(key)) {
+        for (key, _) in configs {
+            let is_first_occurrence = checked.insert(key);
+            if !is_first_occurrence {
+                continue;
+            }
             check_config(key, &overrides[key])?;
             self.config
                 .rules
                 .check_topic(key, &overrides[key])
                 .map_err(|refusal| Refusal::new(refusal.code, refusal.message))?;
         }
+
         check_compaction_lags(|key| overrides.get(key))
             .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
         Ok(overrides)
     }
 
-    /// Kafka never hands out the reserved ids, nor one whose text starts with a dash.
+    /// Draws an unused topic id. As in Kafka, it is not reserved, and its text does not start with a dash.
     fn new_topic_id(&mut self, request_id: Option<u64>) -> TopicId {
         loop {
-            if let Some(uuid) = Uuid::from_random(with_request_bits(self.rng.wide(), request_id))
+            let bits = with_request_bits(self.rng.wide(), request_id);
+            if let Some(uuid) = Uuid::from_random(bits)
                 && self.image.topic(TopicId(uuid)).is_none()
             {
                 return TopicId(uuid);
@@ -222,7 +262,8 @@ impl Draft<'_> {
         }
     }
 
-    fn placed(&mut self, topic: &NewTopic) -> Result<Vec<PartitionState>, Refusal> {
+    /// The partitions of a topic without a manual assignment. Missing numbers take the controller's defaults.
+    fn automatic_partitions(&mut self, topic: &NewTopic) -> Result<Vec<PartitionState>, Refusal> {
         let replication_factor = topic.replication_factor.unwrap_or(self.config.default_replication_factor);
         let Some(replicas) = usize::try_from(replication_factor).ok().filter(|replicas| *replicas > 0) else {
             return Err(Refusal::new(
@@ -230,6 +271,7 @@ impl Draft<'_> {
                 "Replication factor must be larger than 0, or -1 to use the default value.",
             ));
         };
+
         let count = topic.partitions.unwrap_or(self.config.default_partitions);
         let Some(count) = usize::try_from(count).ok().filter(|count| *count > 0) else {
             return Err(Refusal::new(
@@ -237,10 +279,12 @@ impl Draft<'_> {
                 "Number of partitions was set to an invalid non-positive value.",
             ));
         };
+
         self.place_partitions(count, replicas)
     }
 
-    /// Creates partitions with automatically placed replicas.
+    /// Returns the initial states of `count` partitions, each placed on `replicas` brokers that are neither
+    /// stopping nor cordoned.
     pub(crate) fn place_partitions(
         &mut self,
         count: usize,
@@ -253,6 +297,7 @@ impl Draft<'_> {
             .filter(|broker| !is_stopping(broker) && !self.image.is_cordoned(broker.id))
             .map(|broker| Candidate { broker: broker.id, rack: broker.rack.clone(), fenced: broker.fenced })
             .collect();
+
         let refused = |text: String| {
             Refusal::new(
                 ErrorCode::InvalidReplicationFactor,
@@ -264,14 +309,16 @@ impl Draft<'_> {
         Ok(placed.into_iter().map(|brokers| self.new_partition(brokers)).collect())
     }
 
-    /// The initial state: the ISR is that of the active replicas, in order.
+    /// The initial state of a partition. Its ISR omits the brokers that are fenced or in controlled shutdown.
     fn new_partition(&self, brokers: Vec<BrokerId>) -> PartitionState {
         let directories = brokers.iter().map(|id| self.only_directory(*id)).collect();
         let isr = brokers.iter().copied().filter(|id| self.image.is_active(*id)).collect();
         PartitionState::created(brokers, directories, isr)
     }
 
-    fn assigned(&self, topic: &NewTopic) -> Result<Vec<PartitionState>, Refusal> {
+    /// The partitions of a topic with a manual assignment. They must be numbered from 0 without gaps, and all
+    /// have the same number of replicas.
+    fn manual_partitions(&self, topic: &NewTopic) -> Result<Vec<PartitionState>, Refusal> {
         let invalid = |what: &str| {
             let text = format!("A manual partition assignment was specified, but {what} was not set to -1.");
             Err(Refusal::new(ErrorCode::InvalidRequest, text))
@@ -282,6 +329,7 @@ impl Draft<'_> {
         if topic.partitions.is_some() {
             return invalid("numPartitions");
         }
+
         let wrong = |text: String| Refusal::new(ErrorCode::InvalidReplicaAssignment, text);
         let mut partitions: BTreeMap<PartitionIndex, PartitionState> = BTreeMap::new();
         let mut replication_factor = None;
@@ -296,13 +344,15 @@ impl Draft<'_> {
             replication_factor = Some(brokers.len());
             partitions.insert(*partition, state);
         }
-        if partitions.keys().zip(0..).any(|(index, expected)| index.0 != expected) {
+
+        let is_consecutive = partitions.keys().zip(0..).all(|(index, expected)| index.0 == expected);
+        if !is_consecutive {
             return Err(wrong("partitions should be a consecutive 0-based integer sequence".to_owned()));
         }
         Ok(partitions.into_values().collect())
     }
 
-    /// Creates a partition from a manual assignment.
+    /// Validates one partition's manual assignment, and returns its initial state.
     pub(crate) fn assigned_partition(
         &self,
         partition: PartitionIndex,
@@ -311,6 +361,7 @@ impl Draft<'_> {
     ) -> Result<PartitionState, Refusal> {
         self.check_assignment(brokers, replication_factor)?;
         self.check_not_cordoned(brokers)?;
+
         let state = self.new_partition(brokers.to_vec());
         if state.isr.is_empty() {
             return Err(Refusal::new(
@@ -324,7 +375,8 @@ impl Draft<'_> {
         Ok(state)
     }
 
-    /// Validates a manual replica assignment.
+    /// Checks that a manual assignment lists at least one broker, all registered and distinct. If given,
+    /// `replication_factor` is that of the other partitions, which this one must match.
     pub(crate) fn check_assignment(
         &self,
         brokers: &[BrokerId],
@@ -337,6 +389,7 @@ impl Draft<'_> {
         if brokers.is_empty() {
             return wrong("an empty replica list.".to_owned());
         }
+
         let mut sorted = brokers.to_vec();
         sorted.sort_unstable();
         for (n, id) in sorted.iter().enumerate() {
@@ -347,6 +400,7 @@ impl Draft<'_> {
                 return wrong(format!("the broker {id} more than once."));
             }
         }
+
         match replication_factor {
             Some(others) if others != brokers.len() => wrong(format!(
                 "a partition with {} replica(s), but this is not consistent with previous partitions, which \

@@ -1,4 +1,4 @@
-//! DeleteTopics.
+//! DeleteTopics: removes topics, given by name or by id, from the metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,55 +12,60 @@ use crate::event::ControlEvent;
 use crate::response::{DeletedTopic, Refusal, Response};
 
 impl Draft<'_> {
-    pub(crate) fn delete_topics(&mut self, it: &DeleteTopics) -> Response {
+    /// Deletes each listed topic. A name or an id that is listed more than once gets a single error instead.
+    pub(crate) fn delete_topics(&mut self, request: &DeleteTopics) -> Response {
         if !self.config.delete_topic_enable {
             return Response::Refused(Refusal::new(
                 ErrorCode::TopicDeletionDisabled,
                 "Topic deletion is disabled.",
             ));
         }
+
         let mut by_name: BTreeMap<&str, usize> = BTreeMap::new();
         let mut by_id: BTreeMap<TopicId, usize> = BTreeMap::new();
         // Count only entries that give either a name or an id.
-        for topic in &it.topics {
+        for topic in &request.topics {
             match (&topic.name, topic.id) {
                 (Some(name), None) => *by_name.entry(name).or_default() += 1,
                 (None, Some(id)) => *by_id.entry(id).or_default() += 1,
                 (Some(_), Some(_)) | (None, None) => {}
             }
         }
+
         let mut results: Vec<DeletedTopic> = Vec::new();
-        let mut repeated = BTreeSet::new();
-        for topic in &it.topics {
-            let twice = match (&topic.name, topic.id) {
+        let mut reported = BTreeSet::new();
+        for topic in &request.topics {
+            let is_repeated = match (&topic.name, topic.id) {
                 (Some(name), None) => by_name[&**name] > 1,
                 (None, Some(id)) => by_id[&id] > 1,
                 (Some(_), Some(_)) | (None, None) => false,
             };
-            // A duplicate gets a single result.
-            if twice && !repeated.insert((&topic.name, topic.id)) {
+            if is_repeated {
+                let is_first_occurrence = reported.insert((&topic.name, topic.id));
+                if is_first_occurrence {
+                    results.push(failed(topic, duplicate(topic)));
+                }
                 continue;
             }
-            let outcome = if twice { Err(duplicate(topic)) } else { self.find(topic) };
-            let outcome = outcome.and_then(|(id, name)| {
-                self.charge_mutations(self.image.partitions_of(Some(id)).count())?;
-                Ok((id, name))
-            });
-            results.push(match outcome {
-                Ok((id, name)) => {
-                    self.put(Record::RemoveTopic { id });
-                    self.emit(ControlEvent::TopicDeleted { topic: Arc::clone(&name), topic_id: id });
-                    DeletedTopic { name: Some(name.to_string()), id: Some(id), outcome: Ok(()) }
-                }
-                Err(refusal) => {
-                    DeletedTopic { name: topic.name.clone(), id: topic.id, outcome: Err(refusal) }
-                }
-            });
+            let result = self.delete_topic(topic);
+            results.push(result.unwrap_or_else(|refusal| failed(topic, refusal)));
         }
         Response::DeletedTopics(results)
     }
 
-    fn find(&self, topic: &TopicSelector) -> Result<(TopicId, Arc<str>), Refusal> {
+    /// Deletes one topic, and charges its partitions to the client's quota.
+    fn delete_topic(&mut self, topic: &TopicSelector) -> Result<DeletedTopic, Refusal> {
+        let (id, name) = self.find_topic(topic)?;
+        let partitions = self.image.partitions_of(Some(id)).count();
+        self.charge_mutations(partitions)?;
+
+        self.put(Record::RemoveTopic { id });
+        self.emit(ControlEvent::TopicDeleted { topic: Arc::clone(&name), topic_id: id });
+        Ok(DeletedTopic { name: Some(name.to_string()), id: Some(id), outcome: Ok(()) })
+    }
+
+    /// Returns the id and the name of an existing topic. The selector must give exactly one of the two.
+    fn find_topic(&self, topic: &TopicSelector) -> Result<(TopicId, Arc<str>), Refusal> {
         match (&topic.name, topic.id) {
             (Some(_), Some(_)) => Err(Refusal::new(
                 ErrorCode::InvalidRequest,
@@ -86,6 +91,12 @@ impl Draft<'_> {
     }
 }
 
+/// The result for a topic that was not deleted. It names the topic as the request did.
+fn failed(topic: &TopicSelector, refusal: Refusal) -> DeletedTopic {
+    DeletedTopic { name: topic.name.clone(), id: topic.id, outcome: Err(refusal) }
+}
+
+/// The error for a name or an id that the request lists more than once.
 fn duplicate(topic: &TopicSelector) -> Refusal {
     let text = if topic.name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
     Refusal::new(ErrorCode::InvalidRequest, text)
