@@ -1,6 +1,10 @@
 //! Which other controllers there are, where they listen, and which are connected.
 //!
-//! The Raft thread reads this in every round. Its queue would not do, because that drops its input when it is full.
+//! The voters are *static* if they come from `controller.quorum.voters`, and *dynamic* if their endpoints are
+//! stored in the log.
+//!
+//! The Raft thread reads the address book in every round. Changes could not be sent through its queue, which
+//! drops inputs when it is full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -14,7 +18,9 @@ use parking_lot::Mutex;
 pub(crate) struct Handshake {
     /// Its highest level of `minikafka.version`.
     pub(crate) max_level: u16,
+    /// `host:port` of its controller listener.
     pub(crate) endpoint: String,
+    /// Whether its voters come from the log.
     pub(crate) dynamic_voters: bool,
 }
 
@@ -27,23 +33,31 @@ struct State {
     configured: Endpoints,
     /// The voters in the log, unless they are static.
     stored: Endpoints,
-    /// A voter whose removal is not committed may still be needed.
+    /// The last committed voters. One whose removal is not committed yet may still be needed.
     committed_voters: BTreeSet<ControllerId>,
     /// Which controller has responded at each bootstrap server.
     discovered: Endpoints,
-    /// The leader that they have named, if one is needed.
+    /// The leader that a bootstrap server has named, while this controller looks for one. At most one entry.
     discovered_leader: Endpoints,
-    /// These two last as long as their streams.
+    /// The handshake of each incoming stream. The stream owns it, so the entry is dead once that has closed.
     incoming: BTreeMap<ControllerId, Weak<Handshake>>,
+    /// The endpoint of each outgoing stream, which is owned in the same way.
     outgoing: BTreeMap<ControllerId, Weak<str>>,
 }
 
 impl State {
-    /// The endpoint of a static voter that is neither configured nor discovered is empty.
+    /// The voters and their endpoints: from the log, else from the configuration, else from discovery.
     fn voters(&self) -> Endpoints {
+        if !self.stored.is_empty() {
+            return self.stored.clone();
+        }
+        if !self.configured.is_empty() {
+            return self.configured.clone();
+        }
+
+        // The log has only the ids of static voters. One that was not discovered gets an empty endpoint.
         let discovered = |id: &ControllerId| (*id, self.discovered.get(id).cloned().unwrap_or_default());
-        let complete = [&self.stored, &self.configured].into_iter().find(|it| !it.is_empty());
-        complete.cloned().unwrap_or_else(|| self.committed_voters.iter().map(discovered).collect())
+        self.committed_voters.iter().map(discovered).collect()
     }
 
     fn is_dynamic(&self) -> bool {
@@ -55,6 +69,11 @@ impl State {
     }
 }
 
+/// Whether the stream that owns this entry is still open.
+fn is_open<T: ?Sized>(stream: &Weak<T>) -> bool {
+    stream.strong_count() > 0
+}
+
 impl AddressBook {
     pub(crate) fn new(configured: Endpoints, raft: &Raft) -> AddressBook {
         let book = AddressBook(Mutex::new(State { configured, ..State::default() }));
@@ -62,6 +81,7 @@ impl AddressBook {
         book
     }
 
+    /// Copies the latest and the committed voters from Raft.
     pub(crate) fn update_voters(&self, raft: &Raft) {
         let mut state = self.0.lock();
         state.stored = raft.latest_voters().map(|set| set.voters.endpoints().clone()).unwrap_or_default();
@@ -90,42 +110,50 @@ impl AddressBook {
 
     /// The endpoint that brokers are given for a controller. It is empty if none is known.
     pub(crate) fn endpoint(&self, id: ControllerId) -> String {
-        self.voters()
-            .remove(&id)
-            .filter(|it| !it.is_empty())
-            .or_else(|| self.connected().remove(&id))
-            .unwrap_or_default()
+        match self.voters().remove(&id) {
+            Some(endpoint) if !endpoint.is_empty() => endpoint,
+            _ => self.connected().remove(&id).unwrap_or_default(),
+        }
     }
 
-    /// The controllers to connect to. A response travels on the responder's own stream, so they include all that
-    /// have connected to this one.
+    /// The controllers to connect to, possibly with this one among them. A response travels on the
+    /// responder's own stream, so they include all that have connected to this one.
     pub(crate) fn peers(&self) -> BTreeSet<ControllerId> {
         let state = self.0.lock();
         let callers = state.incoming.keys().filter(|id| state.handshake(**id).is_some());
-        state
-            .voters()
-            .keys()
-            .chain(&state.committed_voters)
-            .chain(callers)
-            .chain(state.discovered_leader.keys())
-            .copied()
-            .collect()
+
+        let mut peers: BTreeSet<ControllerId> = state.voters().into_keys().collect();
+        peers.extend(&state.committed_voters);
+        peers.extend(callers);
+        peers.extend(state.discovered_leader.keys());
+        peers
     }
 
     /// Whether a controller has connected to this one, but cannot be reached in return.
     pub(crate) fn has_unreached_caller(&self) -> bool {
         let state = self.0.lock();
-        let is_reached = |id| state.outgoing.get(id).is_some_and(|it| it.strong_count() > 0);
-        state.incoming.iter().any(|(id, it)| it.strong_count() > 0 && !is_reached(id))
+        let is_reached = |id| state.outgoing.get(id).is_some_and(is_open);
+        state.incoming.iter().any(|(id, stream)| is_open(stream) && !is_reached(id))
     }
 
     /// The endpoints at which a controller may be, the most likely first.
     pub(crate) fn candidates(&self, id: ControllerId) -> Vec<String> {
         let state = self.0.lock();
-        let handshake = state.handshake(id).filter(|it| it.dynamic_voters || state.is_dynamic());
-        let mut candidates = Vec::from_iter(handshake.map(|it| it.endpoint.clone()));
+        let mut candidates: Vec<String> = Vec::new();
+
+        // The endpoint that the peer gives for itself is ignored if both sides have static voters.
+        if let Some(handshake) = state.handshake(id)
+            && (handshake.dynamic_voters || state.is_dynamic())
+        {
+            candidates.push(handshake.endpoint.clone());
+        }
+
         for source in [&state.stored, &state.configured, &state.discovered, &state.discovered_leader] {
-            candidates.extend(source.get(&id).filter(|it| !candidates.contains(it)).cloned());
+            if let Some(endpoint) = source.get(&id)
+                && !candidates.contains(endpoint)
+            {
+                candidates.push(endpoint.clone());
+            }
         }
         candidates
     }
@@ -138,6 +166,7 @@ impl AddressBook {
         self.0.lock().discovered_leader = leader.into_iter().collect();
     }
 
+    /// The handshake of a controller's incoming stream, or `None` if it has no open one.
     pub(crate) fn handshake(&self, id: ControllerId) -> Option<Arc<Handshake>> {
         self.0.lock().handshake(id)
     }
@@ -147,7 +176,7 @@ impl AddressBook {
     pub(crate) fn record_incoming(&self, id: ControllerId, handshake: Handshake) -> Arc<Handshake> {
         let handshake = Arc::new(handshake);
         let incoming = &mut self.0.lock().incoming;
-        incoming.retain(|_, it| it.strong_count() > 0);
+        incoming.retain(|_, stream| is_open(stream));
         incoming.insert(id, Arc::downgrade(&handshake));
         handshake
     }
@@ -157,13 +186,19 @@ impl AddressBook {
     pub(crate) fn record_outgoing(&self, id: ControllerId, endpoint: &str) -> Arc<str> {
         let endpoint = Arc::from(endpoint);
         let outgoing = &mut self.0.lock().outgoing;
-        outgoing.retain(|_, it| it.strong_count() > 0);
+        outgoing.retain(|_, stream| is_open(stream));
         outgoing.insert(id, Arc::downgrade(&endpoint));
         endpoint
     }
 
-    /// The endpoints of the outgoing streams.
+    /// The endpoints of the open outgoing streams.
     pub(crate) fn connected(&self) -> Endpoints {
-        self.0.lock().outgoing.iter().filter_map(|(id, it)| Some((*id, it.upgrade()?.to_string()))).collect()
+        let mut connected = Endpoints::new();
+        for (id, stream) in &self.0.lock().outgoing {
+            if let Some(endpoint) = stream.upgrade() {
+                connected.insert(*id, endpoint.to_string());
+            }
+        }
+        connected
     }
 }

@@ -1,4 +1,7 @@
 //! Converts admin commands and their results to and from protobuf.
+//!
+//! Brokers forward their clients' admin requests in this form. Decoding checks only the structure, and the
+//! controller's state machine validates the values.
 
 use minikafka_control::{
     AlterClientQuotas, AlterConfigs, Assignment, Command, ConfigEntry, ConfigOp, CreatePartitions,
@@ -14,7 +17,7 @@ use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::{admin_request, admin_response, config_resource};
 
-use crate::cluster_codec::{Bad, id_bytes, uuid};
+use crate::cluster_codec::{DecodeError, id_bytes, uuid};
 
 /// An admin request. Those about the quorum bypass the controller's state machine.
 #[expect(clippy::large_enum_variant, reason = "it only carries one request to its handler")]
@@ -24,36 +27,51 @@ pub(crate) enum Operation {
     ChangeVoters(wire::ChangeVoters),
 }
 
-pub(crate) fn command(it: admin_request::Command, request_id: Option<u64>) -> Result<Operation, Bad> {
+/// Decodes an admin request. `request_id` is the same in every attempt of a request, so that a retry of
+/// CreateTopics succeeds for the topics that an earlier attempt has created.
+pub(crate) fn decode_request(
+    request: admin_request::Command,
+    request_id: Option<u64>,
+) -> Result<Operation, DecodeError> {
     use admin_request::Command as Request;
-    let command = match it {
-        Request::CreateTopics(it) => match request_id {
-            Some(request_id) => Command::CreateTopicsOnce { request_id, command: create_topics(it) },
-            None => Command::CreateTopics(create_topics(it)),
+    let command = match request {
+        Request::CreateTopics(request) => match request_id {
+            Some(request_id) => {
+                Command::CreateTopicsOnce { request_id, command: decode_create_topics(request) }
+            }
+            None => Command::CreateTopics(decode_create_topics(request)),
         },
-        Request::DeleteTopics(it) => Command::DeleteTopics(delete_topics(it)?),
-        Request::CreatePartitions(it) => Command::CreatePartitions(create_partitions(it)),
-        Request::ElectLeaders(it) => Command::ElectLeaders(ElectLeaders {
-            kind: if it.unclean { ElectionKind::Unclean } else { ElectionKind::Preferred },
-            partitions: named(it.partitions, it.all),
+        Request::DeleteTopics(request) => Command::DeleteTopics(decode_delete_topics(request)?),
+        Request::CreatePartitions(request) => Command::CreatePartitions(decode_create_partitions(request)),
+        Request::ElectLeaders(request) => Command::ElectLeaders(ElectLeaders {
+            kind: if request.unclean { ElectionKind::Unclean } else { ElectionKind::Preferred },
+            partitions: decode_selection(request.partitions, request.all),
         }),
-        Request::ReassignPartitions(it) => Command::ReassignPartitions(reassign_partitions(it)?),
-        Request::ListReassignments(it) => Command::ListReassignments(named(it.partitions, it.all)),
-        Request::IncrementalAlterConfigs(it) => Command::IncrementalAlterConfigs(change_configs(it)?),
-        Request::AlterConfigs(it) => Command::AlterConfigs(replace_configs(it)?),
-        Request::UnregisterBroker(it) => Command::UnregisterBroker(BrokerId(it.broker_id)),
-        Request::UpdateFeatures(it) => Command::UpdateFeatures(update_features(it)?),
-        Request::CreateAcls(it) => Command::CreateAcls(it.acls.into_iter().map(RawAcl::from).collect()),
-        Request::DeleteAcls(it) => Command::DeleteAcls(it.filters.into_iter().map(RawAcl::from).collect()),
-        Request::AlterScramCredentials(it) => {
-            Command::AlterScramCredentials(it.changes.into_iter().map(scram_change).collect())
+        Request::ReassignPartitions(request) => Command::ReassignPartitions(decode_reassignments(request)?),
+        Request::ListReassignments(request) => {
+            Command::ListReassignments(decode_selection(request.partitions, request.all))
         }
-        Request::AlterClientQuotas(it) => Command::AlterClientQuotas(AlterClientQuotas {
-            entries: it.entries.into_iter().map(quota_alteration).collect(),
-            validate_only: it.validate_only,
+        Request::IncrementalAlterConfigs(request) => {
+            Command::IncrementalAlterConfigs(decode_incremental_alter_configs(request)?)
+        }
+        Request::AlterConfigs(request) => Command::AlterConfigs(decode_alter_configs(request)?),
+        Request::UnregisterBroker(request) => Command::UnregisterBroker(BrokerId(request.broker_id)),
+        Request::UpdateFeatures(request) => Command::UpdateFeatures(decode_update_features(request)?),
+        Request::CreateAcls(request) => {
+            Command::CreateAcls(request.acls.into_iter().map(RawAcl::from).collect())
+        }
+        Request::DeleteAcls(request) => {
+            Command::DeleteAcls(request.filters.into_iter().map(RawAcl::from).collect())
+        }
+        Request::AlterScramCredentials(request) => {
+            Command::AlterScramCredentials(request.changes.into_iter().map(decode_scram_change).collect())
+        }
+        Request::AlterClientQuotas(request) => Command::AlterClientQuotas(AlterClientQuotas {
+            entries: request.entries.into_iter().map(decode_quota_alteration).collect(),
+            validate_only: request.validate_only,
         }),
         Request::DescribeQuorum(_) => return Ok(Operation::DescribeQuorum),
-        Request::ChangeVoters(it) => return Ok(Operation::ChangeVoters(it)),
+        Request::ChangeVoters(request) => return Ok(Operation::ChangeVoters(request)),
     };
     Ok(Operation::Command(command))
 }
@@ -65,8 +83,8 @@ pub(crate) fn on_behalf_of(client: Option<wire::QuotaClient>, command: Command) 
 }
 
 /// Separates a response from its throttle time in milliseconds.
-pub(crate) fn without_throttle_time(it: Response) -> (Response, i32) {
-    match it {
+pub(crate) fn without_throttle_time(response: Response) -> (Response, i32) {
+    match response {
         Response::Throttled { time, response } => {
             (*response, i32::try_from(time.as_millis()).unwrap_or(i32::MAX))
         }
@@ -74,42 +92,45 @@ pub(crate) fn without_throttle_time(it: Response) -> (Response, i32) {
     }
 }
 
-/// Wraps an admin response in its envelope. Any other response is returned unchanged.
-pub(crate) fn response(it: Response) -> Result<admin_response::Answer, Response> {
+/// Encodes the response to an admin command. Any other response is returned as the error.
+pub(crate) fn encode_response(response: Response) -> Result<admin_response::Answer, Response> {
     use admin_response::Answer as Reply;
     let outcomes = |outcomes: Vec<wire::Outcome>| Reply::Outcomes(wire::Outcomes { outcomes });
-    Ok(match it {
-        Response::CreatedTopics(topics) => {
-            Reply::CreatedTopics(wire::CreatedTopics { topics: topics.into_iter().map(created).collect() })
-        }
-        Response::DeletedTopics(topics) => {
-            Reply::DeletedTopics(wire::DeletedTopics { topics: topics.into_iter().map(deleted).collect() })
-        }
-        Response::CreatedPartitions(topics) => {
-            Reply::TopicOutcomes(wire::TopicOutcomes { topics: topics.into_iter().map(grown).collect() })
-        }
+
+    Ok(match response {
+        Response::CreatedTopics(topics) => Reply::CreatedTopics(wire::CreatedTopics {
+            topics: topics.into_iter().map(encode_created_topic).collect(),
+        }),
+        Response::DeletedTopics(topics) => Reply::DeletedTopics(wire::DeletedTopics {
+            topics: topics.into_iter().map(encode_deleted_topic).collect(),
+        }),
+        Response::CreatedPartitions(topics) => Reply::TopicOutcomes(wire::TopicOutcomes {
+            topics: topics.into_iter().map(encode_topic_result).collect(),
+        }),
         Response::Elected(partitions) => Reply::PartitionOutcomes(wire::PartitionOutcomes {
-            partitions: partitions.into_iter().map(elected).collect(),
+            partitions: partitions.into_iter().map(encode_election).collect(),
         }),
         Response::Reassigned(partitions) => {
-            outcomes(partitions.into_iter().map(|it| outcome(it.outcome)).collect())
+            outcomes(partitions.into_iter().map(|result| encode_outcome(result.outcome)).collect())
         }
         Response::Reassignments(partitions) => {
-            let partitions = partitions.into_iter().map(ongoing).collect();
+            let partitions = partitions.into_iter().map(encode_reassignment).collect();
             Reply::Reassignments(wire::Reassignments { partitions })
         }
         Response::AlteredConfigs(resources) => {
-            outcomes(resources.into_iter().map(|it| outcome(it.outcome)).collect())
+            outcomes(resources.into_iter().map(|result| encode_outcome(result.outcome)).collect())
         }
         Response::Unregistered | Response::ChangedVoters | Response::UpdatedFeatures(_) => {
             outcomes(Vec::new())
         }
         Response::CreatedAcls(results)
         | Response::AlteredScramCredentials(results)
-        | Response::AlteredClientQuotas(results) => outcomes(results.into_iter().map(outcome).collect()),
-        Response::DeletedAcls(filters) => {
-            Reply::DeletedAcls(wire::DeletedAcls { filters: filters.into_iter().map(deleted_acls).collect() })
+        | Response::AlteredClientQuotas(results) => {
+            outcomes(results.into_iter().map(encode_outcome).collect())
         }
+        Response::DeletedAcls(filters) => Reply::DeletedAcls(wire::DeletedAcls {
+            filters: filters.into_iter().map(encode_deleted_acls).collect(),
+        }),
         other @ (Response::Refused(_)
         | Response::Throttled { .. }
         | Response::Registered(_)
@@ -120,67 +141,67 @@ pub(crate) fn response(it: Response) -> Result<admin_response::Answer, Response>
     })
 }
 
-fn outcome(it: Result<(), Refusal>) -> wire::Outcome {
-    let (error_code, message) = coded(it);
-    wire::Outcome { error_code, message }
-}
-
-fn coded(it: Result<(), Refusal>) -> (i32, Option<String>) {
-    match it {
-        Ok(()) => (ErrorCode::None.code().into(), None),
-        Err(refusal) => (refusal.code.code().into(), refusal.message),
+fn encode_outcome(outcome: Result<(), Refusal>) -> wire::Outcome {
+    match outcome {
+        Ok(()) => wire::Outcome { error_code: ErrorCode::None.code().into(), message: None },
+        Err(refusal) => wire::Outcome { error_code: refusal.code.code().into(), message: refusal.message },
     }
 }
 
-fn ids(brokers: Vec<i32>) -> Vec<BrokerId> {
+fn decode_brokers(brokers: Vec<i32>) -> Vec<BrokerId> {
     brokers.into_iter().map(BrokerId).collect()
 }
 
-fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
+fn encode_brokers(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|id| id.0).collect()
 }
 
-fn name(it: wire::PartitionName) -> PartitionName {
-    PartitionName { topic: it.topic, partition: PartitionIndex(it.partition) }
+fn decode_partition_name(name: wire::PartitionName) -> PartitionName {
+    PartitionName { topic: name.topic, partition: PartitionIndex(name.partition) }
 }
 
-fn named(partitions: Vec<wire::PartitionName>, all: bool) -> Option<Vec<PartitionName>> {
-    (!all).then(|| partitions.into_iter().map(name).collect())
+/// The partitions to which a command applies. `None` stands for all of them.
+fn decode_selection(partitions: Vec<wire::PartitionName>, all: bool) -> Option<Vec<PartitionName>> {
+    if all { None } else { Some(partitions.into_iter().map(decode_partition_name).collect()) }
 }
 
-/// -1 selects the default. The controller validates other values.
+/// Returns `None` for -1, which selects the default. The controller validates other values.
 fn unless_default(count: i32) -> Option<i32> {
-    (count != -1).then_some(count)
+    if count == -1 { None } else { Some(count) }
 }
 
-fn create_topics(it: wire::CreateTopics) -> CreateTopics {
-    let topic = |topic: wire::CreateTopic| NewTopic {
+fn decode_create_topics(request: wire::CreateTopics) -> CreateTopics {
+    let topics = request.topics.into_iter().map(decode_new_topic).collect();
+    CreateTopics { topics, validate_only: request.validate_only }
+}
+
+fn decode_new_topic(topic: wire::CreateTopic) -> NewTopic {
+    let assignments = topic.assignments.into_iter().map(|assignment| Assignment {
+        partition: PartitionIndex(assignment.partition),
+        brokers: decode_brokers(assignment.brokers),
+    });
+    NewTopic {
         name: topic.name,
         partitions: unless_default(topic.partitions),
         replication_factor: unless_default(topic.replication_factor),
-        assignments: topic
-            .assignments
-            .into_iter()
-            .map(|it| Assignment { partition: PartitionIndex(it.partition), brokers: ids(it.brokers) })
-            .collect(),
-        configs: topic.configs.into_iter().map(|it| (it.name, it.value)).collect(),
-    };
-    CreateTopics { topics: it.topics.into_iter().map(topic).collect(), validate_only: it.validate_only }
+        assignments: assignments.collect(),
+        configs: topic.configs.into_iter().map(|config| (config.name, config.value)).collect(),
+    }
 }
 
-fn created(it: CreatedTopic) -> wire::CreatedTopic {
-    match it.outcome {
+fn encode_created_topic(topic: CreatedTopic) -> wire::CreatedTopic {
+    match topic.outcome {
         Ok(metadata) => wire::CreatedTopic {
-            name: it.name,
+            name: topic.name,
             topic_id: id_bytes(metadata.id.0),
             error_code: ErrorCode::None.code().into(),
             message: None,
             partitions: metadata.partitions,
             replication_factor: metadata.replication_factor,
-            configs: metadata.configs.into_iter().map(config_entry).collect(),
+            configs: metadata.configs.into_iter().map(encode_config_entry).collect(),
         },
         Err(refusal) => wire::CreatedTopic {
-            name: it.name,
+            name: topic.name,
             error_code: refusal.code.code().into(),
             message: refusal.message,
             partitions: -1,
@@ -190,145 +211,179 @@ fn created(it: CreatedTopic) -> wire::CreatedTopic {
     }
 }
 
-fn config_entry(it: ConfigEntry) -> wire::ConfigEntry {
+fn encode_config_entry(entry: ConfigEntry) -> wire::ConfigEntry {
     wire::ConfigEntry {
-        name: it.name,
-        value: it.value,
-        read_only: it.read_only,
-        source: i32::from(it.source.code()),
-        sensitive: it.sensitive,
+        name: entry.name,
+        value: entry.value,
+        read_only: entry.read_only,
+        source: i32::from(entry.source.code()),
+        sensitive: entry.sensitive,
     }
 }
 
-fn delete_topics(it: wire::DeleteTopics) -> Result<DeleteTopics, Bad> {
-    let topic = |topic: wire::DeleteTopic| {
-        let id = topic.topic_id.map(|id| uuid(&id, "topic_id").map(TopicId)).transpose()?;
+fn decode_delete_topics(request: wire::DeleteTopics) -> Result<DeleteTopics, DecodeError> {
+    let decode_topic = |topic: wire::DeleteTopic| {
+        let id = match topic.topic_id {
+            Some(bytes) => Some(TopicId(uuid(&bytes, "topic_id")?)),
+            None => None,
+        };
         Ok(TopicSelector { name: topic.name, id })
     };
-    Ok(DeleteTopics { topics: it.topics.into_iter().map(topic).collect::<Result<_, Bad>>()? })
+
+    let topics = request.topics.into_iter().map(decode_topic).collect::<Result<_, DecodeError>>()?;
+    Ok(DeleteTopics { topics })
 }
 
-fn deleted(it: DeletedTopic) -> wire::DeletedTopic {
-    let (error_code, message) = coded(it.outcome);
-    let topic_id = id_bytes(it.id.map_or(Uuid::ZERO, |id| id.0));
-    wire::DeletedTopic { name: it.name, topic_id, error_code, message }
+fn encode_deleted_topic(topic: DeletedTopic) -> wire::DeletedTopic {
+    let wire::Outcome { error_code, message } = encode_outcome(topic.outcome);
+    let topic_id = id_bytes(topic.id.map_or(Uuid::ZERO, |id| id.0));
+    wire::DeletedTopic { name: topic.name, topic_id, error_code, message }
 }
 
-fn create_partitions(it: wire::CreatePartitions) -> CreatePartitions {
-    let topic = |it: wire::NewPartitions| NewPartitions {
-        topic: it.topic,
-        count: it.count,
-        assignments: it.assigned.then(|| it.assignments.into_iter().map(|it| ids(it.brokers)).collect()),
+fn decode_create_partitions(request: wire::CreatePartitions) -> CreatePartitions {
+    let topics = request.topics.into_iter().map(decode_new_partitions).collect();
+    CreatePartitions { topics, validate_only: request.validate_only }
+}
+
+fn decode_new_partitions(partitions: wire::NewPartitions) -> NewPartitions {
+    // Protobuf cannot tell an empty list from an absent one, so a flag says whether the client gave a list.
+    let assignments = if partitions.assigned {
+        Some(partitions.assignments.into_iter().map(|replicas| decode_brokers(replicas.brokers)).collect())
+    } else {
+        None
     };
-    CreatePartitions { topics: it.topics.into_iter().map(topic).collect(), validate_only: it.validate_only }
+    NewPartitions { topic: partitions.topic, count: partitions.count, assignments }
 }
 
-fn grown(it: TopicResult) -> wire::TopicOutcome {
-    wire::TopicOutcome { topic: it.name, outcome: Some(outcome(it.outcome)) }
+fn encode_topic_result(topic: TopicResult) -> wire::TopicOutcome {
+    wire::TopicOutcome { topic: topic.name, outcome: Some(encode_outcome(topic.outcome)) }
 }
 
-fn elected(it: ElectedPartition) -> wire::PartitionOutcome {
-    let outcome = Some(outcome(it.outcome));
-    wire::PartitionOutcome { topic: it.at.topic, partition: it.at.partition.0, outcome }
+fn encode_election(election: ElectedPartition) -> wire::PartitionOutcome {
+    let outcome = Some(encode_outcome(election.outcome));
+    wire::PartitionOutcome { topic: election.at.topic, partition: election.at.partition.0, outcome }
 }
 
-fn reassign_partitions(it: wire::ReassignPartitions) -> Result<ReassignPartitions, Bad> {
-    let item = |it: wire::Reassignment| {
-        let at = it.at.ok_or("the reassignment has no partition")?;
-        Ok(Reassignment { at: name(at), replicas: it.replicas.map(|it| ids(it.brokers)) })
+fn decode_reassignments(request: wire::ReassignPartitions) -> Result<ReassignPartitions, DecodeError> {
+    let decode = |reassignment: wire::Reassignment| {
+        let partition = reassignment.at.ok_or("the reassignment has no partition")?;
+        let replicas = reassignment.replicas.map(|replicas| decode_brokers(replicas.brokers));
+        Ok(Reassignment { at: decode_partition_name(partition), replicas })
     };
+
     Ok(ReassignPartitions {
-        partitions: it.partitions.into_iter().map(item).collect::<Result<_, Bad>>()?,
-        allow_replication_factor_change: it.allow_replication_factor_change,
+        partitions: request.partitions.into_iter().map(decode).collect::<Result<_, DecodeError>>()?,
+        allow_replication_factor_change: request.allow_replication_factor_change,
     })
 }
 
-fn ongoing(it: OngoingReassignment) -> wire::OngoingReassignment {
+fn encode_reassignment(ongoing: OngoingReassignment) -> wire::OngoingReassignment {
     wire::OngoingReassignment {
-        topic: it.topic,
-        partition: it.partition.0,
-        replicas: numbers(&it.replicas),
-        adding: numbers(&it.adding),
-        removing: numbers(&it.removing),
+        topic: ongoing.topic,
+        partition: ongoing.partition.0,
+        replicas: encode_brokers(&ongoing.replicas),
+        adding: encode_brokers(&ongoing.adding),
+        removing: encode_brokers(&ongoing.removing),
     }
 }
 
-fn resource(it: Option<wire::ConfigResource>) -> Result<NamedResource, Bad> {
-    Ok(match it.and_then(|it| it.of).ok_or("the config change has no resource")? {
+fn decode_resource(resource: Option<wire::ConfigResource>) -> Result<NamedResource, DecodeError> {
+    let owner = resource.and_then(|resource| resource.of).ok_or("the config change has no resource")?;
+    Ok(match owner {
         config_resource::Of::Topic(name) => NamedResource::Topic(name),
         config_resource::Of::Broker(id) => NamedResource::Broker(BrokerId(id)),
         config_resource::Of::AllBrokers(_) => NamedResource::ClusterDefault,
     })
 }
 
-fn change_configs(it: wire::IncrementalAlterConfigs) -> Result<IncrementalAlterConfigs, Bad> {
-    let change = |it: wire::ConfigChange| {
-        let (operation, value) = (it.operation(), it.value);
-        let operation = match operation {
-            wire::ConfigOperation::Set => ConfigOp::Set(value),
-            wire::ConfigOperation::Delete => ConfigOp::Delete,
-            wire::ConfigOperation::Append => ConfigOp::Append(value),
-            wire::ConfigOperation::Subtract => ConfigOp::Subtract(value),
-        };
-        (it.key, operation)
+fn decode_incremental_alter_configs(
+    request: wire::IncrementalAlterConfigs,
+) -> Result<IncrementalAlterConfigs, DecodeError> {
+    let decode = |changed: wire::ChangedResource| {
+        let resource = decode_resource(changed.resource)?;
+        let changes = changed.changes.into_iter().map(decode_config_change).collect();
+        Ok((resource, changes))
     };
-    let changed = |it: wire::ChangedResource| {
-        Ok((resource(it.resource)?, it.changes.into_iter().map(change).collect()))
-    };
+
     Ok(IncrementalAlterConfigs {
-        resources: it.resources.into_iter().map(changed).collect::<Result<_, Bad>>()?,
-        validate_only: it.validate_only,
+        resources: request.resources.into_iter().map(decode).collect::<Result<_, DecodeError>>()?,
+        validate_only: request.validate_only,
     })
 }
 
-fn replace_configs(it: wire::AlterConfigs) -> Result<AlterConfigs, Bad> {
-    let replaced = |it: wire::ReplacedResource| {
-        Ok((resource(it.resource)?, it.values.into_iter().map(|it| (it.name, it.value)).collect()))
+/// Returns the config key and the operation on it.
+fn decode_config_change(change: wire::ConfigChange) -> (String, ConfigOp) {
+    let operation = match change.operation() {
+        wire::ConfigOperation::Set => ConfigOp::Set(change.value),
+        wire::ConfigOperation::Delete => ConfigOp::Delete,
+        wire::ConfigOperation::Append => ConfigOp::Append(change.value),
+        wire::ConfigOperation::Subtract => ConfigOp::Subtract(change.value),
     };
+    (change.key, operation)
+}
+
+fn decode_alter_configs(request: wire::AlterConfigs) -> Result<AlterConfigs, DecodeError> {
+    let decode = |replaced: wire::ReplacedResource| {
+        let resource = decode_resource(replaced.resource)?;
+        let values = replaced.values.into_iter().map(|config| (config.name, config.value)).collect();
+        Ok((resource, values))
+    };
+
     Ok(AlterConfigs {
-        resources: it.resources.into_iter().map(replaced).collect::<Result<_, Bad>>()?,
-        validate_only: it.validate_only,
+        resources: request.resources.into_iter().map(decode).collect::<Result<_, DecodeError>>()?,
+        validate_only: request.validate_only,
     })
 }
 
-fn update_features(it: wire::UpdateFeatures) -> Result<UpdateFeatures, Bad> {
-    let update = |it: wire::FeatureUpdate| {
-        let kind = match it.upgrade_type {
+fn decode_update_features(request: wire::UpdateFeatures) -> Result<UpdateFeatures, DecodeError> {
+    let decode = |update: wire::FeatureUpdate| {
+        // The numbers are those of Kafka's UpdateFeatures request.
+        let kind = match update.upgrade_type {
             1 => UpgradeType::Upgrade,
             2 => UpgradeType::SafeDowngrade,
             3 => UpgradeType::UnsafeDowngrade,
             _ => UpgradeType::Unknown,
         };
-        let level = i16::try_from(it.level).map_err(|_| format!("the level {} is none", it.level))?;
-        Ok(FeatureUpdate { name: it.feature, level, kind })
+        let level = i16::try_from(update.level).map_err(|_| format!("the level {} is none", update.level))?;
+        Ok(FeatureUpdate { name: update.feature, level, kind })
     };
+
     Ok(UpdateFeatures {
-        updates: it.updates.into_iter().map(update).collect::<Result<_, Bad>>()?,
-        validate_only: it.validate_only,
+        updates: request.updates.into_iter().map(decode).collect::<Result<_, DecodeError>>()?,
+        validate_only: request.validate_only,
     })
 }
 
-fn deleted_acls(it: Result<Vec<Acl>, Refusal>) -> wire::AclFilterOutcome {
-    let deleted = it.iter().flatten().map(|acl| RawAcl::from(AclFilter::from(acl.clone())).into()).collect();
-    wire::AclFilterOutcome { deleted, outcome: Some(outcome(it.map(drop))) }
+/// Encodes the result of one DeleteAcls filter: the ACLs that it has deleted, or its error.
+fn encode_deleted_acls(result: Result<Vec<Acl>, Refusal>) -> wire::AclFilterOutcome {
+    match result {
+        Ok(acls) => wire::AclFilterOutcome {
+            deleted: acls.into_iter().map(|acl| RawAcl::from(AclFilter::from(acl)).into()).collect(),
+            outcome: Some(encode_outcome(Ok(()))),
+        },
+        Err(refusal) => {
+            wire::AclFilterOutcome { deleted: Vec::new(), outcome: Some(encode_outcome(Err(refusal))) }
+        }
+    }
 }
 
-fn scram_change(it: wire::ScramChange) -> ScramChange {
+/// An unknown mechanism becomes `None`. A change without a credential is a deletion.
+fn decode_scram_change(change: wire::ScramChange) -> ScramChange {
     ScramChange {
-        user: it.user,
-        mechanism: i8::try_from(it.mechanism).ok().and_then(ScramMechanism::from_code),
-        credential: it.credential.map(|it| ScramCredential {
-            salt: it.salt.into(),
-            stored_key: it.stored_key.into(),
-            server_key: it.server_key.into(),
-            iterations: it.iterations,
+        user: change.user,
+        mechanism: i8::try_from(change.mechanism).ok().and_then(ScramMechanism::from_code),
+        credential: change.credential.map(|credential| ScramCredential {
+            salt: credential.salt.into(),
+            stored_key: credential.stored_key.into(),
+            server_key: credential.server_key.into(),
+            iterations: credential.iterations,
         }),
     }
 }
 
-fn quota_alteration(it: wire::QuotaAlteration) -> QuotaAlteration {
+fn decode_quota_alteration(alteration: wire::QuotaAlteration) -> QuotaAlteration {
     QuotaAlteration {
-        entity: it.entity.into_iter().map(|it| (it.entity_type, it.name)).collect(),
-        ops: it.ops.into_iter().map(|it| (it.key, it.value.map(QuotaValue))).collect(),
+        entity: alteration.entity.into_iter().map(|part| (part.entity_type, part.name)).collect(),
+        ops: alteration.ops.into_iter().map(|op| (op.key, op.value.map(QuotaValue))).collect(),
     }
 }

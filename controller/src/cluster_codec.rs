@@ -12,11 +12,12 @@ use minikafka_model::{
 use minikafka_proto::cluster as wire;
 
 /// The reason a request could not be decoded.
-pub(crate) type Bad = String;
+pub(crate) type DecodeError = String;
 
-pub(crate) fn uuid(bytes: &[u8], what: &str) -> Result<Uuid, Bad> {
+/// Decodes a UUID. `field` names it in the error.
+pub(crate) fn uuid(bytes: &[u8], field: &str) -> Result<Uuid, DecodeError> {
     let sixteen: [u8; 16] =
-        bytes.try_into().map_err(|_| format!("{what} has {} bytes, expected 16", bytes.len()))?;
+        bytes.try_into().map_err(|_| format!("{field} has {} bytes, expected 16", bytes.len()))?;
     Ok(Uuid::from_bytes(sixteen))
 }
 
@@ -24,98 +25,114 @@ pub(crate) fn id_bytes(id: Uuid) -> bytes::Bytes {
     bytes::Bytes::copy_from_slice(&id.to_bytes())
 }
 
-/// The directory a caller names.
-pub(crate) fn directory(bytes: &[u8]) -> Result<DirectoryId, Bad> {
+/// Decodes a `directory_id` field.
+pub(crate) fn directory(bytes: &[u8]) -> Result<DirectoryId, DecodeError> {
     uuid(bytes, "directory_id").map(DirectoryId)
 }
 
-fn partition(topic_id: &[u8], index: i32) -> Result<TopicPartition, Bad> {
+fn partition(topic_id: &[u8], index: i32) -> Result<TopicPartition, DecodeError> {
     Ok(TopicPartition { topic: TopicId(uuid(topic_id, "topic_id")?), partition: PartitionIndex(index) })
 }
 
+/// The highest level of `minikafka.version` that the caller supports, or 0 without a caller.
 fn max_level(caller: Option<&wire::Caller>) -> u16 {
     caller.map_or(0, |caller| u16::try_from(caller.max_feature_level).unwrap_or(u16::MAX))
 }
 
-pub(crate) fn register_broker(
+pub(crate) fn decode_registration(
     broker: BrokerId,
     cluster: &ClusterId,
-    it: wire::RegisterBrokerRequest,
-) -> Result<RegisterBroker, Bad> {
-    let listeners = it
-        .listeners
-        .into_iter()
-        .map(|listener| {
-            let port = u16::try_from(listener.port)
-                .map_err(|_| format!("listener {} has the invalid port {}", listener.name, listener.port))?;
-            let (name, host) = (listener.name, listener.host);
-            Ok(Listener { name, host, port, security_protocol: listener.security_protocol })
-        })
-        .collect::<Result<_, Bad>>()?;
-    let dirs = it.log_dirs.iter().map(|dir| uuid(dir, "log_dirs").map(DirectoryId));
+    request: wire::RegisterBrokerRequest,
+) -> Result<RegisterBroker, DecodeError> {
+    let listeners = request.listeners.into_iter().map(decode_listener).collect::<Result<_, DecodeError>>()?;
+    let dirs = request.log_dirs.iter().map(|dir| uuid(dir, "log_dirs").map(DirectoryId));
+
     Ok(RegisterBroker {
         broker,
         cluster: cluster.clone(),
-        incarnation: IncarnationId(uuid(&it.incarnation_id, "incarnation_id")?),
+        incarnation: IncarnationId(uuid(&request.incarnation_id, "incarnation_id")?),
         listeners,
-        rack: it.rack,
-        log_dirs: dirs.collect::<Result<_, Bad>>()?,
-        previous_epoch: it.previous_broker_epoch.map(BrokerEpoch),
-        is_forced: it.forced,
-        history: it.history.map(Into::into),
-        max_level: max_level(it.caller.as_ref()),
+        rack: request.rack,
+        log_dirs: dirs.collect::<Result<_, DecodeError>>()?,
+        previous_epoch: request.previous_broker_epoch.map(BrokerEpoch),
+        is_forced: request.forced,
+        history: request.history.map(Into::into),
+        max_level: max_level(request.caller.as_ref()),
     })
 }
 
-pub(crate) fn heartbeat(broker: BrokerId, it: &wire::HeartbeatRequest) -> Result<Heartbeat, Bad> {
-    let dirs = it.offline_log_dirs.iter().map(|dir| uuid(dir, "offline_log_dirs").map(DirectoryId));
-    let hung = it.hung_replicas.iter().map(|it| partition(&it.topic_id, it.partition));
-    Ok(Heartbeat {
-        from: BrokerIdentity { broker, epoch: BrokerEpoch(it.broker_epoch) },
-        metadata_offset: (it.metadata_offset >= 0).then_some(MetadataOffset(it.metadata_offset)),
-        want_fence: it.want_fence,
-        want_shut_down: it.want_shutdown,
-        offline_log_dirs: dirs.collect::<Result<_, Bad>>()?,
-        cannot_append: it.cannot_append,
-        statically_cordoned: it.statically_cordoned,
-        hung_replicas: hung.collect::<Result<_, Bad>>()?,
-        hangs_seen_after: it.hangs_seen_after.map(Into::into),
-        probed_after: it.probed_after.map(Into::into),
-        ignores_case: it.ignores_case,
-        max_level: max_level(it.caller.as_ref()),
+fn decode_listener(listener: wire::Listener) -> Result<Listener, DecodeError> {
+    let port = u16::try_from(listener.port)
+        .map_err(|_| format!("listener {} has the invalid port {}", listener.name, listener.port))?;
+    Ok(Listener {
+        name: listener.name,
+        host: listener.host,
+        port,
+        security_protocol: listener.security_protocol,
     })
 }
 
-pub(crate) fn alter_partition(
+/// The last metadata entry that the broker has applied. It sends a negative offset if there is none.
+pub(crate) fn applied_offset(request: &wire::HeartbeatRequest) -> Option<MetadataOffset> {
+    if request.metadata_offset < 0 { None } else { Some(MetadataOffset(request.metadata_offset)) }
+}
+
+pub(crate) fn decode_heartbeat(
     broker: BrokerId,
-    it: wire::AlterPartitionRequest,
-) -> Result<AlterPartition, Bad> {
-    let item = |item: wire::AlterPartitionItem| {
-        let member = |member: wire::IsrMember| IsrMember {
-            broker: BrokerId(member.broker_id),
-            epoch: member.broker_epoch.map(BrokerEpoch),
-        };
-        Ok(NewIsr {
-            at: partition(&item.topic_id, item.partition)?,
-            leader_epoch: LeaderEpoch(item.leader_epoch),
-            partition_epoch: PartitionEpoch(item.partition_epoch),
-            isr: item.new_isr.into_iter().map(member).collect(),
-            recovering: item.recovering,
-        })
-    };
-    Ok(AlterPartition {
-        from: BrokerIdentity { broker, epoch: BrokerEpoch(it.broker_epoch) },
-        items: it.items.into_iter().map(item).collect::<Result<_, Bad>>()?,
+    request: &wire::HeartbeatRequest,
+) -> Result<Heartbeat, DecodeError> {
+    let dirs = request.offline_log_dirs.iter().map(|dir| uuid(dir, "offline_log_dirs").map(DirectoryId));
+    let hung = request.hung_replicas.iter().map(|replica| partition(&replica.topic_id, replica.partition));
+
+    Ok(Heartbeat {
+        from: BrokerIdentity { broker, epoch: BrokerEpoch(request.broker_epoch) },
+        metadata_offset: applied_offset(request),
+        want_fence: request.want_fence,
+        want_shut_down: request.want_shutdown,
+        offline_log_dirs: dirs.collect::<Result<_, DecodeError>>()?,
+        cannot_append: request.cannot_append,
+        statically_cordoned: request.statically_cordoned,
+        hung_replicas: hung.collect::<Result<_, DecodeError>>()?,
+        hangs_seen_after: request.hangs_seen_after.map(Into::into),
+        probed_after: request.probed_after.map(Into::into),
+        ignores_case: request.ignores_case,
+        max_level: max_level(request.caller.as_ref()),
     })
 }
 
-pub(crate) fn altered(it: AlteredPartition) -> wire::AlterPartitionResult {
+pub(crate) fn decode_alter_partition(
+    broker: BrokerId,
+    request: wire::AlterPartitionRequest,
+) -> Result<AlterPartition, DecodeError> {
+    Ok(AlterPartition {
+        from: BrokerIdentity { broker, epoch: BrokerEpoch(request.broker_epoch) },
+        items: request.items.into_iter().map(decode_new_isr).collect::<Result<_, DecodeError>>()?,
+    })
+}
+
+fn decode_new_isr(item: wire::AlterPartitionItem) -> Result<NewIsr, DecodeError> {
+    let member = |member: wire::IsrMember| IsrMember {
+        broker: BrokerId(member.broker_id),
+        epoch: member.broker_epoch.map(BrokerEpoch),
+    };
+    Ok(NewIsr {
+        at: partition(&item.topic_id, item.partition)?,
+        leader_epoch: LeaderEpoch(item.leader_epoch),
+        partition_epoch: PartitionEpoch(item.partition_epoch),
+        isr: item.new_isr.into_iter().map(member).collect(),
+        recovering: item.recovering,
+    })
+}
+
+/// Encodes the partition's state after an ISR change, or only the error code if the change has failed.
+pub(crate) fn encode_altered_partition(altered: AlteredPartition) -> wire::AlterPartitionResult {
     let mut result = wire::AlterPartitionResult {
-        topic_id: id_bytes(it.at.topic.0),
-        partition: it.at.partition.0,
+        topic_id: id_bytes(altered.at.topic.0),
+        partition: altered.at.partition.0,
         ..wire::AlterPartitionResult::default()
     };
-    match it.outcome {
+
+    match altered.outcome {
         Ok(state) => {
             result.leader = state.leader.map(|id| id.0);
             result.leader_epoch = state.leader_epoch.0;

@@ -1,5 +1,8 @@
 //! The gRPC service for brokers (`cluster.proto`). Commands are queued for the Raft thread; reads of
 //! published state are served directly.
+//!
+//! The RPC handlers are at the end of the file. They report a refusal as a Kafka error code in the response's
+//! `status`, and fail with a gRPC error only for an injected fault.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,15 +32,15 @@ use crate::feed_stream;
 use crate::shared::{Contact, Reply, Shared, Work, WorkQueue};
 
 /// The timeout of a command whose caller sets none.
-const DEFAULT_WAIT: Duration = Duration::from_secs(5);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The upper bound on a command's timeout.
-const LONGEST_WAIT: Duration = Duration::from_secs(300);
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long an admin response waits for brokers to apply the change: about 100 times the usual delay.
-const KNOWN_WITHIN: Duration = Duration::from_millis(500);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a waiting command checks that the Raft thread still runs.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Pieces of the feed that wait to be sent to one broker.
-const FEED_QUEUE: usize = 16;
+/// The most metadata chunks that wait to be sent to one broker.
+const FEED_QUEUE_CAPACITY: usize = 16;
 
 /// Serves requests from brokers.
 #[derive(Debug, Clone)]
@@ -53,6 +56,7 @@ struct Caller {
     directory: DirectoryId,
 }
 
+/// The status of a request that has failed.
 type Refused = wire::Status;
 
 impl ClusterService {
@@ -74,16 +78,19 @@ impl ClusterService {
         }
     }
 
-    fn fine(&self) -> Option<wire::Status> {
+    fn ok_status(&self) -> Option<wire::Status> {
         Some(self.status(ErrorCode::None, ""))
     }
 
-    fn welcome(&self, caller: Option<&wire::Caller>) -> Result<Caller, Refused> {
-        self.welcome_as(Claimant::Node, caller)
+    fn check_caller(&self, caller: Option<&wire::Caller>) -> Result<Caller, Refused> {
+        self.check_caller_as(Claimant::Node, caller)
     }
 
-    /// The handshake: level, cluster, founding, ids. A refusal names both sides.
-    fn welcome_as(
+    /// Checks that the caller has this controller's protocol level, cluster id and founding. The founding
+    /// tells apart two clusters that were started with the same id. A refusal names both sides.
+    ///
+    /// `claimant` says as what kind of node a caller of another founding is recorded.
+    fn check_caller_as(
         &self,
         claimant: fn(i32) -> Claimant,
         caller: Option<&wire::Caller>,
@@ -93,6 +100,7 @@ impl ClusterService {
             return Err(self.status(ErrorCode::InvalidRequest, "the request does not identify its caller"));
         };
         let them = caller.node_id;
+
         if caller.protocol_level != PROTOCOL_LEVEL {
             let text = format!(
                 "node {them} speaks protocol level {}, controller {us} speaks {PROTOCOL_LEVEL}",
@@ -117,41 +125,46 @@ impl ClusterService {
             ..wire::Status::default()
         })?;
         if founding.is_some() && self.shared.identity.founding().is_none() {
-            // It may be about to found a second cluster, which would then handle the request.
+            // This controller is empty. It may be about to found a second cluster, which would then handle
+            // the request.
             return Err(self.status(
                 ErrorCode::NotController,
                 format!("controller {us} has no metadata yet; {NOT_EXECUTED}"),
             ));
         }
 
-        let directory = codec::directory(&caller.directory_id).map_err(|bad| self.bad(&bad))?;
+        let directory =
+            codec::directory(&caller.directory_id).map_err(|reason| self.invalid_request(&reason))?;
         Ok(Caller { broker: BrokerId(them), directory })
     }
 
-    fn bad(&self, what: &str) -> Refused {
-        self.status(ErrorCode::InvalidRequest, what)
+    fn invalid_request(&self, reason: &str) -> Refused {
+        self.status(ErrorCode::InvalidRequest, reason)
     }
 
     /// Sends a command to the engine and waits for its response.
-    async fn ask(&self, command: Command, wait: Duration) -> Result<ControlResponse, Refused> {
-        self.submit(wait, |deadline, reply| {
+    async fn execute(&self, command: Command, timeout: Duration) -> Result<ControlResponse, Refused> {
+        self.submit(timeout, |deadline, reply| {
             Work::Command(minikafka_quorum::Request { command, deadline, reply })
         })
         .await
     }
 
+    /// Queues what `work` builds from a deadline and a reply channel, and waits for the outcome. The Raft
+    /// thread enforces the deadline. The wait also ends if that thread stalls and there are other voters.
     async fn submit(
         &self,
-        wait: Duration,
+        timeout: Duration,
         work: impl FnOnce(Mono, Reply) -> Work,
     ) -> Result<ControlResponse, Refused> {
         if self.shared.may_be_left_behind() {
             return Err(self.stalled(NOT_EXECUTED));
         }
 
-        let deadline = self.shared.clock.mono().after(wait.min(LONGEST_WAIT));
+        let deadline = self.shared.clock.mono().after(timeout.min(MAX_TIMEOUT));
         let (reply, responded) = oneshot::channel();
-        if !self.queue.put(work(deadline, reply)) {
+        let is_queued = self.queue.try_send(work(deadline, reply));
+        if !is_queued {
             let text = "the controller is overloaded or shutting down; nothing was done";
             return Err(self.status(ErrorCode::RequestTimedOut, text));
         }
@@ -159,7 +172,7 @@ impl ClusterService {
         let outcome = tokio::select! {
             biased;
             outcome = responded => outcome,
-            () = self.left_behind() => return Err(self.stalled("the outcome is unknown")),
+            () = self.wait_for_stall() => return Err(self.stalled("the outcome is unknown")),
         };
         match outcome {
             Ok(Ok(ControlResponse::Refused(refusal))) => {
@@ -172,27 +185,33 @@ impl ClusterService {
         }
     }
 
-    async fn left_behind(&self) {
+    /// Completes once the Raft thread is stalled, so that the other voters may have elected a new leader.
+    async fn wait_for_stall(&self) {
         while !self.shared.may_be_left_behind() {
             tokio::time::sleep(STALL_CHECK_INTERVAL).await;
         }
     }
 
-    /// Sends a broker on to the next controller.
+    /// The refusal of a stalled controller. NOT_CONTROLLER makes the broker try the next one.
     fn stalled(&self, outcome: &str) -> Refused {
         self.status(ErrorCode::NotController, format!("controller {} is stalled; {outcome}", self.shared.id))
     }
 
-    /// The faults of the lab, on the way in.
-    async fn pass(&self, kind: FaultKind, broker: BrokerId, direction: Direction) -> Result<(), Status> {
+    /// Applies injected faults to a request (`In`) or a response (`Out`). Fails if one drops the message.
+    async fn apply_faults(
+        &self,
+        kind: FaultKind,
+        broker: BrokerId,
+        direction: Direction,
+    ) -> Result<(), Status> {
         let passed = self.shared.faults.pass_as_controller(kind, broker.0, direction).await;
         passed.map_err(|blocked| Status::unavailable(blocked.to_string()))
     }
 
-    /// Notes that a broker is alive, before its heartbeat waits for anything.
-    fn note(&self, caller: &Caller, epoch: i64, applied: Option<MetadataOffset>) {
+    /// Records a heartbeat before it is queued, so that a busy Raft thread does not fence a live broker.
+    fn record_contact(&self, caller: &Caller, epoch: i64, applied: Option<MetadataOffset>) {
         let now = self.shared.clock.now();
-        self.shared.note_contact(
+        self.shared.record_contact(
             caller.broker,
             Contact {
                 epoch: BrokerEpoch(epoch),
@@ -210,25 +229,31 @@ impl ClusterService {
         self.status(ErrorCode::UnknownServerError, "the controller produced a response of the wrong type")
     }
 
-    async fn register(&self, it: wire::RegisterBrokerRequest) -> Result<i64, Refused> {
-        let caller = self.welcome(it.caller.as_ref())?;
-        let wait = wait_of(it.timeout_ms);
-        let command = codec::register_broker(caller.broker, &self.shared.cluster, it);
-        match self.ask(Command::RegisterBroker(command.map_err(|bad| self.bad(&bad))?), wait).await? {
+    /// Registers a broker, and returns its broker epoch.
+    async fn handle_registration(&self, request: wire::RegisterBrokerRequest) -> Result<i64, Refused> {
+        let caller = self.check_caller(request.caller.as_ref())?;
+        let timeout = timeout_or_default(request.timeout_ms);
+        let command = codec::decode_registration(caller.broker, &self.shared.cluster, request)
+            .map_err(|reason| self.invalid_request(&reason))?;
+
+        match self.execute(Command::RegisterBroker(command), timeout).await? {
             ControlResponse::Registered(epoch) => Ok(epoch.0),
             other => Err(self.unexpected(&other)),
         }
     }
 
-    async fn beat(
+    async fn handle_heartbeat(
         &self,
-        caller: Result<Caller, Refused>,
-        it: &wire::HeartbeatRequest,
+        caller: &Caller,
+        request: &wire::HeartbeatRequest,
     ) -> Result<wire::HeartbeatResponse, Refused> {
-        let command = codec::heartbeat(caller?.broker, it).map_err(|bad| self.bad(&bad))?;
-        match self.ask(Command::Heartbeat(command), DEFAULT_WAIT).await? {
+        self.record_contact(caller, request.broker_epoch, codec::applied_offset(request));
+        let command = codec::decode_heartbeat(caller.broker, request)
+            .map_err(|reason| self.invalid_request(&reason))?;
+
+        match self.execute(Command::Heartbeat(command), DEFAULT_TIMEOUT).await? {
             ControlResponse::Heartbeat(reply) => Ok(wire::HeartbeatResponse {
-                status: self.fine(),
+                status: self.ok_status(),
                 is_caught_up: reply.caught_up,
                 is_fenced: reply.fenced,
                 should_shut_down: reply.should_shut_down,
@@ -239,25 +264,32 @@ impl ClusterService {
         }
     }
 
-    async fn alter(
+    async fn handle_alter_partition(
         &self,
-        caller: Result<Caller, Refused>,
-        it: wire::AlterPartitionRequest,
+        request: wire::AlterPartitionRequest,
     ) -> Result<Vec<wire::AlterPartitionResult>, Refused> {
-        let command = codec::alter_partition(caller?.broker, it).map_err(|bad| self.bad(&bad))?;
-        match self.ask(Command::AlterPartition(command), DEFAULT_WAIT).await? {
+        let caller = self.check_caller(request.caller.as_ref())?;
+        let command = codec::decode_alter_partition(caller.broker, request)
+            .map_err(|reason| self.invalid_request(&reason))?;
+
+        match self.execute(Command::AlterPartition(command), DEFAULT_TIMEOUT).await? {
             ControlResponse::AlteredPartitions(results) => {
-                Ok(results.into_iter().map(codec::altered).collect())
+                Ok(results.into_iter().map(codec::encode_altered_partition).collect())
             }
             other => Err(self.unexpected(&other)),
         }
     }
 
-    async fn allocate(&self, it: wire::AllocateProducerIdsRequest) -> Result<(i64, i32), Refused> {
-        let caller = self.welcome(it.caller.as_ref())?;
-        let epoch = BrokerEpoch(it.broker_epoch);
+    /// Reserves a block of producer ids for a broker. Returns the first id and the number of ids.
+    async fn allocate_id_block(
+        &self,
+        request: wire::AllocateProducerIdsRequest,
+    ) -> Result<(i64, i32), Refused> {
+        let caller = self.check_caller(request.caller.as_ref())?;
+        let epoch = BrokerEpoch(request.broker_epoch);
         let from = minikafka_control::BrokerIdentity { broker: caller.broker, epoch };
-        match self.ask(Command::AllocateProducerIds(from), DEFAULT_WAIT).await? {
+
+        match self.execute(Command::AllocateProducerIds(from), DEFAULT_TIMEOUT).await? {
             ControlResponse::ProducerIds { first, count } => {
                 Ok((first.0, i32::try_from(count).unwrap_or(i32::MAX)))
             }
@@ -265,55 +297,78 @@ impl ClusterService {
         }
     }
 
-    /// Returns the result and the client's throttle time in milliseconds.
-    async fn carry_out(
+    /// Executes an admin request. Returns the result and the client's throttle time in milliseconds.
+    async fn handle_admin(
         &self,
-        it: wire::AdminRequest,
+        request: wire::AdminRequest,
         request_id: Option<u64>,
     ) -> Result<(admin_response::Answer, i32), Refused> {
-        self.welcome(it.caller.as_ref())?;
-        let command = it.command.ok_or_else(|| self.bad("the request has no command"))?;
-        let wait = wait_of(it.timeout_ms);
-        let response = match admin_codec::command(command, request_id).map_err(|bad| self.bad(&bad))? {
+        self.check_caller(request.caller.as_ref())?;
+        let command = request.command.ok_or_else(|| self.invalid_request("the request has no command"))?;
+        let timeout = timeout_or_default(request.timeout_ms);
+        let operation = admin_codec::decode_request(command, request_id)
+            .map_err(|reason| self.invalid_request(&reason))?;
+
+        let response = match operation {
             Operation::Command(command) => {
-                self.ask(admin_codec::on_behalf_of(it.client, command), wait).await?
+                self.execute(admin_codec::on_behalf_of(request.client, command), timeout).await?
             }
-            Operation::ChangeVoters(change) => self.change_voters(&change, wait).await?,
-            Operation::DescribeQuorum => return Ok((admin_response::Answer::QuorumState(self.quorum()?), 0)),
+            Operation::ChangeVoters(change) => self.change_voters(&change, timeout).await?,
+            Operation::DescribeQuorum => {
+                return Ok((admin_response::Answer::QuorumState(self.describe_quorum()?), 0));
+            }
         };
         let (response, throttle_time_ms) = admin_codec::without_throttle_time(response);
+
         // A client that has created a topic may query any broker for it next.
-        self.shared.known_everywhere(KNOWN_WITHIN).await;
-        Ok((admin_codec::response(response).map_err(|other| self.unexpected(&other))?, throttle_time_ms))
+        self.shared.wait_for_brokers_to_apply(PROPAGATION_TIMEOUT).await;
+
+        let response = admin_codec::encode_response(response).map_err(|other| self.unexpected(&other))?;
+        Ok((response, throttle_time_ms))
     }
 
+    /// Adds or removes one voter.
     async fn change_voters(
         &self,
-        it: &wire::ChangeVoters,
-        wait: Duration,
+        request: &wire::ChangeVoters,
+        timeout: Duration,
     ) -> Result<ControlResponse, Refused> {
-        let id = ControllerId(it.voter_id);
-        let requested = codec::directory(&it.directory_id).map_err(|bad| self.bad(&bad))?;
-        // Tools read the id from `meta.properties`, which on a combined node may have only the broker's.
-        let of_broker = self.shared.contacts.lock().get(&BrokerId(id.0)).map(|contact| contact.directory);
-        let directory = Some(requested).filter(|it| Some(*it) != of_broker);
-        let (change, already_done) = match it.remove {
-            true => (VoterChange::Remove { id, directory }, ErrorCode::VoterNotFound),
-            false => (VoterChange::Add { id, directory }, ErrorCode::DuplicateVoter),
+        let id = ControllerId(request.voter_id);
+        let requested =
+            codec::directory(&request.directory_id).map_err(|reason| self.invalid_request(&reason))?;
+
+        // Tools read the directory id from `meta.properties`, which on a combined node may have only the
+        // broker's. The voter is then identified by its node id alone.
+        let broker_directory =
+            self.shared.contacts.lock().get(&BrokerId(id.0)).map(|contact| contact.directory);
+        let directory = if broker_directory == Some(requested) { None } else { Some(requested) };
+
+        let change = if request.remove {
+            VoterChange::Remove { id, directory }
+        } else {
+            VoterChange::Add { id, directory }
         };
         let outcome =
-            self.submit(wait, |deadline, reply| Work::ChangeVoters { change, deadline, reply }).await;
-        let is_done = self.shared.addresses.voters().contains_key(&id) != it.remove;
+            self.submit(timeout, |deadline, reply| Work::ChangeVoters { change, deadline, reply }).await;
+
+        // A retry succeeds if it was refused only because an earlier attempt has made the change.
+        let is_voter = self.shared.addresses.voters().contains_key(&id);
+        let is_done = if request.remove { !is_voter } else { is_voter };
+        let already_done = if request.remove { ErrorCode::VoterNotFound } else { ErrorCode::DuplicateVoter };
         match outcome {
-            Err(refused) if it.resent && is_done && refused.error_code == i32::from(already_done.code()) => {
+            Err(refused)
+                if request.resent && is_done && refused.error_code == i32::from(already_done.code()) =>
+            {
                 Ok(ControlResponse::ChangedVoters)
             }
             outcome => outcome,
         }
     }
 
-    fn quorum(&self) -> Result<wire::QuorumState, Refused> {
-        let (picture, now) = (self.shared.picture.load(), self.shared.clock.now());
+    /// Serves DescribeQuorum from the published state. Only the leader knows the others' progress.
+    fn describe_quorum(&self) -> Result<wire::QuorumState, Refused> {
+        let picture = self.shared.picture.load();
+        let now = self.shared.clock.now();
         let quorum = &picture.quorum;
         if self.shared.may_be_left_behind() {
             return Err(self.stalled(NOT_EXECUTED));
@@ -321,50 +376,79 @@ impl ClusterService {
         if quorum.role != RoleName::Leader {
             return Err(self.status(ErrorCode::NotController, "this controller does not lead the quorum"));
         }
-        let wall = |at: Option<Mono>| at.map_or(-1, |at| wall_of(now.wall, now.mono, at).0);
-        let controller = |voter: &VoterStatus| {
-            let own = voter.id == quorum.id;
+
+        // An unknown time or offset is -1.
+        let timestamp = |at: Option<Mono>| at.map_or(-1, |at| to_wall_clock(now.wall, now.mono, at).0);
+        let describe_controller = |voter: &VoterStatus| {
+            let is_self = voter.id == quorum.id;
             wire::QuorumReplica {
                 node_id: voter.id.0,
-                directory_id: voter.directory.map(|it| it.0.to_bytes().to_vec().into()).unwrap_or_default(),
-                log_end_offset: if own { quorum.log_end.0 } else { voter.match_end.map_or(-1, |end| end.0) },
-                last_fetch_ms: if own { now.wall.0 } else { wall(voter.last_contact) },
-                last_caught_up_ms: if own { now.wall.0 } else { wall(voter.last_caught_up) },
+                directory_id: voter.directory.map(|id| codec::id_bytes(id.0)).unwrap_or_default(),
+                log_end_offset: if is_self {
+                    quorum.log_end.0
+                } else {
+                    voter.match_end.map_or(-1, |end| end.0)
+                },
+                last_fetch_ms: if is_self { now.wall.0 } else { timestamp(voter.last_contact) },
+                last_caught_up_ms: if is_self { now.wall.0 } else { timestamp(voter.last_caught_up) },
                 endpoint: self.shared.addresses.endpoint(voter.id),
             }
         };
-        let observer = |(broker, contact): (&BrokerId, &Contact)| wire::QuorumReplica {
-            node_id: broker.0,
-            directory_id: contact.directory.0.to_bytes().to_vec().into(),
-            log_end_offset: contact.applied.map_or(0, |applied| applied.0 + 1),
-            last_fetch_ms: contact.wall.0,
-            last_caught_up_ms: contact.caught_up.map_or(-1, |at| at.0),
-            endpoint: String::new(),
-        };
+
+        // As in Kafka, brokers are listed as observers.
         let contacts = self.shared.contacts.lock();
-        let brokers = contacts.iter().filter(|(id, _)| {
-            picture.image.broker(**id).is_some() && quorum.observers.iter().all(|it| it.id.0 != id.0)
-        });
+        let mut observers: Vec<_> = quorum.observers.iter().map(describe_controller).collect();
+        for (broker, contact) in contacts.iter() {
+            let is_registered = picture.image.broker(*broker).is_some();
+            let is_listed_as_controller = quorum.observers.iter().any(|observer| observer.id.0 == broker.0);
+            if is_registered && !is_listed_as_controller {
+                observers.push(describe_broker(*broker, contact));
+            }
+        }
+
         Ok(wire::QuorumState {
             leader: quorum.id.0,
             term: quorum.term.0,
             high_watermark: quorum.committed.0,
-            voters: quorum.voters.iter().map(controller).collect(),
-            observers: quorum.observers.iter().map(controller).chain(brokers.map(observer)).collect(),
+            voters: quorum.voters.iter().map(describe_controller).collect(),
+            observers,
         })
     }
 }
 
+/// A broker as an observer of the quorum. Its last heartbeat stands in for its last fetch.
+fn describe_broker(broker: BrokerId, contact: &Contact) -> wire::QuorumReplica {
+    wire::QuorumReplica {
+        node_id: broker.0,
+        directory_id: codec::id_bytes(contact.directory.0),
+        log_end_offset: contact.applied.map_or(0, |applied| applied.0 + 1),
+        last_fetch_ms: contact.wall.0,
+        last_caught_up_ms: contact.caught_up.map_or(-1, |at| at.0),
+        endpoint: String::new(),
+    }
+}
+
+/// The id that a caller gives for itself, or -1 if the request has no caller.
+fn unchecked_broker_id(caller: Option<&wire::Caller>) -> BrokerId {
+    BrokerId(caller.map_or(-1, |caller| caller.node_id))
+}
+
+/// Parses a gRPC header. Returns `None` if it is missing or malformed.
 fn header<T: std::str::FromStr, M>(request: &Request<M>, name: &str) -> Option<T> {
     request.metadata().get(name)?.to_str().ok()?.parse().ok()
 }
 
-fn wall_of(wall: WallMs, now: Mono, at: Mono) -> WallMs {
-    WallMs(wall.0 - i64::try_from(now.since(at).as_millis()).unwrap_or(0))
+/// Converts the past time `at` to the wall clock, given the present on both clocks.
+fn to_wall_clock(wall_now: WallMs, now: Mono, at: Mono) -> WallMs {
+    let age_ms = i64::try_from(now.since(at).as_millis()).unwrap_or(0);
+    WallMs(wall_now.0 - age_ms)
 }
 
-fn wait_of(millis: i64) -> Duration {
-    u64::try_from(millis).ok().filter(|ms| *ms > 0).map_or(DEFAULT_WAIT, Duration::from_millis)
+fn timeout_or_default(timeout_ms: i64) -> Duration {
+    match u64::try_from(timeout_ms) {
+        Ok(millis) if millis > 0 => Duration::from_millis(millis),
+        _ => DEFAULT_TIMEOUT,
+    }
 }
 
 #[tonic::async_trait]
@@ -373,14 +457,16 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::RegisterBrokerRequest>,
     ) -> Result<Response<wire::RegisterBrokerResponse>, Status> {
-        let it = request.into_inner();
-        let broker = BrokerId(it.caller.as_ref().map_or(-1, |caller| caller.node_id));
-        self.pass(FaultKind::Heartbeats, broker, Direction::In).await?;
-        let response = match self.register(it).await {
-            Ok(broker_epoch) => wire::RegisterBrokerResponse { status: self.fine(), broker_epoch },
+        let request = request.into_inner();
+        let broker = unchecked_broker_id(request.caller.as_ref());
+        self.apply_faults(FaultKind::Heartbeats, broker, Direction::In).await?;
+
+        let response = match self.handle_registration(request).await {
+            Ok(broker_epoch) => wire::RegisterBrokerResponse { status: self.ok_status(), broker_epoch },
             Err(refused) => wire::RegisterBrokerResponse { status: Some(refused), broker_epoch: -1 },
         };
-        self.pass(FaultKind::Heartbeats, broker, Direction::Out).await?;
+
+        self.apply_faults(FaultKind::Heartbeats, broker, Direction::Out).await?;
         Ok(Response::new(response))
     }
 
@@ -388,22 +474,24 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::HeartbeatRequest>,
     ) -> Result<Response<wire::HeartbeatResponse>, Status> {
-        let it = request.into_inner();
-        let broker = BrokerId(it.caller.as_ref().map_or(-1, |caller| caller.node_id));
-        self.pass(FaultKind::Heartbeats, broker, Direction::In).await?;
-        let caller = self.welcome_as(|id| Claimant::RunningBroker(BrokerId(id)), it.caller.as_ref());
-        if let Ok(caller) = &caller {
-            let applied = (it.metadata_offset >= 0).then_some(MetadataOffset(it.metadata_offset));
-            self.note(caller, it.broker_epoch, applied);
-        }
-        let is_of_this_cluster = caller.is_ok();
-        let registered_epoch = || self.shared.picture.load().image.broker(broker).map(|it| it.epoch.0);
-        let response = self.beat(caller, &it).await.unwrap_or_else(|refused| wire::HeartbeatResponse {
-            status: Some(refused),
-            registered_epoch: registered_epoch().filter(|_| is_of_this_cluster),
-            ..wire::HeartbeatResponse::default()
-        });
-        self.pass(FaultKind::Heartbeats, broker, Direction::Out).await?;
+        let request = request.into_inner();
+        let broker = unchecked_broker_id(request.caller.as_ref());
+        self.apply_faults(FaultKind::Heartbeats, broker, Direction::In).await?;
+
+        let caller =
+            self.check_caller_as(|id| Claimant::RunningBroker(BrokerId(id)), request.caller.as_ref());
+        let response = match caller {
+            Ok(caller) => self.handle_heartbeat(&caller, &request).await.unwrap_or_else(|refused| {
+                // The epoch shows the broker whether another process has registered with its id.
+                let registered_epoch =
+                    self.shared.picture.load().image.broker(broker).map(|registration| registration.epoch.0);
+                wire::HeartbeatResponse { status: Some(refused), registered_epoch, ..Default::default() }
+            }),
+            // The caller may belong to another cluster, where this one's broker epochs mean nothing.
+            Err(refused) => wire::HeartbeatResponse { status: Some(refused), ..Default::default() },
+        };
+
+        self.apply_faults(FaultKind::Heartbeats, broker, Direction::Out).await?;
         Ok(Response::new(response))
     }
 
@@ -411,14 +499,16 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::AlterPartitionRequest>,
     ) -> Result<Response<wire::AlterPartitionResponse>, Status> {
-        let it = request.into_inner();
-        let broker = BrokerId(it.caller.as_ref().map_or(-1, |caller| caller.node_id));
-        self.pass(FaultKind::Isr, broker, Direction::In).await?;
-        let response = match self.alter(self.welcome(it.caller.as_ref()), it).await {
-            Ok(results) => wire::AlterPartitionResponse { status: self.fine(), results },
+        let request = request.into_inner();
+        let broker = unchecked_broker_id(request.caller.as_ref());
+        self.apply_faults(FaultKind::Isr, broker, Direction::In).await?;
+
+        let response = match self.handle_alter_partition(request).await {
+            Ok(results) => wire::AlterPartitionResponse { status: self.ok_status(), results },
             Err(refused) => wire::AlterPartitionResponse { status: Some(refused), results: Vec::new() },
         };
-        self.pass(FaultKind::Isr, broker, Direction::Out).await?;
+
+        self.apply_faults(FaultKind::Isr, broker, Direction::Out).await?;
         Ok(Response::new(response))
     }
 
@@ -426,9 +516,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::AllocateProducerIdsRequest>,
     ) -> Result<Response<wire::AllocateProducerIdsResponse>, Status> {
-        Ok(Response::new(match self.allocate(request.into_inner()).await {
+        Ok(Response::new(match self.allocate_id_block(request.into_inner()).await {
             Ok((first_id, count)) => {
-                wire::AllocateProducerIdsResponse { status: self.fine(), first_id, count }
+                wire::AllocateProducerIdsResponse { status: self.ok_status(), first_id, count }
             }
             Err(refused) => {
                 wire::AllocateProducerIdsResponse { status: Some(refused), first_id: -1, count: 0 }
@@ -441,29 +531,33 @@ impl Cluster for ClusterService {
         request: Request<wire::AdminRequest>,
     ) -> Result<Response<wire::AdminResponse>, Status> {
         let request_id = header(&request, REQUEST_ID_HEADER);
-        Ok(Response::new(match self.carry_out(request.into_inner(), request_id).await {
+        Ok(Response::new(match self.handle_admin(request.into_inner(), request_id).await {
             Ok((response, throttle_time_ms)) => {
-                wire::AdminResponse { status: self.fine(), throttle_time_ms, answer: Some(response) }
+                wire::AdminResponse { status: self.ok_status(), throttle_time_ms, answer: Some(response) }
             }
             Err(refused) => wire::AdminResponse { status: Some(refused), ..Default::default() },
         }))
     }
 
+    /// On the leader, records how far a broker has applied the metadata, for which admin responses wait.
+    ///
+    /// A broker that cannot reach the active controller sends this to every voter. A standby refuses it, but
+    /// passes that report to its engine, which may decide to take over.
     async fn confirm_metadata(
         &self,
         request: Request<wire::ConfirmMetadataRequest>,
     ) -> Result<Response<wire::ConfirmMetadataResponse>, Status> {
-        let it = request.into_inner();
-        let status = match self.welcome(it.caller.as_ref()) {
+        let request = request.into_inner();
+        let status = match self.check_caller(request.caller.as_ref()) {
             Ok(_) if self.shared.may_be_left_behind() => self.stalled(NOT_EXECUTED),
             Ok(caller) if self.shared.picture.load().quorum.role != RoleName::Leader => {
-                if let Some(active) = it.unreachable_controller.map(ControllerId) {
-                    self.queue.put(Work::Unreachable { broker: caller.broker, active });
+                if let Some(active) = request.unreachable_controller.map(ControllerId) {
+                    self.queue.try_send(Work::Unreachable { broker: caller.broker, active });
                 }
                 self.status(ErrorCode::NotController, "this controller does not lead the quorum")
             }
             Ok(caller) => {
-                let offset = MetadataOffset(it.offset);
+                let offset = MetadataOffset(request.offset);
                 self.shared.confirmed.send_modify(|confirmed| {
                     confirmed.insert(caller.broker, offset);
                 });
@@ -476,21 +570,26 @@ impl Cluster for ClusterService {
 
     type FollowMetadataStream = ReceiverStream<Result<wire::MetadataChunk, Status>>;
 
+    /// Opens a stream of committed metadata, which a standby also serves. A refused caller gets a stream
+    /// whose only message is the refusal.
     async fn follow_metadata(
         &self,
         request: Request<wire::FollowMetadataRequest>,
     ) -> Result<Response<Self::FollowMetadataStream>, Status> {
-        let it = request.get_ref();
-        let (chunks, stream) = mpsc::channel(FEED_QUEUE);
-        match self.welcome(it.caller.as_ref()) {
+        let message = request.get_ref();
+        let (chunks, stream) = mpsc::channel(FEED_QUEUE_CAPACITY);
+
+        match self.check_caller(message.caller.as_ref()) {
             Ok(caller) => {
                 let cursor = Cursor {
-                    next: MetadataOffset(it.from_offset.max(0)),
+                    next: MetadataOffset(message.from_offset.max(0)),
                     last_term: header(&request, LAST_TERM_HEADER).map(Term),
                     last_checksum: header(&request, LAST_CHECKSUM_HEADER),
                     opened: self.shared.clock.mono(),
                 };
-                let (shared, shutdown) = (Arc::clone(&self.shared), self.shutdown.clone());
+
+                let shared = Arc::clone(&self.shared);
+                let shutdown = self.shutdown.clone();
                 tokio::spawn(async move {
                     let feeding = feed_stream::feed(shared, caller.broker, cursor, chunks);
                     tokio::select! { () = feeding => {} () = shutdown.wait() => {} }

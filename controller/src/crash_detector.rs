@@ -42,45 +42,57 @@ impl CrashDetector {
         let mut tasks = BTreeMap::new();
         loop {
             let mut previous = std::mem::take(&mut tasks);
-            for broker in self.shared.picture.load().image.brokers().values().filter(|it| !it.fenced) {
+            for broker in self.shared.picture.load().image.brokers().values() {
+                if broker.fenced {
+                    continue;
+                }
                 let key = (broker.id, broker.epoch);
                 let start = || AbortOnDropHandle::new(tokio::spawn(self.clone().watch(Arc::clone(broker))));
-                tasks.insert(key, previous.remove(&key).unwrap_or_else(start));
+                let task = previous.remove(&key).unwrap_or_else(start);
+                tasks.insert(key, task);
             }
+            // This aborts the tasks of brokers that are fenced, unregistered or in a new epoch.
             drop(previous);
+
             if metadata.changed().await.is_err() {
                 return;
             }
         }
     }
 
+    /// Stays connected to one broker, and reports to the Raft thread when it appears to have crashed.
+    ///
     /// Each report needs a new successful connection. An address that only this controller cannot reach
     /// therefore never fences a live broker repeatedly.
     async fn watch(self, broker: Arc<BrokerRegistration>) {
         let id = broker.id;
         let Some(listener) = broker.listener(&self.listener) else {
-            return tracing::warn!(
+            tracing::warn!(
                 "no fast failover for broker {id}, which has no listener {}; set \
                  inter.broker.listener.name on the controllers",
                 self.listener
             );
+            return;
         };
         let address = host_port(&listener.host, listener.port);
         let target =
             Target::new(Node::Broker(id), &address, &self.shared.cluster, &self.transport, CONNECT_TIMEOUT);
-        let mut warned = false;
+
+        let mut has_warned = false;
         loop {
             match connect(&target).await {
                 Ok(Reached { connection, socket, .. }) => {
                     tracing::info!("Watching broker {id} with broker epoch {} at {socket}", broker.epoch);
-                    closed(connection).await;
-                    // The host name may point elsewhere by now.
+                    wait_until_closed(connection).await;
+
+                    // Only the same IP address is probed, because the host name may have moved since.
                     if self.has_crashed(&target.clone().only_at(socket)).await {
                         // If the queue is full, the session timeout applies.
-                        self.queue.put(Work::BrokerCrashed(id, broker.epoch));
+                        self.queue.try_send(Work::BrokerCrashed(id, broker.epoch));
                     }
                 }
-                Err(error) if !std::mem::replace(&mut warned, true) => {
+                Err(error) if !has_warned => {
+                    has_warned = true;
                     tracing::warn!("no fast failover for broker {id} until {address} responds: {error}");
                 }
                 Err(_) => {}
@@ -94,7 +106,7 @@ impl CrashDetector {
     async fn has_crashed(&self, target: &Target) -> bool {
         loop {
             match connect(target).await {
-                Ok(reached) => closed(reached.connection).await,
+                Ok(reached) => wait_until_closed(reached.connection).await,
                 Err(DialError::Refused(_)) if self.shared.picture.load().active => return true,
                 Err(DialError::Address(_)) => return false,
                 Err(_) => {}
@@ -104,12 +116,13 @@ impl CrashDetector {
     }
 }
 
-/// The broker itself must respond, because a proxy accepts connections even if it cannot reach the broker.
+/// Opens an HTTP/2 connection on which the broker itself has responded. TCP alone would prove nothing,
+/// because a proxy accepts connections even if it cannot reach the broker.
 async fn connect(target: &Target) -> Result<Reached<Http2>, DialError> {
     target.http2(&h2::client::Builder::new(), |stream| stream).await
 }
 
 /// Waits until the connection ends, with or without an error.
-async fn closed(mut connection: Http2) {
+async fn wait_until_closed(mut connection: Http2) {
     connection.tasks.join_next().await;
 }

@@ -11,8 +11,8 @@ use minikafka_explain::{
 use minikafka_metadata::BrokerRegistration;
 use minikafka_model::config::Resolved;
 use minikafka_model::{Mono, TraceId};
+use minikafka_node::NodeSecurity;
 use minikafka_node::net::host_port;
-use minikafka_node::{NodeSecurity, RecordedEvent};
 use minikafka_proto::witness::witness_server::Witness;
 use minikafka_proto::witness::{FactsRequest, FactsResponse, StepsRequest, StepsResponse, TracedPartition};
 use minikafka_proto::{
@@ -27,8 +27,8 @@ use tonic::{Request, Response, Status};
 
 use crate::shared::{Picture, Shared};
 
-/// Decisions about one partition that are looked at.
-const DECISIONS: usize = 100;
+/// How many of a partition's newest events are searched for a trace.
+const MAX_DECISIONS: usize = 100;
 
 /// Serves diagnostic queries about this controller.
 #[derive(Debug, Clone)]
@@ -49,16 +49,18 @@ impl DiagnosticsService {
         minikafka_proto::explain(self.peers(), &self.security, &picture.image, &query).await
     }
 
+    /// Collects what the nodes know about their Kafka clients.
     pub(crate) async fn clients(self) -> Value {
         minikafka_proto::collect_clients(&self.peers(), &self.security, &self.shared.cluster).await
     }
 
     /// Collects the trace of a write from all nodes.
     pub(crate) async fn trace(self, trace: TraceId) -> Value {
-        let story = collect_trace(self.peers(), &self.security, &self.shared.cluster, trace).await;
-        serde_json::to_value(story).unwrap_or_default()
+        let collected = collect_trace(self.peers(), &self.security, &self.shared.cluster, trace).await;
+        serde_json::to_value(collected).unwrap_or_default()
     }
 
+    /// Queries the nodes to decide whether one is safe to stop. `params` are those of the HTTP request.
     pub(crate) async fn safe_to_stop(
         &self,
         params: &BTreeMap<String, String>,
@@ -68,15 +70,20 @@ impl DiagnosticsService {
         check_stop(query, self.peers(), &self.security, &self.shared.cluster, &metadata).await
     }
 
+    /// The nodes to query: all registered brokers and all voters.
     fn peers(&self) -> Vec<Peer> {
         let picture = self.shared.picture.load();
         let broker = |broker: &Arc<BrokerRegistration>| {
-            // Without the right name every listener is tried; those for clients refuse.
-            let named = broker.listener(&self.broker_listener).map(std::slice::from_ref);
-            let listeners = named.unwrap_or(&broker.listeners);
-            let addresses = listeners.iter().map(|it| host_port(&it.host, it.port)).collect();
+            let listeners = match broker.listener(&self.broker_listener) {
+                Some(listener) => std::slice::from_ref(listener),
+                // Without the right name every listener is tried. Those for clients refuse.
+                None => &broker.listeners[..],
+            };
+            let addresses =
+                listeners.iter().map(|listener| host_port(&listener.host, listener.port)).collect();
             Peer { node: Node::Broker(broker.id), addresses }
         };
+
         let voters =
             self.shared.addresses.voters().into_iter().map(|(id, address)| Peer {
                 node: Node::Controller(id.to_string()),
@@ -87,32 +94,38 @@ impl DiagnosticsService {
 
     /// The controller's changes to these partitions within the requested time range.
     fn decisions(&self, partitions: &[TracedPartition]) -> Vec<Step> {
-        let about = |it: &TracedPartition| {
-            let events = self.shared.events.newest(DECISIONS, |event| match event {
+        let mut steps = Vec::new();
+        for traced in partitions {
+            let events = self.shared.events.newest(MAX_DECISIONS, |event| match event {
                 ControllerEvent::Control(event) => event
                     .partition()
-                    .is_some_and(|(topic, index)| **topic == *it.topic && index.0 == it.partition),
+                    .is_some_and(|(topic, index)| **topic == *traced.topic && index.0 == traced.partition),
                 ControllerEvent::Quorum(_) => false,
             });
-            let meant =
-                |events: &RecordedEvent<ControllerEvent>| (it.from_ms..=it.to_ms).contains(&events.time_ms);
-            let step = |events: RecordedEvent<ControllerEvent>| Step {
-                time_us: events.time_ms * 1000,
-                node: format!("controller {}", self.shared.id),
-                topic: it.topic.clone(),
-                partition: it.partition,
-                what: StepKind::Decided { text: events.text },
-            };
-            events.into_iter().filter(meant).map(step).collect::<Vec<_>>()
-        };
-        partitions.iter().flat_map(about).collect()
+
+            for event in events {
+                if (traced.from_ms..=traced.to_ms).contains(&event.time_ms) {
+                    steps.push(Step {
+                        time_us: event.time_ms * 1000,
+                        node: format!("controller {}", self.shared.id),
+                        topic: traced.topic.clone(),
+                        partition: traced.partition,
+                        what: StepKind::Decided { text: event.text },
+                    });
+                }
+            }
+        }
+        steps
     }
 
+    /// This controller's own view of the quorum, the brokers and the partition in `query`.
     pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> ControllerDiagnostics {
-        let (picture, now) = (self.shared.picture.load(), self.shared.clock.mono());
+        let picture = self.shared.picture.load();
+        let now = self.shared.clock.mono();
         let contacts = self.shared.contacts.lock();
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-        let incarnation = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
+
+        let liveness = |broker: &Arc<BrokerRegistration>| BrokerLiveness {
             id: broker.id,
             fenced: broker.fenced,
             heard_ms_ago: contacts
@@ -121,6 +134,7 @@ impl DiagnosticsService {
                 .map(|contact| ms(now.since(contact.at))),
             session_left_ms: picture.sessions.get(&broker.id).copied().flatten().map(ms),
         };
+
         ControllerDiagnostics {
             id: self.shared.id,
             active: picture.active,
@@ -128,7 +142,7 @@ impl DiagnosticsService {
             voters: self.shared.addresses.voters().len(),
             metadata_offset: picture.image.offset(),
             partition: describe_partition(&picture.image, &self.config, query),
-            brokers: picture.image.brokers().values().map(incarnation).collect(),
+            brokers: picture.image.brokers().values().map(liveness).collect(),
             shortage: picture.shortage.clone(),
             quorum: Some(self.quorum(&picture, now)),
             refused_nodes: self.shared.refused_nodes(),
@@ -136,6 +150,8 @@ impl DiagnosticsService {
         }
     }
 
+    /// Lists the voters, and those in sync: their vote counts, and they keep up with the log. Only the leader
+    /// knows that of voters other than itself.
     fn quorum(&self, picture: &Picture, now: Mono) -> QuorumDiagnostics {
         let quorum = &picture.quorum;
         let is_recent = |time: Option<Mono>| time.is_some_and(|at| now.since(at) <= self.voter_timeout);
@@ -143,13 +159,15 @@ impl DiagnosticsService {
             if voter.id == quorum.id {
                 return picture.caught_up && picture.blocked.is_none() && self.shared.stalled_for().is_none();
             }
-            is_recent(voter.last_contact)
-                && (voter.match_end >= Some(quorum.committed) || is_recent(voter.last_caught_up))
+            let has_all_committed = voter.match_end.is_some_and(|end| end >= quorum.committed);
+            is_recent(voter.last_contact) && (has_all_committed || is_recent(voter.last_caught_up))
         };
+        let in_sync = quorum.voters.iter().filter(|voter| voter.counts && keeps_up(voter));
+
         QuorumDiagnostics {
-            voters: quorum.voters.iter().map(|it| it.id).collect(),
-            in_sync: quorum.voters.iter().filter(|it| it.counts && keeps_up(it)).map(|it| it.id).collect(),
-            observers: quorum.observers.iter().map(|it| it.id).collect(),
+            voters: quorum.voters.iter().map(|voter| voter.id).collect(),
+            in_sync: in_sync.map(|voter| voter.id).collect(),
+            observers: quorum.observers.iter().map(|observer| observer.id).collect(),
             changing: self.shared.addresses.is_changing(),
             stopping: self.shared.is_stopping(),
             incarnation: Some(self.shared.incarnation),
@@ -159,28 +177,32 @@ impl DiagnosticsService {
 
 #[tonic::async_trait]
 impl Witness for DiagnosticsService {
+    /// Serves three kinds of request: for this node's identity, for a lease to stop a node, and for this
+    /// controller's state. Only the first is open to callers of another cluster.
     async fn facts(&self, request: Request<FactsRequest>) -> Result<Response<FactsResponse>, Status> {
-        let it = request.get_ref();
+        let request = request.get_ref();
         let node = Node::Controller(self.shared.id.to_string());
-        if let Some(identity) = identify(it, &self.shared.cluster, node, &self.shared.identity) {
+        if let Some(identity) = identify(request, &self.shared.cluster, node, &self.shared.identity) {
             return Ok(Response::new(identity));
         }
-        check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
-        if let Ok(lease) = serde_json::from_str::<LeaseRequest>(&it.question) {
+
+        check_caller(&request.cluster_id, request.protocol_level, &self.shared.cluster)?;
+        if let Ok(lease) = serde_json::from_str::<LeaseRequest>(&request.question) {
             let is_granted =
                 self.shared.stop_leases.lock().take(self.shared.clock.mono(), self.shared.id, &lease);
             return Ok(Response::new(FactsResponse { facts: is_granted.to_string() }));
         }
 
-        let query = read_query(it)?;
+        let query = read_query(request)?;
         let diagnostics =
             NodeDiagnostics { broker: None, controller: Some(DiagnosticsService::diagnostics(self, &query)) };
         Ok(Response::new(node_response(&diagnostics, &self.security)))
     }
 
+    /// Returns this controller's part of a write's trace: its changes to the partitions involved.
     async fn steps(&self, request: Request<StepsRequest>) -> Result<Response<StepsResponse>, Status> {
-        let it = request.get_ref();
-        check_caller(&it.cluster_id, it.protocol_level, &self.shared.cluster)?;
-        Ok(Response::new(steps_response(&self.decisions(&it.partitions))))
+        let request = request.get_ref();
+        check_caller(&request.cluster_id, request.protocol_level, &self.shared.cluster)?;
+        Ok(Response::new(steps_response(&self.decisions(&request.partitions))))
     }
 }

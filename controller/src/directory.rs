@@ -65,9 +65,13 @@ pub enum DirectoryProblem {
     },
 }
 
-/// Creates the directory and locks it, unless this process already holds the lock.
+/// Creates the directory and locks it. Returns `None` if this process already holds the lock.
 pub(crate) fn lock(settings: &ControllerSettings) -> Result<Option<DirLock>, DirectoryProblem> {
     let path = &settings.directory;
     OsDisk.create_dir(path).map_err(|source| DirectoryProblem::Make { path: path.clone(), source })?;
-    Ok(settings.take_lock.then(|| DirLock::take(path)).transpose()?)
+
+    if !settings.take_lock {
+        return Ok(None);
+    }
+    Ok(Some(DirLock::take(path)?))
 }

@@ -1,5 +1,5 @@
-//! Finds the active controller through `controller.quorum.bootstrap.servers`. A new controller knows no other, and
-//! one that was down may know only voters that have left since.
+//! Finds the active controller through `controller.quorum.bootstrap.servers`. A new controller knows no
+//! other, and one that was down may know only voters that have left since.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::shared::Shared;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// For connecting, and again for the response.
+/// The timeout for connecting, and again for the response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
@@ -29,34 +29,45 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
+    /// Keeps searching while this controller knows no leader, or cannot reach a controller that has connected
+    /// to it. With static voters (`controller.quorum.voters`) it never searches.
     pub(crate) async fn run(self) {
         let warnings = WarningLimiter::new(1, 1);
         loop {
             let picture = self.shared.picture.load_full();
-            if picture.quorum.leader.is_some() && !self.shared.addresses.has_unreached_caller() {
-                // It stays a peer for as long as it is connected.
+            let is_connected =
+                picture.quorum.leader.is_some() && !self.shared.addresses.has_unreached_caller();
+            if is_connected {
+                // The leader stays a peer without this entry, for as long as its own stream is open.
                 self.shared.addresses.set_discovered_leader(None);
-            } else if self.shared.addresses.is_dynamic()
-                && let Err(reasons) = self.find_leader().await
-                && let Some(waiting) = &picture.quorum.waiting
-            {
-                let id = self.shared.id;
-                warnings.warn("", format_args!("[RaftManager id={id}] {waiting} ({})", reasons.join("; ")));
+            } else if self.shared.addresses.is_dynamic() {
+                let outcome = self.find_leader().await;
+                if let Err(reasons) = outcome
+                    && let Some(waiting) = &picture.quorum.waiting
+                {
+                    let id = self.shared.id;
+                    let reasons = reasons.join("; ");
+                    warnings.warn("", format_args!("[RaftManager id={id}] {waiting} ({reasons})"));
+                }
             }
+
             sleep(INTERVAL).await;
         }
     }
 
-    /// Fails with what each server has said.
+    /// Queries the voters in the log and the bootstrap servers in parallel, and records the leader in the
+    /// address book. If none names a leader, the error has one reason for each server.
     async fn find_leader(&self) -> Result<(), Vec<String>> {
         let addresses = &self.shared.addresses;
         let mut servers: BTreeSet<String> = addresses.stored_voters().into_values().collect();
         servers.extend(self.bootstrap_servers.iter().cloned());
+
         let mut queries = JoinSet::new();
         for server in servers {
             let discovery = self.clone();
             queries.spawn(async move { (discovery.query(&server).await, server) });
         }
+
         let mut reasons = Vec::new();
         let mut has_found = false;
         while let Some(Ok((response, server))) = queries.join_next().await {
@@ -65,6 +76,7 @@ impl Discovery {
                     addresses.set_discovered_leader(Some((ControllerId(id), active_endpoint)));
                     has_found = true;
                 }
+                // The server has refused us: it belongs to another cluster with the same cluster id.
                 Ok(status) if !status.founding.is_empty() => {
                     reasons.push(format!("{server}: {}", status.message));
                 }
@@ -75,18 +87,22 @@ impl Discovery {
         if has_found { Ok(()) } else { Err(reasons) }
     }
 
+    /// Sends DescribeQuorum and returns only its status, in which a standby also names the leader. Records
+    /// which controller listens at `server`.
     async fn query(&self, server: &str) -> Result<Status, String> {
         let shared = &self.shared;
         let node = Node::Controller(server.to_owned());
         let target = Target::new(node, server, &shared.cluster, &self.transport, TIMEOUT).or_any_controller();
         let reached =
-            target.channel(|endpoint| endpoint, |stream| stream).await.map_err(|it| it.to_string())?;
-        // After all voters have moved, this is how they find each other.
+            target.channel(|endpoint| endpoint, |stream| stream).await.map_err(|error| error.to_string())?;
+
+        // If all voters have moved to new addresses, this is how they find each other.
         if let Some(Node::Controller(id)) = reached.node
             && let Ok(id) = id.parse()
         {
             shared.addresses.record_discovered(ControllerId(id), server.to_owned());
         }
+
         let caller = Caller {
             cluster_id: shared.cluster.0.clone(),
             node_id: shared.id.0,
@@ -98,6 +114,7 @@ impl Discovery {
         };
         let command = Some(DescribeQuorum {}.wrap());
         let request = AdminRequest { caller: Some(caller), command, ..AdminRequest::default() };
+
         match timeout(TIMEOUT, ClusterClient::new(reached.connection).administer(request)).await {
             Ok(Ok(response)) => Ok(response.into_inner().status.unwrap_or_default()),
             Ok(Err(status)) => Err(status.message().to_owned()),

@@ -14,48 +14,63 @@ use tokio::sync::mpsc::Sender;
 
 use crate::shared::Shared;
 
-/// Entries taken from the feed at a time, and about how many bytes of them.
-const ENTRIES: usize = 256;
-const ENTRY_BYTES: usize = 1 << 20;
-/// Bytes of a snapshot in one message.
-const PIECE: usize = 256 << 10;
-/// The commit offset is sent at least this often.
-const PROGRESS: Duration = Duration::from_millis(500);
-/// A controller that has lagged or known no leader for so long sends its followers elsewhere.
-const LEADERLESS: Duration = Duration::from_secs(3);
+/// The most entries that are taken from the feed at a time.
+const MAX_BATCH_ENTRIES: usize = 256;
+/// The approximate limit on the size of those entries.
+const MAX_BATCH_BYTES: usize = 1 << 20;
+/// The most bytes of a snapshot in one message.
+const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
+/// An idle stream sends the commit offset at least this often.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// A controller that has lagged or known no leader for so long sends the brokers to another controller.
+const OUT_OF_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Chunks = Sender<Result<MetadataChunk, tonic::Status>>;
 
+/// The broker has disconnected or was refused, or an injected fault has cut the stream.
+struct StreamEnded;
+
 /// Streams metadata until the broker disconnects or this controller can no longer serve it committed entries.
 pub(crate) async fn feed(shared: Arc<Shared>, broker: BrokerId, cursor: Cursor, chunks: Chunks) {
-    let mut stream =
-        Stream { shared, broker, cursor, chunks, led: Instant::now(), sent_voters: Endpoints::new() };
-    while stream.one_round().await.is_some() {}
+    let mut stream = Stream {
+        shared,
+        broker,
+        cursor,
+        chunks,
+        last_in_sync: Instant::now(),
+        sent_voters: Endpoints::new(),
+    };
+    while stream.send_next().await.is_ok() {}
 }
 
 struct Stream {
     shared: Arc<Shared>,
     broker: BrokerId,
+    /// The broker's position in the feed.
     cursor: Cursor,
     chunks: Chunks,
-    /// When a leader was last known.
-    led: Instant,
+    /// When this controller was last seen in sync with a leader, or else when the stream opened.
+    last_in_sync: Instant,
+    /// The voters that the broker was sent last.
     sent_voters: Endpoints,
 }
 
 impl Stream {
-    /// None ends the stream.
-    async fn one_round(&mut self) -> Option<()> {
-        let mut update = self.shared.feed_end.subscribe();
-        let mut turns = self.shared.turns.subscribe();
-        match self.shared.feed.next(&mut self.cursor, ENTRIES, ENTRY_BYTES) {
+    /// Sends the next entries or a snapshot. If there are none, it waits for a change, at most for
+    /// [`PROGRESS_INTERVAL`].
+    async fn send_next(&mut self) -> Result<(), StreamEnded> {
+        // Subscribing comes before reading the feed, so that no change after the read is missed.
+        let mut feed_changes = self.shared.feed_end.subscribe();
+        let mut status_changes = self.shared.turns.subscribe();
+
+        match self.shared.feed.next(&mut self.cursor, MAX_BATCH_ENTRIES, MAX_BATCH_BYTES) {
             Next::Entries(entries) => {
                 for entry in entries {
-                    self.entry(&entry).await?;
+                    self.send_entry(&entry).await?;
                 }
-                return Some(());
+                return Ok(());
             }
-            Next::Snapshot(snapshot) => return self.snapshot(snapshot).await,
+            Next::Snapshot(snapshot) => return self.send_snapshot(snapshot).await,
             Next::Diverged(divergence) => {
                 tracing::error!(
                     "broker {} has applied metadata that the quorum lost: {divergence}",
@@ -63,38 +78,42 @@ impl Stream {
                 );
                 return self.refuse(ErrorCode::OffsetOutOfRange, divergence.to_string()).await;
             }
-            // Only the leader can tell lag from loss, so a follower that stays behind redirects the broker.
+            // The broker has entries that this controller lacks. Only the leader can tell lag from loss, so a
+            // follower that stays behind redirects the broker.
             Next::Ahead => {
                 let leader = self.shared.picture.load().quorum.leader;
                 let waited = self.shared.clock.mono().since(self.cursor.opened);
-                if waited >= PROGRESS && leader.is_some_and(|leader| leader != self.shared.id) {
+                let is_follower = leader.is_some_and(|leader| leader != self.shared.id);
+                if is_follower && waited >= PROGRESS_INTERVAL {
                     let text = format!("controller {} is behind this broker", self.shared.id);
                     return self.refuse(ErrorCode::NotController, text).await;
                 }
             }
             Next::UpToDate { committed } => {
                 if committed > MetadataOffset::ZERO {
-                    self.progress(committed).await?;
+                    self.send_progress(committed).await?;
                 }
             }
         }
-        self.look_for_a_leader().await?;
+
+        self.refuse_if_out_of_sync().await?;
         tokio::select! {
-            changed = update.changed() => changed.ok(),
-            changed = turns.changed() => changed.ok(),
-            () = tokio::time::sleep(PROGRESS) => Some(()),
-            () = self.chunks.closed() => None,
+            changed = feed_changes.changed() => changed.map_err(|_| StreamEnded),
+            changed = status_changes.changed() => changed.map_err(|_| StreamEnded),
+            () = tokio::time::sleep(PROGRESS_INTERVAL) => Ok(()),
+            () = self.chunks.closed() => Err(StreamEnded),
         }
     }
 
-    async fn send(&mut self, body: Body) -> Option<()> {
+    /// Sends one message, which an injected fault may delay or block. Waits while the broker's queue is full.
+    async fn send(&mut self, body: Body) -> Result<(), StreamEnded> {
         let passed =
             self.shared.faults.pass_as_controller(FaultKind::Metadata, self.broker.0, Direction::Out).await;
-        passed.ok()?;
-        self.chunks.send(Ok(MetadataChunk { body: Some(body) })).await.ok()
+        passed.map_err(|_| StreamEnded)?;
+        self.chunks.send(Ok(MetadataChunk { body: Some(body) })).await.map_err(|_| StreamEnded)
     }
 
-    async fn entry(&mut self, entry: &FeedEntry) -> Option<()> {
+    async fn send_entry(&mut self, entry: &FeedEntry) -> Result<(), StreamEnded> {
         let body = Body::Entry(MetadataEntry {
             offset: entry.at.offset.0,
             term: entry.at.term.0,
@@ -104,11 +123,11 @@ impl Stream {
         self.send(body).await
     }
 
-    async fn snapshot(&mut self, snapshot: FeedSnapshot) -> Option<()> {
+    async fn send_snapshot(&mut self, snapshot: FeedSnapshot) -> Result<(), StreamEnded> {
         let total = snapshot.image.len();
         let mut position = 0;
         while position < total {
-            let chunk = snapshot.image.slice(position..total.min(position + PIECE));
+            let chunk = snapshot.image.slice(position..total.min(position + SNAPSHOT_PIECE_BYTES));
             let piece = SnapshotPiece {
                 end_offset: snapshot.end.0,
                 end_term: snapshot.term.0,
@@ -119,22 +138,27 @@ impl Stream {
             self.send(Body::Snapshot(piece)).await?;
             position += chunk.len();
         }
-        Some(())
+        Ok(())
     }
 
     /// Sends the last committed offset, unless this controller lags: brokers take it as proof that their
-    /// metadata is current.
-    async fn progress(&mut self, committed: MetadataOffset) -> Option<()> {
+    /// metadata is current. `committed` is exclusive. If the voters have changed, they are sent first.
+    async fn send_progress(&mut self, committed: MetadataOffset) -> Result<(), StreamEnded> {
         let picture = self.shared.picture.load_full();
-        let current =
+        let is_current =
             picture.caught_up && committed >= picture.quorum.committed && !self.shared.may_be_left_behind();
-        let Some(leader) = picture.quorum.leader.filter(|_| current) else { return Some(()) };
+        if !is_current {
+            return Ok(());
+        }
+        let Some(leader) = picture.quorum.leader else { return Ok(()) };
+
         let voters = self.shared.addresses.stored_voters();
         if voters != self.sent_voters {
             let endpoints = voters.iter().map(|(id, endpoint)| (id.0, endpoint.clone())).collect();
             self.sent_voters = voters;
             self.send(Body::Voters(Voters { endpoints })).await?;
         }
+
         self.send(Body::Progress(Progress {
             committed: committed.0 - 1,
             active_controller: Some(leader.0),
@@ -144,22 +168,28 @@ impl Stream {
         .await
     }
 
-    async fn look_for_a_leader(&mut self) -> Option<()> {
+    /// Ends the stream if this controller has lagged, stalled or known no leader for too long.
+    async fn refuse_if_out_of_sync(&mut self) -> Result<(), StreamEnded> {
         let picture = self.shared.picture.load_full();
-        if picture.quorum.leader.is_some() && picture.caught_up && !self.shared.may_be_left_behind() {
-            self.led = Instant::now();
-            return Some(());
+        let is_in_sync =
+            picture.quorum.leader.is_some() && picture.caught_up && !self.shared.may_be_left_behind();
+        if is_in_sync {
+            self.last_in_sync = Instant::now();
+            return Ok(());
         }
-        if self.led.elapsed() < LEADERLESS {
-            return Some(());
+        if self.last_in_sync.elapsed() < OUT_OF_SYNC_TIMEOUT {
+            return Ok(());
         }
-        let text =
-            format!("controller {} has not been in sync with a leader for {LEADERLESS:?}", self.shared.id);
+
+        let text = format!(
+            "controller {} has not been in sync with a leader for {OUT_OF_SYNC_TIMEOUT:?}",
+            self.shared.id
+        );
         self.refuse(ErrorCode::NotController, text).await
     }
 
-    /// Ends the stream with an error.
-    async fn refuse(&mut self, code: ErrorCode, message: String) -> Option<()> {
+    /// Sends the broker an error, with the leader if one is known. It always fails, which ends the stream.
+    async fn refuse(&mut self, code: ErrorCode, message: String) -> Result<(), StreamEnded> {
         let picture = self.shared.picture.load_full();
         let leader = picture.quorum.leader;
         let refused = Status {
@@ -171,6 +201,6 @@ impl Stream {
             ..Status::default()
         };
         let _gone = self.send(Body::Refused(refused)).await;
-        None
+        Err(StreamEnded)
     }
 }

@@ -1,4 +1,8 @@
 //! The first message of a Raft stream, and the reasons for refusing its sender.
+//!
+//! A *founding* tells apart two clusters that were started with the same cluster id. Voters are *static* if
+//! they come from `controller.quorum.voters`, and *dynamic* if they come from the log. A controller is
+//! *superseded* if another host has taken over its id and its vote.
 
 use std::sync::atomic::Ordering;
 
@@ -13,6 +17,7 @@ use minikafka_raft::{VoterSet, VotersAt};
 use crate::cluster_codec;
 use crate::shared::Shared;
 
+/// Builds the handshake with which this controller opens its stream to `to`.
 pub(crate) fn hello(ours: &Shared, to: ControllerId) -> Envelope {
     let picture = ours.picture.load();
     let voters = picture.committed_voters.as_ref();
@@ -67,11 +72,11 @@ pub(crate) fn check(
     let id = ControllerId(them);
     let claimant = if hello.leads_receiver { Claimant::Leader(id) } else { Claimant::Controller(id) };
     ours.check_founding(claimant, founding)?;
-    // An older release sends no founding. With other voters than ours, it can only be of a cluster without an id.
-    if hello.max_feature_level < IDENTITY_LEVEL.into()
-        && !ours.addresses.is_dynamic()
-        && !ours.addresses.voters().contains_key(&id)
-    {
+
+    // An older release sends no founding. If it is not one of our static voters, it can only belong to a
+    // cluster whose founding has no id.
+    let is_older_release = hello.max_feature_level < IDENTITY_LEVEL.into();
+    if is_older_release && !ours.addresses.is_dynamic() && !ours.addresses.voters().contains_key(&id) {
         ours.check_founding(Claimant::OlderRelease(id), Some(Founding::WITHOUT_ID))?;
     }
 
@@ -80,7 +85,8 @@ pub(crate) fn check(
         return Err(reason);
     }
     ours.refusals.lock().record_accepted(id, &hello.endpoint);
-    check_own_vote(ours, hello).map_err(|superseded| superseded.to_string())?;
+
+    check_not_superseded(ours, hello).map_err(|superseded| superseded.to_string())?;
     check_membership(ours, id, hello)?;
 
     let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
@@ -89,6 +95,7 @@ pub(crate) fn check(
     Ok((id, max_level))
 }
 
+/// The newest voter set that the peer knows to be committed. `None` if it sent no valid one.
 fn committed_voters(hello: &Hello) -> Option<VotersAt> {
     Some(VotersAt {
         offset: MetadataOffset(hello.voters_offset),
@@ -96,7 +103,8 @@ fn committed_voters(hello: &Hello) -> Option<VotersAt> {
     })
 }
 
-/// Refuses a peer whose id belongs to another host.
+/// Refuses a peer whose id belongs to another host: one that has superseded it, or one that is connected
+/// under that id. The operator can override the first check with `force-registration`.
 fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<(), String> {
     if !hello.forced
         && let Some(own_voters) = &ours.picture.load().committed_voters
@@ -108,7 +116,7 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
     }
 
     let addresses = &ours.addresses;
-    let other_process = addresses.handshake(peer).filter(|it| it.endpoint != hello.endpoint);
+    let other_process = addresses.handshake(peer).filter(|connected| connected.endpoint != hello.endpoint);
     if let Some(other) = other_process
         && addresses.is_dynamic()
     {
@@ -122,19 +130,25 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
     Ok(())
 }
 
-/// While its successor is down, the others may find a replaced controller through an outdated file.
-fn check_own_vote(ours: &Shared, hello: &Hello) -> Result<(), Superseded> {
+/// Fails if the peer's voters show that this controller has been superseded. While its successor is down, the
+/// others may find it through an outdated configuration.
+fn check_not_superseded(ours: &Shared, hello: &Hello) -> Result<(), Superseded> {
     let picture = ours.picture.load();
-    match (&picture.committed_voters, committed_voters(hello)) {
-        (Some(voters), Some(other)) if !ours.is_forced.load(Ordering::Acquire) => {
-            Membership { id: ours.id, directory: picture.directory, endpoint: &ours.endpoint, voters }
-                .check(&other)
-        }
-        _ => Ok(()),
+    let Some(voters) = &picture.committed_voters else { return Ok(()) };
+    let Some(peer_voters) = committed_voters(hello) else { return Ok(()) };
+    if ours.is_forced.load(Ordering::Acquire) {
+        return Ok(());
     }
+
+    let membership =
+        Membership { id: ours.id, directory: picture.directory, endpoint: &ours.endpoint, voters };
+    membership.check(&peer_voters)
 }
 
-/// A controller with static voters may have missed the change that added the peer, unless it leads.
+/// Accepts another voter, or a controller with dynamic voters, which may be joining.
+///
+/// A leader with static voters refuses the latter. A follower with static voters accepts it, because it may
+/// have missed the change that added the peer.
 fn check_membership(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<(), String> {
     let us = ours.id;
     let addresses = &ours.addresses;
@@ -148,6 +162,7 @@ fn check_membership(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<
                  needs its own node.id, and controller.quorum.bootstrap.servers instead"
         ));
     }
+
     let picture = ours.picture.load();
     // A sole voter is about to lead, unless it waits to be admitted again after damage.
     let leads = picture.quorum.leader == Some(us) || (voters.len() == 1 && picture.blocked.is_none());

@@ -1,4 +1,6 @@
-//! The controller's HTTP handler.
+//! The controller's HTTP handler: readiness, state, events, diagnostics and metrics.
+//!
+//! It reads the [`Picture`], the state that the Raft thread published last, and never waits for that thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,11 +31,13 @@ fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Why this controller takes no part in the quorum, or what Raft needs before it can have a leader.
 fn waiting_for(picture: &Picture) -> Option<String> {
     picture.blocked.clone().or_else(|| picture.quorum.waiting.as_ref().map(ToString::to_string))
 }
 
 impl HttpHandler for ControllerHttpHandler {
+    /// The first reason why this controller is not ready. Empty if it is ready.
     fn not_ready_because(&self) -> Vec<String> {
         let id = self.shared.id;
         if let Some(why) = self.shared.failed.borrow().clone() {
@@ -46,6 +50,7 @@ impl HttpHandler for ControllerHttpHandler {
             let seconds = stall.as_secs();
             return vec![format!("controller {id} has been stalled for {seconds} s; its disk may hang")];
         }
+
         let picture = self.shared.picture.load();
         if let Some(waiting) = waiting_for(&picture) {
             return vec![format!("controller {id}: {waiting}")];
@@ -64,11 +69,11 @@ impl HttpHandler for ControllerHttpHandler {
 
     fn state(&self) -> Value {
         let picture = self.shared.picture.load();
-        json!({ "raft": self.raft(&picture), "controller": self.controller(&picture) })
+        json!({ "raft": self.raft_state(&picture), "controller": self.controller_state(&picture) })
     }
 
-    fn events(&self, after: u64, most: usize) -> Vec<Value> {
-        let events = self.shared.events.after(after, most);
+    fn events(&self, after: u64, limit: usize) -> Vec<Value> {
+        let events = self.shared.events.after(after, limit);
         events.iter().filter_map(|event| serde_json::to_value(event).ok()).collect()
     }
 
@@ -76,32 +81,26 @@ impl HttpHandler for ControllerHttpHandler {
         json!({ "config": self.settings.given })
     }
 
-    fn ask(&self, inquiry: DiagnosticQuery, words: BTreeMap<String, String>) -> DiagnosticFuture {
-        match inquiry {
+    /// Runs a diagnostic query across the cluster's nodes. `params` are the parameters of the HTTP request.
+    fn ask(&self, query: DiagnosticQuery, params: BTreeMap<String, String>) -> DiagnosticFuture {
+        let diagnostics = self.diagnostics.clone();
+        match query {
             DiagnosticQuery::Explain => {
-                let diagnostics = self.diagnostics.clone();
-                Box::pin(async move { Ok(diagnostics.explain(Query::parse(&words)?).await) })
+                Box::pin(async move { Ok(diagnostics.explain(Query::parse(&params)?).await) })
             }
-            DiagnosticQuery::Clients => {
-                let diagnostics = self.diagnostics.clone();
-                Box::pin(async move { Ok(diagnostics.clients().await) })
-            }
-            DiagnosticQuery::SafeToStop => {
-                let diagnostics = self.diagnostics.clone();
-                Box::pin(async move {
-                    let verdict =
-                        diagnostics.safe_to_stop(&words).await.map_err(|error| error.to_string())?;
-                    Ok(serde_json::to_value(verdict).unwrap_or_default())
-                })
-            }
+            DiagnosticQuery::Clients => Box::pin(async move { Ok(diagnostics.clients().await) }),
+            DiagnosticQuery::SafeToStop => Box::pin(async move {
+                let verdict = diagnostics.safe_to_stop(&params).await.map_err(|error| error.to_string())?;
+                Ok(serde_json::to_value(verdict).unwrap_or_default())
+            }),
             DiagnosticQuery::Trace => {
-                let diagnostics = self.diagnostics.clone();
-                let id = words.get("id").map_or("", String::as_str).parse::<TraceId>();
+                let id = params.get("id").map_or("", String::as_str).parse::<TraceId>();
                 Box::pin(async move { Ok(diagnostics.trace(id.map_err(|error| error.to_string())?).await) })
             }
         }
     }
 
+    /// Builds this controller's report for the UI server. `request` is a [`WatchRequest`] as JSON.
     fn watch(&self, request: &str) -> serde_json::Result<Value> {
         let request: WatchRequest = serde_json::from_str(request)?;
         let ControllerSettings { control, timers, .. } = &self.settings;
@@ -116,13 +115,14 @@ impl HttpHandler for ControllerHttpHandler {
             id: Some(self.shared.id.0),
             raft: Raft { role: quorum.role.word().to_owned(), term: quorum.term.0, active: *active },
             voters: self.shared.addresses.voters().len(),
-            voter_ids: quorum.voters.iter().map(|it| it.id.0).collect(),
+            voter_ids: quorum.voters.iter().map(|voter| voter.id.0).collect(),
             session_ms: ms(control.session_timeout),
+            // The longest election timeout, plus the longest wait before one retry.
             election_ms: ms(timers.patience.max + timers.retry.max),
             fast_failover: self.settings.fast_failover(),
-            sessions_ms: sessions.iter().filter_map(|(id, left)| Some((id.0, ms((*left)?)))).collect(),
+            sessions_ms: sessions.iter().filter_map(|(id, left)| left.map(|left| (id.0, ms(left)))).collect(),
             metadata: Metadata::summarize(request.metadata_offset, image, config),
-            facts: request.evaluate(|it| Some(diagnostics(it))),
+            facts: request.evaluate(|query| Some(diagnostics(query))),
             default_unclean: Some(image.default_replication_config(config, None).unclean_leader_election),
             condition: Some(NodeCondition {
                 diagnostics: diagnostics(&PartitionQuery::without_partition()),
@@ -138,8 +138,10 @@ impl HttpHandler for ControllerHttpHandler {
 }
 
 impl ControllerHttpHandler {
-    fn raft(&self, picture: &Picture) -> Value {
-        let (quorum, now) = (&picture.quorum, self.shared.clock.mono());
+    /// This controller's view of the quorum. Only the leader knows the progress of the other voters.
+    fn raft_state(&self, picture: &Picture) -> Value {
+        let quorum = &picture.quorum;
+        let now = self.shared.clock.mono();
         let voter = |voter: &VoterStatus| {
             json!({
                 "id": voter.id.0,
@@ -152,6 +154,7 @@ impl ControllerHttpHandler {
                 "receives_snapshot": voter.snapshot,
             })
         };
+
         json!({
             "id": quorum.id.0,
             "role": quorum.role.word(),
@@ -171,42 +174,51 @@ impl ControllerHttpHandler {
     fn node_hosts(&self, picture: &Picture) -> BTreeMap<i32, String> {
         let mut hosts = BTreeMap::new();
         for broker in picture.image.brokers().values() {
-            // A separate controller need not know the listener's name. Those for the host's clients say localhost.
-            let remote =
-                || broker.listeners.iter().find(|it| !["localhost", "127.0.0.1"].contains(&it.host.as_str()));
-            let listener = broker.listener(&self.diagnostics.broker_listener).or_else(remote);
-            hosts.extend(listener.map(|it| (broker.id.0, it.host.clone())));
+            // A separate controller need not know the inter-broker listener's name. It then takes the first
+            // remote listener, because one on localhost is for clients on the broker's own machine.
+            let is_local = |host: &str| host == "localhost" || host == "127.0.0.1";
+            let first_remote = || broker.listeners.iter().find(|listener| !is_local(&listener.host));
+            if let Some(listener) = broker.listener(&self.diagnostics.broker_listener).or_else(first_remote) {
+                hosts.insert(broker.id.0, listener.host.clone());
+            }
         }
+
         for (id, address) in self.shared.addresses.voters() {
-            hosts.extend(split_host_port(&address).map(|(host, _)| (id.0, host.to_owned())));
+            if let Some((host, _)) = split_host_port(&address) {
+                hosts.insert(id.0, host.to_owned());
+            }
         }
         hosts
     }
 
-    fn controller(&self, picture: &Picture) -> Value {
-        let (image, now) = (&picture.image, self.shared.clock.mono());
+    /// A summary of the committed metadata, with each broker's session and its last heartbeat in its epoch.
+    fn controller_state(&self, picture: &Picture) -> Value {
+        let image = &picture.image;
+        let now = self.shared.clock.mono();
         let contacts = self.shared.contacts.lock();
-        let broker = |it: &minikafka_metadata::BrokerRegistration| {
-            let last_contact = contacts.get(&it.id).filter(|contact| contact.epoch == it.epoch);
+        let broker_state = |broker: &minikafka_metadata::BrokerRegistration| {
+            let last_contact = contacts.get(&broker.id).filter(|contact| contact.epoch == broker.epoch);
             json!({
-                "id": it.id.0,
-                "broker_epoch": it.epoch.0,
-                "fenced": it.fenced,
-                "in_controlled_shutdown": it.in_controlled_shutdown,
+                "id": broker.id.0,
+                "broker_epoch": broker.epoch.0,
+                "fenced": broker.fenced,
+                "in_controlled_shutdown": broker.in_controlled_shutdown,
                 "heard_ms_ago": last_contact.map(|contact| ms(now.since(contact.at))),
                 "metadata_offset": last_contact.and_then(|contact| contact.applied).map(|at| at.0),
-                "session_left_ms": picture.sessions.get(&it.id).copied().flatten().map(ms),
+                "session_left_ms": picture.sessions.get(&broker.id).copied().flatten().map(ms),
             })
         };
-        let listeners = image.brokers().values().flat_map(|it| &it.listeners);
+
+        let listeners = image.brokers().values().flat_map(|broker| &broker.listeners);
+        let founding = self.shared.identity.founding().filter(|founding| founding.has_id());
         json!({
             "active": picture.active,
             "cluster_id": self.shared.cluster.0,
-            "founding": self.shared.identity.founding().filter(|it| it.has_id()).map(|it| it.to_string()),
+            "founding": founding.map(|founding| founding.to_string()),
             "directory": picture.directory.to_string(),
             "metadata_offset": image.offset().map(|at| at.0),
-            "brokers": image.brokers().values().map(|it| broker(it)).collect::<Vec<_>>(),
-            "broker_addresses": listeners.map(|it| (&it.host, it.port)).collect::<Vec<_>>(),
+            "brokers": image.brokers().values().map(|broker| broker_state(broker)).collect::<Vec<_>>(),
+            "broker_addresses": listeners.map(|listener| (&listener.host, listener.port)).collect::<Vec<_>>(),
             "node_hosts": self.node_hosts(picture),
             "topics": image.topics().len(),
             "partitions": image.partitions().count(),

@@ -17,25 +17,31 @@ pub(crate) enum InvalidEntry {
 
 /// Parses entries that are separated by semicolons, and hashes each password with a new salt.
 pub(crate) fn records(text: &str) -> Result<Vec<Record>, InvalidEntry> {
-    let record = |(entry, position): (&str, usize)| {
-        let form = || InvalidEntry::Form(position);
-        let entry = entry.trim().trim_end_matches(';').strip_suffix(']').ok_or_else(form)?;
-        let (mechanism, fields) = entry.split_once("=[").ok_or_else(form)?;
-        let mechanism = ScramMechanism::from_name(mechanism).ok_or_else(form)?;
-        // With another separator, the next entry would become part of the password.
-        if fields.contains("SCRAM-SHA-") {
-            return Err(form());
-        }
-        let spec = PasswordSpec::parse(fields).map_err(|error| InvalidEntry::Field(position, error))?;
-        if spec.name.is_empty() {
-            return Err(form());
-        }
-        let salt = random_token().into_bytes();
-        let salted = scram::salted_password(mechanism, spec.password.as_bytes(), &salt, spec.iterations);
-        let credential = scram::credential(mechanism, &salted, salt, spec.iterations);
-        Ok(Record::ScramCredential { user: spec.name.to_owned(), mechanism, credential })
-    };
-    text.trim().split_inclusive("];").zip(1..).map(record).collect()
+    // A password may contain a semicolon, so only one after a closing bracket ends an entry.
+    let entries = text.trim().split_inclusive("];");
+    entries.zip(1..).map(|(entry, position)| parse_entry(entry, position)).collect()
+}
+
+/// Parses one entry, such as `SCRAM-SHA-256=[name=admin,password=secret]`. `position` counts from 1.
+fn parse_entry(entry: &str, position: usize) -> Result<Record, InvalidEntry> {
+    let malformed = || InvalidEntry::Form(position);
+    let entry = entry.trim().trim_end_matches(';').strip_suffix(']').ok_or_else(malformed)?;
+    let (mechanism, fields) = entry.split_once("=[").ok_or_else(malformed)?;
+    let mechanism = ScramMechanism::from_name(mechanism).ok_or_else(malformed)?;
+
+    // If entries are separated by anything but a semicolon, the next one would become part of the password.
+    if fields.contains("SCRAM-SHA-") {
+        return Err(malformed());
+    }
+    let spec = PasswordSpec::parse(fields).map_err(|error| InvalidEntry::Field(position, error))?;
+    if spec.name.is_empty() {
+        return Err(malformed());
+    }
+
+    let salt = random_token().into_bytes();
+    let salted = scram::salted_password(mechanism, spec.password.as_bytes(), &salt, spec.iterations);
+    let credential = scram::credential(mechanism, &salted, salt, spec.iterations);
+    Ok(Record::ScramCredential { user: spec.name.to_owned(), mechanism, credential })
 }
 
 #[cfg(test)]

@@ -11,9 +11,22 @@ use minikafka_node::{
 
 const USAGE: &str = "usage: minikafka-controller --config FILE [-X key=value ...]";
 
-fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
+/// The exit code of a controller that cannot start or continue.
+const EXIT_FAILURE: u8 = 1;
+/// The exit code for invalid arguments, or a configuration that does not load.
+const EXIT_USAGE: u8 = 2;
+
+struct Arguments {
+    config_file: PathBuf,
+    /// The key and value of each `-X`.
+    overrides: Vec<(String, String)>,
+}
+
+fn parse_arguments() -> Result<Arguments, String> {
     let mut arguments = std::env::args().skip(1);
-    let (mut file, mut set) = (None, Vec::new());
+    let mut file = None;
+    let mut overrides = Vec::new();
+
     while let Some(argument) = arguments.next() {
         let value = arguments.next().ok_or_else(|| format!("{argument} needs a value\n{USAGE}"));
         match argument.as_str() {
@@ -22,18 +35,21 @@ fn arguments() -> Result<(PathBuf, Vec<(String, String)>), String> {
                 let value = value?;
                 let (key, value) =
                     value.split_once('=').ok_or_else(|| format!("-X {value}: expected key=value"))?;
-                set.push((key.to_owned(), value.to_owned()));
+                overrides.push((key.to_owned(), value.to_owned()));
             }
             _ => return Err(format!("unknown argument {argument}\n{USAGE}")),
         }
     }
-    Ok((file.ok_or(USAGE)?, set))
+    Ok(Arguments { config_file: file.ok_or(USAGE)?, overrides })
 }
 
+/// Runs the controller until it stops. The error is the exit code and the message to print.
 fn run() -> Result<(), (u8, String)> {
-    let (file, set) = arguments().map_err(|text| (2, text))?;
-    let loaded = load_config(Some(&file), environment(), &set).map_err(|e| (2, e.to_string()))?;
+    let Arguments { config_file, overrides } = parse_arguments().map_err(|text| (EXIT_USAGE, text))?;
+    let loaded = load_config(Some(&config_file), environment(), &overrides)
+        .map_err(|error| (EXIT_USAGE, error.to_string()))?;
     minikafka_node::protect_files(&loaded.resolved);
+
     let format = match loaded.resolved.get(keys::MINIKAFKA_LOG_FORMAT) {
         Some("json") => LogFormat::Json,
         _ => LogFormat::Text,
@@ -41,7 +57,8 @@ fn run() -> Result<(), (u8, String)> {
     init_telemetry("info", format);
     loaded.resolved.lines().iter().for_each(|line| tracing::info!("{line}"));
     loaded.notes.iter().for_each(|note| tracing::warn!("{note}"));
-    minikafka_controller::run(loaded.resolved).map_err(|error| (1, format!("{error:#}")))
+
+    minikafka_controller::run(loaded.resolved).map_err(|error| (EXIT_FAILURE, format!("{error:#}")))
 }
 
 fn main() -> ExitCode {
@@ -50,6 +67,7 @@ fn main() -> ExitCode {
     if print_version_or_help("minikafka-controller", option_env!("MINIKAFKA_COMMIT"), USAGE) {
         return ExitCode::SUCCESS;
     }
+
     let outcome = run();
     flush_log();
     match outcome {

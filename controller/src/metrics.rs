@@ -2,87 +2,104 @@
 
 use minikafka_explain::RefusalReason;
 use minikafka_metadata::Image;
-use minikafka_model::metric::controller as list;
+use minikafka_model::metric::controller as metric;
 use minikafka_node::Scrape;
 
 use crate::shared::{Picture, Shared};
+
+// Kafka's numbers for the states of a broker's registration.
+const STATE_FENCED: i32 = 10;
+const STATE_CONTROLLED_SHUTDOWN: i32 = 20;
+const STATE_ACTIVE: i32 = 30;
 
 /// Adds all of this controller's metrics to a scrape.
 pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     let picture = shared.picture.load();
     let image = &picture.image;
-    brokers(shared, image, scrape);
-    partitions(image, scrape);
-    raft(&picture, scrape);
-    refused_nodes(shared, scrape);
-    scrape.put(&list::ACTIVE, &[], i64::from(picture.active));
-    scrape.put(&list::LAST_APPLIED, &[], image.offset().map_or(-1, |at| at.0));
-    scrape.put(&list::LAST_COMMITTED, &[], picture.quorum.committed.0 - 1);
-    scrape.put(&list::WAITING, &[], picture.stats.waiting_commands);
-    scrape.put(&list::UNCOMMITTED, &[], picture.stats.uncommitted_commands);
-    scrape.put(&list::BECAME_ACTIVE, &[], picture.stats.activations);
-    scrape.put(&list::DAMAGE_FOUND, &[], picture.stats.damage_found);
-    scrape.put(&list::STALLED, &[], i64::from(picture.stats.stalled));
-    scrape.put(&list::UNCLEAN_ELECTIONS, &[], shared.metrics.unclean_elections.get());
-    scrape.put(&list::ELR_ELECTIONS, &[], shared.metrics.elr_elections.get());
+    scrape_brokers(shared, image, scrape);
+    scrape_partitions(image, scrape);
+    scrape_raft(&picture, scrape);
+    scrape_refused_nodes(shared, scrape);
+
+    scrape.put(&metric::ACTIVE, &[], i64::from(picture.active));
+    scrape.put(&metric::LAST_APPLIED, &[], image.offset().map_or(-1, |at| at.0));
+    scrape.put(&metric::LAST_COMMITTED, &[], picture.quorum.committed.0 - 1);
+    scrape.put(&metric::WAITING, &[], picture.stats.waiting_commands);
+    scrape.put(&metric::UNCOMMITTED, &[], picture.stats.uncommitted_commands);
+    scrape.put(&metric::BECAME_ACTIVE, &[], picture.stats.activations);
+    scrape.put(&metric::DAMAGE_FOUND, &[], picture.stats.damage_found);
+    scrape.put(&metric::STALLED, &[], i64::from(picture.stats.stalled));
+    scrape.put(&metric::UNCLEAN_ELECTIONS, &[], shared.metrics.unclean_elections.get());
+    scrape.put(&metric::ELR_ELECTIONS, &[], shared.metrics.elr_elections.get());
 }
 
-fn refused_nodes(shared: &Shared, scrape: &mut Scrape) {
+fn scrape_refused_nodes(shared: &Shared, scrape: &mut Scrape) {
     let refused = shared.refused_nodes();
     let duplicates = refused.iter().filter(|node| node.reason == RefusalReason::Duplicate).count();
-    scrape.put(&list::REFUSED_NODES, &[&"duplicate_node"], duplicates);
-    scrape.put(&list::REFUSED_NODES, &[&"second_cluster"], refused.len() - duplicates);
+    scrape.put(&metric::REFUSED_NODES, &[&"duplicate_node"], duplicates);
+    scrape.put(&metric::REFUSED_NODES, &[&"second_cluster"], refused.len() - duplicates);
 }
 
-fn brokers(shared: &Shared, image: &Image, scrape: &mut Scrape) {
+fn scrape_brokers(shared: &Shared, image: &Image, scrape: &mut Scrape) {
     let now = shared.clock.mono();
     let contacts = shared.contacts.lock();
-    let (mut fenced, mut leaving) = (0, 0);
     for broker in image.brokers().values() {
-        // Kafka's numbers of the states of a registration.
-        let state = match (broker.fenced, broker.in_controlled_shutdown) {
-            (true, _) => 10,
-            (false, true) => 20,
-            (false, false) => 30,
+        let state = if broker.fenced {
+            STATE_FENCED
+        } else if broker.in_controlled_shutdown {
+            STATE_CONTROLLED_SHUTDOWN
+        } else {
+            STATE_ACTIVE
         };
-        fenced += usize::from(broker.fenced);
-        leaving += usize::from(broker.in_controlled_shutdown);
-        scrape.put(&list::BROKER_REGISTRATION, &[&broker.id], state);
+        scrape.put(&metric::BROKER_REGISTRATION, &[&broker.id], state);
         if let Some(contact) = contacts.get(&broker.id).filter(|contact| contact.epoch == broker.epoch) {
-            scrape.put(&list::HEARTBEAT_AGE, &[&broker.id], now.since(contact.at).as_millis());
+            scrape.put(&metric::HEARTBEAT_AGE, &[&broker.id], now.since(contact.at).as_millis());
         }
     }
-    scrape.put(&list::FENCED_BROKERS, &[], fenced);
-    scrape.put(&list::ACTIVE_BROKERS, &[], image.brokers().len() - fenced);
-    scrape.put(&list::LEAVING_BROKERS, &[], leaving);
-    scrape.put(&list::RAFT_OBSERVERS, &[], contacts.len());
+
+    let fenced = image.brokers().values().filter(|broker| broker.fenced).count();
+    let leaving = image.brokers().values().filter(|broker| broker.in_controlled_shutdown).count();
+    scrape.put(&metric::FENCED_BROKERS, &[], fenced);
+    scrape.put(&metric::ACTIVE_BROKERS, &[], image.brokers().len() - fenced);
+    scrape.put(&metric::LEAVING_BROKERS, &[], leaving);
+    // Brokers are observers in Kafka. This counts those that have sent this controller a heartbeat.
+    scrape.put(&metric::RAFT_OBSERVERS, &[], contacts.len());
 }
 
-fn partitions(image: &Image, scrape: &mut Scrape) {
-    let (mut all, mut offline, mut imbalanced) = (0, 0, 0);
+fn scrape_partitions(image: &Image, scrape: &mut Scrape) {
+    let mut all: usize = 0;
+    let mut offline: usize = 0;
+    let mut imbalanced: usize = 0;
     for (_, partition) in image.partitions() {
         all += 1;
-        offline += usize::from(partition.leader.is_none());
-        imbalanced += usize::from(partition.leader != partition.preferred_leader());
+        if partition.leader.is_none() {
+            offline += 1;
+        }
+        if partition.leader != partition.preferred_leader() {
+            imbalanced += 1;
+        }
     }
-    scrape.put(&list::TOPICS, &[], image.topics().len());
-    scrape.put(&list::PARTITIONS, &[], all);
-    scrape.put(&list::OFFLINE_PARTITIONS, &[], offline);
-    scrape.put(&list::IMBALANCE, &[], imbalanced);
+
+    scrape.put(&metric::TOPICS, &[], image.topics().len());
+    scrape.put(&metric::PARTITIONS, &[], all);
+    scrape.put(&metric::OFFLINE_PARTITIONS, &[], offline);
+    scrape.put(&metric::IMBALANCE, &[], imbalanced);
 }
 
-fn raft(picture: &Picture, scrape: &mut Scrape) {
+fn scrape_raft(picture: &Picture, scrape: &mut Scrape) {
     let quorum = &picture.quorum;
-    scrape.put(&list::RAFT_STATE, &[&quorum.role.word()], 1);
-    scrape.put(&list::RAFT_LEADER, &[], quorum.leader.map_or(-1, |id| id.0));
-    scrape.put(&list::RAFT_EPOCH, &[], quorum.term.0);
-    scrape.put(&list::RAFT_HIGH_WATERMARK, &[], quorum.committed.0);
-    scrape.put(&list::RAFT_LOG_END, &[], quorum.log_end.0);
-    scrape.put(&list::RAFT_VOTERS, &[], quorum.voters.len());
+    scrape.put(&metric::RAFT_STATE, &[&quorum.role.word()], 1);
+    scrape.put(&metric::RAFT_LEADER, &[], quorum.leader.map_or(-1, |id| id.0));
+    scrape.put(&metric::RAFT_EPOCH, &[], quorum.term.0);
+    scrape.put(&metric::RAFT_HIGH_WATERMARK, &[], quorum.committed.0);
+    scrape.put(&metric::RAFT_LOG_END, &[], quorum.log_end.0);
+    scrape.put(&metric::RAFT_VOTERS, &[], quorum.voters.len());
+
+    // Only the leader knows the other voters' log ends.
     if quorum.leader == Some(quorum.id) {
         for voter in quorum.voters.iter().filter(|voter| voter.id != quorum.id) {
-            let has = voter.match_end.map_or(0, |end| end.0);
-            scrape.put(&list::RAFT_VOTER_LAG, &[&voter.id], (quorum.log_end.0 - has).max(0));
+            let voter_end = voter.match_end.map_or(0, |end| end.0);
+            scrape.put(&metric::RAFT_VOTER_LAG, &[&voter.id], (quorum.log_end.0 - voter_end).max(0));
         }
     }
 }

@@ -28,9 +28,9 @@ use crate::shared::{FromPeers, Shared};
 use crate::{handshake, raft_codec};
 
 /// The capacity of a peer's send queue. When it is full new messages are dropped, and Raft retransmits.
-const QUEUE: usize = 256;
+const SEND_QUEUE_CAPACITY: usize = 256;
 /// How soon a broken connection is tried again.
-const RECONNECT: Duration = Duration::from_millis(50);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 /// How long the first attempt to connect may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The response to a ping can queue behind entries or a snapshot on a slow link. A longer timeout would
@@ -41,24 +41,25 @@ const KEEPALIVE: Duration = Duration::from_secs(1);
 /// The number of different refusals that are logged per period. A refused peer keeps reconnecting.
 const MAX_REFUSALS_LOGGED: usize = 16;
 /// HTTP/2 windows and frames wide enough for snapshots (measured: small ones cost a fifth and more).
-pub(crate) const WINDOW: u32 = 8 << 20;
-pub(crate) const FRAME: u32 = 256 << 10;
+pub(crate) const HTTP2_WINDOW_BYTES: u32 = 8 << 20;
+pub(crate) const HTTP2_FRAME_BYTES: u32 = 256 << 10;
 
 /// The callback for transport events. Must not block.
 pub(crate) type Inbox = Arc<dyn Fn(FromPeers) + Send + Sync>;
 
-/// The outgoing side.
+/// The outgoing side, through which the Raft thread sends messages without blocking.
 pub(crate) struct Peers {
     shared: Arc<Shared>,
     transport: Transport,
     inbox: Inbox,
     shutdown: Shutdown,
     runtime: Handle,
+    /// The send queue of each peer. Dropping one stops that peer's [`Link`].
     queues: BTreeMap<ControllerId, mpsc::Sender<Envelope>>,
 }
 
 impl Peers {
-    /// The tasks will run on the current runtime.
+    /// Must be called on the tokio runtime that is to run the connections.
     pub(crate) fn new(shared: Arc<Shared>, transport: Transport, inbox: Inbox, shutdown: Shutdown) -> Peers {
         Peers { shared, transport, inbox, shutdown, runtime: Handle::current(), queues: BTreeMap::new() }
     }
@@ -67,9 +68,14 @@ impl Peers {
     pub(crate) fn update(&mut self) {
         let mut peers = self.shared.addresses.peers();
         peers.remove(&self.shared.id);
-        self.queues.retain(|peer, _| peers.remove(peer));
+        self.queues.retain(|peer, _| peers.contains(peer));
+
         for peer in peers {
-            let (sender, receiver) = mpsc::channel(QUEUE);
+            if self.queues.contains_key(&peer) {
+                continue;
+            }
+
+            let (sender, receiver) = mpsc::channel(SEND_QUEUE_CAPACITY);
             self.queues.insert(peer, sender);
             let link = Link {
                 shared: Arc::clone(&self.shared),
@@ -85,7 +91,7 @@ impl Peers {
         }
     }
 
-    /// Queues a message for a peer, or drops it where the peer does not keep up.
+    /// Queues a message for a peer, or drops it if the peer is unknown or does not keep up.
     pub(crate) fn send(&self, to: ControllerId, message: &Message) {
         if let Some(queue) = self.queues.get(&to) {
             let founding = encode_founding(self.shared.identity.founding());
@@ -95,6 +101,7 @@ impl Peers {
     }
 }
 
+/// The task that sends queued messages to one peer.
 struct Link {
     shared: Arc<Shared>,
     peer: ControllerId,
@@ -104,6 +111,7 @@ struct Link {
 }
 
 impl Link {
+    /// Tries the peer's possible endpoints in turn, and reconnects until the send queue is dropped.
     async fn run(mut self) {
         let mut last_errors = BTreeMap::new();
         while !self.receiver.is_closed() {
@@ -112,8 +120,10 @@ impl Link {
                     last_errors.clear();
                     break;
                 };
-                // Once per reason: a peer that is down would fill the log otherwise.
-                if last_errors.insert(endpoint, why.clone()).as_ref() != Some(&why) {
+
+                // A repeated error is logged once, or a peer that is down would fill the log.
+                let previous_error = last_errors.insert(endpoint, why.clone());
+                if previous_error.as_ref() != Some(&why) {
                     tracing::info!(
                         "[RaftManager id={}] no connection to controller {}: {why}",
                         self.shared.id,
@@ -121,34 +131,43 @@ impl Link {
                     );
                 }
             }
+
             // Messages queued for the old connection are stale.
             while self.receiver.try_recv().is_ok() {}
-            tokio::time::sleep(RECONNECT).await;
+            tokio::time::sleep(RECONNECT_BACKOFF).await;
         }
     }
 
+    /// Connects, sends the handshake, and forwards queued messages until the stream ends. Returns `Ok` if the
+    /// peer closed it without an error, or the send queue was dropped.
     async fn serve_one_connection(&mut self, endpoint: &str) -> Result<(), String> {
         let configure = |endpoint: Endpoint| {
             endpoint
                 .http2_keep_alive_interval(KEEPALIVE)
                 .keep_alive_timeout(KEEPALIVE_TIMEOUT)
                 .keep_alive_while_idle(true)
-                .initial_stream_window_size(WINDOW)
-                .initial_connection_window_size(2 * WINDOW)
+                .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+                .initial_connection_window_size(2 * HTTP2_WINDOW_BYTES)
         };
         // TLS adds up to two round trips to that of TCP.
-        let limit = if self.transport.is_secure() { 3 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
+        let timeout = if self.transport.is_secure() { 3 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
         let node = Node::Controller(self.peer.to_string());
-        let target = Target::new(node, endpoint, &self.shared.cluster, &self.transport, limit);
+        let target = Target::new(node, endpoint, &self.shared.cluster, &self.transport, timeout);
         let reached = target.or_any_controller().channel(configure, |stream| stream).await;
         let mut client = RaftClient::new(reached.map_err(|error| error.to_string())?.connection);
-        let (sender, receiver) = mpsc::channel(QUEUE);
+
+        let (sender, receiver) = mpsc::channel(SEND_QUEUE_CAPACITY);
         sender
             .try_send(handshake::hello(&self.shared, self.peer))
             .map_err(|_| "the stream did not open".to_owned())?;
-        let response =
-            client.exchange(ReceiverStream::new(receiver)).await.map_err(|e| e.message().to_owned())?;
+        let response = client
+            .exchange(ReceiverStream::new(receiver))
+            .await
+            .map_err(|status| status.message().to_owned())?;
+        // Only a refusal comes back here. The peer's Raft responses arrive on its own outgoing stream.
         let mut refusals = response.into_inner();
+
+        // The address book lists the peer as connected until this guard is dropped.
         let connected = self.shared.addresses.record_outgoing(self.peer, endpoint);
         (self.inbox)(FromPeers::Opened(self.peer));
         let ended = loop {
@@ -166,6 +185,7 @@ impl Link {
                 },
             }
         };
+
         drop(connected);
         (self.inbox)(FromPeers::Closed(self.peer));
         ended
@@ -191,6 +211,8 @@ impl RaftService {
 impl Raft for RaftService {
     type ExchangeStream = ReceiverStream<Result<Refusal, Status>>;
 
+    /// Checks the handshake of a peer's stream, and spawns a task that forwards its messages to the Raft
+    /// thread. The response stream carries at most one message: why this controller closes it.
     async fn exchange(
         &self,
         request: Request<Streaming<Envelope>>,
@@ -201,6 +223,7 @@ impl Raft for RaftService {
         else {
             return Err(Status::failed_precondition("a Raft stream must begin with a handshake"));
         };
+
         let (peer, max_level) =
             handshake::check(&self.shared, &hello, decode_founding(&founding)).map_err(|reason| {
                 let id = self.shared.id;
@@ -208,17 +231,25 @@ impl Raft for RaftService {
                     .warn(&reason, format_args!("[RaftManager id={id}] refused a connection: {reason}"));
                 Status::failed_precondition(reason)
             })?;
+
+        // The address book keeps the handshake until `connected` is dropped.
         let handshake =
             Handshake { max_level, endpoint: hello.endpoint, dynamic_voters: hello.dynamic_voters };
-        let report = self.shared.addresses.record_incoming(peer, handshake);
-        let (inbox, shutdown) = (self.inbox.clone(), self.shutdown.clone());
+        let connected = self.shared.addresses.record_incoming(peer, handshake);
+
+        let inbox = self.inbox.clone();
+        let shutdown = self.shutdown.clone();
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
             let listening = listen(&shared, peer, incoming, &inbox);
-            let ended = tokio::select! { result = listening => result.err(), () = shutdown.wait() => None };
-            drop(report);
+            let error = tokio::select! {
+                result = listening => result.err(),
+                () = shutdown.wait() => None,
+            };
+
+            drop(connected);
             inbox(FromPeers::Closed(peer));
-            if let Some(reason) = ended {
+            if let Some(reason) = error {
                 tracing::warn!(
                     "closing the stream from controller {peer} after an invalid message: {reason}"
                 );
@@ -238,11 +269,14 @@ async fn listen(
     inbox: &Inbox,
 ) -> Result<(), String> {
     while let Ok(Some(envelope)) = incoming.message().await {
-        // Either side may have got its founding since the handshake.
+        // The founding tells apart two clusters with the same id. It is checked on every message, because
+        // either side may have had none yet at the handshake.
         let founding = decode_founding(&envelope.founding);
         shared.check_founding(Claimant::Controller(peer), founding)?;
+
         let message = raft_codec::decode(envelope).map_err(|error| error.to_string())?;
-        inbox(FromPeers::Message(peer, founding, message.ok_or("a second handshake on one stream")?));
+        let message = message.ok_or("a second handshake on one stream")?;
+        inbox(FromPeers::Message(peer, founding, message));
     }
     Ok(())
 }

@@ -26,31 +26,32 @@ pub(crate) enum CodecError {
     Payload(#[from] PayloadError),
 }
 
-fn id(directory: DirectoryId) -> bytes::Bytes {
+fn encode_directory(directory: DirectoryId) -> bytes::Bytes {
     bytes::Bytes::copy_from_slice(&directory.0.to_bytes())
 }
 
-fn directory(bytes: &[u8]) -> Result<DirectoryId, CodecError> {
+fn decode_directory(bytes: &[u8]) -> Result<DirectoryId, CodecError> {
     let bytes: [u8; 16] = bytes.try_into().map_err(|_| CodecError::BadId(bytes.len()))?;
     Ok(DirectoryId(Uuid::from_bytes(bytes)))
 }
 
-/// The envelope of a message.
+/// Wraps a message in an envelope, whose `founding` is left for the sender to fill in. An absent directory id
+/// or refusal becomes an empty field.
 pub(crate) fn encode(message: &Message) -> wire::Envelope {
     let body = match message {
         Message::VoteRequest(m) => Body::VoteRequest(wire::VoteRequest {
             term: m.term.0,
             pre_vote: m.pre_vote,
             log: Some(wire::LogEnd { last_term: m.log.last_term.0, end: m.log.end.0 }),
-            directory_id: id(m.directory),
-            expected_directory_id: m.expected.map(id).unwrap_or_default(),
+            directory_id: encode_directory(m.directory),
+            expected_directory_id: m.expected.map(encode_directory).unwrap_or_default(),
             transfer: m.transfer,
         }),
         Message::VoteResponse(m) => Body::VoteResponse(wire::VoteResponse {
             term: m.term.0,
             pre_vote: m.pre_vote,
             refusal: m.refusal.map(|refusal| refusal.word().to_owned()).unwrap_or_default(),
-            directory_id: id(m.directory),
+            directory_id: encode_directory(m.directory),
             log_is_empty: m.log_is_empty,
             committed: m.committed.0,
         }),
@@ -68,14 +69,17 @@ pub(crate) fn encode(message: &Message) -> wire::Envelope {
             term: m.term.0,
             durable: m.durable.0,
             received: m.received.0,
-            conflict: m.conflict.map(|c| wire::Conflict { term: c.term.map(|t| t.0), offset: c.offset.0 }),
-            directory_id: id(m.directory),
+            conflict: m.conflict.map(|conflict| wire::Conflict {
+                term: conflict.term.map(|term| term.0),
+                offset: conflict.offset.0,
+            }),
+            directory_id: encode_directory(m.directory),
             sequence: m.sequence,
             sent_at: m.sent_at.0,
         }),
         Message::SnapshotRequest(m) => Body::SnapshotRequest(wire::SnapshotRequest {
             term: m.term.0,
-            info: Some(encode_info(&m.info)),
+            info: Some(encode_snapshot_info(&m.info)),
             position: m.position,
             chunk: m.chunk.clone(),
             sequence: m.sequence,
@@ -86,7 +90,7 @@ pub(crate) fn encode(message: &Message) -> wire::Envelope {
             end: m.end.0,
             next_position: m.next_position,
             done: m.done,
-            directory_id: id(m.directory),
+            directory_id: encode_directory(m.directory),
             sequence: m.sequence,
             sent_at: m.sent_at.0,
         }),
@@ -104,7 +108,7 @@ fn encode_entry(entry: &Entry) -> wire::Entry {
     }
 }
 
-fn encode_info(info: &SnapshotInfo) -> wire::SnapshotInfo {
+fn encode_snapshot_info(info: &SnapshotInfo) -> wire::SnapshotInfo {
     wire::SnapshotInfo {
         end: info.end.0,
         last_term: info.last_term.0,
@@ -125,16 +129,17 @@ pub(crate) fn decode(envelope: wire::Envelope) -> Result<Option<Message>, CodecE
             term: Term(m.term),
             durable: MetadataOffset(m.durable),
             received: MetadataOffset(m.received),
-            conflict: m
-                .conflict
-                .map(|c| Conflict { term: c.term.map(Term), offset: MetadataOffset(c.offset) }),
-            directory: directory(&m.directory_id)?,
+            conflict: m.conflict.map(|conflict| Conflict {
+                term: conflict.term.map(Term),
+                offset: MetadataOffset(conflict.offset),
+            }),
+            directory: decode_directory(&m.directory_id)?,
             sequence: m.sequence,
             sent_at: Mono(m.sent_at),
         }),
         Body::SnapshotRequest(m) => Message::SnapshotRequest(SnapshotRequest {
             term: Term(m.term),
-            info: decode_info(&m.info.ok_or(CodecError::Missing("info"))?)?,
+            info: decode_snapshot_info(&m.info.ok_or(CodecError::Missing("info"))?)?,
             position: m.position,
             chunk: m.chunk,
             sequence: m.sequence,
@@ -145,7 +150,7 @@ pub(crate) fn decode(envelope: wire::Envelope) -> Result<Option<Message>, CodecE
             end: MetadataOffset(m.end),
             next_position: m.next_position,
             done: m.done,
-            directory: directory(&m.directory_id)?,
+            directory: decode_directory(&m.directory_id)?,
             sequence: m.sequence,
             sent_at: Mono(m.sent_at),
         }),
@@ -160,17 +165,18 @@ fn decode_vote_request(m: &wire::VoteRequest) -> Result<Message, CodecError> {
         term: Term(m.term),
         pre_vote: m.pre_vote,
         log: LogEnd { last_term: Term(log.last_term), end: MetadataOffset(log.end) },
-        directory: directory(&m.directory_id)?,
+        directory: decode_directory(&m.directory_id)?,
         expected: if m.expected_directory_id.is_empty() {
             None
         } else {
-            Some(directory(&m.expected_directory_id)?)
+            Some(decode_directory(&m.expected_directory_id)?)
         },
         transfer: m.transfer,
     }))
 }
 
 fn decode_vote_response(m: wire::VoteResponse) -> Result<Message, CodecError> {
+    // An empty refusal means that the vote is granted.
     let refusal = if m.refusal.is_empty() {
         None
     } else {
@@ -180,7 +186,7 @@ fn decode_vote_response(m: wire::VoteResponse) -> Result<Message, CodecError> {
         term: Term(m.term),
         pre_vote: m.pre_vote,
         refusal,
-        directory: directory(&m.directory_id)?,
+        directory: decode_directory(&m.directory_id)?,
         log_is_empty: m.log_is_empty,
         committed: MetadataOffset(m.committed),
     }))
@@ -201,6 +207,7 @@ fn decode_append_request(m: wire::AppendRequest) -> Result<Message, CodecError> 
 }
 
 fn decode_entry(entry: wire::Entry) -> Result<Entry, CodecError> {
+    // A kind that does not fit a byte becomes 255, which `from_parts` rejects as unknown.
     let kind = u8::try_from(entry.kind).unwrap_or(u8::MAX);
     Ok(Entry {
         offset: MetadataOffset(entry.offset),
@@ -209,7 +216,7 @@ fn decode_entry(entry: wire::Entry) -> Result<Entry, CodecError> {
     })
 }
 
-fn decode_info(info: &wire::SnapshotInfo) -> Result<SnapshotInfo, CodecError> {
+fn decode_snapshot_info(info: &wire::SnapshotInfo) -> Result<SnapshotInfo, CodecError> {
     let voters =
         VotersAt { offset: MetadataOffset(info.voters_offset), voters: VoterSet::decode(&info.voters)? };
     Ok(SnapshotInfo {

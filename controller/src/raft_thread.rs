@@ -1,11 +1,14 @@
 //! The Raft thread: passes queued inputs to the engine, delivers its outputs and publishes its state.
+//!
+//! It works in rounds. A round handles a batch of inputs, runs the timers, and syncs the log once for all of
+//! them. Other threads see the engine's state as a [`Picture`], a copy that this thread publishes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use minikafka_model::Mono;
+use minikafka_model::{BrokerEpoch, BrokerId, Mono};
 use minikafka_quorum::{Engine, Input, Output, QuorumError};
 
 use crate::peers::Peers;
@@ -13,12 +16,14 @@ use crate::shared::{FromPeers, Picture, Reply, Shared, Work};
 
 /// The most inputs that share one sync of the log.
 const MAX_INPUTS: usize = 512;
+/// An idle thread must still publish its state, or the request handlers would regard it as stalled.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 
 pub(crate) struct RaftThread {
     shared: Arc<Shared>,
     engine: Engine<Reply>,
     peers: Peers,
+    /// Whether the engine has been asked to transfer the current leadership.
     transfer_requested: bool,
     /// When the sessions were last checked.
     last_poll: Mono,
@@ -36,6 +41,7 @@ impl RaftThread {
         if let Some(why) = self.engine.blocked() {
             tracing::warn!("controller {}: {why}", self.shared.id);
         }
+
         while !self.shared.stop.load(Ordering::Acquire) {
             let now = self.shared.clock.mono();
             let sleep = self.engine.next_wake().since(now).min(MAX_SLEEP);
@@ -43,20 +49,51 @@ impl RaftThread {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
             };
-            let result = self.round(
-                first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS),
-                self.last_poll.after(sleep),
-            );
+
+            let inputs = first.into_iter().chain(queue.try_iter()).take(MAX_INPUTS);
+            let poll_due = self.last_poll.after(sleep);
+            let result = self.run_round(inputs, poll_due);
             self.deliver();
             result?;
         }
+
         let result = self.engine.close();
         self.deliver();
         result
     }
 
-    /// Inputs come before timers, so that a delay of this thread is not mistaken for a silent peer.
-    fn round(&mut self, inputs: impl Iterator<Item = Work>, due: Mono) -> Result<(), QuorumError> {
+    /// Runs one round. `poll_due` is when its timers would run if nothing delayed this thread.
+    fn run_round(&mut self, inputs: impl Iterator<Item = Work>, poll_due: Mono) -> Result<(), QuorumError> {
+        // Inputs come before timers, so that a delay of this thread is not mistaken for a silent peer.
+        let crashed = self.handle_inputs(inputs)?;
+        self.maybe_transfer_leadership()?;
+
+        // A heartbeat counts from its arrival, even if its command is still queued.
+        let now = self.shared.clock.now();
+        for (broker, contact) in self.shared.contacts.lock().iter() {
+            self.engine.broker_contact(contact.at, *broker, contact.epoch);
+        }
+        self.renew_sessions_after_pause(poll_due, now.mono);
+
+        self.last_poll = now.mono;
+        self.report_connections();
+        self.engine.poll(now)?;
+
+        // Crashes come after the queued commands, or the broker's last heartbeat would unfence it again.
+        for (broker, epoch) in crashed {
+            self.engine.broker_crashed(broker, epoch);
+        }
+
+        // Entries are sent first, so that the followers sync their copies while the leader syncs its own.
+        self.deliver();
+        self.engine.sync(self.shared.clock.now())
+    }
+
+    /// Passes the inputs to the engine, except for the reports of crashed brokers, which it returns.
+    fn handle_inputs(
+        &mut self,
+        inputs: impl Iterator<Item = Work>,
+    ) -> Result<Vec<(BrokerId, BrokerEpoch)>, QuorumError> {
         let mut crashed = Vec::new();
         for work in inputs {
             let input = match work {
@@ -78,32 +115,26 @@ impl RaftThread {
             };
             self.engine.handle(self.shared.clock.now(), input)?;
         }
-        let transfer = self.shared.hand_over.load(Ordering::Acquire) && self.engine.raft().leads();
-        if transfer && !self.transfer_requested {
-            self.engine.handle(self.shared.clock.now(), Input::TransferLeadership)?;
-        }
-        self.transfer_requested = transfer;
-        let now = self.shared.clock.now();
-        for (broker, contact) in self.shared.contacts.lock().iter() {
-            self.engine.broker_contact(contact.at, *broker, contact.epoch);
-        }
-        self.renew_sessions_after_pause(due, now.mono);
-        self.last_poll = now.mono;
-        self.report_connections();
-        self.engine.poll(now)?;
-        // After the queued commands, or the broker's last heartbeat would unfence it again.
-        crashed.into_iter().for_each(|(broker, epoch)| self.engine.broker_crashed(broker, epoch));
-        // The followers sync their copies while the leader syncs its own.
-        self.deliver();
-        self.engine.sync(self.shared.clock.now())
+        Ok(crashed)
     }
 
-    /// A controller that was paused could receive no heartbeat, so it starts all sessions again, as a newly active
-    /// one does. Otherwise the brokers of a paused virtual machine would all be fenced when it resumes. The pause may
-    /// begin anywhere in a round, also in its sync.
-    fn renew_sessions_after_pause(&mut self, due: Mono, now: Mono) {
-        let late = now.since(due);
-        if !self.engine.is_active() || late < self.engine.control().config().session_timeout / 2 {
+    /// During shutdown, requests one transfer for each time that this controller leads.
+    fn maybe_transfer_leadership(&mut self) -> Result<(), QuorumError> {
+        let should_transfer = self.shared.hand_over.load(Ordering::Acquire) && self.engine.raft().leads();
+        if should_transfer && !self.transfer_requested {
+            self.engine.handle(self.shared.clock.now(), Input::TransferLeadership)?;
+        }
+        self.transfer_requested = should_transfer;
+        Ok(())
+    }
+
+    /// A controller that was paused could receive no heartbeat, so it starts all sessions again, as a newly
+    /// active one does. Otherwise the brokers of a paused virtual machine would all be fenced when it
+    /// resumes. The pause may begin anywhere in a round, also in its sync.
+    fn renew_sessions_after_pause(&mut self, poll_due: Mono, now: Mono) {
+        let late = now.since(poll_due);
+        let was_paused = late >= self.engine.control().config().session_timeout / 2;
+        if !self.engine.is_active() || !was_paused {
             return;
         }
 
@@ -112,55 +143,75 @@ impl RaftThread {
             self.shared.id,
             late.as_millis()
         );
-        let brokers: Vec<_> = self.engine.image().brokers().values().map(|it| (it.id, it.epoch)).collect();
+        let brokers: Vec<_> =
+            self.engine.image().brokers().values().map(|broker| (broker.id, broker.epoch)).collect();
         for (broker, epoch) in brokers {
             self.engine.broker_contact(now, broker, epoch);
         }
     }
 
+    /// Reports to the engine which feature level each voter supports, and which controllers are reachable.
     fn report_connections(&mut self) {
         let addresses = &self.shared.addresses;
         for voter in self.engine.raft().voters() {
-            self.engine.set_voter_level(voter, addresses.handshake(voter).map(|it| it.max_level));
+            let max_level = addresses.handshake(voter).map(|handshake| handshake.max_level);
+            self.engine.set_voter_level(voter, max_level);
         }
+
         let mut connected = addresses.connected();
         connected.insert(self.shared.id, self.shared.endpoint.clone());
         self.engine.set_connected(connected);
     }
 
-    /// Publishes the state first, so that a caller who receives a response can see its effect.
+    /// Sends the engine's messages, responses and events. It publishes the state first, so that a caller who
+    /// receives a response can see its effect.
     fn deliver(&mut self) {
         self.shared.identity.set_founding(self.engine.founding());
         self.shared.addresses.update_voters(self.engine.raft());
         self.peers.update();
         self.publish();
+
         for output in self.engine.take_outputs() {
             match output {
                 Output::Send { to, message } => self.peers.send(to, &message),
                 // The caller may have stopped waiting.
                 Output::Reply { to, outcome } => drop(to.send(outcome)),
                 Output::Event(event) => self.shared.emit(event),
-                Output::Applied { delta: Some(delta), .. } => self.shared.metrics.committed(&delta),
+                Output::Applied { delta: Some(delta), .. } => self.shared.metrics.count_elections(&delta),
                 Output::Applied { delta: None, .. } => {}
             }
         }
     }
 
+    /// Publishes the engine's state, and wakes the tasks that wait for a new status or new metadata.
     fn publish(&self) {
-        let (shared, id) = (&self.shared, self.shared.id);
+        let shared = &self.shared;
+        let id = shared.id;
         let new = Arc::new(Picture::of(&self.engine, shared.clock.mono()));
         let old = shared.picture.swap(Arc::clone(&new));
-        let role = |it: &Picture| {
-            (it.quorum.role, it.quorum.term, it.quorum.leader, it.active, it.caught_up, it.blocked.is_some())
-        };
-        if role(&old) != role(&new) {
-            shared.turns.send_modify(|turn| *turn += 1);
+
+        let status_changed = new.quorum.role != old.quorum.role
+            || new.quorum.term != old.quorum.term
+            || new.quorum.leader != old.quorum.leader
+            || new.active != old.active
+            || new.caught_up != old.caught_up
+            || new.blocked.is_some() != old.blocked.is_some();
+        if status_changed {
+            shared.notify_status_change();
         }
+
+        // The operator's `force-registration` applies only until this controller has its vote back.
         if new.caught_up && self.engine.raft().is_admitted() {
             shared.is_forced.store(false, Ordering::Release);
         }
+
         let end = shared.feed.end();
-        shared.feed_end.send_if_modified(|known| std::mem::replace(known, end) != end);
+        shared.feed_end.send_if_modified(|published| {
+            let has_moved = *published != end;
+            *published = end;
+            has_moved
+        });
+
         if new.stats.activations > old.stats.activations {
             tracing::info!(
                 "[QuorumController id={id}] becoming active in term {}, metadata applied up to offset {}",

@@ -1,4 +1,8 @@
 //! Remembers the nodes that this controller keeps refusing, for `explain`, the metrics and its brokers.
+//!
+//! A *duplicate* uses the id of another node. A *claim* is a contact from a node of another *founding*: a
+//! separate cluster that was started with the same cluster id. If this controller is a sole voter and the
+//! leader of an older cluster claims it, its brokers refuse clients. That is a *suspension*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,10 +12,10 @@ use minikafka_explain::{RefusalReason, RefusedNode};
 use minikafka_model::{ControllerId, Founding, FoundingMismatch, Mono};
 use minikafka_quorum::{Claim, Claimant, Claims};
 
-/// Longer than the delay with which systemd restarts a node.
+/// How long a duplicate is listed after its last attempt. It exceeds systemd's delay in restarting a node.
 const DUPLICATE_LIFETIME: Duration = Duration::from_secs(10);
 
-/// What decides the meaning of a claim.
+/// This controller's own place, which decides how serious a claim is.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OwnQuorum {
     pub(crate) id: ControllerId,
@@ -26,36 +30,59 @@ struct DuplicateController {
     last_attempt: Mono,
 }
 
+impl DuplicateController {
+    fn is_recent(&self, now: Mono) -> bool {
+        now.since(self.last_attempt) < DUPLICATE_LIFETIME
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     pub(crate) claims: Claims,
-    /// The last claim that stopped the clients. They may still come here after the other cluster has moved on.
+    /// The last claim that caused a suspension. It stays in the report, because clients may still come here
+    /// after the other cluster has stopped calling.
     last_suspension: Option<Claim>,
     duplicates: BTreeMap<ControllerId, DuplicateController>,
 }
 
 impl Refusals {
     pub(crate) fn record_duplicate(&mut self, now: Mono, id: ControllerId, endpoint: String, reason: String) {
-        self.duplicates.retain(|_, it| now.since(it.last_attempt) < DUPLICATE_LIFETIME);
+        self.duplicates.retain(|_, duplicate| duplicate.is_recent(now));
         self.duplicates.insert(id, DuplicateController { endpoint, reason, last_attempt: now });
     }
 
-    /// A successor looks like a duplicate until the connection of the dead host has ended.
+    /// Forgets a duplicate that has been accepted. The replacement of a dead host looks like a duplicate
+    /// until that host's connection has ended.
     pub(crate) fn record_accepted(&mut self, id: ControllerId, endpoint: &str) {
-        self.duplicates.retain(|known, duplicate| *known != id || duplicate.endpoint != endpoint);
+        if self.duplicates.get(&id).is_some_and(|duplicate| duplicate.endpoint == endpoint) {
+            self.duplicates.remove(&id);
+        }
     }
 
-    /// Lists the refused controllers and other foundings together with the duplicates among `brokers`.
+    /// Lists the claims, then the duplicate `brokers`, then the duplicate controllers.
     pub(crate) fn list(&mut self, now: Mono, own: OwnQuorum, brokers: &[Duplicate]) -> Vec<RefusedNode> {
-        let controllers =
-            self.duplicates.values().filter(|it| now.since(it.last_attempt) < DUPLICATE_LIFETIME);
-        let controllers = controllers.map(|it| format!("A duplicate keeps trying to join: {}.", it.reason));
-        let duplicates = brokers.iter().map(describe_duplicate).chain(controllers);
+        let mut refused = self.list_claims(now, own);
 
+        for broker in brokers {
+            refused.push(RefusedNode { reason: RefusalReason::Duplicate, text: describe_duplicate(broker) });
+        }
+        for controller in self.duplicates.values().filter(|duplicate| duplicate.is_recent(now)) {
+            let text = format!("A duplicate keeps trying to join: {}.", controller.reason);
+            refused.push(RefusedNode { reason: RefusalReason::Duplicate, text });
+        }
+        refused
+    }
+
+    /// Lists the current claims, and remembers one that causes a suspension. Without any current claim it
+    /// lists the remembered one, under a reason that suspends nothing.
+    fn list_claims(&mut self, now: Mono, own: OwnQuorum) -> Vec<RefusedNode> {
         let claims = self.claims.current(now, own.founding);
-        let suspension =
-            claims.iter().copied().find(|claim| own.is_sole_voter && claim.suspends_sole_voter());
-        self.last_suspension = suspension.or(self.last_suspension);
+        if own.is_sole_voter
+            && let Some(claim) = claims.iter().find(|claim| claim.suspends_sole_voter())
+        {
+            self.last_suspension = Some(*claim);
+        }
+
         let mut refused: Vec<_> = claims.into_iter().map(|claim| describe_claim(claim, own)).collect();
         if let Some(claim) = self.last_suspension
             && refused.is_empty()
@@ -65,17 +92,16 @@ impl Refusals {
                 format!("An older cluster has claimed the only controller since its start: {mismatch}.");
             refused.push(RefusedNode { reason: RefusalReason::OtherFounding, text });
         }
-
-        refused.extend(duplicates.map(|text| RefusedNode { reason: RefusalReason::Duplicate, text }));
         refused
     }
 }
 
-/// What both sides log.
+/// Names both nodes, their foundings and the remedy. This controller and the refused node both log it.
 pub(crate) fn describe_mismatch(mismatch: FoundingMismatch, own: ControllerId, claimant: Claimant) -> String {
     format!("{}. {}", mismatch.describe(format_args!("controller {own}"), claimant), FoundingMismatch::REMEDY)
 }
 
+/// Classifies a claim by its effect on clients, and describes it for the operator.
 fn describe_claim(claim: Claim, own: OwnQuorum) -> RefusedNode {
     let (reason, effect) = if own.is_sole_voter && claim.suspends_sole_voter() {
         (
@@ -93,6 +119,7 @@ fn describe_claim(claim: Claim, own: OwnQuorum) -> RefusedNode {
     }
 }
 
+/// Tells the operator what to do about a process that tries to register with another broker's id.
 fn describe_duplicate(Duplicate { broker, addresses, is_superseded, .. }: &Duplicate) -> String {
     let outlook = if *is_superseded {
         "It was replaced, and stays refused. If it has the right records and the other took the id by mistake, stop the \

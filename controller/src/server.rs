@@ -1,7 +1,7 @@
 //! Controller startup and shutdown.
 //!
-//! Startup order: directory (lock and identity), log and vote, listener, transport, Raft thread, gRPC
-//! services, HTTP, ready file. Shutdown order: leadership transfer, gRPC services and transport, Raft thread,
+//! Startup order: directory (lock and identity), log and vote, listener, transport and gRPC services, Raft
+//! thread, HTTP, ready file. Shutdown order: leadership transfer, Raft thread, gRPC services and transport,
 //! HTTP, directory lock.
 
 use std::io;
@@ -36,10 +36,10 @@ use crate::diagnostics::DiagnosticsService;
 use crate::directory::{self, DirectoryProblem};
 use crate::discovery::Discovery;
 use crate::http::ControllerHttpHandler;
-use crate::peers::{FRAME, Inbox, Peers, RaftService, WINDOW};
+use crate::peers::{HTTP2_FRAME_BYTES, HTTP2_WINDOW_BYTES, Inbox, Peers, RaftService};
 use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
-use crate::shared::{Picture, QUEUE, Reply, Shared, Work, WorkQueue};
+use crate::shared::{Picture, Reply, Shared, WORK_QUEUE_CAPACITY, Work, WorkQueue};
 
 /// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ const HAND_OVER_MARGIN: Duration = Duration::from_secs(1);
 pub enum StartError {
     #[error(transparent)]
     Directory(#[from] DirectoryProblem),
-    /// Its log or vote.
+    /// The metadata log or the vote file cannot be opened.
     #[error(transparent)]
     Log(#[from] MetadataLogError),
     /// The quorum configuration does not match the data on disk.
@@ -64,10 +64,10 @@ pub enum StartError {
     /// The metadata on disk cannot be used.
     #[error("{0}")]
     Metadata(String),
-    /// A listener.
+    /// The listener cannot be bound or secured, or the ready file cannot be written.
     #[error("{0}")]
     Bind(String),
-    /// HTTP, or the fault hook.
+    /// The HTTP server or its fault injection cannot start.
     #[error(transparent)]
     Http(#[from] HttpStartError),
     /// The operating system gives no more threads, files or sockets.
@@ -95,9 +95,11 @@ pub struct Controller {
     network: JoinHandle<()>,
     http: Option<HttpThread>,
     stop_network: Shutdown,
+    /// Stops the HTTP thread, which outlives the other two.
     stop_rest: Shutdown,
     hand_over_timeout: Duration,
     panics: PanicScope,
+    /// The lock of the metadata directory. `None` if the process holds it for a broker already.
     _lock: Option<DirLock>,
 }
 
@@ -114,18 +116,21 @@ impl Controller {
         platform::raise_open_file_limit();
         let panics = PanicScope::current_or_new();
         let _entered = panics.enter();
+
         let clock = Clock::new();
         let security = load_security(settings)?;
         let lock = directory::lock(settings)?;
         let mut engine = open_engine(settings, &clock)?;
         engine.set_configured_endpoints(settings.voters.clone());
-        let shared = Arc::new(share(settings, &security, clock, &engine)?);
+        let shared = Arc::new(build_shared_state(settings, &security, clock, &engine)?);
         for warning in settings.warnings(&shared.addresses.stored_voters()) {
             tracing::warn!("{warning}");
         }
-        let (sender, queue) = sync_channel(QUEUE);
-        let (stop_network, stop_rest) = (Shutdown::new(), Shutdown::new());
-        let work = WorkQueue(sender);
+
+        let (sender, receiver) = sync_channel(WORK_QUEUE_CAPACITY);
+        let stop_network = Shutdown::new();
+        let stop_rest = Shutdown::new();
+        let queue = WorkQueue(sender);
         let diagnostics = DiagnosticsService {
             config: Arc::new(settings.node_config()),
             voter_timeout: settings.timers.patience.min,
@@ -133,9 +138,10 @@ impl Controller {
             broker_listener: settings.broker_listener.clone(),
             security,
         };
-        let opened = start_network(settings, &diagnostics, &work, &stop_network)?;
-        let engine = RaftThread::new(Arc::clone(&shared), engine, opened.peers);
-        let raft = start_engine(engine, queue, &shared)?;
+        let network = start_network(settings, &diagnostics, &queue, &stop_network)?;
+        let raft_thread = RaftThread::new(Arc::clone(&shared), engine, network.peers);
+        let raft = spawn_raft_thread(raft_thread, receiver, &shared)?;
+
         let handler = Arc::new(ControllerHttpHandler {
             shared: Arc::clone(&shared),
             diagnostics,
@@ -143,15 +149,16 @@ impl Controller {
         });
         let http = start_http(settings, &handler, &shared, &stop_rest)?;
         let addresses =
-            ControllerAddresses { listener: opened.address, http: http.as_ref().map(|it| it.address) };
+            ControllerAddresses { listener: network.address, http: http.as_ref().map(|http| http.address) };
         write_ready_file(settings, &addresses)?;
+
         Ok(Controller {
             addresses,
             shared,
             handler,
-            queue: work,
+            queue,
             raft,
-            network: opened.thread,
+            network: network.thread,
             http,
             stop_network,
             stop_rest,
@@ -171,7 +178,7 @@ impl Controller {
         Arc::clone(&self.handler) as Arc<dyn HttpHandler>
     }
 
-    /// Its faults of the lab.
+    /// The table of faults that the lab injects into this controller.
     pub fn faults(&self) -> Arc<Faults> {
         Arc::clone(&self.shared.faults)
     }
@@ -186,7 +193,7 @@ impl Controller {
         self.shared.picture.load().quorum.clone()
     }
 
-    /// Whether it is the active controller: it leads, and decides.
+    /// Whether it is the active controller: it leads the quorum and accepts commands.
     pub fn is_active(&self) -> bool {
         self.shared.picture.load().active
     }
@@ -201,7 +208,7 @@ impl Controller {
     /// # Errors
     /// Why it will not become ready.
     pub async fn wait_ready(&self) -> Result<(), String> {
-        let mut turns = self.shared.turns.subscribe();
+        let mut status_changes = self.shared.turns.subscribe();
         loop {
             if let Some(why) = self.shared.failed.borrow().clone() {
                 return Err(why);
@@ -210,7 +217,7 @@ impl Controller {
                 return Ok(());
             }
             tokio::select! {
-                _changed = turns.changed() => {}
+                _changed = status_changes.changed() => {}
                 why = self.failed() => return Err(why),
             }
         }
@@ -229,25 +236,28 @@ impl Controller {
     /// Transfers leadership, with a timeout, if this controller is the leader. The controller keeps serving.
     pub async fn hand_over(&self) {
         self.shared.stopping.store(true, Ordering::Release);
-        let mut turns = self.shared.turns.subscribe();
-        if self.shared.addresses.voters().len() == 1
-            || self.shared.picture.load().quorum.leader != Some(self.shared.id)
-        {
+        let mut status_changes = self.shared.turns.subscribe();
+        let is_sole_voter = self.shared.addresses.voters().len() == 1;
+        let is_leader = || self.shared.picture.load().quorum.leader == Some(self.shared.id);
+        if is_sole_voter || !is_leader() {
             return;
         }
+
         self.shared.hand_over.store(true, Ordering::Release);
-        let _full_queue_wakes_by_itself = self.queue.put(Work::Wake);
-        let gone = async {
-            while self.shared.picture.load().quorum.leader == Some(self.shared.id) {
-                if turns.changed().await.is_err() {
+        self.queue.wake();
+
+        let stepped_down = async {
+            while is_leader() {
+                if status_changes.changed().await.is_err() {
                     return;
                 }
             }
         };
-        let reason = match tokio::time::timeout(self.hand_over_timeout, gone).await {
+        let reason = match tokio::time::timeout(self.hand_over_timeout, stepped_down).await {
             Ok(()) => "transferred leadership",
             Err(_) => "leadership transfer timed out",
         };
+
         self.shared.emit(ControllerEvent::Quorum(QuorumEvent {
             kind: "shutdown",
             reason: "hand-over",
@@ -256,15 +266,18 @@ impl Controller {
         }));
     }
 
-    /// Stops in order. Blocks until every thread has ended.
+    /// Stops the threads, and blocks until all have exited. To transfer leadership, call
+    /// [`Controller::hand_over`] first.
     pub fn stop(self) {
         let Controller { shared, queue, raft, network, http, stop_network, stop_rest, .. } = self;
         shared.stopping.store(true, Ordering::Release);
         shared.stop.store(true, Ordering::Release);
-        let _full_queue_wakes_by_itself = queue.put(Work::Wake);
+        queue.wake();
         join("raft", raft);
+
         stop_network.request();
         join("controller-io", network);
+
         stop_rest.request();
         if let Some(http) = http {
             http.join();
@@ -279,6 +292,8 @@ fn join(name: &str, thread: JoinHandle<()>) {
     }
 }
 
+/// Loads the node's keys and credentials. Only the config rules have the configuration with its secrets. If
+/// the caller has replaced them, the controller runs unsecured, or fails if it should restrict HTTP access.
 fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartError> {
     let Some(config) = settings.control.rules.node_config() else {
         if minikafka_node::restricts_http(&settings.node_config()) {
@@ -286,6 +301,7 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
         }
         return Ok(NodeSecurity::default());
     };
+
     // The broker of a combined node warns for both roles.
     if !config.roles().broker {
         minikafka_node::warn_if_exposed(config);
@@ -293,9 +309,10 @@ fn load_security(settings: &ControllerSettings) -> Result<NodeSecurity, StartErr
     NodeSecurity::load(config).map_err(|error| StartError::Bind(error.to_string()))
 }
 
+/// Opens the metadata directory. While disk space or file descriptors are lacking, it retries without limit.
 fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Reply>, StartError> {
     let disk: Arc<dyn Disk> = if settings.faults {
-        // The monitor only applies the fault that holds the disk.
+        // The monitor only applies the fault that makes the disk hang.
         let monitor = IoMonitor::with_faults(Duration::MAX, Arc::clone(&settings.fault_table));
         Arc::new(DescriptorCache::new(usize::MAX).monitored(monitor))
     } else {
@@ -303,11 +320,13 @@ fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Re
     };
     let disk = settings.fault_table.disk(disk, &settings.directory, settings.faults);
     let path = settings.directory.clone();
-    let mut reported = false;
+
+    let mut has_warned = false;
     let opened = loop {
         match Engine::open(&disk, settings.engine(), rand::random(), clock.now()) {
             Err(error) if error.is_resource_exhaustion() => {
-                if !std::mem::replace(&mut reported, true) {
+                if !has_warned {
+                    has_warned = true;
                     tracing::warn!("controller {} waits for space or file descriptors: {error}", settings.id);
                 }
                 std::thread::sleep(OPEN_BACKOFF);
@@ -315,6 +334,7 @@ fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Re
             opened => break opened,
         }
     };
+
     opened.map_err(|error| match error {
         QuorumError::OtherCluster { found, configured } => {
             DirectoryProblem::OtherCluster { path, found, configured }.into()
@@ -329,7 +349,7 @@ fn open_engine(settings: &ControllerSettings, clock: &Clock) -> Result<Engine<Re
     })
 }
 
-fn share(
+fn build_shared_state(
     settings: &ControllerSettings,
     security: &NodeSecurity,
     clock: Clock,
@@ -337,7 +357,9 @@ fn share(
 ) -> io::Result<Shared> {
     let identity = Arc::clone(security.controllers.identity());
     identity.set_founding(engine.founding());
-    // A broker in the same directory starts next, and removes the file.
+
+    // The operator's `force-registration` file applies to one start only. If a broker shares the directory,
+    // the file is left for that broker, which starts next and removes it.
     let is_forced = if settings.take_lock {
         take_forced_registration(&settings.directory)?
     } else {
@@ -379,17 +401,23 @@ struct NetworkThread {
     thread: JoinHandle<()>,
 }
 
-/// Starts the network thread, which runs the gRPC services and the Raft transport.
+/// Starts the network thread, which runs the gRPC services and the Raft transport. Blocks until that
+/// thread has bound the listener.
 fn start_network(
     settings: &ControllerSettings,
     diagnostics: &DiagnosticsService,
     queue: &WorkQueue,
     stop: &Shutdown,
 ) -> Result<NetworkThread, StartError> {
-    let (shared, diagnostics) = (Arc::clone(&diagnostics.shared), diagnostics.clone());
-    let (bound, events) = sync_channel(1);
-    let (listen, stop) = (settings.listen.clone(), stop.clone());
+    let shared = Arc::clone(&diagnostics.shared);
+    let diagnostics = diagnostics.clone();
+    let (bind_sender, bind_receiver) = sync_channel(1);
+    let listen = settings.listen.clone();
+    let stop = stop.clone();
+    let queue = queue.clone();
+    let message_limit = settings.message_limit();
     let transport = diagnostics.security.controllers.clone();
+
     let discovery = Discovery {
         shared: Arc::clone(&shared),
         transport: transport.clone(),
@@ -400,31 +428,33 @@ fn start_network(
             .cloned()
             .collect(),
     };
-    let (queue, message_limit) = (queue.clone(), settings.message_limit());
     let detector = settings.fast_failover().then(|| CrashDetector {
         shared: Arc::clone(&shared),
         queue: queue.clone(),
         listener: settings.broker_listener.clone(),
         transport: diagnostics.security.brokers.clone(),
     });
+
     let thread = block_on_thread("controller-io", move || async move {
         let listener = match net::bind(&listen).and_then(net::BoundSocket::listen) {
             Ok(listener) => listener,
             Err(error) => {
                 let text = format!("the controller cannot listen on {listen} (listeners): {error}");
-                let _waits = bound.send(Err(text));
+                let _ = bind_sender.send(Err(text));
                 return;
             }
         };
+
         let address = listener.address();
         let to_engine = queue.clone();
         let inbox: Inbox = Arc::new(move |update| {
             // A message is dropped if the queue is full. Raft retransmits it.
-            let _lost = to_engine.put(Work::Peer(update));
+            let _lost = to_engine.try_send(Work::Peer(update));
         });
         let peers = Peers::new(Arc::clone(&shared), transport, inbox.clone(), stop.clone());
         let raft = RaftService::new(Arc::clone(&shared), inbox, stop.clone());
-        let _waits = bound.send(Ok((address, peers)));
+        let _ = bind_sender.send(Ok((address, peers)));
+
         tokio::spawn(discovery.run());
         if let Some(detector) = detector {
             tokio::spawn(detector.run());
@@ -432,13 +462,15 @@ fn start_network(
         let cluster = ClusterService::new(shared, queue, stop.clone());
         serve(listener, message_limit, raft, cluster, diagnostics, &stop).await;
     })?;
-    match events.recv() {
+
+    match bind_receiver.recv() {
         Ok(Ok((address, peers))) => Ok(NetworkThread { address, peers, thread }),
         Ok(Err(text)) => Err(StartError::Bind(text)),
         Err(_) => Err(StartError::Bind("the network thread exited".to_owned())),
     }
 }
 
+/// Serves the three gRPC services on one listener, until `stop` is requested or the listener fails.
 async fn serve(
     listener: net::Listener,
     message_limit: usize,
@@ -449,19 +481,21 @@ async fn serve(
 ) {
     let raft = RaftServer::new(raft).max_decoding_message_size(message_limit);
     let cluster = ClusterServer::new(cluster).max_decoding_message_size(message_limit);
+
     let (accepted, connections) = tokio::sync::mpsc::channel(1);
     let accepting = diagnostics.security.controllers.clone().accept_all(listener, accepted);
     let serving = tonic::transport::Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(2 * WINDOW)
-        .max_frame_size(FRAME)
+        .initial_stream_window_size(HTTP2_WINDOW_BYTES)
+        .initial_connection_window_size(2 * HTTP2_WINDOW_BYTES)
+        .max_frame_size(HTTP2_FRAME_BYTES)
         .add_service(raft)
         .add_service(cluster)
         .add_service(WitnessServer::new(diagnostics))
         .serve_with_incoming(minikafka_proto::channel::incoming(connections));
-    // Open streams would hold up a clean shutdown of the server for as long as their peers like.
+
+    // The server is dropped, because a graceful shutdown would wait until the peers close their streams.
     tokio::select! {
         ended = serving => if let Err(error) = ended {
             tracing::error!("the controller's listener has failed: {error}");
@@ -471,20 +505,22 @@ async fn serve(
     }
 }
 
-fn start_engine(
-    engine: RaftThread,
+/// Starts the Raft thread. If it fails, [`Controller::failed`] reports the reason.
+fn spawn_raft_thread(
+    raft_thread: RaftThread,
     queue: Receiver<Work>,
     shared: &Arc<Shared>,
 ) -> Result<JoinHandle<()>, StartError> {
     let shared = Arc::clone(shared);
     Ok(spawn_named("raft", move || {
-        if let Err(error) = engine.run(&queue) {
+        if let Err(error) = raft_thread.run(&queue) {
             tracing::error!("controller {} cannot continue: {error}", shared.id);
             shared.failed.send_replace(Some(error.to_string()));
         }
     })?)
 }
 
+/// Starts the HTTP thread. Returns `None` if the controller has no HTTP address of its own.
 fn start_http(
     settings: &ControllerSettings,
     handler: &Arc<ControllerHttpHandler>,
@@ -498,6 +534,7 @@ fn start_http(
     Ok(Some(HttpThread::start_with_access(address, access, handler, faults, stop.clone())?))
 }
 
+/// Writes the bound addresses to `minikafka.ready.file`, if that is set.
 fn write_ready_file(
     settings: &ControllerSettings,
     addresses: &ControllerAddresses,
@@ -508,7 +545,7 @@ fn write_ready_file(
         id: settings.id.0,
         pid: std::process::id(),
         listeners: [("CONTROLLER".to_owned(), addresses.listener.to_string())].into(),
-        http: addresses.http.map(|at| at.to_string()),
+        http: addresses.http.map(|address| address.to_string()),
     };
     file.write(path).map_err(|error| StartError::Bind(error.to_string()))
 }

@@ -15,12 +15,14 @@ use minikafka_raft::{Endpoints, Limits, Span, Timers};
 
 use crate::initial_credentials;
 
-/// Enough for a few thousand changes. The engine scales it up for a large cluster.
+/// The space that is set aside for metadata writes on a full disk: enough for a few thousand changes. The
+/// engine scales it up for a large cluster.
 const RESERVE_BYTES: u64 = 256 << 10;
 
 /// The default of `socket.request.max.bytes`.
 const DEFAULT_REQUEST_BYTES: usize = 100 << 20;
 
+/// Everything that a controller needs to start.
 #[derive(Debug, Clone)]
 pub struct ControllerSettings {
     /// `node.id`.
@@ -50,19 +52,19 @@ pub struct ControllerSettings {
     pub fault_table: Arc<Faults>,
     /// `inter.broker.listener.name`: the listener on which brokers speak gRPC.
     pub broker_listener: String,
-    /// `minikafka.http.listen`; none: no HTTP.
+    /// `minikafka.http.listen`. With `None`, the controller starts no HTTP server.
     pub http: Option<String>,
     /// `minikafka.lab.faults.enable`.
     pub faults: bool,
     /// The file to which the bound ports are written (`minikafka.ready.file`).
     pub ready_file: Option<PathBuf>,
-    /// Raft's waiting times.
+    /// Raft's timeouts.
     pub timers: Timers,
-    /// Raft's bounds.
+    /// Raft's size limits.
     pub limits: Limits,
     /// `metadata.log.max.record.bytes.between.snapshots`.
     pub snapshot_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`; zero: never for that reason.
+    /// `metadata.log.max.snapshot.interval.ms`. Zero disables snapshots by time.
     pub snapshot_interval: Duration,
     /// Settings of the active controller's state machine.
     pub control: ControlConfig,
@@ -71,7 +73,7 @@ pub struct ControllerSettings {
 }
 
 impl ControllerSettings {
-    /// From a node's configuration.
+    /// Reads the settings from a node's configuration.
     ///
     /// # Errors
     /// A sentence that names the key that is missing or does not fit.
@@ -83,19 +85,24 @@ impl ControllerSettings {
             .into_iter()
             .map(|voter| (voter.id, host_port(&voter.host, voter.port)))
             .collect();
+
+        // Only the first controller listener is bound. The rest become `unbound_listeners`.
         let names = config.controller_listeners();
         let mut listeners = config.listeners()?.into_iter().filter(|listener| names.contains(&listener.name));
         let listener =
             listeners.next().ok_or_else(|| "listeners has none of controller.listener.names".to_owned())?;
-        let advertised = config.advertised_listeners()?.into_iter().find(|it| it.name == listener.name);
+        let advertised = config.advertised_listeners()?.into_iter().find(|entry| entry.name == listener.name);
+
         let directory = config.metadata_log_dir();
         if directory.is_empty() {
             return Err("log.dirs (or metadata.log.dir) is missing".to_owned());
         }
+
         let credentials =
             initial_credentials::records(config.text(initial_credentials::KEY).unwrap_or_default())
                 .map_err(|error| error.to_string())?;
         let rules = Arc::new(KeyRules::new(Arc::clone(config)).with_initial_records(credentials));
+
         Ok(ControllerSettings {
             id,
             cluster_id: config.get(keys::MINIKAFKA_CLUSTER_ID).map(str::to_owned),
@@ -105,9 +112,11 @@ impl ControllerSettings {
                 .iter()
                 .map(|(host, port)| host_port(host, *port))
                 .collect(),
-            advertised: advertised.filter(|it| !it.host.is_empty()).map(|it| host_port(&it.host, it.port)),
-            broker_hosts: config.advertised_listeners()?.into_iter().map(|it| it.host).collect(),
-            unbound_listeners: listeners.map(|it| it.name).collect(),
+            advertised: advertised
+                .filter(|entry| !entry.host.is_empty())
+                .map(|entry| host_port(&entry.host, entry.port)),
+            broker_hosts: config.advertised_listeners()?.into_iter().map(|entry| entry.host).collect(),
+            unbound_listeners: listeners.map(|unbound| unbound.name).collect(),
             listen: host_port(&listener.host, listener.port),
             directory: PathBuf::from(directory),
             take_lock: true,
@@ -132,18 +141,22 @@ impl ControllerSettings {
         if let Some(configured) = self.advertised.as_ref().or(self.voters.get(&self.id)) {
             return configured.clone();
         }
+
         let Some(("" | "0.0.0.0" | "::", port)) = split_host_port(&self.listen) else {
             return self.listen.clone();
         };
+
+        // The listener binds a wildcard address, which peers cannot connect to. Of the names that this host
+        // may have, the first that is a bootstrap server is taken, or else the canonical one.
         let canonical = platform::canonical_host_name().unwrap_or_else(|| "localhost".to_owned());
         let names = self.broker_hosts.iter().chain([&canonical]).map(|host| host_port(host, port));
-        // The stored name is outdated if the directory has moved to another host.
+        // The stored name comes last, because it is outdated if the directory has moved to another host.
         let listed =
-            names.chain(stored.get(&self.id).cloned()).find(|it| self.bootstrap_servers.contains(it));
+            names.chain(stored.get(&self.id).cloned()).find(|name| self.bootstrap_servers.contains(name));
         listed.unwrap_or_else(|| host_port(&canonical, port))
     }
 
-    /// The settings that do not do what they seem to. `stored` are the voters in the log.
+    /// Warnings about settings that are ignored or outdated. `stored` are the voters in the log.
     pub(crate) fn warnings(&self, stored: &Endpoints) -> Vec<String> {
         let unbound = |name| {
             format!(
@@ -151,7 +164,10 @@ impl ControllerSettings {
             )
         };
         let mut warnings: Vec<String> = self.unbound_listeners.iter().map(unbound).collect();
-        if !self.voters.is_empty() && !stored.is_empty() && !stored.keys().eq(self.voters.keys()) {
+
+        let voters_have_changed =
+            !self.voters.is_empty() && !stored.is_empty() && !stored.keys().eq(self.voters.keys());
+        if voters_have_changed {
             warnings.push(format!(
                 "the voters have changed: replace controller.quorum.voters by \
                  controller.quorum.bootstrap.servers={}. Otherwise this controller may start a cluster of its own if \
@@ -171,7 +187,8 @@ impl ControllerSettings {
         raft.max(request.unwrap_or(DEFAULT_REQUEST_BYTES)).saturating_mul(2)
     }
 
-    /// The node's configuration. If the caller has replaced the rules, it comes from `given`, which lacks the secrets.
+    /// The node's configuration. If the caller has replaced `control.rules`, which hold it, it is rebuilt
+    /// from `given`, which lacks the secrets.
     pub(crate) fn node_config(&self) -> Resolved {
         self.control.rules.node_config().cloned().unwrap_or_else(|| {
             let given = self.given.clone().into_iter();
@@ -180,7 +197,9 @@ impl ControllerSettings {
     }
 
     pub(crate) fn fast_failover(&self) -> bool {
-        self.given.get("minikafka.fast.failover.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"))
+        self.given
+            .get("minikafka.fast.failover.enable")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     pub(crate) fn engine(&self) -> EngineConfig {
@@ -200,26 +219,33 @@ impl ControllerSettings {
     }
 }
 
-/// The default Raft timeouts, overridden by any Kafka keys that are set.
+/// The default Raft timeouts, overridden by any Kafka keys that are set to more than zero.
 fn timers(config: &Resolved) -> Timers {
     let given = |key: Key<Duration>| {
-        config.is_given(key.name()).then(|| config.get(key)).filter(|span| !span.is_zero())
+        if !config.is_given(key.name()) {
+            return None;
+        }
+        let value: Duration = config.get(key);
+        if value.is_zero() { None } else { Some(value) }
     };
+
     let mut timers = Timers::default();
-    if let Some(silence) = given(keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS) {
-        timers.patience = Span { min: silence, max: silence * 2 };
+    if let Some(fetch_timeout) = given(keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS) {
+        // How long a follower goes without its leader before it starts an election.
+        timers.patience = Span { min: fetch_timeout, max: fetch_timeout * 2 };
         // As in Kafka, 1.5 times the followers' fetch timeout (KAFKA-15489).
-        timers.check_quorum = silence * 3 / 2;
-        timers.heartbeat = timers.heartbeat.min(silence / 4);
+        timers.check_quorum = fetch_timeout * 3 / 2;
+        timers.heartbeat = timers.heartbeat.min(fetch_timeout / 4);
     }
     if let Some(election) = given(keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS) {
         timers.retry = Span { min: election, max: election * 2 };
     }
-    if let Some(most) = given(keys::CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS) {
-        timers.hurry = Span { min: timers.hurry.min.min(most), max: most };
+    if let Some(max_backoff) = given(keys::CONTROLLER_QUORUM_ELECTION_BACKOFF_MAX_MS) {
+        // The short backoff before an election, such as when the leader has closed its connection.
+        timers.hurry = Span { min: timers.hurry.min.min(max_backoff), max: max_backoff };
     }
-    if let Some(call) = given(keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS) {
-        timers.transfer = call;
+    if let Some(request_timeout) = given(keys::CONTROLLER_QUORUM_REQUEST_TIMEOUT_MS) {
+        timers.transfer = request_timeout;
     }
     timers
 }

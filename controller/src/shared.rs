@@ -1,4 +1,10 @@
-//! State that the Raft thread and the request handlers share outside the queue.
+//! What the Raft thread and the request handlers share.
+//!
+//! Only the Raft thread touches the engine. The handlers send it [`Work`] through a queue, and read its state
+//! from a [`Picture`], an immutable copy that the thread replaces in every round.
+//!
+//! A *founding* tells apart two clusters that have the same cluster id: voters that all start with empty
+//! directories found a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +31,10 @@ use crate::counters::ControllerMetrics;
 use crate::refusals::{OwnQuorum, Refusals, describe_mismatch};
 
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
-pub(crate) const QUEUE: usize = 8192;
+pub(crate) const WORK_QUEUE_CAPACITY: usize = 8192;
 
-/// The Raft thread publishes a picture twice a second. After this long without one it is stalled, usually by its disk.
+/// The Raft thread publishes a picture at least twice a second. After this long without one it is stalled,
+/// usually by its disk.
 pub(crate) const STALL_TIME: Duration = Duration::from_secs(3);
 
 /// The channel for the outcome of one command.
@@ -37,7 +44,7 @@ pub(crate) type Reply = oneshot::Sender<Outcome>;
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all of them are messages")]
 pub(crate) enum FromPeers {
-    /// A message from a peer of this founding.
+    /// A Raft message, with its sender and the sender's founding.
     Message(ControllerId, Option<Founding>, Message),
     /// A connection to this peer was established.
     Opened(ControllerId),
@@ -45,10 +52,10 @@ pub(crate) enum FromPeers {
     Closed(ControllerId),
 }
 
-/// Something for the Raft thread.
+/// An input for the Raft thread.
 #[derive(Debug)]
 pub(crate) enum Work {
-    /// From a voter.
+    /// A message or connection event from another controller.
     Peer(FromPeers),
     /// A command from a broker.
     Command(Request<Reply>),
@@ -58,18 +65,23 @@ pub(crate) enum Work {
     BrokerCrashed(BrokerId, BrokerEpoch),
     /// This broker cannot reach the active controller.
     Unreachable { broker: BrokerId, active: ControllerId },
-    /// Look at the flags.
+    /// Only wakes the thread, so that it reads `Shared::stop` and `Shared::hand_over`.
     Wake,
 }
 
-/// The Raft thread's queue, for everyone else.
+/// The sending end of the Raft thread's queue.
 #[derive(Debug, Clone)]
 pub(crate) struct WorkQueue(pub(crate) SyncSender<Work>);
 
 impl WorkQueue {
-    /// Queues work. False where the queue is full or the thread has ended: the work is lost.
-    pub(crate) fn put(&self, work: Work) -> bool {
+    /// Queues work without blocking. Returns false, and drops it, if the queue is full or the thread is gone.
+    pub(crate) fn try_send(&self, work: Work) -> bool {
         self.0.try_send(work).is_ok()
+    }
+
+    /// Wakes the Raft thread. If the queue is full, the queued work wakes it anyway.
+    pub(crate) fn wake(&self) {
+        self.try_send(Work::Wake);
     }
 }
 
@@ -77,10 +89,12 @@ impl WorkQueue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Contact {
     pub(crate) epoch: BrokerEpoch,
+    /// When it arrived.
     pub(crate) at: Mono,
+    /// The same moment on the wall clock, for DescribeQuorum.
     pub(crate) wall: WallMs,
     pub(crate) directory: DirectoryId,
-    /// How far it had applied the metadata.
+    /// The last metadata entry that the broker had applied, if any.
     pub(crate) applied: Option<MetadataOffset>,
     /// When it was last known to have applied all that was committed.
     pub(crate) caught_up: Option<WallMs>,
@@ -91,7 +105,7 @@ pub(crate) struct Contact {
 pub(crate) struct Picture {
     pub(crate) taken_at: Mono,
     pub(crate) quorum: Status,
-    /// It leads and decides.
+    /// Whether this controller leads the quorum and accepts commands.
     pub(crate) active: bool,
     /// Whether its commit offset is the leader's.
     pub(crate) caught_up: bool,
@@ -100,10 +114,12 @@ pub(crate) struct Picture {
     /// What it lacks, if its disk is full or a write waits for file descriptors.
     pub(crate) shortage: Option<String>,
     pub(crate) directory: DirectoryId,
+    /// The newest set of voters that is known to be committed.
     pub(crate) committed_voters: Option<VotersAt>,
     /// The processes that want the id of another broker, while this controller is active.
     pub(crate) duplicates: Vec<Duplicate>,
     pub(crate) stats: Stats,
+    /// The committed metadata.
     pub(crate) image: Image,
     /// The time remaining in each broker's session, while this controller is active.
     pub(crate) sessions: BTreeMap<BrokerId, Option<Duration>>,
@@ -111,7 +127,13 @@ pub(crate) struct Picture {
 
 impl Picture {
     pub(crate) fn of(engine: &Engine<Reply>, now: Mono) -> Picture {
-        let brokers = engine.image().brokers().keys().filter(|_| engine.is_active());
+        let mut sessions = BTreeMap::new();
+        if engine.is_active() {
+            for id in engine.image().brokers().keys() {
+                sessions.insert(*id, engine.control().session_left(*id, now));
+            }
+        }
+
         Picture {
             taken_at: now,
             quorum: engine.status(),
@@ -124,7 +146,7 @@ impl Picture {
             duplicates: engine.control().duplicates(now),
             stats: engine.stats(),
             image: engine.image().clone(),
-            sessions: brokers.map(|id| (*id, engine.control().session_left(*id, now))).collect(),
+            sessions,
         }
     }
 }
@@ -135,21 +157,26 @@ pub(crate) struct Shared {
     pub(crate) id: ControllerId,
     pub(crate) cluster: ClusterId,
     pub(crate) identity: Arc<ClusterIdentity>,
-    /// Tells this process from earlier ones.
+    /// A random number that distinguishes this start of the controller from earlier ones.
     pub(crate) incarnation: u32,
-    /// The operator lets it take its vote back from a successor. Cleared once it has.
+    /// Whether the operator lets this controller take its vote back from the host that replaced it
+    /// (`force-registration`). Cleared once it has the vote.
     pub(crate) is_forced: AtomicBool,
     pub(crate) refusals: Mutex<Refusals>,
+    /// The leases that `safe-to-stop` has taken for nodes that are about to stop.
     pub(crate) stop_leases: Mutex<StopLeases>,
     /// `host:port` at which the other controllers can reach this one.
     pub(crate) endpoint: String,
     pub(crate) addresses: AddressBook,
     pub(crate) clock: Clock,
+    /// The state that the Raft thread published last.
     pub(crate) picture: ArcSwap<Picture>,
-    /// Rises with each change of role, term, leader or activity, and when clients must be refused.
+    /// Counts status changes, to wake the tasks that wait for one: a change of role, term, leader or
+    /// readiness, or the start of a suspension.
     pub(crate) turns: watch::Sender<u64>,
+    /// The committed metadata entries that brokers follow.
     pub(crate) feed: Arc<Feed>,
-    /// Wakes the brokers' streams when the feed changes.
+    /// The end offset of the feed. A change wakes the brokers' streams.
     pub(crate) feed_end: watch::Sender<MetadataOffset>,
     pub(crate) contacts: Mutex<BTreeMap<BrokerId, Contact>>,
     /// The applied metadata offset that each broker reported to this controller.
@@ -159,8 +186,11 @@ pub(crate) struct Shared {
     pub(crate) faults: Arc<Faults>,
     /// Why the Raft thread has ended, if it was not asked to.
     pub(crate) failed: watch::Sender<Option<String>>,
+    /// Asks the Raft thread to transfer leadership whenever this controller leads.
     pub(crate) hand_over: AtomicBool,
+    /// Asks the Raft thread to exit.
     pub(crate) stop: AtomicBool,
+    /// Shutdown has begun. The controller may still serve, but reports that it is not ready.
     pub(crate) stopping: AtomicBool,
 }
 
@@ -170,23 +200,33 @@ impl Shared {
         self.events.emit(self.clock.wall(), event);
     }
 
-    /// Refuses a node of another founding, and records its claim. The error names both sides and the remedy.
+    /// Refuses a node of another founding, and records its attempt (its *claim* on this controller). The
+    /// error names both sides and the remedy. A node without a founding passes.
     pub(crate) fn check_founding(
         &self,
         claimant: Claimant,
         founding: Option<Founding>,
     ) -> Result<(), String> {
         let own = self.identity.founding();
-        if let Some(founding) = founding.filter(|it| Some(*it) != own) {
+        if let Some(founding) = founding
+            && Some(founding) != own
+        {
             let was_serving = self.suspension().is_none();
             self.refusals.lock().claims.record(self.clock.mono(), claimant, founding);
             if was_serving && self.suspension().is_some() {
-                self.turns.send_modify(|turn| *turn += 1);
+                // The metadata streams wake up, and report the suspension to the brokers.
+                self.notify_status_change();
             }
         }
+
         Founding::check(own, founding).map_err(|mismatch| describe_mismatch(mismatch, self.id, claimant))
     }
 
+    pub(crate) fn notify_status_change(&self) {
+        self.turns.send_modify(|changes| *changes += 1);
+    }
+
+    /// The nodes that keep being refused, because they have another founding or another node's id.
     pub(crate) fn refused_nodes(&self) -> Vec<RefusedNode> {
         let picture = self.picture.load();
         let is_sole_voter = picture.quorum.voters.iter().map(|voter| voter.id).eq([self.id]);
@@ -194,9 +234,12 @@ impl Shared {
         self.refusals.lock().list(self.clock.mono(), own, &picture.duplicates)
     }
 
-    /// Why the brokers must refuse clients, if they must.
+    /// Why the brokers must refuse clients, or `None` if they may serve them. They must while this
+    /// controller is a sole voter that an older cluster names as one of its own.
     pub(crate) fn suspension(&self) -> Option<String> {
-        self.refused_nodes().into_iter().find(|it| it.reason == RefusalReason::OlderCluster).map(|it| it.text)
+        let claimant =
+            self.refused_nodes().into_iter().find(|node| node.reason == RefusalReason::OlderCluster)?;
+        Some(claimant.text)
     }
 
     /// How long the Raft thread has been stalled, if it is.
@@ -206,40 +249,45 @@ impl Shared {
         (age >= STALL_TIME).then_some(age)
     }
 
-    /// Whether other voters may have gone on without this stalled controller. Its picture then still says that it
-    /// leads or is caught up, and brokers that believed it would wait here until its disk returns.
+    /// Whether other voters may have gone on without this stalled controller. Its picture then still says
+    /// that it leads or is caught up. A broker that trusted this would wait here until the disk recovers.
     pub(crate) fn may_be_left_behind(&self) -> bool {
         self.stalled_for().is_some() && self.addresses.voters().keys().any(|voter| *voter != self.id)
     }
 
-    /// Waits until every live broker has applied the metadata committed so far. `within` bounds the delay
-    /// caused by a broker that is down but not yet fenced.
-    pub(crate) async fn known_everywhere(&self, within: Duration) {
+    /// Waits until every active broker has applied the metadata committed so far, except those that have
+    /// never reported an offset here. `timeout` bounds the wait for a broker that is down but not yet fenced.
+    pub(crate) async fn wait_for_brokers_to_apply(&self, timeout: Duration) {
         let committed = self.feed.end();
-        let known = |confirmed: &BTreeMap<BrokerId, MetadataOffset>| {
+        let all_have_applied = |confirmed: &BTreeMap<BrokerId, MetadataOffset>| {
             let picture = self.picture.load();
-            let mut living = picture.image.brokers().iter().filter(|(_, broker)| broker.is_active());
-            living.all(|(id, _)| confirmed.get(id).is_none_or(|applied| applied.next() >= committed))
+            let mut active = picture.image.brokers().iter().filter(|(_, broker)| broker.is_active());
+            active.all(|(id, _)| confirmed.get(id).is_none_or(|applied| applied.next() >= committed))
         };
+
         let mut confirmed = self.confirmed.subscribe();
-        let _in_time = tokio::time::timeout(within, confirmed.wait_for(known)).await;
+        let _in_time = tokio::time::timeout(timeout, confirmed.wait_for(all_have_applied)).await;
     }
 
-    /// A heartbeat arrived.
-    pub(crate) fn note_contact(&self, broker: BrokerId, mut contact: Contact) {
+    /// Records a heartbeat, and fills in its `caught_up`. One from an earlier broker epoch is ignored.
+    pub(crate) fn record_contact(&self, broker: BrokerId, mut contact: Contact) {
         let mut contacts = self.contacts.lock();
         let committed = self.picture.load().quorum.committed;
-        let known = contacts.get(&broker).filter(|known| known.epoch == contact.epoch);
-        contact.caught_up = match contact.applied {
-            Some(applied) if applied.next() >= committed => Some(contact.wall),
-            _ => known.and_then(|known| known.caught_up),
+        let previous = contacts.get(&broker);
+
+        contact.caught_up = match (contact.applied, previous) {
+            (Some(applied), _) if applied.next() >= committed => Some(contact.wall),
+            (_, Some(previous)) if previous.epoch == contact.epoch => previous.caught_up,
+            _ => None,
         };
-        if contacts.get(&broker).is_none_or(|known| known.epoch <= contact.epoch) {
+
+        let is_stale = previous.is_some_and(|previous| previous.epoch > contact.epoch);
+        if !is_stale {
             contacts.insert(broker, contact);
         }
     }
 
-    /// Whether the process is on its way out.
+    /// Whether shutdown has begun.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
