@@ -1,4 +1,12 @@
 //! Predicts how long an accepted write waits, and whether it outlasts its timeout.
+//!
+//! A write with `acks=all` waits for the ISR, and for a replica outside it that has caught up within
+//! `replica.lag.time.max.ms` and is not throttled. The slowest decides. A follower that advances needs the
+//! fetches for its backlog plus one, and the turns of other partitions that fill its responses. One that
+//! stands still delays the write until it is fenced, or until the leader's first check after its lag exceeds
+//! the limit. One that is too slow to stay in the ISR delays it until its removal at the latest, if the
+//! others satisfy `min.insync.replicas`. The simulator compares these predictions with the outcomes of
+//! writes.
 
 use minikafka_model::BrokerId;
 

@@ -3,6 +3,11 @@
 //! The action is applied to a copy of the nodes. Its consequences then follow in the order in which the
 //! cluster decides them: the quorum, broker sessions, the leader, the ISR and the outcome of writes. Where
 //! the result depends on a race, nothing is predicted.
+//!
+//! With fast failover, the window for fencing a killed broker starts at once and still ends with its session.
+//! The window for a paused broker does not change. A race decides what follows an election while a broker is
+//! cut from one controller, so that is not predicted. `tests/harness/lab_campaign.py` measures how many
+//! predictions are met.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,29 @@
 """Injects one seeded fault after another. Unless a fault says otherwise, writes must resume while it lasts."""
 
+#   MINIKAFKA_BIN=target/debug/minikafka tests/three-hosts campaign --seed 7 --faults 200
+#
+# It needs util-linux, iproute2, iptables, strace, OpenSSL 3 and the Python packages that `tests/run`
+# installs. Separate and combined nodes run side by side, with short timers and a test name server. An
+# idempotent confluent-kafka producer writes with `acks=all` to three partitions with a minimum ISR of 2.
+#
+# Faults do not overlap, and after each all replicas must return to the ISR. No write may fail, and at the end
+# each acknowledged record must be at its offset and nowhere else. The campaign's client has correct
+# addresses. A run prints the longest write for each kind of fault. If it fails, its logs and data stay in
+# `target/test-failures`.
+#
+# - slow-dns: A node restarts while look-ups take up to 2.5 s.
+# - failing-dns: A node restarts while look-ups fail.
+# - changed-address: A node restarts at a new address.
+# - stale-dns, swapped-addresses, wrong-dns: One node moves, or two swap, and DNS lags; a name leads to
+#   another node.
+# - one-way-drop: One node's packets to another, or to one of its ports, are dropped.
+# - unreachable-controller: No broker reaches the active controller.
+# - isolated-leader: A leader reaches only its clients.
+# - frozen-node: SIGSTOP and SIGCONT.
+# - replaced-node: An empty host takes a frozen node's name. The old broker wakes up and must exit. Writes
+#   must resume after the exit.
+# - hung-file: strace holds the writes to a leader's or follower's segment.
+
 import contextlib
 import logging
 import random

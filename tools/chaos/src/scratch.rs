@@ -2,6 +2,9 @@
 //!
 //! Two rules hold all the same. No node deletes the last intact copy of a committed record, and directories
 //! that were set aside count as copies. No offset of a committed record is assigned again.
+//!
+//! Both rules are waived if the topic allows unclean elections and its leader was fenced, because the
+//! election may have been needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

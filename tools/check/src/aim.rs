@@ -2,6 +2,13 @@
 //!
 //! A run has one target. If two outputs failed together, the checked write would end the application, and its restart
 //! would repair the unchecked one.
+//!
+//! A run that passes although the application was ahead of its output is repeated with a kill at that moment.
+//! The first run has no kill, because a restart would cure a stuck application.
+//!
+//! `backlog` pauses the application at several commits, and kills it at the first that is ahead of its
+//! output, or else at the last. The backlog is eight seconds of work, or outlasts a `max.poll.interval.ms` of
+//! up to a minute.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Runs the baseline or one schedule to its verdict, and keeps the reference that all of them are compared with.
+//!
+//! A scenario may feed more records than the baseline did. If its verdict depends on those, two longer runs
+//! without faults show how many outputs they should have. That is unnecessary if every record of the baseline
+//! had the same number of outputs, and the additional records have that number too.
 
 use std::cell::RefCell;
 use std::time::Instant;

@@ -1,4 +1,16 @@
 // The entry point: connects browser events to the store, and the store to the views.
+//
+// The page consists of plain ES modules with JSDoc types. There is no build step, and only the checks need
+// Node.js. A new event kind needs a line for each language in text/.
+//
+//   minikafka up --lab --ui-dir tools/ui/web             # serve from disk; reload to see an edit
+//   (cd tools/ui && npx prettier --write web)
+//   tests/run javascript-lints javascript-types
+//   tests/run browser slow -- -k test_web                # needs chromium on PATH
+//   target/e2e-venv/bin/python tools/ui/screenshot.py    # renews the manual's screenshots
+//
+// The last uses target/release/minikafka, and the environment that `tests/run browser` creates.
+// tests/performance/web_ui.py measures how fast the pages load, and how much throughput a viewer costs.
 
 import { startAnnouncer } from "./announcer.js";
 import { releaseUnused } from "./api.js";

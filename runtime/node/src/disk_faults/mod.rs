@@ -3,6 +3,10 @@
 //! With fault injection enabled, a node reaches its data directory through a layer that enforces the
 //! capacity and keeps a journal of what is not synced. Both live in a subdirectory of the data directory, so
 //! they outlast the process and can be used while it is down.
+//!
+//! On a full disk, preallocation fails with ENOSPC as a write does. A deleted file frees its space once it is
+//! closed. A power loss undoes only the last 256 changes to names, and never the removal of a file above
+//! 1/4096 of the real free space. Python tests use `tests/harness/disk_faults.py`.
 
 mod capacity;
 mod journal;

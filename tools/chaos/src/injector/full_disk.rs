@@ -1,4 +1,6 @@
 //! Fills disks, and frees them with the steps that `docs/operating/full-disk.md` gives an operator.
+//!
+//! After the operator's step, the limit stays until the cluster has recovered or has filled the disk again.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //!
 //! With the short timers of a run, an overloaded machine causes all three. An attempt therefore counts only if
 //! an untouched partition on the same brokers stayed fast, and a disruption only if it repeats.
+//!
+//! One partition gets records of 1.1 MB among small ones, beside another that has new records at every fetch.
+//! A round without a clean attempt proves nothing.
 
 use std::time::Duration;
 

@@ -1,5 +1,9 @@
 //! Events of every day, most of which hit all nodes at once. New clients start during each and must be served.
 //! A sleep or a stalled disk must also move no leader, because no node is better off than another.
+//!
+//! An overloaded machine moves leaders too. The run therefore fails only if a leader of `archive` moves in
+//! two of up to four attempts, while the run's own timers are less than 500 ms late. Nodes older than 0.4.0
+//! can neither sleep nor stall, so the run skips both with a warning, or is inconclusive with `--only`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,11 @@
 //! Transactional producers that commit, abort, get fenced and time out.
+//!
+//! Each transaction writes up to six records and a group offset. `damage-broker` also damages their topic,
+//! including its `.txnindex` files. Its final check reads from the leaders, not from disk.
+//!
+//! The same transactions write keyed records to `compacted`, which is cleaned twice a second, and is also
+//! damaged, reconfigured and moved. At the end, the files of each replica must hold the last committed record
+//! of every key, no aborted record that looks committed, and none without a marker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

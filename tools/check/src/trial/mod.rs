@@ -1,5 +1,13 @@
 //! One run of the application on one cluster: warm-up, each fault of the schedule with its healing, and
 //! the drain.
+//!
+//! An application is stuck after `--timeout` without progress, or after this sum if it is longer: its session
+//! or transaction timeout, its commit interval, and twice the time for a batch or the waiting input. A
+//! restart adds twice the time of the first start. Its output has ended if it delivers nothing for that long
+//! and for `--drain`, in the baseline too.
+//!
+//! Of a paused instance, only the transactions that hold group offsets are aborted. After the final SIGTERM,
+//! the application has 30 s to stop, or 5 s if no output is missing.
 
 mod baseline;
 mod drain;
