@@ -92,7 +92,8 @@ pub(crate) fn without_throttle_time(response: Response) -> (Response, i32) {
     }
 }
 
-/// Encodes the response to an admin command. Any other response is returned as the error.
+/// Encodes the response to an admin command. Any other response is returned as the error, as are
+/// `Refused` and `Throttled`, which the caller must have handled.
 pub(crate) fn encode_response(response: Response) -> Result<admin_response::Answer, Response> {
     use admin_response::Answer as Reply;
     let outcomes = |outcomes: Vec<wire::Outcome>| Reply::Outcomes(wire::Outcomes { outcomes });
@@ -120,6 +121,7 @@ pub(crate) fn encode_response(response: Response) -> Result<admin_response::Answ
         Response::AlteredConfigs(resources) => {
             outcomes(resources.into_iter().map(|result| encode_outcome(result.outcome)).collect())
         }
+        // These succeed or are refused as a whole.
         Response::Unregistered | Response::ChangedVoters | Response::UpdatedFeatures(_) => {
             outcomes(Vec::new())
         }

@@ -219,6 +219,7 @@ impl RaftThread {
                 end.0 - 1
             );
         }
+        // The log starts where the latest snapshot ends, whether taken here or installed from the leader.
         let start = new.quorum.log_start;
         if start > old.quorum.log_start {
             tracing::info!(

@@ -39,6 +39,7 @@ pub(super) enum StreamEnd {
     /// Not a failure: the thread must stop, has no partitions left, or is paused by an injected fault.
     #[error("stopped")]
     Stop,
+    /// The metadata lacks the leader's address. With this broker's own id: it has no broker epoch yet.
     #[error("no address of broker {0} is known yet")]
     Unknown(i32),
     #[error("no partition is ready to fetch")]

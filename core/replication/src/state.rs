@@ -81,6 +81,7 @@ pub(crate) enum FetchPosition {
 }
 
 impl ReplicaState {
+    /// The state before any metadata is applied. `high_watermark` is from [`Log::initial_high_watermark`].
     pub(crate) fn new(
         broker_id: BrokerId,
         config: ReplicaConfig,

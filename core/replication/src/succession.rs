@@ -99,6 +99,7 @@ impl Leader {
         fetch: &FollowerFetch,
         out: &mut Vec<Effect>,
     ) {
+        // Neither a pipelined fetch nor the wake-up of a parked one gives the follower's `LogEnd`.
         let fetches_from_log_end = fetch.acknowledged == Some(fetch.position);
         if !fetches_from_log_end {
             return;
@@ -118,6 +119,7 @@ impl Leader {
             && !self.reported_ends.values().any(|other| other.is_newer_than(reported))
             && replica.can_be_replaced_by(reported, severity);
         if is_successor {
+            // The proposal carries this broker epoch, and the new member must not count as lagging.
             let progress = self.followers.entry(fetch.broker).or_default();
             progress.broker_epoch = Some(fetch.broker_epoch);
             progress.caught_up = Some(now);

@@ -79,6 +79,7 @@ impl Log {
     /// Saves the current state under `offset`, and removes older snapshots that belong to no segment. Skipped
     /// if resources are lacking: the state can be replayed from the batches.
     pub(super) fn write_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
+        // Makes the next sync of the log include the directory.
         self.names_changed += 1;
         let is_stray = |at| self.segments.binary_search_by_key(&at, |segment| segment.base).is_err();
         let mut written = self.write_producers(&self.producers, offset, Durability::Cached);

@@ -117,7 +117,8 @@ pub struct Round {
 }
 
 impl Log {
-    /// Starts a round on a backlog of this log, with at most `buffer_bytes` for keys. `seed` must be random.
+    /// Starts a round on a backlog of this log, with at most `buffer_bytes` for keys. `seed` must be random,
+    /// so that producers cannot choose keys whose hashes collide.
     pub fn start_round(&self, backlog: Backlog, buffer_bytes: usize, seed: u128) -> Round {
         Round {
             disk: Arc::clone(&self.disk),
@@ -129,6 +130,7 @@ impl Log {
             sources: backlog.sources.into(),
             first_segment: self.first_segment(),
             shortage: None,
+            // Mapping would give more tombstones a delete horizon, and so cause further rounds.
             phase: if backlog.expiry_only { Phase::AllowGaps } else { Phase::Map },
             replaced: Removal::default(),
             stats: RoundStats::default(),
