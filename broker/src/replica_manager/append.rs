@@ -181,8 +181,9 @@ impl ReplicaManager {
             if let Some(stamp) = produce.batch.as_ref().ok().and_then(producer_stamp) {
                 hosted.remember_if_refused(stamp);
             }
+            let leader_since = replica.leader_since();
             let produced = replica.produce_verified(now, produce, guard, out);
-            ControlFlow::Continue(self.register_received(hosted, replica, produced, &received))
+            ControlFlow::Continue(self.register_received(hosted, replica, leader_since, produced, &received))
         });
 
         let started = match attempt {
@@ -202,11 +203,16 @@ impl ReplicaManager {
             writes.into_iter().map(|write| self.receive(hosted, now.mono, write)).unzip();
 
         let (attempts, effects) = self.append(hosted, |replica, out| {
+            // Read first, because one batch's disk error can end the leadership under which earlier ones
+            // wait. Their results are then among the effects.
+            let leader_since = replica.leader_since();
             let results = replica.produce_early(now, &mut produces, out);
             results
                 .into_iter()
                 .zip(&received)
-                .map(|(produced, write)| self.register_received(hosted, replica, produced, write))
+                .map(|(produced, write)| {
+                    self.register_received(hosted, replica, leader_since, produced, write)
+                })
                 .collect::<Vec<_>>()
         });
 
@@ -265,7 +271,7 @@ impl ReplicaManager {
 
         let started = self.with_replica(&hosted, |replica, _| {
             match replica.resume_write(now, leader_since, written, ticket, deadline) {
-                Some(produced) => self.register(&hosted, replica, Ok(produced), ticket).into(),
+                Some(produced) => self.register(&hosted, Some(leader_since), Ok(produced), ticket).into(),
                 None => WriteStart::Done(WriteOutcome::Waited(ProduceDone::LeadershipLost(written))),
             }
         });
@@ -291,7 +297,7 @@ impl ReplicaManager {
 
         let (attempt, effects) = self.append(&hosted, |replica, out| {
             let produced = replica.write_marker(now, write, out);
-            self.register(&hosted, replica, produced, ticket)
+            self.register(&hosted, replica.leader_since(), produced, ticket)
         });
         self.perform(&hosted, effects);
         attempt.into()
@@ -324,13 +330,14 @@ impl ReplicaManager {
         self.input(hosted, input)
     }
 
-    /// Enters the write in the purgatory if the replica has made it wait.
+    /// Enters the write in the purgatory if the replica has made it wait. `leader_since` is
+    /// [`Replica::leader_since`] at its append.
     ///
     /// Call it under the replica's lock, because another thread may complete the write right afterwards.
     fn register(
         &self,
         hosted: &Partition,
-        replica: &Replica,
+        leader_since: Option<LeaderEpoch>,
         produced: Result<Produced, TransactionRefusal>,
         ticket: Ticket,
     ) -> Attempt {
@@ -338,10 +345,10 @@ impl ReplicaManager {
 
         hosted.write_audit.record_waiting(ticket);
         let delayed = DelayedWrite {
-            done: self.purgatory.write(ticket, replica.partition(), written),
+            done: self.purgatory.write(ticket, hosted.at, written),
             ticket,
             last_offset: written.last_offset,
-            leader_since: replica.leader_since().expect("writes wait only on a leader"),
+            leader_since: leader_since.expect("writes wait only on a leader"),
         };
         Attempt { produced, delayed: Some(delayed) }
     }
@@ -352,6 +359,7 @@ impl ReplicaManager {
         &self,
         hosted: &Partition,
         replica: &mut Replica,
+        leader_since: Option<LeaderEpoch>,
         produced: Result<Produced, TransactionRefusal>,
         received: &Received,
     ) -> Attempt {
@@ -364,7 +372,7 @@ impl ReplicaManager {
             }
         }
 
-        self.register(hosted, replica, produced, received.ticket)
+        self.register(hosted, leader_since, produced, received.ticket)
     }
 
     /// Counts and traces an append, and returns the state of its write.
