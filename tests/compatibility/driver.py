@@ -1,5 +1,17 @@
 """Runs third-party clients against one cluster. A run of all clients updates docs/reference/compatibility.md."""
 
+# The cluster has three brokers, one controller and default timeouts. A producer writes throughout. The
+# coordinator that is killed stays down, and also leads one of the three input partitions. The compacted topic
+# has gone through segment rolls and two leader changes.
+#
+# Streams and Connect are Kafka's unmodified Maven artifacts, with a topology and two connectors from java/.
+# Their settings only shorten the run. No word count may be too low after a new Streams instance restores its
+# state. A new Connect worker must restore both connectors, and the source must continue without a gap.
+#
+# To add a client, write a program that takes BOOTSTRAP GROUP TOPIC as its last arguments, prints each
+# record's value as a line on unbuffered stdout, and closes its consumer on SIGTERM. Install it in programs.py
+# and list it below. Each check is a method in scenarios.py. transactions.py describes transactional programs.
+
 import argparse
 import contextlib
 import re

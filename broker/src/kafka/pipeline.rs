@@ -1,6 +1,8 @@
 //! Tells a request when its *turn* has come: when the connection has responded to all earlier ones.
 //!
 //! [`WriteWindow`](minikafka_replication::WriteWindow) decides how many writes may start before their turn.
+//! Other requests never overlap with writes. The refusal of a write waits for its turn, except for errors of
+//! authorization or format, and for the first write that finds the disk full.
 
 use std::future::poll_fn;
 use std::sync::Arc;

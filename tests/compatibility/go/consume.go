@@ -1,4 +1,4 @@
-// Group consumers for the Go clients. docs/reference/compatibility.md describes the arguments and the output.
+// Group consumers for the Go clients. ../driver.py describes the arguments and the output.
 package main
 
 import (

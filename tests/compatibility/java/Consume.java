@@ -5,7 +5,7 @@ import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** A group consumer. docs/reference/compatibility.md describes the arguments and the output. */
+/** A group consumer. ../driver.py describes the arguments and the output. */
 public class Consume {
     private static volatile boolean stopping;
 

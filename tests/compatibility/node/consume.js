@@ -1,4 +1,4 @@
-// A KafkaJS group consumer. docs/reference/compatibility.md describes the arguments and the output.
+// A KafkaJS group consumer. ../driver.py describes the arguments and the output.
 import process from "node:process";
 import { Kafka } from "kafkajs";
 

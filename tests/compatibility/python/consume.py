@@ -1,4 +1,4 @@
-"""Group consumers for the Python clients. docs/reference/compatibility.md describes the arguments and the output."""
+"""Group consumers for the Python clients. ../driver.py describes the arguments and the output."""
 
 import asyncio
 import signal
