@@ -2,8 +2,7 @@
 //!
 //! Not every client copes with them. KafkaJS does not advance over a response without records, and kafka-go
 //! fails on two empty batches in a row. So an empty batch is sent only if nothing readable follows it, when
-//! it
-//! is needed to move the consumer to the end of the log.
+//! it is needed to move the consumer to the end of the log.
 
 use bytes::Bytes;
 use minikafka_model::batch::{BatchHeader, Marker};
