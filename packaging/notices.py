@@ -1,6 +1,11 @@
 #!/usr/bin/env python3
 """Writes THIRD-PARTY-NOTICES: the licence files of everything that is linked into the binaries.
 
+It has the licence files of every crate that is linked on Linux or macOS, the copyright lines of their C and
+assembly sources, and the notices of Rust's standard library and of the runtime that Zig links. The web UI has
+no third-party code. The file is in the repository so that `pip install .` and `docker build` ship it with no
+further tool.
+
 Each crate's own files are copied, at any depth, because its SPDX expression gives neither the copyright
 holders nor the terms of bundled code, such as the C sources in ring and zstd-sys.
 """

@@ -3,6 +3,19 @@
 MINIKAFKA_BIN=<binary of the release> PYTHONPATH=tests/e2e python tests/harness/upgrade_fixture.py <format version> [<release>]
 
 With a release such as 0.2.0, the archives are named after it and also hold the state of `fill_release`.
+
+The archives in tests/upgrade hold:
+
+- `format-N-{stopped,killed}.tar.gz`: Logs with several segments, epochs, producers and codecs, and the kinds
+  of record added up to version N.
+- `release-0.2.0-{stopped,killed}.tar.gz`: Such logs, compacted and trimmed ones, classic, consumer and share
+  groups, transactions and their offsets, ACLs, SCRAM users, quotas, dynamic configs, and deletions.
+- `release-0.3.0-{stopped,killed}.tar.gz`: The same at feature level 1, with updates of share state and, after
+  the stop, checksums in the shutdown markers.
+- `dynamic-voters.tar.gz`: Two killed controllers whose snapshot and log hold added and removed voters, and
+  their broker.
+- `empty-batches.tar.gz`, `oversized-config.tar.gz`: Compacted logs with empty batches; metadata with a config
+  value of 17 MiB.
 """
 
 import shutil

@@ -2,6 +2,15 @@
 //!
 //! The connection's whole task is polled on the blocking pool for as long as an [`Offloaded`] exists, so its
 //! requests keep their order and a handler needs no second form. Ordinary requests never pay for a hand-off.
+//!
+//! A connection keeps one other thread for its reads while it catches up. The alternatives are worse:
+//!
+//! - Large reads on the network thread: it saves little CPU time, and a cold read delays the writes beside
+//!   it.
+//! - A change of threads for each poll: each byte costs more CPU time.
+//! - A lower priority for that thread, or yielding after each partition: writes get no faster.
+//! - `POSIX_FADV_WILLNEED` for the next range: cold reads get slower.
+//! - `POSIX_FADV_SEQUENTIAL`: reads get no faster, and the slowest writes get slower.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,4 +1,14 @@
 //! Decides which replicas a disk operation that does not return has stopped, and when they stop waiting for it.
+//!
+//! - While a file is slow, or hung and its replica not yet replaced, fetches return their other partitions.
+//!   Up to eight slow followers get a fetcher thread each.
+//! - A replaced replica stops fetching, and the connection whose request hangs is closed. If it is elected
+//!   again while it hangs, requests fail with `KAFKA_STORAGE_ERROR`.
+//! - If creating, deleting or repairing a log hangs, or a checkpoint that this needs, each replica whose
+//!   leader changes meanwhile counts as hung too.
+//!
+//! `tests/performance/slow_file.py --seconds 5` measures how one slow file delays the writes to another
+//! topic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

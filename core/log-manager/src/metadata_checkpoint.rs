@@ -1,4 +1,7 @@
 //! Remembers how much metadata the broker has applied, so that it notices controllers that lost some.
+//!
+//! A broker resumes the metadata feed with the offset, term and checksum of its last entry, compares
+//! snapshots with its image, and checkpoints its position across restarts.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

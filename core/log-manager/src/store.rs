@@ -1,4 +1,8 @@
 //! Opens the log directory and single logs, and classifies what is found there.
+//!
+//! A follower whose log may be an older copy serves no consumer until it is in sync. It
+//! is fully truncated if the leader has compacted past its end, because it may have missed a tombstone or a
+//! transaction marker.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -6,6 +6,9 @@
 //! ([`ApplyError`]); a violation means that the log or the program is broken and the process has to stop.
 //!
 //! Topics are known by id in records; names exist in the [`Record::Topic`] record and in client requests.
+//!
+//! `Image::check` also verifies that no fenced broker is in an ISR, except the last member of a leaderless
+//! partition without ELR.
 
 mod apply;
 mod authorizer;

@@ -6,6 +6,11 @@
 //! The file has two slots that normally hold the same line, `<CRC-32 in hex> <JSON>`. An update overwrites
 //! one slot, syncs, and then copies the line to the other. So a crash leaves at least one slot intact, and
 //! an update needs neither a new block nor a file descriptor.
+//!
+//! A controller directory of format version 1 has no `quorum-checkpoint`, so the first start after an upgrade
+//! can only compare the files with each other. It misses a log that lost a few complete batches, and a
+//! plausible but wrong vote. An incomplete last batch counts as a torn tail on a sole voter and as damage
+//! otherwise.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

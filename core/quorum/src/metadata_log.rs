@@ -1,6 +1,10 @@
 //! The metadata log: Raft entries in a [`Log`], and the newest snapshot.
 //!
 //! An operation that fails for lack of space or descriptors can be repeated with the same arguments.
+//!
+//! A snapshot moves the log start and deletes the closed segments that it contains. If the disk is full or
+//! the log is larger than `metadata.log.max.record.bytes.between.snapshots`, it also closes the active
+//! segment. Otherwise a segment is closed at 64 MiB or after seven days.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! A voter's durable state. Writes are ordered so that the checkpoint never claims more than the disk holds,
 //! and each can be repeated after it failed for lack of space or descriptors.
+//!
+//! On a full disk, the log is replaced by a snapshot whenever that frees more than 64 KiB. A snapshot that
+//! would take more than half of the reserve is postponed for 5 s.
 
 use minikafka_model::{MetadataOffset, WallMs};
 use minikafka_raft::{Entry, HardState, RaftLog};

@@ -2,6 +2,11 @@
 //!
 //! Nodes switch to a new set at different times, each when it appends the entry. That is safe because any
 //! majorities of two sets that differ by one voter overlap.
+//!
+//! The leader pushes entries, also to observers: any controller of the cluster that connects to it. A voter
+//! set applies as soon as it is appended, so it holds the voters' endpoints too. The leader stores the
+//! endpoint at which it has reached a voter, or the configured one if that voter is down when endpoints are
+//! first stored.
 
 use minikafka_model::{ControllerId, DirectoryId, Mono, seeded_bug};
 

@@ -10,6 +10,12 @@
 //! | May be an older copy, or leads by older metadata | Be newer |
 //! | Is read-only, or was put back by a repair | Reach its end |
 //! | Has lost its tail | Also reach the offset at which it once ended |
+//!
+//! While a shortened leader waits, reads and writes fail with `KAFKA_STORAGE_ERROR`, offset lookups with
+//! `OFFSET_NOT_AVAILABLE`, and a coordinator's requests with `COORDINATOR_LOAD_IN_PROGRESS`. The wait doubles
+//! if a follower reports more records and then fails.
+//!
+//! Only epochs with records count, because opening a log drops the others.
 
 use std::time::Duration;
 

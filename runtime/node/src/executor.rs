@@ -3,6 +3,9 @@
 //! A write to the page cache takes microseconds, far less than a hand-off to another thread, but nothing tells in
 //! advance which write will hang. A tokio worker that hangs takes sockets, timers and queued tasks with it. These
 //! threads therefore hold the runtime only while they wait for events, and poll their tasks outside of it.
+//!
+//! A blocked thread is replaced within 40 ms. tokio's `block_in_place` would cost a hand-off for every
+//! append. While a file is known to be slow, the tasks run on up to 256 pool threads instead.
 
 use std::collections::VecDeque;
 use std::future::{pending, poll_fn};

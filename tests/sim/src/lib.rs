@@ -7,6 +7,10 @@
 //!
 //! A run depends only on its [`Setup`]. `minikafka-sim --seed N` repeats one. What a seed does changes
 //! with the code, so a regression test is a [`schedule`] instead.
+//!
+//! The gate runs the seeds in `tests/sim/tests/it/seeds.rs`, and requires that every fault and event in
+//! `coverage.rs` occurs. The step `seeded-bugs` tests the simulator itself: it plants one bug at a time in
+//! the real code, and a schedule or one of up to 1,000 seeds must catch it.
 
 /// Returns a violation with the given message unless the condition holds.
 macro_rules! ensure {

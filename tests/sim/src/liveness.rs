@@ -1,4 +1,13 @@
 //! The states that a cluster without faults must reach. Each check says what is still missing.
+//!
+//! After the last fault, the cluster has 20 simulated seconds to become healthy (80 beyond the budget), and
+//! 20 more to converge:
+//!
+//! - Every voter is admitted, and every ISR is full.
+//! - Repairs and reassignments are complete, settings are applied, and deleted directories are gone.
+//! - Each partition acknowledges another write, and consumers reach the end.
+//!
+//! All replicas must then be identical and pass the history checker.
 
 use std::path::Path;
 

@@ -1,4 +1,13 @@
 //! Runs seeds of the simulation: one to repeat a failure, many for a campaign.
+//!
+//! A failing seed does not stop the others. Run alone, it prints its last steps.
+//!
+//! - `--trace` prints the last steps of a single seed that passes.
+//! - `--coverage` prints how often each fault and event occurred.
+//! - `--in-flight N` fixes the fetches in flight. Otherwise each replication stream keeps one, two or eight.
+//! - `--straggler` sets `minikafka.replica.straggler.ms=30` for every seed.
+//! - `--progress` makes only the progress run, for every seed.
+//! - `--break-budget` cuts the power of all brokers, to show that the checker detects the loss.
 
 use std::cell::Cell;
 use std::io::{self, Write};

@@ -1,4 +1,29 @@
 //! The parameters of a run.
+//!
+//! A cluster has three or four brokers and one or three controllers. Each partition has an idempotent
+//! producer with five writes in flight, a producer that never retries, and a consumer. One topic has
+//! `retention.ms=-1` and timestamps eight days old. The other may have retention and unclean elections, and
+//! is deleted and created again. Some seeds add to this:
+//!
+//! - Half: An operator deletes records, adds partitions, sets extreme values and moves replicas. Disks fill,
+//!   and faults may exceed the budget. One in seven of these sets `flush.messages=1`.
+//! - Odd: Eligible leader replicas are enabled.
+//! - Every third: Both topics are compacted. Checked: a committed record supersedes each missing one.
+//! - Four in 17: Each controller shares a process with a broker.
+//! - Four in 19: `minikafka.replica.straggler.ms=30`. Checked: no straggler leaves an ISR that is at its
+//!   minimum.
+//! - Every fifth: A group of each protocol, one that keeps migrating, and a client that commits. Checked: no
+//!   acknowledged offset goes back, no partition has two owners, and assignments end balanced.
+//! - 1000000 to 1999999: Transactional producers of both protocol versions commit, abort, abandon
+//!   transactions and are fenced. Checked: no aborted read, partial transaction, lost commit or hanging
+//!   transaction.
+//! - 2000000 to 2999999: A share group of three members. Checked: each record is settled, or delivered
+//!   exactly as often as the limit allows.
+//! - 3000000 to 3999999: Two more controllers. Voters change two at once, on a leader that is cut off, and
+//!   during elections.
+//! - From 4000000: The operator empties a broker's directory, or puts back an older copy of it or of all
+//!   controllers. The controllers found a second cluster, and get their disks back one by one. Some of these
+//!   seeds run transactions or a share group. Checked: no committed record is lost.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! A compact latency histogram with a relative error below one percent.
+//!
+//! At full speed, up to 128 consecutive records of a partition share one latency, from the first send to the
+//! last acknowledgement.
 
 use std::time::Duration;
 

@@ -3,6 +3,9 @@
 //! A virtual machine with free page reporting returns unused memory to its host within seconds, and the next
 //! access is several times slower than a write to the page cache. A log's speed then depends on which pages
 //! it happens to get. The reserve holds clean pages of a sparse file and frees them just ahead of the log.
+//!
+//! Writing a file beforehand does not help, because its pages return to the host too. Without the reserve, a
+//! small run would fit into the pages that the previous cluster has just freed, and a large one would not.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;

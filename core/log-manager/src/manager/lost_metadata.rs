@@ -7,6 +7,9 @@
 //! 1. Broker 1 dies, and the controllers are copied. Broker 2 writes `x` in epoch 1.
 //! 2. The copy is restored. Broker 1 returns first, cannot know of the loss, and writes `y` in epoch 1.
 //! 3. Broker 2 returns. Both logs end in epoch 1, so it would keep `x` where its leader has `y`.
+//!
+//! Such a repair copies from the leader alone, because the old files may hold records that were never
+//! committed.
 
 use minikafka_metadata::{BrokerHistory, MetadataLoss};
 use minikafka_model::{Founding, Offset, TopicPartition};

@@ -2,6 +2,10 @@
 //! compaction.
 //!
 //! The record is the name of an empty file. A rename is atomic and works on a full disk.
+//!
+//! Retention renames the extent file before deleting segments. A log without one gets it when it is opened.
+//! The second offset in its name is then 0, or the log end if the topic is compacted or the log directory has
+//! Kafka's `cleaner-offset-checkpoint`.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,15 @@
 //!
 //! A `.swap` file is complete and replaces the segments whose offsets it covers. Kafka's `.cleaned` files are
 //! incomplete.
+//!
+//! The cleaner raises the extent's bound on inner gaps, writes and syncs `cleaned.tmp`, and renames it to
+//! `N.log.swap`. It then renames the other replaced files to `*.deleted` and `N.log.swap` to `N.log`. A start
+//! finishes these steps if it finds the `.swap` file. The first uncompacted offset advances when the round
+//! ends; Kafka's `cleaner-offset-checkpoint` is not written.
+//!
+//! The directory is synced before and after these renames, but not between them. The file system must persist
+//! the renames in one directory in order, as a journalling one does. The copy keeps the modification time of
+//! its last source.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

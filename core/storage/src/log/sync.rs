@@ -3,6 +3,16 @@
 //! A sync has three steps, so that appends need not wait for the disk. [`Log::sync_plan`] lists the files
 //! under the log's lock, [`SyncPlan::run`] syncs them without it, and [`Log::synced`] advances the recovery
 //! point.
+//!
+//! `Log::epoch_checkpoint` returns such a plan too. A plan made before a truncation cannot raise the recovery
+//! point afterwards. These cases do sync under the lock:
+//!
+//! - A follower syncs for `flush.messages` inside the append, and a leader when it steps down. Otherwise
+//!   leaders use group commit, and sync only the directory under the lock.
+//! - A truncation is made durable at once. Otherwise a crash could bring records back, or look like data
+//!   loss.
+//! - A follower syncs the directory before it appends compacted batches.
+//! - Retention syncs a producer snapshot if the segment that becomes the oldest has no durable one.
 
 use std::io;
 use std::path::PathBuf;

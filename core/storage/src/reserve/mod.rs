@@ -3,6 +3,10 @@
 //! The space is a file of filler bytes. When an essential write fails, the file is shortened by as much as that
 //! write needs, so that other programs find little to take. Every other write is refused until the file has its
 //! size again. Free space is judged only by trying to take it.
+//!
+//! A disk is full when an append finds no space or less than 64 KiB are free. It stays so until the reserve
+//! is restored and the largest failed append would fit with 128 KiB to spare. If an append fails with less
+//! than 64 KiB free, all appends fail until that much has been free for half a second.
 
 mod disk;
 #[cfg(test)]

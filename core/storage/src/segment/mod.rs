@@ -1,5 +1,11 @@
 //! One segment: a file of batches and its indexes. The part that readers share; the write side of the
 //! newest segment is [`tail::Tail`].
+//!
+//! On ext4, an active segment above 4 MiB has blocks allocated beyond its end, which makes appends faster.
+//! They amount to at most 4 MiB or an eighth of its size, whichever is less, and show in `du` but not in the
+//! file's size. A nearly full disk gets none. With `preallocate=true`, the active segment and `prepared.log`
+//! hold `segment.bytes` each in the same way. A roll or a full disk frees these blocks, and a start frees any
+//! that a closed segment still has.
 
 pub(crate) mod index;
 mod index_files;

@@ -1,4 +1,26 @@
 //! Checks invariants after every step, and feeds the history checker that `minikafka chaos` also uses.
+//!
+//! - Quorum: a term has one leader. Committed entries never change, and snapshots give the same image. A
+//!   voter that keeps its directory id keeps its synced, committed entries. A voter with intact files keeps
+//!   its id. A leader changes one voter of a committed set at a time, and only after a commit in its term.
+//! - Fencing: an epoch has one leader, whose epoch history contains it. Fetches are served, counted and
+//!   applied only in their own epoch. A follower is proposed for the ISR only for what its registered
+//!   incarnation fetched. A leadership spans only epochs that its broker led.
+//! - Durability: committed records never change and are on two replicas, every ISR member and every new
+//!   leader. High watermarks do not fall. Only committed records are acknowledged or read. An idempotent
+//!   producer gets no duplicate and no sequence error from the current leader, unless retention has deleted
+//!   all its records.
+//! - Positions: a new leader that is not damaged reports no lower latest offset than its predecessors. A
+//!   replica with current metadata never calls a position out of range that its log has yet to reach and that
+//!   is committed.
+//! - Compaction removes a tombstone only together with the earlier records of its key.
+//! - Retention deletes only what the committed `retention.ms` allows, or a value replaced within five
+//!   seconds.
+//! - An unclean election never replaces a live leader.
+//! - No running process fails, except a replaced broker and one that finds metadata lost. Damage is reported
+//!   only where it was injected. Repair starts only on an unelectable replica.
+//! - A replaced broker that was frozen for a session responds to no client before its next heartbeat.
+//! - A coordinator that waits for its followers does not respond NOT_COORDINATOR.
 
 mod durability;
 mod fencing;

@@ -1,4 +1,10 @@
 //! Beyond the fault budget, checks that no node deletes the last copy of a committed record.
+//!
+//! Copies in `*-damaged`, `*-stray` and `*.torn` count. This is checked on the topic without retention,
+//! unless it is compacted.
+//!
+//! A record that a fault destroys in the new copy of a repair counts as lost to that fault, because the node
+//! has already copied and verified it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -9,6 +9,9 @@
 //!
 //! The faults in `beyond_budget` ignore it, and have checks of their own. Those in `older_copy` and
 //! `older_controllers` say what else may fail meanwhile.
+//!
+//! A partition that loses records in a permitted unclean election counts as one loss. Its checks of
+//! durability and retention then end, and those of fencing and recovery still apply.
 
 mod beyond_budget;
 mod damage;

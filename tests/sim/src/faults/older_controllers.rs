@@ -1,5 +1,11 @@
 //! Stops the cluster, and starts it with older copies of all controllers. The operator then follows "Older
 //! metadata" in `docs/operating/lost-quorum.md`, and nothing else fails until the cluster has recovered.
+//!
+//! All nodes stop cleanly or crash at once, and start together. No committed record may be lost, provided
+//! that a replica with all of them was already assigned in the copy.
+//!
+//! A broker must notice if topics or their settings went back, and changes no log before the loss is
+//! accepted. No leader epoch is used twice, and no node deletes the last copy of a record.
 
 use std::path::Path;
 

@@ -3,6 +3,12 @@
 //! `rm -r DIR/*` spares the hidden files, among them the clean shutdown marker. Only that marker can reveal a
 //! copy. Without it the records are safe only while another replica is eligible, and a missed transaction
 //! marker goes unnoticed, as in Kafka.
+//!
+//! No committed record may be lost. If transactions are compacted, the broker must therefore stop cleanly and
+//! keep its hidden files. So must a last leader, and all brokers then start within 1.5 s.
+//!
+//! Between a copy and its restore, the operator moves replicas, adds partitions, deletes records and topics
+//! and changes settings, and disks fill.
 
 use std::path::{Path, PathBuf};
 

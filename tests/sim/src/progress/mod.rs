@@ -6,6 +6,11 @@
 //! 2. One fault begins and lasts (`lasting_fault`). Each partition that can do without the node must recover.
 //!
 //! In both, real writes test the predictions of `explain` (`probes`).
+//!
+//! At first nothing fails. An operator moves followers, adds partitions, deletes records and changes configs,
+//! while one partition is busy and some batches exceed the fetch limits. Then one broker gets a lasting
+//! fault: it is killed, paused, cut off, out of space, slow with a backlog, or paused while it copies a new
+//! replica. Sometimes the controllers are paused too.
 
 mod lasting_fault;
 mod monitor;

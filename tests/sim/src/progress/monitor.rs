@@ -1,4 +1,8 @@
 //! What must hold while nothing fails and no leader changes.
+//!
+//! - No write fails or is sent twice, no ISR shrinks, no log is truncated and no group coordinator reloads.
+//! - A record is committed within 1 s and read within another 3 s. A reassignment ends within 4 s.
+//! - A new replica does not hold the high watermark while it copies records from before its assignment.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Asks `explain` about a write with `acks=all`, makes that write at the same instant, and compares.
+//!
+//! In both phases, a write that `explain` promises succeeds within 1.2 times the predicted delay plus 600 ms.
+//! One that it rules out because the ISR is too small or frozen fails with the predicted error.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

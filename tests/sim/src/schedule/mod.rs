@@ -18,6 +18,9 @@
 //! })
 //! .check();
 //! ```
+//!
+//! `check` runs five seeds. A step that waits 30 simulated seconds in vain fails with its name, the state of
+//! each node and the end of the trace. A schedule has no transactions, and groups only on request.
 
 mod backup;
 mod run;

@@ -1,4 +1,6 @@
 //! Runs the checks of the fuzz targets on their seeds and on a fixed sequence of mutations.
+//!
+//! The targets correct checksums, assert round trips, and start from recorded Kafka traffic and files.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

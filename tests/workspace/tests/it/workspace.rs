@@ -4,6 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The workspace crates that each crate may depend on, directly or transitively.
+///
+/// `node` depends on `storage` to implement its `Disk` trait for the operating system. In `model` that trait
+/// would add I/O to a crate of plain types, and it is too small for a crate of its own. The command line uses
+/// `storage` directly to dump log files.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("wire", &["model"]),

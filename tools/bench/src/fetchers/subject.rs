@@ -1,6 +1,9 @@
 //! A cluster of either system whose third broker repeatedly catches up with the other two.
 //!
 //! A reassignment gives the follower its empty replicas, so that it keeps running and a JVM stays warm.
+//!
+//! A TCP proxy delays the fetches of either system. It closes the follower's connections before each run,
+//! because a minikafka stream that gains partitions keeps a second request in flight until it has caught up.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,16 @@
 //! One log on a disk in memory.
+//!
+//! The tests check these invariants:
+//!
+//! - A process crash loses no appended batch, and a power loss none below the recovery point.
+//! - A log holds only complete batches that were written to it, in order and without holes.
+//! - The epoch history matches the batch headers, except for a last epoch without batches.
+//! - Producer state after a restart matches the batches.
+//! - Damage below the recovery point is reported and changes no file; above it the log is truncated, and
+//!   batches that follow are kept.
+//! - An I/O error on a write or sync stops the log. A full disk only rejects the append, and leaves no
+//!   partial batch in the file.
+//! - A cleanly closed log opens without a full scan, and closing it again changes no byte.
 
 mod append;
 mod compaction;
