@@ -119,6 +119,8 @@ impl DiagnosticsService {
     }
 
     /// This controller's own view of the quorum, the brokers and the partition in `query`.
+    /// Only the active controller has sessions. `quorum` and `stop_leases` are optional because older
+    /// releases omit them.
     pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> ControllerDiagnostics {
         let picture = self.shared.picture.load();
         let now = self.shared.clock.mono();

@@ -187,6 +187,7 @@ impl Sender {
         if let Err(error) = &result {
             tracing::debug!("no producer id yet: {error}");
             // A producer that lacks permission, say, should not wait silently for its delivery timeout.
+            // UNKNOWN_SERVER_ERROR, which also stands for unknown codes, may not recur on a retry.
             let is_permanent =
                 !error.is_retriable() && error.kafka_code() != Some(ErrorCode::UnknownServerError);
             if is_permanent {
@@ -197,6 +198,7 @@ impl Sender {
             }
         }
 
+        // An error is kept too, to explain the batches that time out while there is no id.
         self.core.accumulator().identify(result);
     }
 }

@@ -76,6 +76,7 @@ impl Draft<'_> {
     }
 
     /// Retries the election for every leaderless partition after a broker becomes available.
+    /// It may be unclean where the topic allows that.
     pub(crate) fn elect_where_leaderless(&mut self, reason: Reason) {
         for (at, _) in self.partitions_where(|state| state.leader.is_none()) {
             self.update_partition(

@@ -21,6 +21,7 @@ pub(crate) struct Follower {
     /// The commit offset in the leader's newest request; `None` if that was a snapshot chunk.
     pub(crate) leader_committed: Option<MetadataOffset>,
     /// The sequence number of the newest request. Acknowledgements that are sent later echo it.
+    /// Zero before the first request: the leader counts from 1.
     pub(crate) sequence: u64,
     /// The send time of the newest request, on the leader's clock.
     pub(crate) sent_at: Mono,

@@ -440,6 +440,7 @@ impl LeaderSession {
             cannot_append: entry.fetch.cannot_append,
             set_aside: entry.fetch.set_aside,
             told: entry.sent_offsets,
+            // The marks are the high watermark and the log start offset.
             marks_may_wait: entry.offset_update != OffsetUpdate::Due,
             limit,
         };

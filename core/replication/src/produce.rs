@@ -322,6 +322,9 @@ impl Leader {
 
     /// Describes what keeps the record at `last_offset` from being committed: the ISR is too small, or
     /// some of its members lack the record.
+    ///
+    /// Only followers are listed. If the write waits just for the leader's own sync (`flush.messages`), the
+    /// reason is `MembersLackIt` and the list is empty.
     fn explain_uncommitted(
         &self,
         replica: &ReplicaState,

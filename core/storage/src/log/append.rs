@@ -57,6 +57,8 @@ impl Log {
     }
 
     /// Like [`Log::append`], with the leader's high watermark for [`Log::truncation_loses_keys`].
+    /// It matters only if compaction has left offsets missing in the batches: the records that superseded the
+    /// missing ones lie below it. Pass zero for batches that were not fetched.
     ///
     /// # Errors
     /// As [`Log::append`].
