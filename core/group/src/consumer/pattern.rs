@@ -17,7 +17,7 @@ use crate::message::Rejection;
 use crate::operation::Operation;
 use crate::record::{Key, REGEX};
 
-/// Compiles an expression in RE2's dialect that must match an entire name.
+/// Compiles an expression in RE2's dialect that must match an entire name. Matching takes linear time.
 ///
 /// # Errors
 /// The expression is invalid or too large.
