@@ -1,5 +1,7 @@
 //! Descriptions of the keys, for DescribeConfigs and `docs/reference/configuration.md`.
 
+use std::collections::BTreeMap;
+
 use super::effect::{no_effect, topic_no_effect};
 use super::key::{Check, KeyDef};
 use super::{broker_key, broker_keys, topic_keys};
@@ -470,6 +472,7 @@ minikafka uses Kafka's keys. Each of these sources overrides the ones before it:
 5. Dynamic values (`minikafka configs set`): for all brokers, then for one broker, then for a topic.
 
 A misspelled key or an unknown `minikafka.*` key is an error in a file or on the command line.
+A key counts as misspelled if it is within two edits of a known key, or three of a long one.
 Any other unknown key causes a warning.
 Invalid keys and values are reported together, with file and line.
 On a broker, `/v1/config` shows each static value with its source.
@@ -496,12 +499,22 @@ pub fn reference() -> String {
         "\n## Kafka's keys without effect\n\nThese are accepted with a warning, except that some \
          security keys stop the start of a secured node.\n\n",
     );
-    for key in broker_keys() {
-        if let Some(reason) = no_effect(key.name).filter(|_| !key.name.starts_with("internal.")) {
-            page.push_str(&format!("- `{}`: {reason}\n", key.name));
+    keys_without_effect(&mut page);
+    page
+}
+
+/// Writes one line for each reason, with all the keys that it applies to.
+fn keys_without_effect(page: &mut String) {
+    let mut keys_by_reason = BTreeMap::<&str, Vec<&str>>::new();
+    for key in broker_keys().filter(|key| !key.name.starts_with("internal.")) {
+        if let Some(reason) = no_effect(key.name) {
+            keys_by_reason.entry(reason).or_default().push(key.name);
         }
     }
-    page
+
+    for (reason, keys) in keys_by_reason {
+        page.push_str(&format!("- **{reason}:** `{}`\n", keys.join("`, `")));
+    }
 }
 
 fn rows(page: &mut String, keys: impl Iterator<Item = &'static KeyDef>) {

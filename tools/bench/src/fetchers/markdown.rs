@@ -11,8 +11,8 @@ use crate::table::{Entry, Table};
 const IN_FLIGHT: &str = "## Fetches in flight
 
 An empty follower copies from two leaders, with several values of `minikafka.replica.fetch.max.in.flight`. Kafka
-always has one fetch in flight. At equal settings it has the same fetch sizes, and at equal bytes they are multiplied
-by that value. Only runs in the same row alternate. The writes have acks=all and come at 2,000 records a second from
+always has one fetch in flight. At equal settings it has minikafka's fetch sizes. At equal bytes its sizes are multiplied
+by minikafka's number of fetches in flight. Only runs in the same row alternate. The writes have acks=all and come at 2,000 records a second from
 one idempotent producer with linger.ms=1, once the follower is in sync and after a lead-in of 300 ms. Each partition
 has two replicas.
 ";
