@@ -12,6 +12,9 @@ use std::task::Poll;
 use futures::task::AtomicWaker;
 
 /// Shows the request that a connection is starting whether all earlier responses have been sent.
+///
+/// A refusal that depends on the partition's state waits for those responses, except the first on a disk that
+/// has just filled. Authorization and format errors are decided on arrival.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Turn(Arc<Backlog>);
 
