@@ -8,6 +8,9 @@ use minikafka_command::{Connection, Output, duration};
 
 use super::LabAddress;
 
+/// Replaces the help of the shared `--timeout` flag, which names the defaults of other commands.
+const TIMEOUT_HELP: &str = "How long to wait [default: 60s]";
+
 /// Wait for a healthy cluster, a safe stop, a stable group, zero lag or a rule's hits (exit code 5 after a timeout)
 #[derive(Debug, Args)]
 #[command(after_help = "The default --timeout is 60s.
@@ -26,6 +29,7 @@ pub(crate) struct Wait {
 #[derive(Debug, Subcommand)]
 pub(crate) enum WaitFor {
     /// All nodes serve and report no problem, and every replica is in sync
+    #[command(mut_arg("timeout", |arg| arg.help(TIMEOUT_HELP)))]
     Healthy(Brokers),
     /// Stopping a node would not lose the controller quorum, a leader or a minimum ISR
     #[command(mut_arg("timeout", |arg| {
@@ -48,6 +52,7 @@ pub(crate) enum WaitFor {
         brokers: Brokers,
     },
     /// A consumer group has members, and each has its assignment
+    #[command(mut_arg("timeout", |arg| arg.help(TIMEOUT_HELP)))]
     Stable {
         /// Group id
         group: String,
@@ -58,6 +63,7 @@ pub(crate) enum WaitFor {
         brokers: Brokers,
     },
     /// A consumer group has committed every record
+    #[command(mut_arg("timeout", |arg| arg.help(TIMEOUT_HELP)))]
     Lag {
         /// Group id
         group: String,
