@@ -308,7 +308,7 @@ mod tests {
         let gate = ResponseGate::new(minikafka_node::Clock::new());
         let unsent = AtomicUsize::new(0);
         let mut writer =
-            ResponseWriter::new(tokio::io::sink(), &gate, &unsent, client.activity.clone(), Turn::default());
+            ResponseWriter::new(tokio::io::sink(), &gate, &unsent, client.activity, Turn::default());
 
         for &number in numbers {
             let request = InFlight { number, is_write: false, watch: Stopwatch::none() };

@@ -60,7 +60,7 @@ impl ReplicaState {
     /// so its length proves nothing against a later epoch.
     fn is_less_complete_than(&self, follower: LogEnd) -> bool {
         let own = LogEnd::of(&self.log);
-        let is_outdated = self.damage.as_ref().is_some_and(|it| it.severity == Severity::Outdated);
+        let is_outdated = self.damage.as_ref().is_some_and(|damage| damage.severity == Severity::Outdated);
         seeded_bug!(self.config, OlderCopyComparedByLength => let is_outdated = false);
         seeded_bug!(self.config, EmptiedFollowerIgnored => if follower.last_epoch.is_none() { return false });
         seeded_bug!(self.config, EmptiedLeaderYields => if own.last_epoch.is_none() { return true });

@@ -268,7 +268,7 @@ impl Results {
              - The backlog is in the page cache. For the cold read it is evicted before each pass, and another topic\n  \
              gets a single record with acks=all every 5 ms.\n\
              - The readers follow every partition of a topic that gets 100 records a second. They share one thread,\n  \
-             and use no fetch sessions, as librdkafka does not.\n",
+             and, like librdkafka, use no fetch sessions.\n",
             table.markdown()
         )
     }
