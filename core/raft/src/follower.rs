@@ -25,8 +25,15 @@ pub(crate) struct Follower {
     pub(crate) sequence: u64,
     /// The send time of the newest request, on the leader's clock.
     pub(crate) sent_at: Mono,
-    /// The snapshot that is arriving, and the byte position at which its next chunk must start.
-    pub(crate) receiving: Option<(SnapshotInfo, u64)>,
+    pub(crate) receiving: Option<IncomingSnapshot>,
+}
+
+/// A snapshot that is arriving from the leader.
+#[derive(Debug, Clone)]
+pub(crate) struct IncomingSnapshot {
+    pub(crate) info: SnapshotInfo,
+    /// The byte position at which the next chunk must start.
+    pub(crate) next_position: u64,
 }
 
 impl Follower {

@@ -58,10 +58,17 @@ pub struct Raft {
     /// The state that outlasts a change of role: the term, the vote, the log and the timer.
     pub(crate) node: Node,
     pub(crate) role: Role,
-    /// The role, term and leader in the last [`Effect::RoleChanged`].
-    reported_role: (RoleName, Term, Option<ControllerId>),
+    reported_role: ReportedRole,
     /// Whether it has emitted [`Effect::Halt`]. It then ignores all input.
     halted: bool,
+}
+
+/// The content of the last [`Effect::RoleChanged`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ReportedRole {
+    role: RoleName,
+    term: Term,
+    leader: Option<ControllerId>,
 }
 
 impl Raft {
@@ -84,7 +91,7 @@ impl Raft {
         let view = View::read(log)?;
         let mut random = Random::new(config.seed);
         let election_deadline = now.after(random.draw(config.timers.backoff()));
-        let reported_role = (RoleName::Follower, hard.term, None);
+        let reported_role = ReportedRole { role: RoleName::Follower, term: hard.term, leader: None };
         let node = Node {
             // The entries before the log start are in a snapshot, so they are committed.
             committed: view.start(),
@@ -131,7 +138,7 @@ impl Raft {
         let term = self.term();
         let leader = self.leader();
 
-        let current = (role, term, leader);
+        let current = ReportedRole { role, term, leader };
         if current != self.reported_role {
             self.reported_role = current;
             out.push(Effect::RoleChanged { role, term, leader });

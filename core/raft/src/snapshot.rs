@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use minikafka_model::{ControllerId, Mono, seeded_bug};
 
 use crate::event::RaftEvent;
-use crate::follower::Follower;
+use crate::follower::{Follower, IncomingSnapshot};
 use crate::leader::{IfEmpty, Leader};
 use crate::log::{LogReadError, RaftLog, SnapshotInfo};
 use crate::message::{Message, SnapshotRequest, SnapshotResponse};
@@ -146,7 +146,7 @@ impl Follower {
         }
 
         let mut position = match self.receiving.take() {
-            Some((receiving, next_position)) if receiving == *info => next_position,
+            Some(incoming) if incoming.info == *info => incoming.next_position,
             _ => 0,
         };
         let is_next_chunk = request.position == position && position < info.size;
@@ -158,7 +158,7 @@ impl Follower {
             }
         }
 
-        self.receiving = Some((info.clone(), position));
+        self.receiving = Some(IncomingSnapshot { info: info.clone(), next_position: position });
         DownloadStatus { next_position: position, done: false }
     }
 
@@ -194,7 +194,7 @@ impl Follower {
 
     /// Forgets a snapshot that failed validation, so that its transfer starts again from the first byte.
     pub(crate) fn discard_snapshot(&mut self, info: &SnapshotInfo) {
-        if self.receiving.as_ref().is_some_and(|(receiving, _)| receiving == info) {
+        if self.receiving.as_ref().is_some_and(|incoming| incoming.info == *info) {
             self.receiving = None;
         }
     }

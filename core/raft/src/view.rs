@@ -20,14 +20,20 @@ pub(crate) struct View {
     end: MetadataOffset,
     /// Term of the entry before `start`: the snapshot's.
     before_start: Term,
-    /// The first offset and the term of each run of entries of one term, ascending. After a trim, the first
-    /// run may begin before `start`.
-    spans: VecDeque<(MetadataOffset, Term)>,
+    /// In ascending order. After a trim, the first run may begin before `start`.
+    spans: VecDeque<TermRun>,
     /// Voter sets of the snapshot and of the log, ascending.
     voters: VecDeque<VotersAt>,
     /// The entries at the end of the log that were written by this process and may not be readable or
     /// committed yet.
     tail: VecDeque<Entry>,
+}
+
+/// A run of consecutive entries of one term.
+#[derive(Debug, Clone, Copy)]
+struct TermRun {
+    first_offset: MetadataOffset,
+    term: Term,
 }
 
 impl View {
@@ -58,9 +64,9 @@ impl View {
     /// Advances the end past `entry`, and records the term or voter set that it introduces.
     fn track(&mut self, entry: &Entry) {
         debug_assert_eq!(entry.offset, self.end, "entries come in order");
-        let starts_term = self.spans.back().is_none_or(|(_, term)| *term != entry.term);
+        let starts_term = self.spans.back().is_none_or(|run| run.term != entry.term);
         if starts_term {
-            self.spans.push_back((entry.offset, entry.term));
+            self.spans.push_back(TermRun { first_offset: entry.offset, term: entry.term });
         }
 
         // The log may overlap the snapshot, so a set in it may be no newer than the snapshot's.
@@ -90,7 +96,7 @@ impl View {
         );
 
         self.end = to;
-        self.spans.retain(|(first, _)| *first < to);
+        self.spans.retain(|run| run.first_offset < to);
         self.voters.retain(|set| set.offset < to);
         self.tail.retain(|entry| entry.offset < to);
     }
@@ -113,7 +119,7 @@ impl View {
         self.start = start;
 
         // A run ends where the next one begins. Drop those that have no entry left.
-        while self.spans.get(1).is_some_and(|(first, _)| *first <= start) {
+        while self.spans.get(1).is_some_and(|run| run.first_offset <= start) {
             self.spans.pop_front();
         }
         if self.end == start {
@@ -161,12 +167,12 @@ impl View {
         if offset < self.start || offset > self.end {
             return None;
         }
-        self.run_before(offset).map(|(_, term)| term)
+        self.run_before(offset).map(|run| run.term)
     }
 
-    /// The first offset and the term of the run that contains the entry before `offset`.
-    fn run_before(&self, offset: MetadataOffset) -> Option<(MetadataOffset, Term)> {
-        self.spans.iter().rev().find(|(first, _)| *first < offset).copied()
+    /// The run that contains the entry before `offset`.
+    fn run_before(&self, offset: MetadataOffset) -> Option<TermRun> {
+        self.spans.iter().rev().find(|run| run.first_offset < offset).copied()
     }
 
     /// The CRC-32 of the entry before `offset`, if that is in the log and can be read.
@@ -181,16 +187,16 @@ impl View {
     /// The first offset in the log that has the same term as the entry before `offset`.
     pub(crate) fn run_start(&self, offset: MetadataOffset) -> MetadataOffset {
         match self.run_before(offset) {
-            Some((first, _)) => first.max(self.start),
+            Some(run) => run.first_offset.max(self.start),
             None => self.start,
         }
     }
 
     /// The offset after the last entry of `term`; `None` if the log has no entry of that term.
     pub(crate) fn end_of_term(&self, term: Term) -> Option<MetadataOffset> {
-        let index = self.spans.iter().position(|(_, run_term)| *run_term == term)?;
+        let index = self.spans.iter().position(|run| run.term == term)?;
         let next_run = self.spans.get(index + 1);
-        Some(next_run.map_or(self.end, |(first, _)| *first))
+        Some(next_run.map_or(self.end, |run| run.first_offset))
     }
 
     /// The set before the last, or the only one.

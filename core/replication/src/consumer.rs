@@ -7,7 +7,7 @@ use crate::outcome::{Bounds, Divergence, NotServed};
 use crate::read::{Isolation, Plan, ReadLimit, ReadPlan};
 use crate::replica::Replica;
 use crate::seeded::{SeededBug, TransactionBug};
-use crate::state::{FetchPosition, ReplicaState};
+use crate::state::{FetchPosition, ParkedConsumer, ReplicaState};
 
 /// A consumer's fetch of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl Replica {
             return false;
         }
 
-        online.state.parked_consumers.insert((position, ticket));
+        online.state.parked_consumers.insert(ParkedConsumer { position, ticket });
         true
     }
 

@@ -144,7 +144,7 @@ impl Leader {
         out: &mut Vec<Effect>,
     ) {
         // A follower can have several parked streams. The list is sorted, so they are adjacent.
-        let mut parked: Vec<BrokerId> = self.parked_streams.iter().map(|(id, _)| *id).collect();
+        let mut parked: Vec<BrokerId> = self.parked_streams.iter().map(|parked| parked.follower).collect();
         parked.dedup();
         for follower in parked {
             self.maybe_expand_isr(replica, now, follower, out);

@@ -54,7 +54,7 @@ pub(crate) struct Leader {
     /// Batches of this epoch that some in-sync replica still lacks.
     pub(crate) batch_cache: BatchCache,
     /// Follower streams that wait for this partition to change, in ascending order.
-    pub(crate) parked_streams: Vec<(BrokerId, StreamId)>,
+    pub(crate) parked_streams: Vec<ParkedStream>,
     /// When the ISR is next checked for lagging members.
     pub(crate) next_isr_check: Mono,
     /// See [`Replica::postpone_late_isr_check`](crate::Replica::postpone_late_isr_check).
@@ -69,6 +69,13 @@ pub(crate) struct Leader {
     pub(crate) reported_ends: BTreeMap<BrokerId, LogEnd>,
     /// On a read-only leader: since when it has waited for those reports.
     pub(crate) seeking_successor_since: Mono,
+}
+
+/// A follower's stream that waits for the partition to change. Sorts by follower first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ParkedStream {
+    pub(crate) follower: BrokerId,
+    pub(crate) stream: StreamId,
 }
 
 impl Leader {
@@ -151,22 +158,24 @@ impl Leader {
     /// still be woken.
     pub(crate) fn park_stream(&mut self, follower: BrokerId, stream: StreamId, out: &mut Vec<Effect>) {
         let parked = &mut self.parked_streams;
-        if let Err(at) = parked.binary_search(&(follower, stream)) {
-            parked.insert(at, (follower, stream));
+        let entry = ParkedStream { follower, stream };
+        if let Err(at) = parked.binary_search(&entry) {
+            parked.insert(at, entry);
         }
 
-        let streams_of_follower = parked.iter().filter(|(id, _)| *id == follower).count();
+        let streams_of_follower = parked.iter().filter(|other| other.follower == follower).count();
         if streams_of_follower > MAX_PARKED_STREAMS
-            && let Some(at) = parked.iter().position(|&(id, other)| id == follower && other != stream)
+            && let Some(at) =
+                parked.iter().position(|other| other.follower == follower && other.stream != stream)
         {
             // The oldest stream is probably closed. If not, it fetches and parks again.
-            let (_, oldest) = parked.remove(at);
-            out.push(Effect::WakeStream { stream: oldest });
+            let oldest = parked.remove(at);
+            out.push(Effect::WakeStream { stream: oldest.stream });
         }
     }
 
     /// Unparks every follower stream, so that its session serves this partition again.
     pub(crate) fn wake_streams(&mut self, out: &mut Vec<Effect>) {
-        out.extend(self.parked_streams.drain(..).map(|(_, stream)| Effect::WakeStream { stream }));
+        out.extend(self.parked_streams.drain(..).map(|parked| Effect::WakeStream { stream: parked.stream }));
     }
 }

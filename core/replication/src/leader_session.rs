@@ -103,12 +103,18 @@ struct Entry {
     /// Whether the follower has acknowledged a read of this generation. Until then it may discard every read
     /// after the first, because it is throttled or is checkpointing a new epoch.
     verified: bool,
-    /// The high watermark and the log start offset that were last sent.
-    sent_offsets: Option<(Offset, Offset)>,
+    sent_offsets: Option<SentOffsets>,
     offset_update: OffsetUpdate,
     /// Whether the replica has yet to see the latest fetch state.
     updated: bool,
     state: EntryState,
+}
+
+/// The offsets that were last sent to the follower.
+#[derive(Debug, Clone, Copy)]
+struct SentOffsets {
+    high_watermark: Offset,
+    log_start: Offset,
 }
 
 /// Whether the follower knows the high watermark and the log start.
@@ -161,7 +167,8 @@ impl Entry {
 
     /// Records that the current response carries this high watermark and log start offset.
     fn record_sent_offsets(&mut self, bounds: Bounds) {
-        self.sent_offsets = Some((bounds.high_watermark, bounds.log_start));
+        self.sent_offsets =
+            Some(SentOffsets { high_watermark: bounds.high_watermark, log_start: bounds.log_start });
         self.offset_update = OffsetUpdate::Sent;
     }
 
@@ -256,7 +263,7 @@ pub struct LeaderSession {
     /// The number of partitions with records that did not fit in the last response.
     queued: usize,
     /// The `last_read` of each of the last two responses, oldest first.
-    recent_reads: [Option<(TopicPartition, Offset)>; 2],
+    recent_reads: [Option<LastRead>; 2],
     seeded: Option<SeededBug>,
 }
 
@@ -285,8 +292,14 @@ struct PartialResponse {
     skipped: Vec<TopicPartition>,
     /// Partitions that have records in it and space in their window. They go last in the next response.
     served: Vec<TopicPartition>,
-    /// The partition and the end offset of the last read in this response.
-    last_read: Option<(TopicPartition, Offset)>,
+    last_read: Option<LastRead>,
+}
+
+/// The last read of records in a response.
+#[derive(Debug, Clone, Copy)]
+struct LastRead {
+    partition: TopicPartition,
+    end: Offset,
 }
 
 impl LeaderSession {
@@ -439,7 +452,7 @@ impl LeaderSession {
             log_start: entry.fetch.log_start,
             cannot_append: entry.fetch.cannot_append,
             set_aside: entry.fetch.set_aside,
-            told: entry.sent_offsets,
+            told: entry.sent_offsets.map(|sent| (sent.high_watermark, sent.log_start)),
             // The marks are the high watermark and the log start offset.
             marks_may_wait: entry.offset_update != OffsetUpdate::Due,
             limit,
@@ -525,7 +538,7 @@ impl LeaderSession {
         match served {
             Served::Records { bytes, end, last_epoch, bounds } => {
                 self.response.bytes += bytes;
-                self.response.last_read = Some((partition, end));
+                self.response.last_read = Some(LastRead { partition, end });
 
                 entry.position = end;
                 entry.last_epoch = Some(last_epoch);
@@ -643,7 +656,7 @@ impl LeaderSession {
     /// After a response: whether the one before it still waits for its acknowledgement.
     pub fn responses_overlap(&self) -> bool {
         let [previous_read, _] = self.recent_reads;
-        let Some((partition, end)) = previous_read else { return false };
+        let Some(LastRead { partition, end }) = previous_read else { return false };
         self.entries.get(&partition).is_some_and(|entry| entry.in_flight.contains(&end))
     }
 

@@ -20,32 +20,39 @@ const MAX_SAMPLES: usize = (SAMPLES * RETAINED_LAG_LIMITS) as usize;
 /// Timestamped log end offsets of the leader. A follower that acknowledges one was caught up at that time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CaughtUpSamples {
-    /// Each is a time and the leader's log end offset at that time, oldest first.
-    samples: VecDeque<(Mono, Offset)>,
+    /// Oldest first.
+    samples: VecDeque<Sample>,
+}
+
+/// Where the leader's log ended at one time.
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    time: Mono,
+    log_end: Offset,
 }
 
 impl CaughtUpSamples {
     /// Records a sample. Called before each append and for each fetch response.
     pub(crate) fn record(&mut self, now: Mono, log_end: Offset, lag_time_max: Duration) {
-        if let Some((time, end)) = self.samples.back_mut()
-            && *end == log_end
+        if let Some(newest) = self.samples.back_mut()
+            && newest.log_end == log_end
         {
             // The log has not grown, so the newest sample is still true.
-            *time = now.max(*time);
+            newest.time = now.max(newest.time);
             return;
         }
 
-        if let Some((time, _)) = self.samples.iter().rev().nth(1)
-            && now.since(*time) < lag_time_max / SAMPLES
+        if let Some(second_newest) = self.samples.iter().rev().nth(1)
+            && now.since(second_newest.time) < lag_time_max / SAMPLES
         {
             // Too close to the second newest sample: replace the newest to keep the list short.
             self.samples.pop_back();
         }
-        self.samples.push_back((now, log_end));
+        self.samples.push_back(Sample { time: now, log_end });
 
         let is_expired = |time: Mono| now.since(time) > lag_time_max * RETAINED_LAG_LIMITS;
         while self.samples.len() > MAX_SAMPLES
-            || self.samples.front().is_some_and(|(time, _)| is_expired(*time))
+            || self.samples.front().is_some_and(|oldest| is_expired(oldest.time))
         {
             self.samples.pop_front();
         }
@@ -54,7 +61,7 @@ impl CaughtUpSamples {
     /// The last sampled time at which the leader had no record that a follower at `acknowledged` lacks.
     /// `None` if the follower is behind every sample.
     pub(crate) fn covered_by(&self, acknowledged: Offset) -> Option<Mono> {
-        self.samples.iter().rev().find(|(_, end)| *end <= acknowledged).map(|(time, _)| *time)
+        self.samples.iter().rev().find(|sample| sample.log_end <= acknowledged).map(|sample| sample.time)
     }
 }
 

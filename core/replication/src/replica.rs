@@ -243,7 +243,7 @@ impl Replica {
             if let Some(leader) = role.as_leader_mut() {
                 leader.purgatory.remove(ticket);
             }
-            state.parked_consumers.retain(|(_, parked)| *parked != ticket);
+            state.parked_consumers.retain(|parked| parked.ticket != ticket);
         }
     }
 

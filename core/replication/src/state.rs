@@ -45,7 +45,7 @@ pub(crate) struct ReplicaState {
     /// Whether the ISR in the metadata holds this replica.
     pub(crate) in_isr: bool,
     /// Consumer fetches that wait for the high watermark to pass their position.
-    pub(crate) parked_consumers: BTreeSet<(Offset, Ticket)>,
+    pub(crate) parked_consumers: BTreeSet<ParkedConsumer>,
     /// Rises when the fetches in flight become obsolete, so that their responses are ignored. It outlives a
     /// change of role. See [`FetchState::generation`](crate::FetchState::generation).
     pub(crate) fetch_generation: u64,
@@ -67,6 +67,13 @@ pub(crate) struct ReplicaState {
     pub(crate) is_older_copy: bool,
     /// The bug that a test has enabled.
     pub(crate) transaction_bug: Option<TransactionBug>,
+}
+
+/// A waiting consumer fetch. Sorts by position first, which is the order of waking.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ParkedConsumer {
+    pub(crate) position: Offset,
+    pub(crate) ticket: Ticket,
 }
 
 /// How the log of a follower or consumer compares with this one.
@@ -211,7 +218,7 @@ impl ReplicaState {
     /// Makes the runtime retry every parked consumer fetch.
     pub(crate) fn wake_all_consumers(&mut self, out: &mut Vec<Effect>) {
         let parked = std::mem::take(&mut self.parked_consumers);
-        out.extend(parked.into_iter().map(|(_, ticket)| Effect::WakeFetch { ticket }));
+        out.extend(parked.into_iter().map(|consumer| Effect::WakeFetch { ticket: consumer.ticket }));
     }
 
     /// Wakes the parked consumers that are affected by what has changed since `before`.
@@ -229,7 +236,7 @@ impl ReplicaState {
 
     /// Wakes the parked consumers whose position the high watermark has passed.
     pub(crate) fn wake_consumers_below_high_watermark(&mut self, out: &mut Vec<Effect>) {
-        while let Some((position, ticket)) = self.parked_consumers.first().copied()
+        while let Some(ParkedConsumer { position, ticket }) = self.parked_consumers.first().copied()
             && position < self.high_watermark
         {
             self.parked_consumers.pop_first();

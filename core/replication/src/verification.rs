@@ -52,10 +52,17 @@ pub(crate) enum GuardStatus {
 /// The markers that a leader has written since it began to lead.
 #[derive(Debug, Default)]
 pub(crate) struct RecentMarkers {
-    /// The offset of each producer's last marker, and the highest epoch in which a transaction has ended.
-    last: BTreeMap<ProducerId, (Offset, ProducerEpoch)>,
+    by_producer: BTreeMap<ProducerId, ProducerMarkers>,
     /// The offset of the newest marker that was forgotten.
     forgotten: Option<Offset>,
+}
+
+/// What is remembered of one producer's markers.
+#[derive(Debug)]
+struct ProducerMarkers {
+    last_offset: Offset,
+    /// The highest epoch in which a transaction has ended.
+    ended_epoch: ProducerEpoch,
 }
 
 impl RecentMarkers {
@@ -64,21 +71,24 @@ impl RecentMarkers {
         // With version 2, a marker carries the epoch of the producer's next transaction.
         let ended_epoch = if v2 { ProducerEpoch(marker.epoch.0.saturating_sub(1)) } else { marker.epoch };
 
-        let (last_offset, highest_ended) = self.last.entry(marker.producer).or_insert((offset, ended_epoch));
-        *last_offset = offset;
-        *highest_ended = ended_epoch.max(*highest_ended);
+        let markers = self
+            .by_producer
+            .entry(marker.producer)
+            .or_insert(ProducerMarkers { last_offset: offset, ended_epoch });
+        markers.last_offset = offset;
+        markers.ended_epoch = ended_epoch.max(markers.ended_epoch);
 
-        if self.last.len() > MAX_PRODUCERS {
+        if self.by_producer.len() > MAX_PRODUCERS {
             self.forget_older_half();
         }
     }
 
     /// Bounds the memory. The guards that were taken before a forgotten marker expire.
     fn forget_older_half(&mut self) {
-        let mut offsets: Vec<Offset> = self.last.values().map(|(offset, _)| *offset).collect();
+        let mut offsets: Vec<Offset> = self.by_producer.values().map(|markers| markers.last_offset).collect();
         let (_, median, _) = offsets.select_nth_unstable(MAX_PRODUCERS / 2);
 
-        self.last.retain(|_, (offset, _)| *offset > *median);
+        self.by_producer.retain(|_, markers| markers.last_offset > *median);
         self.forgotten = Some(*median);
     }
 
@@ -89,8 +99,8 @@ impl RecentMarkers {
             return GuardStatus::Expired;
         }
 
-        match self.last.get(&guard.producer) {
-            Some(&(offset, ended_epoch)) if is_after_guard(offset) && ended_epoch >= guard.epoch => {
+        match self.by_producer.get(&guard.producer) {
+            Some(markers) if is_after_guard(markers.last_offset) && markers.ended_epoch >= guard.epoch => {
                 GuardStatus::TransactionEnded
             }
             _ => GuardStatus::Valid,

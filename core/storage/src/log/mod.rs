@@ -121,14 +121,20 @@ pub struct Log {
     cleaned: Cleaned,
     /// What the last compaction round covered, unless the log was truncated or reopened since.
     last_round: Option<compaction::LastRound>,
-    /// Producer state of deleted segments that could not be saved yet, and its offset.
-    pending_snapshot: Option<(Offset, ProducerStates)>,
+    pending_snapshot: Option<PendingSnapshot>,
     /// Whether snapshots may exist that belong to no segment, such as that of the last shutdown.
     stray_snapshots: bool,
     /// Whether an append has rolled a segment. If that append fails, the next successful one reports it.
     rolled: bool,
     /// Whether an append has changed the epoch history. It is reported like `rolled`.
     epochs_changed: bool,
+}
+
+/// Producer state of deleted segments that could not be saved yet.
+#[derive(Debug)]
+struct PendingSnapshot {
+    offset: Offset,
+    producers: ProducerStates,
 }
 
 impl Log {

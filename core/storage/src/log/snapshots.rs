@@ -11,9 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use minikafka_model::{Offset, WallMs};
 
-use super::Log;
 use super::read::each_header;
 use super::removal::remove;
+use super::{Log, PendingSnapshot};
 use crate::aborted::AbortedTransaction;
 use crate::checkpoint::{Durability, FileWrite, read_derived};
 use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
@@ -106,15 +106,15 @@ impl Log {
         }
 
         let producers = self.replay(&self.segments[..first], base..base, now)?.producers;
-        self.pending_snapshot = Some((base, producers));
+        self.pending_snapshot = Some(PendingSnapshot { offset: base, producers });
         self.save_pending_snapshot()
     }
 
     /// Durably writes the state that [`Log::preserve_producers`] holds in memory. If resources are lacking,
     /// it stays pending.
     pub(super) fn save_pending_snapshot(&mut self) -> Result<(), LogError> {
-        if let Some((at, producers)) = &self.pending_snapshot
-            && best_effort(self.write_producers(producers, *at, Durability::Synced))?.is_some()
+        if let Some(PendingSnapshot { offset, producers }) = &self.pending_snapshot
+            && best_effort(self.write_producers(producers, *offset, Durability::Synced))?.is_some()
         {
             self.pending_snapshot = None;
             self.names_changed += 1;
@@ -159,8 +159,10 @@ impl Log {
         let Range { start, end } = offsets;
         // A snapshot below the first segment is useless: the batches between the two are unknown.
         let usable = segments[0].base..=start;
-        let pending = self.pending_snapshot.clone().filter(|(at, _)| usable.contains(at));
-        let (mut from, mut producers) = pending.unwrap_or((segments[0].base, ProducerStates::default()));
+        let (mut from, mut producers) = match &self.pending_snapshot {
+            Some(pending) if usable.contains(&pending.offset) => (pending.offset, pending.producers.clone()),
+            _ => (segments[0].base, ProducerStates::default()),
+        };
 
         let mut files = self.snapshot_files(|at| (from..=start).contains(&at))?;
         files.dedup_by_key(|(at, _)| *at);

@@ -44,8 +44,7 @@ pub struct SyncPlan {
     dir: Arc<GuardedDir>,
     /// The log's flag, which takes it offline after a disk failure.
     failed: Arc<AtomicBool>,
-    /// The segments whose batches are synced, each with the count of its truncations that this makes durable.
-    segments: Vec<(Arc<Segment>, u64)>,
+    segments: Vec<SegmentSync>,
     /// Index files and snapshots of sealed segments.
     paths: Vec<PathBuf>,
     /// The segments before the active one whose index files are not durable yet.
@@ -64,6 +63,14 @@ pub struct SyncPlan {
     records: u64,
     /// The log's count of truncations when the plan was made.
     generation: u64,
+}
+
+/// A segment whose batches a plan syncs.
+#[derive(Debug)]
+struct SegmentSync {
+    segment: Arc<Segment>,
+    /// How many of the segment's truncations the sync makes durable.
+    truncations: u64,
 }
 
 /// What a [`SyncPlan`] made durable.
@@ -106,9 +113,9 @@ impl SyncPlan {
 
     /// Syncs the batches, then the files that are derived from them, and last the directory.
     fn sync(&self) -> Result<Synced, LogError> {
-        for (segment, cuts) in &self.segments {
+        for SegmentSync { segment, truncations } in &self.segments {
             segment.log.sync().at(DiskOp::Sync, &segment.path)?;
-            segment.cuts_synced.fetch_max(*cuts, Ordering::AcqRel);
+            segment.cuts_synced.fetch_max(*truncations, Ordering::AcqRel);
         }
 
         self.sealed.iter().try_for_each(|segment| segment.save_indexes(0))?;
@@ -192,9 +199,8 @@ impl Log {
         })
     }
 
-    /// The segments that must be synced for the recovery point to reach `upto`, each with its count of
-    /// truncations.
-    fn segments_to_sync(&self, upto: Offset) -> Vec<(Arc<Segment>, u64)> {
+    /// The segments that must be synced for the recovery point to reach `upto`.
+    fn segments_to_sync(&self, upto: Offset) -> Vec<SegmentSync> {
         let mut due = Vec::new();
         for (at, segment) in self.segments.iter().enumerate() {
             let passes_recovery_point =
@@ -203,7 +209,8 @@ impl Log {
             // A truncation must be durable before the recovery point passes it, or the removed data could
             // reappear.
             if is_unsynced || segment.cut_pending() {
-                due.push((Arc::clone(segment), segment.cuts.load(Ordering::Acquire)));
+                let truncations = segment.cuts.load(Ordering::Acquire);
+                due.push(SegmentSync { segment: Arc::clone(segment), truncations });
             }
         }
         due
@@ -274,7 +281,8 @@ impl Log {
         // A clean start trusts the file sizes, so a truncation at the recovery point must be durable too.
         if plan.segments.is_empty() {
             let cut = self.segments.iter().filter(|segment| segment.cut_pending());
-            plan.segments.extend(cut.map(|segment| (Arc::clone(segment), 0)));
+            plan.segments
+                .extend(cut.map(|segment| SegmentSync { segment: Arc::clone(segment), truncations: 0 }));
         }
         plan.names_due = true;
 

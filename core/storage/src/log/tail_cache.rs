@@ -24,11 +24,25 @@ pub struct TailCache(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// By the address of the segment and the position after the read. The weak reference keeps the address
-    /// unique.
-    reads: BTreeMap<(usize, u64), (Weak<Segment>, ReadRecords)>,
+    reads: BTreeMap<ReadKey, CachedRead>,
     /// The memory that counts against [`MAX_BYTES`].
     bytes: usize,
+}
+
+/// Sorts the reads of one segment together, by where they end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ReadKey {
+    segment_address: usize,
+    /// The byte position after the read.
+    end: u64,
+}
+
+/// The verified result of one read.
+#[derive(Debug)]
+struct CachedRead {
+    /// Keeps the address in the key from being reused by another segment.
+    _segment: Weak<Segment>,
+    read: ReadRecords,
 }
 
 impl TailCache {
@@ -43,13 +57,14 @@ impl TailCache {
 
     /// The rest of a read that includes `position`, and ends at `end` or before.
     fn get(&self, segment: &Arc<Segment>, position: u64, end: u64) -> Option<ReadRecords> {
-        let address = Arc::as_ptr(segment).addr();
+        let segment_address = Arc::as_ptr(segment).addr();
+        let first = ReadKey { segment_address, end: position + 1 };
+        let last = ReadKey { segment_address, end };
         let entries = self.entries();
-        let ((_, read_end), (_, read)) =
-            entries.reads.range((address, position + 1)..=(address, end)).next()?;
+        let (key, CachedRead { read, .. }) = entries.reads.range(first..=last).next()?;
 
         // The subtraction fails if that read begins after `position`.
-        let skipped = read.records.len().checked_sub((read_end - position) as usize)?;
+        let skipped = read.records.len().checked_sub((key.end - position) as usize)?;
         Some(ReadRecords { records: read.records.slice(skipped..), ..*read })
     }
 
@@ -66,8 +81,11 @@ impl TailCache {
         }
 
         entries.bytes += bytes;
-        let key = (Arc::as_ptr(segment).addr(), position + read.records.len() as u64);
-        entries.reads.insert(key, (Arc::downgrade(segment), read.clone()));
+        let key = ReadKey {
+            segment_address: Arc::as_ptr(segment).addr(),
+            end: position + read.records.len() as u64,
+        };
+        entries.reads.insert(key, CachedRead { _segment: Arc::downgrade(segment), read: read.clone() });
     }
 }
 

@@ -130,7 +130,7 @@ impl Log {
         // The records are gone. Install the new state.
         self.segments = Arc::new(segments);
         self.producers = producers;
-        self.pending_snapshot.take_if(|(at, _)| *at > end);
+        self.pending_snapshot.take_if(|pending| pending.offset > end);
         self.start = self.start.min(end);
         self.end = end;
         self.dir.limit_gaps(end);

@@ -44,8 +44,15 @@ pub(super) struct Rules {
     new_horizon: WallMs,
     /// The last offsets of each active producer's newest committed batches, as far as they are known.
     windows: BTreeMap<ProducerId, BTreeSet<Offset>>,
-    /// The epoch of each active producer, and whether only markers carry it.
-    producer_epochs: BTreeMap<ProducerId, (ProducerEpoch, bool)>,
+    producer_epochs: BTreeMap<ProducerId, CurrentEpoch>,
+}
+
+/// The current epoch of an active producer.
+#[derive(Debug, Clone, Copy)]
+struct CurrentEpoch {
+    epoch: ProducerEpoch,
+    /// Whether only transaction markers carry this epoch.
+    only_in_markers: bool,
 }
 
 impl Rules {
@@ -71,7 +78,9 @@ impl Rules {
             producer_epochs: producers
                 .entries()
                 .iter()
-                .map(|(id, entry)| (*id, (entry.epoch, entry.batches.is_empty())))
+                .map(|(id, entry)| {
+                    (*id, CurrentEpoch { epoch: entry.epoch, only_in_markers: entry.batches.is_empty() })
+                })
                 .collect(),
             transactions: backlog.transactions(),
             undecided: candidate.undecided.clone(),
@@ -158,13 +167,12 @@ impl Rules {
     fn needs_marker(&self, header: &BatchHeader) -> bool {
         let fences = self
             .producer_epoch(header)
-            .is_some_and(|(epoch, only_in_markers)| only_in_markers && epoch == header.producer_epoch);
+            .is_some_and(|current| current.only_in_markers && current.epoch == header.producer_epoch);
         header.count > 0 && (self.keep_markers || fences || self.transactions.ends_records(header))
     }
 
-    /// The current epoch of the batch's producer and whether only markers carry it, if the producer is
-    /// active.
-    fn producer_epoch(&self, header: &BatchHeader) -> Option<(ProducerEpoch, bool)> {
+    /// The current epoch of the batch's producer, if the producer is active.
+    fn producer_epoch(&self, header: &BatchHeader) -> Option<CurrentEpoch> {
         self.producer_epochs.get(&header.producer_id?).copied()
     }
 
@@ -216,7 +224,7 @@ impl Rules {
     /// recognised. If fewer than that are known, any of its batches may be.
     fn is_in_producer_window(&self, header: &BatchHeader) -> bool {
         let is_fenced = header.is_transactional()
-            && self.producer_epoch(header).is_some_and(|(epoch, _)| header.producer_epoch < epoch);
+            && self.producer_epoch(header).is_some_and(|current| header.producer_epoch < current.epoch);
         if is_fenced || header.is_control() {
             return false;
         }
