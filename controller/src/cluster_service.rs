@@ -66,14 +66,14 @@ impl ClusterService {
 
     /// Builds a response status, which always includes the active controller if it is known.
     fn status(&self, code: ErrorCode, message: impl Into<String>) -> wire::Status {
-        let picture = self.shared.picture.load();
-        let leader = picture.quorum.leader;
+        let published = self.shared.published.load();
+        let leader = published.quorum.leader;
         wire::Status {
             error_code: code.code().into(),
             message: message.into(),
             active_controller: leader.map(|id| id.0),
             active_endpoint: leader.map(|id| self.shared.addresses.endpoint(id)).unwrap_or_default(),
-            term: picture.quorum.term.0,
+            term: published.quorum.term.0,
             ..wire::Status::default()
         }
     }
@@ -367,9 +367,9 @@ impl ClusterService {
 
     /// Serves DescribeQuorum from the published state. Only the leader knows the others' progress.
     fn describe_quorum(&self) -> Result<wire::QuorumState, Refused> {
-        let picture = self.shared.picture.load();
+        let published = self.shared.published.load();
         let now = self.shared.clock.now();
-        let quorum = &picture.quorum;
+        let quorum = &published.quorum;
         if self.shared.may_be_left_behind() {
             return Err(self.stalled(NOT_EXECUTED));
         }
@@ -399,7 +399,7 @@ impl ClusterService {
         let contacts = self.shared.contacts.lock();
         let mut observers: Vec<_> = quorum.observers.iter().map(describe_controller).collect();
         for (broker, contact) in contacts.iter() {
-            let is_registered = picture.image.broker(*broker).is_some();
+            let is_registered = published.image.broker(*broker).is_some();
             let is_listed_as_controller = quorum.observers.iter().any(|observer| observer.id.0 == broker.0);
             if is_registered && !is_listed_as_controller {
                 observers.push(describe_broker(*broker, contact));
@@ -483,8 +483,13 @@ impl Cluster for ClusterService {
         let response = match caller {
             Ok(caller) => self.handle_heartbeat(&caller, &request).await.unwrap_or_else(|refused| {
                 // The epoch shows the broker whether another process has registered with its id.
-                let registered_epoch =
-                    self.shared.picture.load().image.broker(broker).map(|registration| registration.epoch.0);
+                let registered_epoch = self
+                    .shared
+                    .published
+                    .load()
+                    .image
+                    .broker(broker)
+                    .map(|registration| registration.epoch.0);
                 wire::HeartbeatResponse { status: Some(refused), registered_epoch, ..Default::default() }
             }),
             // The caller may belong to another cluster, where this one's broker epochs mean nothing.
@@ -550,7 +555,7 @@ impl Cluster for ClusterService {
         let request = request.into_inner();
         let status = match self.check_caller(request.caller.as_ref()) {
             Ok(_) if self.shared.may_be_left_behind() => self.stalled(NOT_EXECUTED),
-            Ok(caller) if self.shared.picture.load().quorum.role != RoleName::Leader => {
+            Ok(caller) if self.shared.published.load().quorum.role != RoleName::Leader => {
                 if let Some(active) = request.unreachable_controller.map(ControllerId) {
                     self.queue.try_send(Work::Unreachable { broker: caller.broker, active });
                 }

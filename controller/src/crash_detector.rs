@@ -42,7 +42,7 @@ impl CrashDetector {
         let mut tasks = BTreeMap::new();
         loop {
             let mut previous = std::mem::take(&mut tasks);
-            for broker in self.shared.picture.load().image.brokers().values() {
+            for broker in self.shared.published.load().image.brokers().values() {
                 if broker.fenced {
                     continue;
                 }
@@ -107,7 +107,7 @@ impl CrashDetector {
         loop {
             match connect(target).await {
                 Ok(reached) => wait_until_closed(reached.connection).await,
-                Err(DialError::Refused(_)) if self.shared.picture.load().active => return true,
+                Err(DialError::Refused(_)) if self.shared.published.load().active => return true,
                 Err(DialError::Address(_)) => return false,
                 Err(_) => {}
             }

@@ -25,7 +25,7 @@ use minikafka_watch::{LeaseRequest, Metadata, StopError, StopQuery, StopVerdict}
 use serde_json::Value;
 use tonic::{Request, Response, Status};
 
-use crate::shared::{Picture, Shared};
+use crate::shared::{PublishedState, Shared};
 
 /// How many of a partition's newest events are searched for a trace.
 const MAX_DECISIONS: usize = 100;
@@ -45,8 +45,8 @@ pub(crate) struct DiagnosticsService {
 impl DiagnosticsService {
     /// Queries every node, including this one, and returns the explanation.
     pub(crate) async fn explain(self, query: Query) -> Value {
-        let picture = self.shared.picture.load_full();
-        minikafka_proto::explain(self.peers(), &self.security, &picture.image, &query).await
+        let published = self.shared.published.load_full();
+        minikafka_proto::explain(self.peers(), &self.security, &published.image, &query).await
     }
 
     /// Collects what the nodes know about their Kafka clients.
@@ -66,13 +66,13 @@ impl DiagnosticsService {
         params: &BTreeMap<String, String>,
     ) -> Result<StopVerdict, StopError> {
         let query = StopQuery::parse(self.shared.id.0, params)?;
-        let metadata = || Metadata::summarize(None, &self.shared.picture.load().image, &self.config);
+        let metadata = || Metadata::summarize(None, &self.shared.published.load().image, &self.config);
         check_stop(query, self.peers(), &self.security, &self.shared.cluster, &metadata).await
     }
 
     /// The nodes to query: all registered brokers and all voters.
     fn peers(&self) -> Vec<Peer> {
-        let picture = self.shared.picture.load();
+        let published = self.shared.published.load();
         let broker = |broker: &Arc<BrokerRegistration>| {
             let listeners = match broker.listener(&self.broker_listener) {
                 Some(listener) => std::slice::from_ref(listener),
@@ -89,7 +89,7 @@ impl DiagnosticsService {
                 node: Node::Controller(id.to_string()),
                 addresses: vec![address],
             });
-        picture.image.brokers().values().map(broker).chain(voters).collect()
+        published.image.brokers().values().map(broker).chain(voters).collect()
     }
 
     /// The controller's changes to these partitions within the requested time range.
@@ -122,7 +122,7 @@ impl DiagnosticsService {
     /// Only the active controller has sessions. `quorum` and `stop_leases` are optional because older
     /// releases omit them.
     pub(crate) fn diagnostics(&self, query: &PartitionQuery) -> ControllerDiagnostics {
-        let picture = self.shared.picture.load();
+        let published = self.shared.published.load();
         let now = self.shared.clock.mono();
         let contacts = self.shared.contacts.lock();
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
@@ -134,19 +134,19 @@ impl DiagnosticsService {
                 .get(&broker.id)
                 .filter(|contact| contact.epoch == broker.epoch)
                 .map(|contact| ms(now.since(contact.at))),
-            session_left_ms: picture.sessions.get(&broker.id).copied().flatten().map(ms),
+            session_left_ms: published.sessions.get(&broker.id).copied().flatten().map(ms),
         };
 
         ControllerDiagnostics {
             id: self.shared.id,
-            active: picture.active,
-            term: picture.quorum.term,
+            active: published.active,
+            term: published.quorum.term,
             voters: self.shared.addresses.voters().len(),
-            metadata_offset: picture.image.offset(),
-            partition: describe_partition(&picture.image, &self.config, query),
-            brokers: picture.image.brokers().values().map(liveness).collect(),
-            shortage: picture.shortage.clone(),
-            quorum: Some(self.quorum(&picture, now)),
+            metadata_offset: published.image.offset(),
+            partition: describe_partition(&published.image, &self.config, query),
+            brokers: published.image.brokers().values().map(liveness).collect(),
+            shortage: published.shortage.clone(),
+            quorum: Some(self.quorum(&published, now)),
             refused_nodes: self.shared.refused_nodes(),
             stop_leases: Some(self.shared.stop_leases.lock().current(now)),
         }
@@ -154,12 +154,14 @@ impl DiagnosticsService {
 
     /// Lists the voters, and those in sync: their vote counts, and they keep up with the log. Only the leader
     /// knows that of voters other than itself.
-    fn quorum(&self, picture: &Picture, now: Mono) -> QuorumDiagnostics {
-        let quorum = &picture.quorum;
+    fn quorum(&self, published: &PublishedState, now: Mono) -> QuorumDiagnostics {
+        let quorum = &published.quorum;
         let is_recent = |time: Option<Mono>| time.is_some_and(|at| now.since(at) <= self.voter_timeout);
         let keeps_up = |voter: &VoterStatus| {
             if voter.id == quorum.id {
-                return picture.caught_up && picture.blocked.is_none() && self.shared.stalled_for().is_none();
+                return published.caught_up
+                    && published.blocked.is_none()
+                    && self.shared.stalled_for().is_none();
             }
             let has_all_committed = voter.match_end.is_some_and(|end| end >= quorum.committed);
             is_recent(voter.last_contact) && (has_all_committed || is_recent(voter.last_caught_up))

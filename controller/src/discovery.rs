@@ -34,16 +34,16 @@ impl Discovery {
     pub(crate) async fn run(self) {
         let warnings = WarningLimiter::new(1, 1);
         loop {
-            let picture = self.shared.picture.load_full();
+            let published = self.shared.published.load_full();
             let is_connected =
-                picture.quorum.leader.is_some() && !self.shared.addresses.has_unreached_caller();
+                published.quorum.leader.is_some() && !self.shared.addresses.has_unreached_caller();
             if is_connected {
                 // The leader stays a peer without this entry, for as long as its own stream is open.
                 self.shared.addresses.set_discovered_leader(None);
             } else if self.shared.addresses.is_dynamic() {
                 let outcome = self.find_leader().await;
                 if let Err(reasons) = outcome
-                    && let Some(waiting) = &picture.quorum.waiting
+                    && let Some(waiting) = &published.quorum.waiting
                 {
                     let id = self.shared.id;
                     let reasons = reasons.join("; ");
@@ -106,7 +106,7 @@ impl Discovery {
         let caller = Caller {
             cluster_id: shared.cluster.0.clone(),
             node_id: shared.id.0,
-            directory_id: shared.picture.load().directory.0.to_bytes().to_vec().into(),
+            directory_id: shared.published.load().directory.0.to_bytes().to_vec().into(),
             protocol_level: PROTOCOL_LEVEL,
             max_feature_level: MAX_LEVEL.into(),
             trace_parent: String::new(),

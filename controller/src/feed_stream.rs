@@ -61,7 +61,7 @@ impl Stream {
     async fn send_next(&mut self) -> Result<(), StreamEnded> {
         // Subscribing comes before reading the feed, so that no change after the read is missed.
         let mut feed_changes = self.shared.feed_end.subscribe();
-        let mut status_changes = self.shared.turns.subscribe();
+        let mut status_changes = self.shared.status_changes.subscribe();
 
         match self.shared.feed.next(&mut self.cursor, MAX_BATCH_ENTRIES, MAX_BATCH_BYTES) {
             Next::Entries(entries) => {
@@ -81,7 +81,7 @@ impl Stream {
             // The broker has entries that this controller lacks. Only the leader can tell lag from loss, so a
             // follower that stays behind redirects the broker.
             Next::Ahead => {
-                let leader = self.shared.picture.load().quorum.leader;
+                let leader = self.shared.published.load().quorum.leader;
                 let waited = self.shared.clock.mono().since(self.cursor.opened);
                 let is_follower = leader.is_some_and(|leader| leader != self.shared.id);
                 if is_follower && waited >= PROGRESS_INTERVAL {
@@ -144,13 +144,14 @@ impl Stream {
     /// Sends the last committed offset, unless this controller lags: brokers take it as proof that their
     /// metadata is current. `committed` is exclusive. If the voters have changed, they are sent first.
     async fn send_progress(&mut self, committed: MetadataOffset) -> Result<(), StreamEnded> {
-        let picture = self.shared.picture.load_full();
-        let is_current =
-            picture.caught_up && committed >= picture.quorum.committed && !self.shared.may_be_left_behind();
+        let published = self.shared.published.load_full();
+        let is_current = published.caught_up
+            && committed >= published.quorum.committed
+            && !self.shared.may_be_left_behind();
         if !is_current {
             return Ok(());
         }
-        let Some(leader) = picture.quorum.leader else { return Ok(()) };
+        let Some(leader) = published.quorum.leader else { return Ok(()) };
 
         let voters = self.shared.addresses.stored_voters();
         if voters != self.sent_voters {
@@ -162,7 +163,7 @@ impl Stream {
         self.send(Body::Progress(Progress {
             committed: committed.0 - 1,
             active_controller: Some(leader.0),
-            term: picture.quorum.term.0,
+            term: published.quorum.term.0,
             suspension: self.shared.suspension(),
         }))
         .await
@@ -170,9 +171,9 @@ impl Stream {
 
     /// Ends the stream if this controller has lagged, stalled or known no leader for too long.
     async fn refuse_if_out_of_sync(&mut self) -> Result<(), StreamEnded> {
-        let picture = self.shared.picture.load_full();
+        let published = self.shared.published.load_full();
         let is_in_sync =
-            picture.quorum.leader.is_some() && picture.caught_up && !self.shared.may_be_left_behind();
+            published.quorum.leader.is_some() && published.caught_up && !self.shared.may_be_left_behind();
         if is_in_sync {
             self.last_in_sync = Instant::now();
             return Ok(());
@@ -190,14 +191,14 @@ impl Stream {
 
     /// Sends the broker an error, with the leader if one is known. It always fails, which ends the stream.
     async fn refuse(&mut self, code: ErrorCode, message: String) -> Result<(), StreamEnded> {
-        let picture = self.shared.picture.load_full();
-        let leader = picture.quorum.leader;
+        let published = self.shared.published.load_full();
+        let leader = published.quorum.leader;
         let refused = Status {
             error_code: code.code().into(),
             message,
             active_controller: leader.map(|id| id.0),
             active_endpoint: leader.map(|id| self.shared.addresses.endpoint(id)).unwrap_or_default(),
-            term: picture.quorum.term.0,
+            term: published.quorum.term.0,
             ..Status::default()
         };
         let _gone = self.send(Body::Refused(refused)).await;

@@ -19,18 +19,18 @@ use crate::shared::Shared;
 
 /// Builds the handshake with which this controller opens its stream to `to`.
 pub(crate) fn hello(ours: &Shared, to: ControllerId) -> Envelope {
-    let picture = ours.picture.load();
-    let voters = picture.committed_voters.as_ref();
+    let published = ours.published.load();
+    let voters = published.committed_voters.as_ref();
     let hello = Hello {
         cluster_id: ours.cluster.0.clone(),
         node_id: ours.id.0,
-        directory_id: cluster_codec::id_bytes(picture.directory.0),
+        directory_id: cluster_codec::id_bytes(published.directory.0),
         protocol_level: PROTOCOL_LEVEL,
         to: to.0,
         max_feature_level: MAX_LEVEL.into(),
         endpoint: ours.endpoint.clone(),
         dynamic_voters: ours.addresses.is_dynamic(),
-        leads_receiver: picture.active && picture.quorum.voters.iter().any(|voter| voter.id == to),
+        leads_receiver: published.active && published.quorum.voters.iter().any(|voter| voter.id == to),
         voters_offset: voters.map_or(0, |set| set.offset.0),
         voters: voters.map(|set| set.voters.encode()).unwrap_or_default(),
         forced: ours.is_forced.load(Ordering::Acquire),
@@ -90,7 +90,7 @@ pub(crate) fn check(
     check_membership(ours, id, hello)?;
 
     let max_level = u16::try_from(hello.max_feature_level).unwrap_or(u16::MAX);
-    let supported = ours.picture.load().image.check_node_level(max_level);
+    let supported = ours.published.load().image.check_node_level(max_level);
     supported.map_err(|why| format!("controller {them} is too old: {why}"))?;
     Ok((id, max_level))
 }
@@ -107,7 +107,7 @@ fn committed_voters(hello: &Hello) -> Option<VotersAt> {
 /// under that id. The operator can override the first check with `force-registration`.
 fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<(), String> {
     if !hello.forced
-        && let Some(own_voters) = &ours.picture.load().committed_voters
+        && let Some(own_voters) = &ours.published.load().committed_voters
         && let Some(voters) = &committed_voters(hello)
     {
         let directory = cluster_codec::directory(&hello.directory_id)?;
@@ -133,15 +133,15 @@ fn check_not_duplicate(ours: &Shared, peer: ControllerId, hello: &Hello) -> Resu
 /// Fails if the peer's voters show that this controller has been superseded. While its successor is down, the
 /// others may find it through an outdated configuration.
 fn check_not_superseded(ours: &Shared, hello: &Hello) -> Result<(), Superseded> {
-    let picture = ours.picture.load();
-    let Some(voters) = &picture.committed_voters else { return Ok(()) };
+    let published = ours.published.load();
+    let Some(voters) = &published.committed_voters else { return Ok(()) };
     let Some(peer_voters) = committed_voters(hello) else { return Ok(()) };
     if ours.is_forced.load(Ordering::Acquire) {
         return Ok(());
     }
 
     let membership =
-        Membership { id: ours.id, directory: picture.directory, endpoint: &ours.endpoint, voters };
+        Membership { id: ours.id, directory: published.directory, endpoint: &ours.endpoint, voters };
     membership.check(&peer_voters)
 }
 
@@ -163,9 +163,9 @@ fn check_membership(ours: &Shared, peer: ControllerId, hello: &Hello) -> Result<
         ));
     }
 
-    let picture = ours.picture.load();
+    let published = ours.published.load();
     // A sole voter is about to lead, unless it waits to be admitted again after damage.
-    let leads = picture.quorum.leader == Some(us) || (voters.len() == 1 && picture.blocked.is_none());
+    let leads = published.quorum.leader == Some(us) || (voters.len() == 1 && published.blocked.is_none());
     if leads && !addresses.is_dynamic() {
         return Err(format!(
             "controller {peer} cannot join while the voters are static; run `minikafka features kraft.version=1`"

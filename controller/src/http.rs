@@ -1,6 +1,6 @@
 //! The controller's HTTP handler: readiness, state, events, diagnostics and metrics.
 //!
-//! It reads the [`Picture`], the state that the Raft thread published last, and never waits for that thread.
+//! It reads the [`PublishedState`] that the Raft thread stored last, and never waits for that thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::diagnostics::DiagnosticsService;
 use crate::settings::ControllerSettings;
-use crate::shared::{Picture, Shared};
+use crate::shared::{PublishedState, Shared};
 
 /// The controller's side of the node's HTTP server.
 #[derive(Debug)]
@@ -32,8 +32,8 @@ fn ms(span: Duration) -> u64 {
 }
 
 /// Why this controller takes no part in the quorum, or what Raft needs before it can have a leader.
-fn waiting_for(picture: &Picture) -> Option<String> {
-    picture.blocked.clone().or_else(|| picture.quorum.waiting.as_ref().map(ToString::to_string))
+fn waiting_for(published: &PublishedState) -> Option<String> {
+    published.blocked.clone().or_else(|| published.quorum.waiting.as_ref().map(ToString::to_string))
 }
 
 impl HttpHandler for ControllerHttpHandler {
@@ -51,16 +51,16 @@ impl HttpHandler for ControllerHttpHandler {
             return vec![format!("controller {id} has been stalled for {seconds} s; its disk may hang")];
         }
 
-        let picture = self.shared.picture.load();
-        if let Some(waiting) = waiting_for(&picture) {
+        let published = self.shared.published.load();
+        if let Some(waiting) = waiting_for(&published) {
             return vec![format!("controller {id}: {waiting}")];
         }
-        match picture.quorum.leader {
+        match published.quorum.leader {
             None => vec![format!("controller {id} knows no leader")],
-            Some(leader) if leader == id && !picture.active => {
+            Some(leader) if leader == id && !published.active => {
                 vec![format!(
                     "controller {id} was elected and waits until an entry of its term {} is committed",
-                    picture.quorum.term
+                    published.quorum.term
                 )]
             }
             Some(_) => Vec::new(),
@@ -68,8 +68,8 @@ impl HttpHandler for ControllerHttpHandler {
     }
 
     fn state(&self) -> Value {
-        let picture = self.shared.picture.load();
-        json!({ "raft": self.raft_state(&picture), "controller": self.controller_state(&picture) })
+        let published = self.shared.published.load();
+        json!({ "raft": self.raft_state(&published), "controller": self.controller_state(&published) })
     }
 
     fn events(&self, after: u64, limit: usize) -> Vec<Value> {
@@ -104,7 +104,7 @@ impl HttpHandler for ControllerHttpHandler {
     fn watch(&self, request: &str) -> serde_json::Result<Value> {
         let request: WatchRequest = serde_json::from_str(request)?;
         let ControllerSettings { control, timers, .. } = &self.settings;
-        let Picture { quorum, active, sessions, image, .. } = &**self.shared.picture.load();
+        let PublishedState { quorum, active, sessions, image, .. } = &**self.shared.published.load();
         let config = &self.diagnostics.config;
         let diagnostics = |query: &PartitionQuery| NodeDiagnostics {
             broker: None,
@@ -139,8 +139,8 @@ impl HttpHandler for ControllerHttpHandler {
 
 impl ControllerHttpHandler {
     /// This controller's view of the quorum. Only the leader knows the progress of the other voters.
-    fn raft_state(&self, picture: &Picture) -> Value {
-        let quorum = &picture.quorum;
+    fn raft_state(&self, published: &PublishedState) -> Value {
+        let quorum = &published.quorum;
         let now = self.shared.clock.mono();
         let voter = |voter: &VoterStatus| {
             json!({
@@ -165,15 +165,15 @@ impl ControllerHttpHandler {
             "log_end": quorum.log_end.0,
             "durable": quorum.durable.0,
             "voters": quorum.voters.iter().map(voter).collect::<Vec<_>>(),
-            "waiting_for": waiting_for(picture),
+            "waiting_for": waiting_for(published),
             "transferring_to": quorum.transferring_to.map(|id| id.0),
         })
     }
 
     /// The host at which this controller reaches each broker and voter.
-    fn node_hosts(&self, picture: &Picture) -> BTreeMap<i32, String> {
+    fn node_hosts(&self, published: &PublishedState) -> BTreeMap<i32, String> {
         let mut hosts = BTreeMap::new();
-        for broker in picture.image.brokers().values() {
+        for broker in published.image.brokers().values() {
             // A separate controller need not know the inter-broker listener's name. It then takes the first
             // remote listener, because one on localhost is for clients on the broker's own machine.
             let is_local = |host: &str| host == "localhost" || host == "127.0.0.1";
@@ -192,8 +192,8 @@ impl ControllerHttpHandler {
     }
 
     /// A summary of the committed metadata, with each broker's session and its last heartbeat in its epoch.
-    fn controller_state(&self, picture: &Picture) -> Value {
-        let image = &picture.image;
+    fn controller_state(&self, published: &PublishedState) -> Value {
+        let image = &published.image;
         let now = self.shared.clock.mono();
         let contacts = self.shared.contacts.lock();
         let broker_state = |broker: &minikafka_metadata::BrokerRegistration| {
@@ -205,25 +205,25 @@ impl ControllerHttpHandler {
                 "in_controlled_shutdown": broker.in_controlled_shutdown,
                 "heard_ms_ago": last_contact.map(|contact| ms(now.since(contact.at))),
                 "metadata_offset": last_contact.and_then(|contact| contact.applied).map(|at| at.0),
-                "session_left_ms": picture.sessions.get(&broker.id).copied().flatten().map(ms),
+                "session_left_ms": published.sessions.get(&broker.id).copied().flatten().map(ms),
             })
         };
 
         let listeners = image.brokers().values().flat_map(|broker| &broker.listeners);
         let founding = self.shared.identity.founding().filter(|founding| founding.has_id());
         json!({
-            "active": picture.active,
+            "active": published.active,
             "cluster_id": self.shared.cluster.0,
             "founding": founding.map(|founding| founding.to_string()),
-            "directory": picture.directory.to_string(),
+            "directory": published.directory.to_string(),
             "metadata_offset": image.offset().map(|at| at.0),
             "brokers": image.brokers().values().map(|broker| broker_state(broker)).collect::<Vec<_>>(),
             "broker_addresses": listeners.map(|listener| (&listener.host, listener.port)).collect::<Vec<_>>(),
-            "node_hosts": self.node_hosts(picture),
+            "node_hosts": self.node_hosts(published),
             "topics": image.topics().len(),
             "partitions": image.partitions().count(),
-            "waiting_commands": picture.stats.waiting_commands,
-            "uncommitted_commands": picture.stats.uncommitted_commands,
+            "waiting_commands": published.stats.waiting_commands,
+            "uncommitted_commands": published.stats.uncommitted_commands,
         })
     }
 }

@@ -5,7 +5,7 @@ use minikafka_metadata::Image;
 use minikafka_model::metric::controller as metric;
 use minikafka_node::Scrape;
 
-use crate::shared::{Picture, Shared};
+use crate::shared::{PublishedState, Shared};
 
 // Kafka's numbers for the states of a broker's registration.
 const STATE_FENCED: i32 = 10;
@@ -14,21 +14,21 @@ const STATE_ACTIVE: i32 = 30;
 
 /// Adds all of this controller's metrics to a scrape.
 pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
-    let picture = shared.picture.load();
-    let image = &picture.image;
+    let published = shared.published.load();
+    let image = &published.image;
     scrape_brokers(shared, image, scrape);
     scrape_partitions(image, scrape);
-    scrape_raft(&picture, scrape);
+    scrape_raft(&published, scrape);
     scrape_refused_nodes(shared, scrape);
 
-    scrape.put(&metric::ACTIVE, &[], i64::from(picture.active));
+    scrape.put(&metric::ACTIVE, &[], i64::from(published.active));
     scrape.put(&metric::LAST_APPLIED, &[], image.offset().map_or(-1, |at| at.0));
-    scrape.put(&metric::LAST_COMMITTED, &[], picture.quorum.committed.0 - 1);
-    scrape.put(&metric::WAITING, &[], picture.stats.waiting_commands);
-    scrape.put(&metric::UNCOMMITTED, &[], picture.stats.uncommitted_commands);
-    scrape.put(&metric::BECAME_ACTIVE, &[], picture.stats.activations);
-    scrape.put(&metric::DAMAGE_FOUND, &[], picture.stats.damage_found);
-    scrape.put(&metric::STALLED, &[], i64::from(picture.stats.stalled));
+    scrape.put(&metric::LAST_COMMITTED, &[], published.quorum.committed.0 - 1);
+    scrape.put(&metric::WAITING, &[], published.stats.waiting_commands);
+    scrape.put(&metric::UNCOMMITTED, &[], published.stats.uncommitted_commands);
+    scrape.put(&metric::BECAME_ACTIVE, &[], published.stats.activations);
+    scrape.put(&metric::DAMAGE_FOUND, &[], published.stats.damage_found);
+    scrape.put(&metric::STALLED, &[], i64::from(published.stats.stalled));
     scrape.put(&metric::UNCLEAN_ELECTIONS, &[], shared.metrics.unclean_elections.get());
     scrape.put(&metric::ELR_ELECTIONS, &[], shared.metrics.elr_elections.get());
 }
@@ -86,8 +86,8 @@ fn scrape_partitions(image: &Image, scrape: &mut Scrape) {
     scrape.put(&metric::IMBALANCE, &[], imbalanced);
 }
 
-fn scrape_raft(picture: &Picture, scrape: &mut Scrape) {
-    let quorum = &picture.quorum;
+fn scrape_raft(published: &PublishedState, scrape: &mut Scrape) {
+    let quorum = &published.quorum;
     scrape.put(&metric::RAFT_STATE, &[&quorum.role.word()], 1);
     scrape.put(&metric::RAFT_LEADER, &[], quorum.leader.map_or(-1, |id| id.0));
     scrape.put(&metric::RAFT_EPOCH, &[], quorum.term.0);

@@ -1,7 +1,7 @@
 //! The Raft thread: passes queued inputs to the engine, delivers its outputs and publishes its state.
 //!
 //! It works in rounds. A round handles a batch of inputs, runs the timers, and syncs the log once for all of
-//! them. Other threads see the engine's state as a [`Picture`], a copy that this thread publishes.
+//! them. Other threads see the engine's state as a [`PublishedState`], a copy that this thread publishes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use minikafka_model::{BrokerEpoch, BrokerId, Mono};
 use minikafka_quorum::{Engine, Input, Output, QuorumError};
 
 use crate::peers::Peers;
-use crate::shared::{FromPeers, Picture, Reply, Shared, Work};
+use crate::shared::{FromPeers, PublishedState, Reply, Shared, Work};
 
 /// The most inputs that share one sync of the log.
 const MAX_INPUTS: usize = 512;
@@ -187,8 +187,8 @@ impl RaftThread {
     fn publish(&self) {
         let shared = &self.shared;
         let id = shared.id;
-        let new = Arc::new(Picture::of(&self.engine, shared.clock.mono()));
-        let old = shared.picture.swap(Arc::clone(&new));
+        let new = Arc::new(PublishedState::of(&self.engine, shared.clock.mono()));
+        let old = shared.published.swap(Arc::clone(&new));
 
         let status_changed = new.quorum.role != old.quorum.role
             || new.quorum.term != old.quorum.term

@@ -39,7 +39,7 @@ use crate::http::ControllerHttpHandler;
 use crate::peers::{HTTP2_FRAME_BYTES, HTTP2_WINDOW_BYTES, Inbox, Peers, RaftService};
 use crate::raft_thread::RaftThread;
 use crate::settings::ControllerSettings;
-use crate::shared::{Picture, Reply, Shared, WORK_QUEUE_CAPACITY, Work, WorkQueue};
+use crate::shared::{PublishedState, Reply, Shared, WORK_QUEUE_CAPACITY, Work, WorkQueue};
 
 /// The interval between pings to a silent peer.
 const KEEPALIVE: Duration = Duration::from_secs(2);
@@ -96,7 +96,7 @@ pub struct Controller {
     http: Option<HttpThread>,
     stop_network: Shutdown,
     /// Stops the HTTP thread, which outlives the other two.
-    stop_rest: Shutdown,
+    stop_http: Shutdown,
     hand_over_timeout: Duration,
     panics: PanicScope,
     /// The lock of the metadata directory. `None` if the process holds it for a broker already.
@@ -129,7 +129,7 @@ impl Controller {
 
         let (sender, receiver) = sync_channel(WORK_QUEUE_CAPACITY);
         let stop_network = Shutdown::new();
-        let stop_rest = Shutdown::new();
+        let stop_http = Shutdown::new();
         let queue = WorkQueue(sender);
         let diagnostics = DiagnosticsService {
             config: Arc::new(settings.node_config()),
@@ -147,7 +147,7 @@ impl Controller {
             diagnostics,
             settings: settings.clone(),
         });
-        let http = start_http(settings, &handler, &shared, &stop_rest)?;
+        let http = start_http(settings, &handler, &shared, &stop_http)?;
         let addresses =
             ControllerAddresses { listener: network.address, http: http.as_ref().map(|http| http.address) };
         write_ready_file(settings, &addresses)?;
@@ -161,7 +161,7 @@ impl Controller {
             network: network.thread,
             http,
             stop_network,
-            stop_rest,
+            stop_http,
             hand_over_timeout: settings.timers.transfer + HAND_OVER_MARGIN,
             panics,
             _lock: lock,
@@ -190,17 +190,17 @@ impl Controller {
 
     /// The current Raft status.
     pub fn status(&self) -> Status {
-        self.shared.picture.load().quorum.clone()
+        self.shared.published.load().quorum.clone()
     }
 
     /// Whether it is the active controller: it leads the quorum and accepts commands.
     pub fn is_active(&self) -> bool {
-        self.shared.picture.load().active
+        self.shared.published.load().active
     }
 
     /// The committed metadata as this controller knows it.
     pub fn image(&self) -> Image {
-        self.shared.picture.load().image.clone()
+        self.shared.published.load().image.clone()
     }
 
     /// Completes once a leader is known, or the controller has failed (then with the reason).
@@ -208,7 +208,7 @@ impl Controller {
     /// # Errors
     /// Why it will not become ready.
     pub async fn wait_ready(&self) -> Result<(), String> {
-        let mut status_changes = self.shared.turns.subscribe();
+        let mut status_changes = self.shared.status_changes.subscribe();
         loop {
             if let Some(why) = self.shared.failed.borrow().clone() {
                 return Err(why);
@@ -236,9 +236,9 @@ impl Controller {
     /// Transfers leadership, with a timeout, if this controller is the leader. The controller keeps serving.
     pub async fn hand_over(&self) {
         self.shared.stopping.store(true, Ordering::Release);
-        let mut status_changes = self.shared.turns.subscribe();
+        let mut status_changes = self.shared.status_changes.subscribe();
         let is_sole_voter = self.shared.addresses.voters().len() == 1;
-        let is_leader = || self.shared.picture.load().quorum.leader == Some(self.shared.id);
+        let is_leader = || self.shared.published.load().quorum.leader == Some(self.shared.id);
         if is_sole_voter || !is_leader() {
             return;
         }
@@ -269,7 +269,7 @@ impl Controller {
     /// Stops the threads, and blocks until all have exited. To transfer leadership, call
     /// [`Controller::hand_over`] first.
     pub fn stop(self) {
-        let Controller { shared, queue, raft, network, http, stop_network, stop_rest, .. } = self;
+        let Controller { shared, queue, raft, network, http, stop_network, stop_http, .. } = self;
         shared.stopping.store(true, Ordering::Release);
         shared.stop.store(true, Ordering::Release);
         queue.wake();
@@ -278,7 +278,7 @@ impl Controller {
         stop_network.request();
         join("controller-io", network);
 
-        stop_rest.request();
+        stop_http.request();
         if let Some(http) = http {
             http.join();
         }
@@ -366,7 +366,7 @@ fn build_shared_state(
         is_registration_forced(&settings.directory)
     };
 
-    let picture = Picture::of(engine, clock.mono());
+    let published = PublishedState::of(engine, clock.mono());
     let addresses = AddressBook::new(settings.voters.clone(), engine.raft());
     Ok(Shared {
         id: settings.id,
@@ -379,8 +379,8 @@ fn build_shared_state(
         endpoint: settings.endpoint(&addresses.stored_voters()),
         addresses,
         clock,
-        picture: ArcSwap::from_pointee(picture),
-        turns: watch::Sender::new(0),
+        published: ArcSwap::from_pointee(published),
+        status_changes: watch::Sender::new(0),
         feed: Arc::clone(engine.feed()),
         feed_end: watch::Sender::new(engine.feed().end()),
         contacts: Mutex::default(),

@@ -1,7 +1,7 @@
 //! What the Raft thread and the request handlers share.
 //!
 //! Only the Raft thread touches the engine. The handlers send it [`Work`] through a queue, and read its state
-//! from a [`Picture`], an immutable copy that the thread replaces in every round.
+//! from a [`PublishedState`], an immutable copy that the thread replaces in every round.
 //!
 //! A *founding* tells apart two clusters that have the same cluster id: voters that all start with empty
 //! directories found a new one.
@@ -33,7 +33,7 @@ use crate::refusals::{OwnQuorum, Refusals, describe_mismatch};
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const WORK_QUEUE_CAPACITY: usize = 8192;
 
-/// The Raft thread publishes a picture at least twice a second. After this long without one it is stalled,
+/// The Raft thread publishes its state at least twice a second. After this long without that it is stalled,
 /// usually by its disk.
 pub(crate) const STALL_TIME: Duration = Duration::from_secs(3);
 
@@ -102,7 +102,7 @@ pub(crate) struct Contact {
 
 /// The state of the engine at one moment.
 #[derive(Debug)]
-pub(crate) struct Picture {
+pub(crate) struct PublishedState {
     pub(crate) taken_at: Mono,
     pub(crate) quorum: Status,
     /// Whether this controller leads the quorum and accepts commands.
@@ -125,8 +125,8 @@ pub(crate) struct Picture {
     pub(crate) sessions: BTreeMap<BrokerId, Option<Duration>>,
 }
 
-impl Picture {
-    pub(crate) fn of(engine: &Engine<Reply>, now: Mono) -> Picture {
+impl PublishedState {
+    pub(crate) fn of(engine: &Engine<Reply>, now: Mono) -> PublishedState {
         let mut sessions = BTreeMap::new();
         if engine.is_active() {
             for id in engine.image().brokers().keys() {
@@ -134,7 +134,7 @@ impl Picture {
             }
         }
 
-        Picture {
+        PublishedState {
             taken_at: now,
             quorum: engine.status(),
             active: engine.is_active(),
@@ -170,10 +170,10 @@ pub(crate) struct Shared {
     pub(crate) addresses: AddressBook,
     pub(crate) clock: Clock,
     /// The state that the Raft thread published last.
-    pub(crate) picture: ArcSwap<Picture>,
+    pub(crate) published: ArcSwap<PublishedState>,
     /// Counts status changes, to wake the tasks that wait for one: a change of role, term, leader or
     /// readiness, or the start of a suspension.
-    pub(crate) turns: watch::Sender<u64>,
+    pub(crate) status_changes: watch::Sender<u64>,
     /// The committed metadata entries that brokers follow.
     pub(crate) feed: Arc<Feed>,
     /// The end offset of the feed. A change wakes the brokers' streams.
@@ -223,15 +223,15 @@ impl Shared {
     }
 
     pub(crate) fn notify_status_change(&self) {
-        self.turns.send_modify(|changes| *changes += 1);
+        self.status_changes.send_modify(|changes| *changes += 1);
     }
 
     /// The nodes that keep being refused, because they have another founding or another node's id.
     pub(crate) fn refused_nodes(&self) -> Vec<RefusedNode> {
-        let picture = self.picture.load();
-        let is_sole_voter = picture.quorum.voters.iter().map(|voter| voter.id).eq([self.id]);
+        let published = self.published.load();
+        let is_sole_voter = published.quorum.voters.iter().map(|voter| voter.id).eq([self.id]);
         let own = OwnQuorum { id: self.id, founding: self.identity.founding(), is_sole_voter };
-        self.refusals.lock().list(self.clock.mono(), own, &picture.duplicates)
+        self.refusals.lock().list(self.clock.mono(), own, &published.duplicates)
     }
 
     /// Why the brokers must refuse clients, or `None` if they may serve them. They must while this
@@ -244,12 +244,12 @@ impl Shared {
 
     /// How long the Raft thread has been stalled, if it is.
     pub(crate) fn stalled_for(&self) -> Option<Duration> {
-        let taken_at = self.picture.load().taken_at;
+        let taken_at = self.published.load().taken_at;
         let age = self.clock.mono().since(taken_at);
         (age >= STALL_TIME).then_some(age)
     }
 
-    /// Whether other voters may have gone on without this stalled controller. Its picture then still says
+    /// Whether other voters may have gone on without this stalled controller. Its state then still says
     /// that it leads or is caught up. A broker that trusted this would wait here until the disk recovers.
     pub(crate) fn may_be_left_behind(&self) -> bool {
         self.stalled_for().is_some() && self.addresses.voters().keys().any(|voter| *voter != self.id)
@@ -260,8 +260,8 @@ impl Shared {
     pub(crate) async fn wait_for_brokers_to_apply(&self, timeout: Duration) {
         let committed = self.feed.end();
         let all_have_applied = |confirmed: &BTreeMap<BrokerId, MetadataOffset>| {
-            let picture = self.picture.load();
-            let mut active = picture.image.brokers().iter().filter(|(_, broker)| broker.is_active());
+            let published = self.published.load();
+            let mut active = published.image.brokers().iter().filter(|(_, broker)| broker.is_active());
             active.all(|(id, _)| confirmed.get(id).is_none_or(|applied| applied.next() >= committed))
         };
 
@@ -272,7 +272,7 @@ impl Shared {
     /// Records a heartbeat, and fills in its `caught_up`. One from an earlier broker epoch is ignored.
     pub(crate) fn record_contact(&self, broker: BrokerId, mut contact: Contact) {
         let mut contacts = self.contacts.lock();
-        let committed = self.picture.load().quorum.committed;
+        let committed = self.published.load().quorum.committed;
         let previous = contacts.get(&broker);
 
         contact.caught_up = match (contact.applied, previous) {
