@@ -40,7 +40,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("connection.failed.authentication.delay.ms",
      "How long a broker delays its response to a failed SASL authentication."),
     ("connections.max.idle.ms",
-     "A client connection is closed after this long without a request; -1 keeps it open."),
+     "A client connection is closed after this long without traffic in either direction; -1 keeps it open."),
     ("connections.max.reauth.ms",
      "A SASL client must authenticate again within this time (KIP-368); 0 for no limit."),
     ("controlled.shutdown.enable",
@@ -309,7 +309,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("producer.id.expiration.ms",
      "A partition drops an idempotent producer's state after this long without a write."),
     ("quota.window.num",
-     "A client may use this many windows of a byte rate or request quota at once, less one but at least one."),
+     "The number of windows over which a byte rate or request quota is measured. With 11, an idle client may \
+      use the quota of 10 windows at once; with 1 or 2, that of one."),
     ("quota.window.size.seconds",
      "The length of a quota window, and the longest throttle time for request_percentage."),
     ("remote.copy.lag.bytes", "How many bytes accumulate before they are copied to remote storage."),

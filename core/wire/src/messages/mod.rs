@@ -1,5 +1,5 @@
-//! The field tables, one file per API. They are the single source of both directions of the codec, of
-//! `docs/internals/protocol.md` and of sample bytes; a test compares them with the layouts of Kafka 4.4.
+//! The field tables, one file per API. They are the single source of both directions of the codec and of
+//! sample bytes; a test compares them with the layouts of Kafka 4.4.
 
 mod cluster;
 mod data;
