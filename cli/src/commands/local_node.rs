@@ -1,4 +1,11 @@
 //! Finds the HTTP address of a local node that belongs to the cluster of the bootstrap servers.
+//!
+//! A node on one of the usual ports could belong to another cluster, so it is used only in these cases:
+//!
+//! - A bootstrap server is one of its listeners, or of the `broker_addresses` in its `/v1/state`.
+//! - Its id and ports match the layout of `minikafka up`, in which a bootstrap server has a lower id.
+//! - It lists no brokers, and the environment that sets `MINIKAFKA_BOOTSTRAP` also configures it.
+//! - No bootstrap server was given, and it listens on a container's port.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;

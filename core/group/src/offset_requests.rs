@@ -300,6 +300,9 @@ pub(crate) fn delete_group(op: &mut Operation, group: &mut Group, offsets: &mut 
 
 /// Deletes old offsets of topics that no member subscribes to, and then the group if nothing is left
 /// (KIP-211).
+///
+/// An offset from OffsetCommit 2 to 4 can have its own expiry time. Nothing expires in a classic group whose
+/// members are not consumers, because their subscriptions are unknown.
 pub(crate) fn expire(op: &mut Operation, group: &mut Group, offsets: &mut Offsets, now: WallMs) -> usize {
     let empty_since = match &*group {
         Group::Classic(it) if it.state == GroupState::Empty && it.pending.is_empty() => it.state_since,

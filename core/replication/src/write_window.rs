@@ -4,6 +4,7 @@
 //! faster, but cannot be undone: if the writes then stall and the client gives up, its retries are stored
 //! again. So a connection overlaps only as many writes as it has just needed, and only while they succeed.
 //! Writes whose retries would be duplicates overlap only if one at a time cannot keep up.
+//! They stop overlapping once the connection is idle for half of the time.
 
 use std::time::Duration;
 

@@ -105,6 +105,7 @@ pub struct State {
 
 impl State {
     /// How many times longer the intervals are than in a small cluster.
+    /// Ten committed offsets count as one partition, and the factor is at most 15.
     fn slowdown(&self) -> u32 {
         let size = self.observed.metadata.partitions.len() + self.lags.offsets / 10;
         1 + (size / PARTITIONS_PER_INTERVAL).min(14) as u32
