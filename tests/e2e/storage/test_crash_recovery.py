@@ -230,6 +230,8 @@ def test_a_broker_that_was_emptied_after_a_clean_stop_erases_no_other_replica(c,
     subprocess.run(f"rm -r {removed}", shell=True, cwd=emptied.data, check=True)
     start(emptied)
     start(intact)
+    # The ISR is also full for a moment before the handover, while the empty log still serves reads.
+    wait("the intact broker leads", lambda: c.partition(topic)["leader"] == 2)
     wait("both are in sync", lambda: len(c.partition(topic)["isr"]) == 2)
     assert read_all(c.bootstrap, topic) == [(0, b"kept")]
 
