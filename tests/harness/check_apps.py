@@ -87,7 +87,30 @@ MORE_CORRECT = [
         arguments=STATE,
     ),
 ]
+# Each correct application, with the one that differs from it only by a mistake.
+CURES = {
+    App("node/correct/exits-on-failed-start.js"): App(
+        "node/mistakes/logs-failed-start.js",
+        HANGS,
+        "cluster-outage",
+        "stuck",
+        advice="first connection",
+        stuck=True,
+        cured_by_restart=True,
+    ),
+    App("node/correct/sends-by-key.js"): App(
+        "node/mistakes/sends-batches.js",
+        TOPICS,
+        "leader-moved",
+        "delivery-error-ignored",
+        advice="one key or partition",
+    ),
+    App("python/correct/flushes_on_revoke.py"): App(
+        "python/mistakes/commits_on_revoke.py", TOPICS, "outage", "dropped-in-rebalance"
+    ),
+}
 MISTAKES = [
+    *CURES.values(),
     App("python/mistakes/ignores_errors.py", TOPICS, "write-rejected", "delivery-error-ignored"),
     App("python/mistakes/drops_when_full.py", TOPICS, "throttled", "backpressure-ignored"),
     App("python/mistakes/no_rewind.py", EXACTLY_ONCE, "commit-failed", "no-rewind-after-abort"),
@@ -200,12 +223,27 @@ MISTAKES = [
         cured_by_restart=True,
     ),
     App("python/mistakes/drops_last_poll.py", SINK, "sigterm", "commit-on-exit", ROWS),
+    App(
+        "python/mistakes/sink_commits_on_revoke.py",
+        (*BREAKABLE_SINK, "--outage=5s"),
+        "destination-failed",
+        "dropped-in-rebalance",
+        ROWS,
+    ),
+    App(
+        "python/mistakes/consecutive_offsets.py",
+        HANGS,
+        "aborted-input",
+        "stuck",
+        advice="consecutive offsets",
+        stuck=True,
+    ),
 ]
 TOKEN_APPS = [
     App("python/oauth.py", OAUTH),
     App("python/mistakes/one_token.py", (*OAUTH, "--timeout", "15s"), "token-expired", "token-not-refreshed"),
 ]
-APPS = MISTAKES + CORRECT + MORE_CORRECT + TOKEN_APPS
+APPS = MISTAKES + CORRECT + MORE_CORRECT + list(CURES) + TOKEN_APPS
 
 
 def build_go(source, built):
@@ -248,7 +286,7 @@ def variant(directory, old, new):
     return [sys.executable, directory / "app.py"]
 
 
-def check(directory, *words):
+def check(directory, *words, cluster_may_fail=False):
     """Runs a check in `directory`, and returns its exit code and its report."""
     if not any(str(word).startswith("--drain") for word in words):
         # The baseline waits for all of it.
@@ -257,7 +295,12 @@ def check(directory, *words):
         [BINARY, "check", "-o", "json", *words], cwd=directory, capture_output=True, text=True, check=False
     )
     assert result.stdout, result.stderr
-    return result.returncode, json.loads(result.stdout)
+    report = json.loads(result.stdout)
+
+    # The check repeats a run whose cluster has failed, which would hide a bug of ours.
+    failures = [run["repeated_after"] for row in report["scenarios"] for run in (row, *row["runs"])]
+    assert cluster_may_fail or not any(failures), failures
+    return result.returncode, report
 
 
 def judge(directory, app, only=None, program=None):

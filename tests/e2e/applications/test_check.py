@@ -5,17 +5,20 @@ import signal
 import subprocess
 import sys
 import xml.etree.ElementTree as ET
+from pathlib import Path
 
 import pytest
 import web
 from check_apps import (
     APP,
     CORRECT,
+    CURES,
     EXAMPLES,
     MISTAKES,
     MORE_CORRECT,
     SINK,
     TOPICS,
+    App,
     check,
     command,
     judge,
@@ -30,6 +33,13 @@ AUDIT = """\
     for record in records:
         producer.produce("audit", record.value())
     producer.flush()"""
+EACH_FAULT = [
+    *("write-rejected", "write-retried", "response-lost:topic=out", "leader-moved", "write-held:for=1ms"),
+    *("coordinator-moved", "commit-failed", "rebalance", "kill-before-write:for=1ms", "kill-before-commit"),
+    *("zombie", "aborted-input", "throttled", "backlog", "sigterm:topic=out", "outage:with=rebalance"),
+    *("leader-killed", "too-few-replicas:for=1ms", "rolling-restart", "broker-down-at-start"),
+    *("cluster-outage:with=start", "partitions-added"),
+]
 
 
 @pytest.mark.slow
@@ -39,10 +49,28 @@ def test_a_mistake_is_caught_and_named(tmp_path, app):
     judge(tmp_path, app, app.scenario)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("app", CURES, ids=str)
+def test_the_advice_cures_the_mistake(tmp_path: Path, app: App) -> None:
+    judge(tmp_path, app, CURES[app].scenario)
+
+
+def test_each_default_fault_hits_the_correct_python_application_and_does_no_harm(tmp_path: Path) -> None:
+    """One cluster serves all faults. Which runs a scenario consists of is a unit test in tools/check."""
+    flags = ["--ordered", "--drain=2s", "--outage=1s", "--backlog=24", "--schedule", ",".join(EACH_FAULT)]
+    code, report = check(tmp_path, *TOPICS, *flags, "--", sys.executable, APP)
+
+    run = report["scenarios"][1]
+    assert (code, run["status"]) == (0, "held"), report
+    assert len(run["schedule"].split(",")) == len(EACH_FAULT)
+    assert run["duplicated"] and run["restarts"], "duplicates do not break at-least-once"
+
+
+@pytest.mark.slow
 @pytest.mark.cpu_bound
 def test_the_correct_python_application_passes_every_scenario(tmp_path):
     report = judge(tmp_path, CORRECT[0])
-    assert len(report["scenarios"]) == 22 and not list(tmp_path.iterdir())
+    assert len(report["scenarios"]) == 23 and not list(tmp_path.iterdir())
     assert {"--bad-input", "--break and --repair"} < {it["flag"] for it in report["untested"]}
     killed = next(it for it in report["scenarios"] if it["name"] == "kill-before-commit")
     assert killed["duplicated"] and killed["restarts"], "duplicates do not break at-least-once"
@@ -151,7 +179,9 @@ def test_a_record_in_a_retry_topic_is_not_lost(tmp_path, redelivers, code):
     assert redelivers or "went to topic retry" in report["scenarios"][1]["reason"], report
 
 
+@pytest.mark.slow
 def test_a_check_without_an_applicable_scenario_is_inconclusive(tmp_path):
+    """In the gate, `the_verdict_is_the_worst_applicable_result` has this case."""
     sink = next(app for app in MISTAKES if app.flags == SINK)
     code, report = check(tmp_path, *SINK, "--output", "out", "--only", "write-rejected", "--", *command(sink))
     assert code == 3 and "nothing was written to out" in report["scenarios"][0]["reason"], report
@@ -159,7 +189,9 @@ def test_a_check_without_an_applicable_scenario_is_inconclusive(tmp_path):
 
 def test_the_scenarios_of_writes_do_not_apply_to_a_sink(tmp_path):
     sink = next(app for app in MISTAKES if app.flags == SINK)
-    code, report = check(tmp_path, *SINK, "--only", "write-rejected,commit-failed", "--", *command(sink))
+    flags = ["--output=out", "--only=write-rejected,commit-failed"]
+    code, report = check(tmp_path, *SINK, *flags, "--", *command(sink))
+    assert "nothing was written to out" in report["scenarios"][0]["reason"], report
     assert (code, [it["status"] for it in report["scenarios"]]) == (0, ["held", "not_applicable", "held"])
 
 
@@ -179,8 +211,15 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
 @pytest.mark.parametrize(
     ("old", "new", "reason"),
     [
-        ("for record in records:", "for record in records * (1 + os.path.exists('ran')):", "disagree"),
-        ("record.value(), record.key(),", 'b"constant",', "contains no input id"),
+        pytest.param(
+            "for record in records:",
+            "for record in records * (1 + os.path.exists('ran')):",
+            "disagree",
+            marks=pytest.mark.slow,
+        ),
+        pytest.param(
+            "record.value(), record.key(),", 'b"constant",', "contains no input id", marks=pytest.mark.slow
+        ),
         (
             "if not record.error()",
             "if not record.error() and record.offset() % 4 != 3",
@@ -190,6 +229,7 @@ def test_an_application_that_does_not_start_is_inconclusive(tmp_path):
     ids=["state", "no id", "filter"],
 )
 def test_an_application_that_cannot_be_judged_is_not_called_broken(tmp_path, old, new, reason):
+    """In the gate, the unit tests of tools/check have a row for each reason."""
     flags = ["--drain=3s", "--setup", "test ! -e runs || touch ran; touch runs"]
     code, report = check(tmp_path, *TOPICS, *flags, "--", *variant(tmp_path, old, new))
     assert (code, len(report["scenarios"])) == (3, 1) and reason in report["scenarios"][0]["reason"], report

@@ -3,8 +3,10 @@
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from check_apps import APP, EXAMPLES, HTTP, SINK, TOPICS, check, variant
@@ -164,3 +166,14 @@ def test_an_application_that_no_kill_reaches_is_no_pass(tmp_path):
     for pid in (tmp_path / "pids").read_text().split():
         os.kill(int(pid), signal.SIGKILL)
     assert code == 3 and "still connected" in report["scenarios"][0]["reason"], report
+
+
+def test_a_baseline_whose_cluster_fails_gets_a_second_attempt(tmp_path: Path) -> None:
+    port = free_base()
+    with socket.create_server(("127.0.0.1", port)):
+        code, report = check(tmp_path, *TOPICS, f"--port={port}", "--", "true", cluster_may_fail=True)
+    release(port)
+
+    (baseline,) = report["scenarios"]
+    assert (code, baseline["cluster_failed"]) == (3, True), report
+    assert f"cannot use port {port}" in baseline["repeated_after"]

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import xml.etree.ElementTree as ET
+from pathlib import Path
 
 import pytest
 from check_apps import APP, EXAMPLES, HTTP, PORT, ROWS, SERVICE, STATE, TOPICS, check, values_in
@@ -200,3 +201,19 @@ def test_a_restart_that_is_slower_than_the_first_start_is_no_stall(tmp_path):
         tmp_path, *HTTP, "--timeout=20s", "--schedule=kill-before-write", *app, *PORT, *STATE
     )
     assert code == 0, report
+
+
+@pytest.mark.slow
+def test_a_later_kill_neither_cures_one_stuck_partition_nor_appears_in_the_report(tmp_path: Path) -> None:
+    pauses = f"""try:
+            {COMMIT}
+        except Exception:
+            consumer.pause(consumer.assignment()[:1])"""
+    app = example(tmp_path, APP, COMMIT, pauses)
+    code, report = check(
+        tmp_path, *TOPICS, "--timeout=20s", "--schedule=commit-failed,kill-before-commit", *app
+    )
+
+    assert (code, runs(report)) == (1, {"commit-failed:group=billing": "broken"}), report
+    run = report["scenarios"][1]
+    assert run["stuck"] and "kill-before-commit" not in run["repeat"], run

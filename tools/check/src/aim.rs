@@ -85,7 +85,9 @@ impl Aim<'_> {
         let input = Vec::from_iter(self.options.input_topic().map(|name| Some(Target::Topic(name.clone()))));
 
         match fault {
-            S::WriteRejected | S::LeaderKilled | S::Throttled | S::WriteHeld | S::Outage => all_topics,
+            S::WriteRejected | S::LeaderKilled | S::LeaderMoved | S::Throttled | S::WriteHeld | S::Outage => {
+                all_topics
+            }
             S::WriteRetried => self.topics(gets_responses),
             S::TooFewReplicas => self.topics(|writes| writes.acks.contains(&-1)),
             S::ResponseLost => [self.topics(gets_responses), self.committers()].concat(),
@@ -204,11 +206,19 @@ impl Aim<'_> {
                 steps.push(step.lasting((LONGEST_FLUSH + commit_wait).max(self.options.outage)));
             }
             S::Rebalance => steps.push(Step { after: Some(WHILE_WORKING), ..step.clone() }),
-            // A loop that retries may give up after some attempts, or when it is told to stop.
+            // A loop that retries may give up after some attempts, when it is told to stop, or when it
+            // loses its partitions.
             S::WriteRejected if self.has_retried_in_place(passed) && self.may_reject_for_long() => {
                 steps.push(rejection.lasting(self.options.outage));
                 steps.push(rejection.lasting(commit_wait).with(Interruption::Sigterm));
+                steps.push(rejection.lasting(commit_wait).with(Interruption::Rebalance));
             }
+            // The code that runs when partitions are revoked seldom expects its last write to fail.
+            S::Outage | S::DestinationFailed => {
+                steps.push(step.lasting(commit_wait).with(Interruption::Rebalance));
+            }
+            // A client that reconnects for ever may still give up on its first connection.
+            S::ClusterOutage => steps.push(step.with(Interruption::Start)),
             // Whoever reads a retry topic meets the failure too.
             S::FallbackRejected if step.topic().is_some() => {
                 steps.push(rejection.lasting(self.options.outage));
@@ -220,10 +230,14 @@ impl Aim<'_> {
             }
             _ => {}
         }
+
         let is_skipped = |scenario| self.options.skipped.contains(&scenario);
         steps.retain(|it| !is_skipped(it.fault));
         if is_skipped(S::Sigterm) {
             steps.retain(|it| it.interruption != Some(Interruption::Sigterm));
+        }
+        if is_skipped(S::Rebalance) || self.targets_of(S::Rebalance).is_empty() {
+            steps.retain(|it| it.interruption != Some(Interruption::Rebalance));
         }
         steps
     }

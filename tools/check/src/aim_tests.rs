@@ -5,6 +5,7 @@ use minikafka_wire::ApiKey;
 
 use super::*;
 use crate::explore::Explorer;
+use crate::observation::Instance;
 use crate::placement::Placement;
 use crate::test_requests::*;
 
@@ -62,8 +63,8 @@ fn names_that_change_between_runs_select_nothing() {
 fn a_kill_follows_only_a_run_that_was_ahead_and_had_none() {
     let (options, profile) = &service();
     for (step, was_ahead, expected) in [
-        ("outage:topic=out", false, ""),
-        ("outage:topic=out", true, "outage:topic=out:with=kill"),
+        ("outage:topic=out", false, "outage:topic=out:for=2000ms:with=rebalance"),
+        ("outage:topic=out", true, "outage:topic=out:with=kill outage:topic=out:for=2000ms:with=rebalance"),
         ("outage:topic=out:with=kill", true, ""),
         ("kill-before-write:topic=out", true, "kill-before-write:topic=out:for=32000ms"),
         ("kill-before-write:topic=out:for=32s", true, ""),
@@ -72,6 +73,40 @@ fn a_kill_follows_only_a_run_that_was_ahead_and_had_none() {
         let passed = Observation { was_ahead, ..Observation::default() };
         assert_eq!(texts(&Aim { options, profile }.follow_ups(&step.parse().unwrap(), &passed)), expected);
     }
+}
+
+#[test]
+fn a_cluster_outage_is_followed_by_a_start_during_one() {
+    let (options, profile) = &service();
+    let outage = Step::new(Scenario::ClusterOutage, None);
+    let follow_ups = Aim { options, profile }.follow_ups(&outage, &Observation::default());
+    assert_eq!(texts(&follow_ups), "cluster-outage:with=start");
+}
+
+#[test]
+fn a_failing_output_meets_a_rebalance_unless_that_is_skipped_or_impossible() {
+    let passed =
+        Observation { instances: vec![Instance { started_ms: 0, end: None }], ..Observation::default() };
+    for (skipped, has_members, expected) in
+        [(None, true, 1), (Some(Scenario::Rebalance), true, 0), (None, false, 0)]
+    {
+        let (mut options, mut profile) = service();
+        options.skipped.extend(skipped);
+        profile.targets.groups.values_mut().for_each(|group| group.has_members = has_members);
+
+        let aim = Aim { options: &options, profile: &profile };
+        for step in ["outage:topic=out", "write-rejected:topic=out", "destination-failed"] {
+            let follow_ups = texts(&aim.follow_ups(&step.parse().unwrap(), &passed));
+            assert_eq!(follow_ups.matches("with=rebalance").count(), expected, "{step}: {follow_ups}");
+        }
+    }
+}
+
+#[test]
+fn a_moved_leader_returns_to_the_broker_of_all_written_topics() {
+    let (options, profile) = &service();
+    let placement = Placement::new(&["leader-moved:topic=log".parse().unwrap()], &profile.targets, options);
+    assert_eq!(placement.replicas("out", 0), placement.replicas("log", 0));
 }
 
 #[test]
@@ -113,7 +148,7 @@ fn a_scenario_is_skipped_only_if_its_trigger_cannot_occur() {
         (
             &[commit(2)],
             true,
-            "write-rejected write-retried too-few-replicas leader-killed throttled write-held outage",
+            "write-rejected write-retried too-few-replicas leader-killed leader-moved throttled write-held outage",
         ),
         (&[write(BOTH)], false, "coordinator-moved commit-failed rebalance kill-before-commit zombie"),
         (&[write(BOTH), share_fetch], true, "rebalance zombie aborted-input"),

@@ -23,6 +23,9 @@ pub(crate) enum Error {
     Spawn(String, io::Error),
     #[error("the cluster failed: {0}")]
     Cluster(#[from] minikafka_cluster::Error),
+    /// The cluster refused or did not finish something that the check needs.
+    #[error("{0}")]
+    ClusterOperation(String),
     #[error("the lab failed: {0}")]
     Lab(#[from] minikafka_lab_engine::Error),
     #[error("a request of the check failed: {0}")]
@@ -38,5 +41,14 @@ pub(crate) enum Error {
 impl Error {
     pub(crate) fn input(error: impl std::fmt::Display) -> Self {
         Self::Input(error.to_string())
+    }
+
+    pub(crate) fn own_write(error: impl std::fmt::Display) -> Self {
+        Self::ClusterOperation(format!("a write of the check failed: {error}"))
+    }
+
+    /// Whether the check's own cluster has failed, which says nothing about the application.
+    pub(crate) fn is_cluster_failure(&self) -> bool {
+        matches!(self, Self::Cluster(_) | Self::ClusterOperation(_) | Self::Lab(_) | Self::Client(_))
     }
 }

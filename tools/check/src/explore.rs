@@ -59,7 +59,7 @@ impl<'a> Explorer<'a> {
     fn allows(&self, interruption: Interruption) -> bool {
         let is_drawn = |fault| self.choices.iter().any(|step| step.fault == fault);
         match interruption {
-            Interruption::Kill => true,
+            Interruption::Kill | Interruption::Start => true,
             Interruption::Sigterm => is_drawn(Scenario::Sigterm),
             Interruption::Rebalance => is_drawn(Scenario::Rebalance),
         }

@@ -37,7 +37,7 @@ pub(crate) enum Flow {
 
 /// A record that has its number, and is not fed yet.
 pub(crate) struct Input {
-    number: u32,
+    pub(crate) number: u32,
     key: Bytes,
     value: Option<Bytes>,
     /// Nothing is expected of a bad record.
@@ -225,10 +225,10 @@ impl<'a> Feeder<'a> {
     async fn write(&self, inputs: &[Input]) -> Result<(), Error> {
         let mut deliveries = Vec::new();
         for input in inputs {
-            deliveries.push(self.producer.send(self.record(input)).await.map_err(Error::input)?);
+            deliveries.push(self.producer.send(self.record(input)).await.map_err(Error::own_write)?);
         }
         for (input, delivery) in inputs.iter().zip(deliveries) {
-            let stored = delivery.await.map_err(Error::input)?;
+            let stored = delivery.await.map_err(Error::own_write)?;
             let offset = stored.offset.ok_or_else(|| Error::input("a record has no offset"))?;
             if !input.is_bad {
                 self.context.records_mut().acknowledged(input.number, stored.partition.0, offset);
@@ -282,13 +282,13 @@ impl<'a> Feeder<'a> {
         self.layout.update(|it| Layout { aborted_round: Some(self.context.next_number()), ..it });
         let client =
             self.context.cluster.client_builder()?.set("transactional.id", LAB_CLIENT_ID)?.build()?;
-        let mut producer = client.transactional_producer().await.map_err(Error::input)?;
+        let mut producer = client.transactional_producer().await.map_err(Error::own_write)?;
         producer.begin().map_err(Error::input)?;
         for input in self.prepare(1).await? {
-            producer.send(self.record(&input)).await.map_err(Error::input)?;
+            producer.send(self.record(&input)).await.map_err(Error::own_write)?;
         }
-        producer.flush().await.map_err(Error::input)?;
+        producer.flush().await.map_err(Error::own_write)?;
         sleep(OPEN_TRANSACTION).await;
-        producer.abort().await.map_err(Error::input)
+        producer.abort().await.map_err(Error::own_write)
     }
 }

@@ -89,7 +89,16 @@ impl<'a> Judge<'a> {
 
     /// Returns the profile if the baseline has passed.
     pub(crate) async fn baseline(&self, row: &mut Row) -> Option<Profile> {
-        match self.run_twice(row).await {
+        let mut result = Box::pin(self.run_twice(row)).await;
+        if let Err(failure) = &result
+            && failure.is_cluster_failure()
+        {
+            (self.notify)(row.report.name, &format!("{failure}; repeating the run"));
+            row.report.repeated_after = Some(failure.to_string());
+            result = Box::pin(self.run_twice(row)).await;
+        }
+
+        match result {
             Ok(profile) => return Some(profile),
             Err(_) if row.report.stuck.is_some() => row.report.status = Status::Broken,
             Err(error) => row.report.end_with(&error),
@@ -162,6 +171,10 @@ impl<'a> Judge<'a> {
         let known = self.reference.borrow().clone();
         let observed = self.trial(&mut row, Purpose::Faults(schedule.clone()), profile, &known).await;
 
+        // A step that never began has no part in the result, and could cure the application in a repetition.
+        let begun = observed.as_ref().map_or(schedule.steps.len(), |observation| observation.steps.len());
+        let schedule = &schedule.truncated(begun);
+
         let mut history = None;
         match &observed {
             Ok(observation) => {
@@ -187,7 +200,7 @@ impl<'a> Judge<'a> {
         profile: &Profile,
     ) -> Reference {
         let options = self.options;
-        let step = &schedule.steps[observation.steps.len().saturating_sub(1)];
+        let step = schedule.steps.last().expect("a schedule has a step");
         let mut without_fault = Row::new(row.report.name, "");
         let extended = self.reference_for(&mut without_fault, step.fault, observation, profile).await;
 

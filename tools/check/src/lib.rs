@@ -22,6 +22,7 @@ mod diagnosis;
 mod error;
 mod explore;
 mod feeder;
+mod jobs;
 mod judge;
 mod junit;
 mod observation;

@@ -12,6 +12,7 @@ use crate::options::Options;
 use crate::profile::{Profile, Tracking};
 use crate::routes::Routes;
 use crate::scenario::Scenario;
+use crate::schedule::Interruption;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -35,6 +36,8 @@ pub(crate) struct Observation {
     pub(crate) steps: Vec<BegunStep>,
     /// Whether a commit or an acknowledgement was ahead of the output during a fault. That alone is no mistake.
     pub(crate) was_ahead: bool,
+    /// The Unix times of the rebalances in which it got ahead of a failing output.
+    pub(crate) rebalances_ahead_ms: Vec<Range<u64>>,
     pub(crate) routes: Routes,
     /// The records that the command of `--pending` listed after the application had stopped.
     pub(crate) pending: BTreeSet<u32>,
@@ -50,6 +53,10 @@ pub(crate) struct Observation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BegunStep {
     pub(crate) fault: Scenario,
+    pub(crate) interruption: Option<Interruption>,
+    /// In Unix time.
+    #[serde(default)]
+    pub(crate) began_ms: u64,
     pub(crate) first_record: u32,
     pub(crate) has_hit: bool,
 }

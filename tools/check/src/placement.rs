@@ -10,6 +10,7 @@ use minikafka_client::NewTopic;
 use minikafka_model::group::OFFSETS_TOPIC;
 
 use crate::options::Options;
+use crate::scenario::Scenario;
 use crate::schedule::Step;
 use crate::targets::Targets;
 
@@ -29,7 +30,10 @@ impl Placement {
         let aimed_at =
             steps.iter().filter_map(Step::topic).filter(|topic| targets.written.contains_key(*topic));
         let mut on_output_leader: BTreeSet<_> = aimed_at.cloned().collect();
-        if on_output_leader.is_empty() {
+
+        // A batch may span several topics, and a moved partition must return to the leader of the rest.
+        let only_moves_leaders = steps.iter().all(|step| step.fault == Scenario::LeaderMoved);
+        if on_output_leader.is_empty() || only_moves_leaders {
             on_output_leader.extend(targets.written.keys().chain(&options.outputs).cloned());
         }
         on_output_leader.remove(&options.input);

@@ -211,10 +211,13 @@ impl<'a> Reader<'a> {
         let mut deliveries = Vec::new();
         for (topic, index) in self.partitions() {
             deliveries.push(
-                producer.send(Record::to(&*topic).partition(index).key(END)).await.map_err(Error::input)?,
+                producer
+                    .send(Record::to(&*topic).partition(index).key(END))
+                    .await
+                    .map_err(Error::own_write)?,
             );
         }
-        futures::future::try_join_all(deliveries).await.map(drop).map_err(Error::input)
+        futures::future::try_join_all(deliveries).await.map(drop).map_err(Error::own_write)
     }
 
     pub(crate) fn has_reached_ends(&self) -> bool {

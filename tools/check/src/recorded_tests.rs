@@ -1,4 +1,4 @@
-//! Verdicts and diagnoses on histories of the applications in `examples/check/python/mistakes`.
+//! Verdicts and diagnoses on histories of the applications in `examples/check/*/mistakes`.
 //!
 //! To add one, compress the `SCENARIO.history.json` that a check leaves in its report directory into `histories/`.
 
@@ -87,6 +87,23 @@ fn each_recorded_mistake_gets_its_verdict_and_a_remedy_only_with_proof() {
             possible("settled-without-output"),
             "before acknowledging",
         ),
+        (
+            "sends-batches",
+            S::LeaderMoved,
+            "BROKEN",
+            possible("delivery-error-ignored"),
+            "one key or partition",
+        ),
+        ("commits_on_revoke", S::Outage, "BROKEN", possible("dropped-in-rebalance"), "the last flush"),
+        (
+            "sink_commits_on_revoke",
+            S::DestinationFailed,
+            "BROKEN",
+            possible("dropped-in-rebalance"),
+            "while the output was failing",
+        ),
+        ("logs-failed-start", S::ClusterOutage, "STUCK", possible("stuck"), "first connection"),
+        ("consecutive_offsets", S::AbortedInput, "STUCK", possible("stuck"), "gaps in the offsets"),
         ("slow_batch", S::Backlog, "STUCK", proven("poll-interval-exceeded"), "a restart does not cure it"),
         ("dead_thread", S::CommitFailed, "STUCK", possible("stuck"), "a restart cures it"),
         ("one_token", S::TokenExpired, "STUCK", proven("token-not-refreshed"), "asked for no new one"),

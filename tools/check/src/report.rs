@@ -157,6 +157,10 @@ pub struct ScenarioReport {
     pub repeat: Option<String>,
     /// All runs of a scenario.
     pub runs: Vec<ScenarioReport>,
+    /// Whether it is inconclusive because the check's own cluster failed.
+    pub cluster_failed: bool,
+    /// If the run is a second attempt: how the check's own cluster failed in the first.
+    pub repeated_after: Option<String>,
 }
 
 /// The result of a check.

@@ -52,6 +52,11 @@ impl ScenarioReport {
 
     fn details_of_run(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.reason.iter().chain(&self.activity).cloned().collect();
+        lines.extend(
+            self.repeated_after
+                .iter()
+                .map(|failure| format!("the run was repeated after this failure: {failure}")),
+        );
         lines.extend(self.findings.iter().chain(&self.warnings).flat_map(Finding::lines));
         for AcceptedFinding { finding, reason, .. } in &self.accepted {
             lines.extend([finding.evidence.clone(), format!("accepted [{}]: {reason}", finding.mistake)]);

@@ -7,12 +7,12 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use tokio::sync::Semaphore;
 
 use crate::accepted::no_longer_found;
 use crate::aim::Aim;
 use crate::error::Error;
 use crate::explore::Explorer;
+use crate::jobs::Jobs;
 use crate::judge::{Judge, Row};
 use crate::options::Options;
 use crate::profile::Profile;
@@ -67,7 +67,7 @@ pub async fn run_until(
         options,
         judge: Judge::new(options, &notify),
         on_progress: &|progress| on_progress.borrow_mut()(progress),
-        jobs: Semaphore::new(options.jobs.max(1)),
+        jobs: Jobs::new(options.jobs, &notify),
         rows: RefCell::default(),
         known_losses: RefCell::default(),
     };
@@ -109,8 +109,7 @@ struct Check<'a> {
     options: &'a Options,
     judge: Judge<'a>,
     on_progress: &'a dyn Fn(Progress<'_>),
-    /// One permit for each cluster that may run.
-    jobs: Semaphore,
+    jobs: Jobs<'a>,
     rows: RefCell<Vec<ScenarioReport>>,
     /// See [`Explorer::new`].
     known_losses: RefCell<Vec<Step>>,
@@ -177,14 +176,15 @@ impl Check<'_> {
 
     /// A scenario's first run at one target, and its follow-ups for as long as they pass.
     async fn runs_at_target(&self, first: Step, aim: Aim<'_>) -> Vec<ScenarioReport> {
-        let _job = self.jobs.acquire().await.expect("it is never closed");
+        let mut job = self.jobs.acquire().await;
         let scenario = first.fault;
         let mut steps = VecDeque::from([first.clone()]);
         let mut runs = Vec::new();
         while let Some(step) = steps.pop_front() {
-            let row = Row::new(scenario.name(), scenario.summary());
+            let row = || Row::new(scenario.name(), scenario.summary());
+            let schedule = Schedule::from(step.clone());
             let (report, observation) =
-                Box::pin(self.judge.run(row, &step.clone().into(), aim.profile)).await;
+                job.run(async || self.judge.run(row(), &schedule, aim.profile).await).await;
             match observation {
                 Some(observation) if report.allows_follow_ups() => {
                     steps.extend(aim.follow_ups(&step, &observation));
@@ -203,10 +203,16 @@ impl Check<'_> {
         runs
     }
 
+    async fn single_run(&self, row: impl Fn() -> Row, schedule: &Schedule, aim: Aim<'_>) -> ScenarioReport {
+        let mut job = self.jobs.acquire().await;
+        let (report, _) = job.run(async || self.judge.run(row(), schedule, aim.profile).await).await;
+        report
+    }
+
     async fn given_schedule(&self, schedule: &Schedule, aim: Aim<'_>) {
         let row = || Row::new(SCHEDULE, "The faults of --schedule");
         let runs = match aim.resolve(schedule) {
-            Ok(schedule) => Ok(vec![Box::pin(self.judge.run(row(), &schedule, aim.profile)).await.0]),
+            Ok(schedule) => Ok(vec![self.single_run(row, &schedule, aim).await]),
             Err(error) => Err(error),
         };
         self.add_runs(row(), runs);
@@ -222,8 +228,9 @@ impl Check<'_> {
         let job = async || {
             loop {
                 let Some(schedule) = explorer.borrow_mut().next() else { return };
-                let (report, _) = Box::pin(self.judge.run(row(), &schedule, aim.profile)).await;
-                let text = &format!("{schedule}: {}", report.result());
+                let report = self.single_run(row, &schedule, aim).await;
+                let text =
+                    &format!("{}: {}", report.schedule.as_deref().unwrap_or_default(), report.result());
                 (self.on_progress)(Progress::Notice { scenario: EXPLORE, text });
 
                 runs.borrow_mut().push(report);

@@ -32,16 +32,18 @@ pub enum Scenario {
     Tombstone,
     MalformedInput,
     FallbackRejected,
+    LeaderMoved,
 }
 
 impl Scenario {
     /// All scenarios, in the order of a report.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::WriteRejected,
         Self::WriteRetried,
         Self::ResponseLost,
         Self::TooFewReplicas,
         Self::LeaderKilled,
+        Self::LeaderMoved,
         Self::RollingRestart,
         Self::CoordinatorMoved,
         Self::CommitFailed,
@@ -83,6 +85,7 @@ impl Scenario {
             Self::ResponseLost => "response-lost",
             Self::TooFewReplicas => "too-few-replicas",
             Self::LeaderKilled => "leader-killed",
+            Self::LeaderMoved => "leader-moved",
             Self::RollingRestart => "rolling-restart",
             Self::CoordinatorMoved => "coordinator-moved",
             Self::CommitFailed => "commit-failed",
@@ -131,6 +134,7 @@ impl Scenario {
             Self::ResponseLost => "A write and a commit succeed, but their responses are lost",
             Self::TooFewReplicas => "The output has too few in-sync replicas for seven seconds",
             Self::LeaderKilled => "The output's leader is killed while it is ahead of its followers",
+            Self::LeaderMoved => "A partition's leader moves between two batches",
             Self::RollingRestart => "The brokers restart one by one",
             Self::CoordinatorMoved => "The coordinators move while a commit is in flight",
             Self::CommitFailed => "A commit of offsets or of a transaction fails",

@@ -72,7 +72,8 @@ impl ScenarioCluster {
         let lab = Lab::of_cluster(&cluster, as_admin(&cluster)?);
         let this = Self { lab, admin: client.admin(), client, cluster, placement };
         for (name, result) in this.admin.create_topics(&this.placement.topics(options), false).await? {
-            result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
+            result
+                .map_err(|error| Error::ClusterOperation(format!("cannot create topic {name}: {error}")))?;
         }
         this.lab.wait_until_healthy().await?;
         Ok(this)
@@ -111,12 +112,12 @@ impl ScenarioCluster {
             }
         }
         for ((topic, _), result) in self.admin.alter_reassignments(&moves).await? {
-            result.map_err(|error| Error::Inconclusive(format!("cannot move topic {topic}: {error}")))?;
+            result.map_err(|error| Error::ClusterOperation(format!("cannot move topic {topic}: {error}")))?;
         }
 
         let have_moved = async || self.admin.list_reassignments(None).await.is_ok_and(|it| it.is_empty());
         if !wait_within(limit, have_moved).await {
-            return Err(Error::Inconclusive(format!(
+            return Err(Error::ClusterOperation(format!(
                 "the check could not move {} to other brokers; let it create them with --topic",
                 topics.join(", ")
             )));
@@ -145,7 +146,9 @@ impl ScenarioCluster {
         let assignment = Some(vec![self.replicas(topic, index)]);
         let more = MorePartitions { topic: topic.to_owned(), total: index + 1, assignment };
         for (_, result) in self.admin.create_partitions(&[more], false).await? {
-            result.map_err(Error::input)?;
+            result.map_err(|error| {
+                Error::ClusterOperation(format!("cannot add a partition to {topic}: {error}"))
+            })?;
         }
         self.lab.wait_until_healthy().await?;
         Ok(())

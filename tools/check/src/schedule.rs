@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
 
 use crate::options::MAX_OUTAGE;
 use crate::scenario::Scenario;
@@ -39,22 +40,24 @@ pub(crate) struct Step {
 }
 
 /// What happens to the application before a fault ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Interruption {
     /// It comes early if the application promises more than it has stored.
     Kill,
     Sigterm,
+    /// A kill follows if the rebalance makes the application promise more than it has stored.
     Rebalance,
+    /// The application is stopped before the fault, and started as soon as that has hit.
+    Start,
 }
 
 impl Interruption {
-    const ALL: &[Self] = &[Self::Kill, Self::Sigterm, Self::Rebalance];
-
     fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
             Self::Sigterm => "sigterm",
             Self::Rebalance => "rebalance",
+            Self::Start => "start",
         }
     }
 }
@@ -64,9 +67,10 @@ impl Scenario {
     pub(crate) fn interruptions(self) -> &'static [Interruption] {
         match self {
             Self::WriteRejected | Self::TooFewReplicas | Self::Outage | Self::DestinationFailed => {
-                Interruption::ALL
+                &[Interruption::Kill, Interruption::Sigterm, Interruption::Rebalance]
             }
-            Self::ClusterOutage | Self::FallbackRejected => &[Interruption::Kill, Interruption::Sigterm],
+            Self::ClusterOutage => &[Interruption::Kill, Interruption::Sigterm, Interruption::Start],
+            Self::FallbackRejected => &[Interruption::Kill, Interruption::Sigterm],
             Self::WriteRetried
             | Self::LeaderKilled
             | Self::Throttled
@@ -127,6 +131,11 @@ impl Step {
 impl Schedule {
     pub(crate) fn faults(&self) -> impl Iterator<Item = Scenario> {
         self.steps.iter().map(|step| step.fault)
+    }
+
+    /// Its first `count` steps, but at least one.
+    pub(crate) fn truncated(&self, count: usize) -> Self {
+        Self { steps: self.steps[..count.max(1)].to_vec() }
     }
 }
 
@@ -261,6 +270,7 @@ mod tests {
             ("outage:topic=a:topic=b", "two targets"),
             ("zombie:for=1s", "does not take"),
             ("cluster-outage:with=rebalance", "does not take"),
+            ("outage:with=start", "does not take"),
             ("zombie,outage,zombie", "only once"),
             ("outage,tombstone", "the only fault"),
         ] {

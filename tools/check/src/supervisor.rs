@@ -64,11 +64,16 @@ impl<'a> Supervisor<'a> {
 
     /// Starts a new instance when no other is running, without waiting for the timeouts of the old ones.
     pub(crate) async fn restart(&self, supervised: &mut Supervised) -> Result<(), Error> {
+        self.expire_instances(supervised).await?;
+        self.start(supervised)
+    }
+
+    /// Ends the group memberships and transactions of the old instances. It needs the coordinators.
+    pub(crate) async fn expire_instances(&self, supervised: &Supervised) -> Result<(), Error> {
         // Requests of the old instance may still be on their way.
         sleep(RESTART_DELAY).await;
         self.context.cluster.expire_members().await?;
-        self.context.cluster.abort_transactions(supervised.zombie.is_some()).await?;
-        self.start(supervised)
+        self.context.cluster.abort_transactions(supervised.zombie.is_some()).await
     }
 
     /// Starts the application on the healed cluster, if a fault has ended it.

@@ -46,7 +46,8 @@ pub(crate) fn untested(
     if is_left_out(aim, Scenario::Tombstone) || is_left_out(aim, Scenario::MalformedInput) {
         add("tombstones and malformed input", "--bad-input");
     }
-    if options.scenarios.contains(&Scenario::Outage) || options.scenarios.contains(&Scenario::ClusterOutage) {
+    let outages = [Scenario::Outage, Scenario::ClusterOutage, Scenario::DestinationFailed];
+    if outages.iter().any(|outage| options.scenarios.contains(outage)) {
         add(&format!("an outage of more than {:?}", options.outage), "--outage");
     }
 

@@ -2,7 +2,7 @@
 
 use minikafka_history::{Disagreement, PipelineReport, Reference};
 
-use crate::diagnosis::Evidence;
+use crate::diagnosis::{Evidence, OFFSET_GAPS};
 use crate::error::Error;
 use crate::observation::{Layout, Observation};
 use crate::options::Options;
@@ -171,7 +171,8 @@ impl Evidence<'_> {
         {
             format!("no two runs without faults show which output record {number} should have")
         } else if !found.uncommitted.is_empty() && stall.is_none() {
-            unfinished(found, self.options)
+            let reason = unfinished(found, self.options);
+            if self.has_offset_gaps() { format!("{reason}; {OFFSET_GAPS}") } else { reason }
         } else if history.acknowledged_in(judged.clone()).next().is_none() {
             "nothing was acknowledged".to_owned()
         } else if let Some(number) = self.hit_in_warm_up() {
@@ -189,6 +190,7 @@ impl ScenarioReport {
 
     pub(crate) fn end_with(&mut self, error: &Error) {
         self.reason = Some(error.to_string());
+        self.cluster_failed = error.is_cluster_failure();
         self.status = match error {
             Error::NotApplicable(_) => Status::NotApplicable,
             _ => Status::Inconclusive,

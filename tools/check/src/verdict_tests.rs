@@ -16,6 +16,9 @@ use crate::report::Report;
 use crate::scenario::Scenario;
 use crate::test_requests::*;
 
+#[path = "advice_tests.rs"]
+mod advice;
+
 /// What a trial has observed.
 struct Case {
     options: Options,
@@ -528,7 +531,13 @@ fn a_pending_command_that_lists_everything_fails_the_baseline() {
 
 #[test]
 fn an_accepted_loss_hides_neither_that_of_another_step_nor_a_fault_that_missed() {
-    let step = |fault, first_record| BegunStep { fault, first_record, has_hit: true };
+    let step = |fault, first_record| BegunStep {
+        fault,
+        interruption: None,
+        began_ms: 0,
+        first_record,
+        has_hit: true,
+    };
     for (output, missed, status) in [
         (&[1][..], None, Status::Accepted),
         (&[1], Some("it missed".to_owned()), Status::Inconclusive),

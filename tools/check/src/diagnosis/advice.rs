@@ -20,3 +20,7 @@ pub(super) const LATE_OUTBOX: &str =
     "if an outbox sends it later, as after a lease, list the stored ids with --pending, or raise --drain";
 pub(super) const MARK_AFTER_WRITE: &str =
     "if it drops records that it has seen, mark each as seen only after its write has succeeded";
+pub(super) const COMMIT_WRITTEN_ON_REVOKE: &str = "when partitions are revoked, commit only the offsets whose \
+    writes have succeeded, and not the consumer's position: the last flush can fail or time out";
+pub(super) const SEND_EACH_PARTITION_ALONE: &str = "give each send() the records of only one key or partition: \
+    KafkaJS 2.2.4 reports success for a batch of several partitions after dropping those whose leader has moved";

@@ -4,11 +4,11 @@ use minikafka_model::Offset;
 use minikafka_request_rules::LoggedRequest;
 
 use super::advice::{
-    ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, FINISH_ON_REVOKE,
-    FINISH_ON_SIGTERM, KEEP_IN_OUTBOX, LATE_OUTBOX, MARK_AFTER_WRITE, RESET_TO_EARLIEST, RETRY_OR_EXIT,
-    SEEK_BACK, SET_ACKS_ALL,
+    ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, COMMIT_WRITTEN_ON_REVOKE,
+    FINISH_ON_REVOKE, FINISH_ON_SIGTERM, KEEP_IN_OUTBOX, LATE_OUTBOX, MARK_AFTER_WRITE, RESET_TO_EARLIEST,
+    RETRY_OR_EXIT, SEEK_BACK, SEND_EACH_PARTITION_ALONE, SET_ACKS_ALL,
 };
-use super::{Evidence, finding, has_succeeded, unproven};
+use super::{Evidence, ended_ms, finding, has_succeeded, unproven};
 use crate::observation::Ending;
 use crate::profile::{Tracking, is_commit, is_write};
 use crate::report::Finding;
@@ -37,10 +37,6 @@ struct Loss<'a> {
     writes: Vec<&'a LoggedRequest>,
 }
 
-fn ended_ms(request: &LoggedRequest) -> u64 {
-    request.time_ms + request.took_ms
-}
-
 impl Evidence<'_> {
     /// Returns `None` if the cluster acknowledged the record with `acks=all`, so that the fault is not the
     /// application's.
@@ -62,8 +58,10 @@ impl Evidence<'_> {
             .or_else(|| loss.skipped_after_restart())
             .or_else(|| loss.aborted())
             .or_else(|| loss.committed_on_exit())
+            .or_else(|| loss.committed_on_revocation())
             .or_else(|| loss.failed_write());
-        Some(specific.unwrap_or_else(|| loss.never_written()))
+        let finding = specific.unwrap_or_else(|| loss.never_written());
+        Some(self.suspect_client_library(finding, &loss.writes, &loss.summary()))
     }
 
     /// Another output may be where the application puts its failures, so this is only a warning.
@@ -257,6 +255,9 @@ impl Loss<'_> {
         let is_unreadable =
             options.decodes_output() && observation.requests.iter().all(|it| it.records.is_empty());
         let candidates: &[&str] = match observation.profile.acks.iter().all(|acks| *acks == -1) {
+            true if self.evidence.scenario == Scenario::LeaderMoved => {
+                &[SEND_EACH_PARTITION_ALONE, CHECK_RESULTS]
+            }
             true => &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
             false => &["set acks=all", CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND],
         };
@@ -407,6 +408,18 @@ impl Loss<'_> {
             )),
             _ => None,
         }
+    }
+
+    fn committed_on_revocation(&self) -> Option<Finding> {
+        let committed_ms = self.commit.as_ref()?.request.time_ms;
+        let rebalances = &self.evidence.observation.rebalances_ahead_ms;
+        rebalances.iter().any(|rebalance| rebalance.contains(&committed_ms)).then(|| {
+            unproven(
+                "dropped-in-rebalance",
+                format!("{} in a rebalance, while the output was failing", self.summary()),
+                &[COMMIT_WRITTEN_ON_REVOKE, COMMIT_AFTER_WRITE],
+            )
+        })
     }
 
     fn failed_write(&self) -> Option<Finding> {

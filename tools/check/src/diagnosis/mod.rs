@@ -9,6 +9,8 @@ mod repeats;
 mod stages;
 mod startup;
 mod stuck;
+mod stuck_causes;
+mod unretried;
 
 use minikafka_history::Reference;
 use minikafka_request_rules::LoggedRequest;
@@ -19,6 +21,7 @@ use crate::profile::Profile;
 use crate::report::Finding;
 use crate::scenario::Scenario;
 pub(crate) use startup::Startup;
+pub(crate) use stuck_causes::OFFSET_GAPS;
 
 /// The names that `--accept` takes.
 pub(crate) const MISTAKES: &[&str] = &[
@@ -86,6 +89,10 @@ fn unproven(mistake: &'static str, evidence: String, candidates: &'static [&'sta
 
 fn has_succeeded(request: &LoggedRequest) -> bool {
     request.executed && request.error.is_none()
+}
+
+fn ended_ms(request: &LoggedRequest) -> u64 {
+    request.time_ms + request.took_ms
 }
 
 impl Evidence<'_> {

@@ -4,8 +4,9 @@ use minikafka_request_rules::LoggedRequest;
 use minikafka_wire::ApiKey;
 
 use super::advice::{
-    ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, FINISH_ON_REVOKE,
-    FINISH_ON_SIGTERM, MARK_AFTER_WRITE, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK, SET_ACKS_ALL,
+    ACKNOWLEDGE_AFTER_WRITE, CHECK_RESULTS, COMMIT_AFTER_WRITE, COMMIT_BY_HAND, COMMIT_WRITTEN_ON_REVOKE,
+    FINISH_ON_REVOKE, FINISH_ON_SIGTERM, MARK_AFTER_WRITE, RESET_TO_EARLIEST, RETRY_OR_EXIT, SEEK_BACK,
+    SET_ACKS_ALL,
 };
 use super::{Evidence, has_succeeded, unproven};
 use crate::placement::OUTPUT_LEADER;
@@ -24,7 +25,7 @@ impl Evidence<'_> {
             && (write.transactional_id.is_none() || self.was_committed(write))
     }
 
-    fn was_committed(&self, write: &LoggedRequest) -> bool {
+    pub(super) fn was_committed(&self, write: &LoggedRequest) -> bool {
         let requests = self.observation.requests.iter().filter(|it| has_succeeded(it));
         let later = requests
             .filter(|it| it.transactional_id == write.transactional_id && it.time_ms >= write.time_ms);
@@ -73,6 +74,9 @@ impl Evidence<'_> {
                 "commit-before-write",
                 &[COMMIT_AFTER_WRITE, RETRY_OR_EXIT, "seek back to a record whose retry is not due yet"],
             ),
+            _ if !self.observation.rebalances_ahead_ms.is_empty() => {
+                ("dropped-in-rebalance", &[COMMIT_WRITTEN_ON_REVOKE, COMMIT_AFTER_WRITE])
+            }
             _ if was_rejected => ("delivery-error-ignored", &[CHECK_RESULTS, SEEK_BACK, COMMIT_BY_HAND]),
             Scenario::DestinationFailed => {
                 ("destination-error-ignored", &[RETRY_OR_EXIT, SEEK_BACK, COMMIT_BY_HAND])

@@ -11,8 +11,6 @@ use crate::scenario::Scenario;
 use crate::supervisor::MAX_FAILED_STARTS;
 
 const LAST_REQUESTS: usize = 6;
-const EXIT_ON_ERROR: &str =
-    "exit when the consumer's thread or task ends with an error, so that the process is restarted";
 
 impl Stall {
     pub(crate) fn describe(&self, options: &Options) -> String {
@@ -44,7 +42,7 @@ impl Stall {
         )
     }
 
-    fn earlier_requests(&self, run: &Observation) -> Vec<LoggedRequest> {
+    pub(super) fn earlier_requests(&self, run: &Observation) -> Vec<LoggedRequest> {
         let mut requests: Vec<_> =
             run.requests.iter().filter(|it| it.time_ms <= self.until_ms).cloned().collect();
         requests.sort_by_key(|it| it.time_ms);
@@ -125,31 +123,8 @@ impl Evidence<'_> {
                     "remove locks and half-written files at the start",
                 ],
             )
-        } else if !self.profile().targets.transactional_ids.is_empty()
-            && stall.symptom != Symptom::OnlyDeadLetters
-        {
-            unproven(
-                "stuck",
-                evidence,
-                &[
-                    "abort the transaction after a failed write or commit, and exit if the error is fatal",
-                    EXIT_ON_ERROR,
-                    "let a watchdog end the process when a transaction hangs, as librdkafka's can despite timeouts",
-                ],
-            )
-        } else if matches!(stall.symptom, Symptom::OutputEnded | Symptom::OnlyDeadLetters) {
-            stall.without_output(self.options)
         } else {
-            unproven(
-                "stuck",
-                evidence,
-                &[
-                    EXIT_ON_ERROR,
-                    "give each wait a timeout, and resume paused partitions on every path",
-                    "take fewer records in each poll, if a batch can outlast max.poll.interval.ms",
-                    "raise --timeout if it waits for a lock or a lease of a killed instance to expire",
-                ],
-            )
+            self.with_likely_causes(stall)
         }
     }
 

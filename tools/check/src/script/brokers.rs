@@ -8,9 +8,10 @@ use minikafka_request_rules::LoggedRequest;
 use tokio::time::{Instant, sleep};
 
 use super::{REACTION, RULE_DURATION_MS};
+use crate::application::ProcessTree;
 use crate::context::wait_within;
 use crate::error::Error;
-use crate::observation::Remark;
+use crate::observation::{Ending, Remark};
 use crate::options::FIRST_BROKER;
 use crate::placement::{BROKERS, FOLLOWERS, MIN_ISR, OUTPUT_LEADER};
 use crate::schedule::Step;
@@ -73,7 +74,7 @@ impl Trial<'_> {
         self.let_fault_last(step, REACTION / 2).await?;
         lab.collect_requests().await;
         lab.act(ActionKind::Kill.on(OUTPUT_LEADER)).await?;
-        self.wait_for("the output gets a new leader", async || {
+        self.wait_for_cluster("the output gets a new leader", async || {
             outputs().await.iter().all(|it| it.state.leader.is_some_and(|id| id != OUTPUT_LEADER))
         })
         .await
@@ -91,14 +92,41 @@ impl Trial<'_> {
         } else {
             self.feeder.burst(1).await?;
         }
-        self.cluster.lab.collect_requests().await;
-        self.cluster.lab.act_together(BROKERS.map(|id| ActionKind::Kill.on(id)).into()).await?;
+        self.kill_brokers().await?;
         if self.options.feed.is_some() {
             return self.let_fault_last(step, self.options.outage).await;
         }
         // Without brokers a consumer can promise nothing, and the check cannot read its last output.
         sleep(step.duration.unwrap_or(self.options.outage)).await;
         self.interrupt(step).await
+    }
+
+    pub(super) async fn start_during_outage(&self, step: &Step) -> Result<(), Error> {
+        let supervised = &mut *self.supervisor.lock().await;
+        supervised.is_suspended = true;
+        self.supervisor.stop(supervised, LONG_STOP).await;
+        self.supervisor.expire_instances(supervised).await?;
+        self.kill_brokers().await?;
+
+        self.supervisor.start(supervised)?;
+        if self.options.feed.is_some() {
+            self.feeder.resume();
+        }
+        // A slow start must not use up the outage before the first attempt to connect.
+        let duration = step.duration.unwrap_or(self.options.outage) + 2 * self.start_time.get();
+        let has_exited = async || supervised.process.as_mut().and_then(ProcessTree::status).is_some();
+
+        // To exit without brokers is correct, so it counts as no crash. Healing starts the next instance.
+        if wait_within(duration, has_exited).await {
+            self.supervisor.end(supervised, Ending::Exited);
+        }
+        Ok(())
+    }
+
+    async fn kill_brokers(&self) -> Result<(), Error> {
+        self.cluster.lab.collect_requests().await;
+        self.cluster.lab.act_together(BROKERS.map(|id| ActionKind::Kill.on(id)).into()).await?;
+        Ok(())
     }
 
     pub(super) async fn broker_down_at_start(&self) -> Result<(), Error> {
@@ -112,7 +140,7 @@ impl Trial<'_> {
         let is_fenced = async || {
             self.cluster.lab.view().await.partitions.values().all(|it| !it.state.isr.contains(&broker))
         };
-        let fenced = self.wait_for("the killed broker is fenced", is_fenced).await;
+        let fenced = self.wait_for_cluster("the killed broker is fenced", is_fenced).await;
         self.supervisor.restart(&mut supervised).await.and(fenced)?;
         drop(supervised);
         let started = Instant::now();

@@ -26,10 +26,10 @@ impl Trial<'_> {
 
     pub(super) async fn interrupt(&self, step: &Step) -> Result<(), Error> {
         match step.interruption {
-            None => {}
+            None | Some(Interruption::Start) => {}
             Some(Interruption::Kill) => self.kill().await,
             Some(Interruption::Sigterm) => self.terminate().await,
-            Some(Interruption::Rebalance) => Box::pin(self.rebalance_all()).await?,
+            Some(Interruption::Rebalance) => Box::pin(self.rebalance_during_fault()).await?,
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ mod destination;
 mod input;
 mod instances;
 mod interruption;
+mod leader_moves;
 mod rebalance;
 mod writes;
 
@@ -22,7 +23,7 @@ use crate::error::Error;
 use crate::feeder::Flow;
 use crate::reader::MALFORMED;
 use crate::scenario::Scenario;
-use crate::schedule::Step;
+use crate::schedule::{Interruption, Step};
 use crate::targets::{ANY, Group, Target};
 use crate::trial::Trial;
 
@@ -63,6 +64,7 @@ impl Trial<'_> {
             S::ResponseLost => self.response_lost(target()).boxed_local(),
             S::TooFewReplicas => self.too_few_replicas(step, name()).boxed_local(),
             S::LeaderKilled => self.leader_killed(step, name()).boxed_local(),
+            S::LeaderMoved => self.leader_moved(name()).boxed_local(),
             S::RollingRestart => self.rolling_restart().boxed_local(),
             S::CoordinatorMoved => self.coordinator_moved(target()).boxed_local(),
             S::CommitFailed => self.commit_failed(target()).boxed_local(),
@@ -78,6 +80,9 @@ impl Trial<'_> {
             S::Sigterm => self.sigterm().boxed_local(),
             S::WriteHeld => self.write_held(step, name()).boxed_local(),
             S::Outage => self.outage(step, name()).boxed_local(),
+            S::ClusterOutage if step.interruption == Some(Interruption::Start) => {
+                self.start_during_outage(step).boxed_local()
+            }
             S::ClusterOutage => self.cluster_outage(step).boxed_local(),
             S::PartitionsAdded if *name() == self.options.input => self.input_partition_added().boxed_local(),
             S::PartitionsAdded => self.inner_partition_added(name()).boxed_local(),

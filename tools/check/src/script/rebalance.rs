@@ -5,7 +5,7 @@ use minikafka_client::GroupDescription;
 use minikafka_lab::GroupAction;
 use minikafka_request_rules::{LAB_CLIENT_ID, LoggedRequest};
 use minikafka_wire::ApiKey;
-use tokio::time::sleep;
+use tokio::time::Instant;
 
 use super::{HEARTBEAT_WAIT, REACTION};
 use crate::context::wait_within;
@@ -20,6 +20,10 @@ use crate::trial::Trial;
 /// has unwritten records then is a matter of chance. A slow flow fills a buffer, and a fast one a queue.
 const FLOWS: [Flow; 3] = [Flow::Steady, Flow::Steady, Flow::Fast];
 const COOPERATIVE: &str = "cooperative-sticky";
+
+fn are_stable(groups: &[GroupDescription]) -> bool {
+    groups.iter().all(|group| group.state == "Stable")
+}
 
 impl Trial<'_> {
     pub(super) async fn rebalance(&self, step: &Step, target: &Target) -> Result<(), Error> {
@@ -52,10 +56,24 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// The fault may have made the application exit, so there need be no member.
-    pub(super) async fn rebalance_all(&self) -> Result<(), Error> {
+    /// Rebalances all groups while the output fails. The fault may have made the application exit, so there need be
+    /// no member.
+    pub(super) async fn rebalance_during_fault(&self) -> Result<(), Error> {
+        let was_ahead = self.is_ahead_before(Instant::now()).await;
+        let began_ms = self.context.now_ms();
         self.revoke(&self.groups_with_members(|_| true).await?).await?;
-        sleep(REACTION).await;
+
+        // A member may wait for its last writes, and commit when that wait times out.
+        let have_rejoined =
+            async || self.groups_with_members(|_| true).await.is_ok_and(|groups| are_stable(&groups));
+        wait_within(self.options.outage, have_rejoined).await;
+
+        // Writes that are left in the producer's buffer would succeed after the fault, and hide such a commit.
+        let is_ahead = self.is_ahead_before(Instant::now() + REACTION).await;
+        if is_ahead && !was_ahead {
+            self.rebalances_ahead_ms.borrow_mut().push(began_ms..self.context.now_ms());
+            self.kill().await;
+        }
         Ok(())
     }
 
@@ -87,9 +105,7 @@ impl Trial<'_> {
     }
 
     async fn wait_until_stable(&self, target: &Target) -> Result<(), Error> {
-        let is_stable = async || {
-            self.groups_at(target).await.is_ok_and(|groups| groups.iter().all(|it| it.state == "Stable"))
-        };
+        let is_stable = async || self.groups_at(target).await.is_ok_and(|groups| are_stable(&groups));
         self.wait_for("the rebalance ends", is_stable).await
     }
 

@@ -130,7 +130,8 @@ impl Trial<'_> {
         let (admin, all_users) = (&self.cluster.admin, QuotaEntity::user(None));
         let neighbour = NewTopic::new(NEIGHBOUR_TOPIC).assign(0, [OUTPUT_LEADER]);
         for (name, result) in admin.create_topics(&[neighbour], false).await? {
-            result.map_err(|error| Error::Inconclusive(format!("cannot create topic {name}: {error}")))?;
+            result
+                .map_err(|error| Error::ClusterOperation(format!("cannot create topic {name}: {error}")))?;
         }
         admin.alter_client_quotas(&all_users, &[(QUOTA_KEY, Some(QUOTA.into()))], false).await?;
         // The quota recovers within seconds, so an application that writes seldom must be ready.
@@ -157,7 +158,7 @@ impl Trial<'_> {
         let bytes = QUOTA as usize * (QUOTA_BURST + THROTTLE_TIME).as_secs() as usize;
         loop {
             let record = Record::to(NEIGHBOUR_TOPIC).value(vec![0; bytes]);
-            producer.send(record).await.map_err(Error::input)?.await.map_err(Error::input)?;
+            producer.send(record).await.map_err(Error::own_write)?.await.map_err(Error::own_write)?;
             self.cluster.lab.clear_rules(None).await?;
             // The broker may not know the quota yet.
             sleep(REACTION / 4).await;

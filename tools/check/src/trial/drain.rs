@@ -10,6 +10,7 @@ use super::promises::TRACED_RECORDS;
 use super::{Purpose, Trial};
 use crate::context::{POLL_INTERVAL, wait_while_advancing, wait_within};
 use crate::error::Error;
+use crate::feeder::Flow;
 use crate::observation::{Ending, Stall, Symptom};
 use crate::profile::{Tracking, evictions};
 use crate::scenario::Scenario;
@@ -19,6 +20,8 @@ use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS};
 const ROUNDS_AFTER_FAULT: u32 = 2;
 /// How long the output of a run without faults must stay the same, beyond the batch time.
 const QUIET: Duration = Duration::from_secs(1);
+/// How many records an application that writes without committing gets at full speed.
+const READ_AHEAD_RECORDS: u32 = 6000;
 
 impl Trial<'_> {
     /// Returns the records to judge, from `first` on.
@@ -43,6 +46,30 @@ impl Trial<'_> {
             Box::pin(self.restart_for_missing(&judged)).await?;
         }
         Ok((judged, stall))
+    }
+
+    /// Waits between two faults until every partition of every stage has advanced. Otherwise a kill in the second
+    /// fault would cure an application that the first has stopped in only some partitions.
+    pub(super) async fn wait_for_recovery(&self) -> Result<(), Error> {
+        let healed = self.context.next_number();
+        self.feeder.burst(1).await?;
+        let end = self.context.next_number();
+        let ends = self.context.records().ends();
+        self.feeder.resume();
+        self.wait_for_output(healed).await?;
+
+        let input = &self.options.input;
+        let limit = self.stall_limit(self.lag(input, &ends));
+        let stopped_in = |topic| self.context.missed(&format!("every partition of {topic} advances"));
+        if !self.wait_until_processed(&ends, end, limit).await {
+            return Err(stopped_in(input));
+        }
+        for topic in self.profile.targets.inner_topics() {
+            if self.find_stall_in(topic, &(healed..end), limit).await.is_some() {
+                return Err(stopped_in(topic));
+            }
+        }
+        Ok(())
     }
 
     /// How long the application may make no progress while so many records wait. The time of a restart is no stall, and
@@ -163,20 +190,29 @@ impl Trial<'_> {
         if self.wait_until_processed(ends, after_fault.end, limit).await {
             return false;
         }
+
         let stopped_at = self.behind(&self.options.input, ends);
-        let is_silent = |index: &i32| self.context.records().is_silent(*index, Instant::now() - limit);
+        let has_advanced = || self.behind(&self.options.input, ends) != stopped_at;
+        let is_silent_since =
+            |time| stopped_at.keys().any(|index| self.context.records().is_silent(*index, time));
         let is_proven = || {
-            stopped_at.keys().any(is_silent)
+            is_silent_since(Instant::now() - limit)
                 || self.cluster.lab.requests(evictions) >= 2
                 || self.makes_only_dead_letters(after_fault.start)
         };
-        wait_within(limit, async || is_proven() || self.behind(&self.options.input, ends) != stopped_at)
-            .await;
-        if self.behind(&self.options.input, ends) == stopped_at {
-            is_proven()
-        } else {
-            Box::pin(self.is_stuck(ends, after_fault, limit)).await
-        }
+        let is_decided = || is_proven() || has_advanced();
+
+        // It may stop only when it has read some number of records beyond its commit.
+        let deadline = Instant::now() + limit;
+        let enough = self.context.next_number() + READ_AHEAD_RECORDS;
+        self.feeder.flow.set(Flow::Fast);
+        wait_within(limit, async || is_decided() || self.context.next_number() >= enough).await;
+        self.feeder.resume();
+        wait_within(deadline - Instant::now(), async || is_decided()).await;
+
+        // A silence that has begun by now gets its full time.
+        wait_within(limit, async || is_decided() || !is_silent_since(deadline)).await;
+        if has_advanced() { Box::pin(self.is_stuck(ends, after_fault, limit)).await } else { is_proven() }
     }
 
     pub(super) fn stall(&self, duration: Duration, earlier_crashes: u32) -> Stall {

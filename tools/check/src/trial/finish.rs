@@ -33,7 +33,7 @@ impl Trial<'_> {
         self.cluster.abort_transactions(false).await?;
         self.cluster.lab.collect_requests().await;
         self.reader.mark_ends().await?;
-        self.wait_for("the check reads the output to its end", async || {
+        self.wait_for_cluster("the check reads the output to its end", async || {
             // The last requests of the application may have opened another transaction.
             self.reader.has_reached_ends()
                 || self.cluster.abort_transactions(false).await.is_ok_and(|()| self.reader.has_reached_ends())

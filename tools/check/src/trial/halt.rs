@@ -67,7 +67,12 @@ impl Trial<'_> {
     }
 
     /// A missing record is not lost while a group has yet to commit it.
-    async fn find_stall_in(&self, topic: &str, judged: &Range<u32>, limit: Duration) -> Option<Stall> {
+    pub(super) async fn find_stall_in(
+        &self,
+        topic: &str,
+        judged: &Range<u32>,
+        limit: Duration,
+    ) -> Option<Stall> {
         let crashes = self.supervisor.crashes.get();
         let _ = self.read_ends().await;
         let ends = self.ends_of(topic);

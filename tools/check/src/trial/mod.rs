@@ -96,6 +96,8 @@ pub(crate) struct Trial<'a> {
     fault_start: RefCell<FaultStart>,
     /// For [`Observation::was_ahead`].
     was_ahead: Cell<bool>,
+    /// For [`Observation::rebalances_ahead_ms`].
+    pub(crate) rebalances_ahead_ms: RefCell<Vec<Range<u64>>>,
     /// For [`Observation::has_repartitioned`].
     pub(crate) has_repartitioned: Cell<bool>,
     /// Tells the user what a long wait is for.
@@ -120,6 +122,7 @@ impl<'a> Trial<'a> {
             working_ms: Cell::default(),
             fault_start: RefCell::default(),
             was_ahead: Cell::default(),
+            rebalances_ahead_ms: RefCell::default(),
             has_repartitioned: Cell::default(),
             notify,
         }
@@ -193,13 +196,19 @@ impl<'a> Trial<'a> {
         for step in self.plan.purpose.steps() {
             let result = async {
                 if !steps.is_empty() {
-                    self.feeder.resume();
-                    self.wait_for_output(self.context.next_number()).await?;
+                    self.wait_for_recovery().await?;
                 }
                 let first_record = self.context.next_number();
                 self.wait_for_moment(step).await?;
+                let began_ms = self.context.now_ms();
                 let performed = perform(step).await;
-                steps.push(BegunStep { fault: step.fault, first_record, has_hit: performed.is_ok() });
+                steps.push(BegunStep {
+                    fault: step.fault,
+                    interruption: step.interruption,
+                    began_ms,
+                    first_record,
+                    has_hit: performed.is_ok(),
+                });
                 performed
             };
             match Box::pin(result).await {
@@ -228,6 +237,7 @@ impl<'a> Trial<'a> {
             steps,
             remark: self.remark.get(),
             was_ahead: self.was_ahead.get(),
+            rebalances_ahead_ms: self.rebalances_ahead_ms.take(),
             has_repartitioned: self.has_repartitioned.get(),
             ..Observation::default()
         })
@@ -312,6 +322,15 @@ impl<'a> Trial<'a> {
             .await
             .then_some(())
             .ok_or_else(|| self.context.missed(what))
+    }
+
+    /// Like [`Trial::wait_for`], for something that does not depend on the application.
+    pub(crate) async fn wait_for_cluster(
+        &self,
+        what: &str,
+        condition: impl AsyncFnMut() -> bool,
+    ) -> Result<(), Error> {
+        self.wait_for(what, condition).await.map_err(|missed| Error::ClusterOperation(missed.to_string()))
     }
 
     /// Repeats an operation of the lab while a node fails to respond, as happens on an overloaded machine.
