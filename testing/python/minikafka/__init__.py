@@ -3,5 +3,6 @@
 from minikafka.application import Application
 from minikafka.cluster import Cluster, Record, Rule
 from minikafka.command import CommandError
+from minikafka.rule_hits import UnusedRuleWarning
 
-__all__ = ["Application", "Cluster", "CommandError", "Record", "Rule"]
+__all__ = ["Application", "Cluster", "CommandError", "Record", "Rule", "UnusedRuleWarning"]

@@ -1,11 +1,10 @@
-"""A cluster of real processes on free ports. Each method runs one `minikafka` command."""
+"""A cluster of real processes on free ports. Its methods run `minikafka` commands."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import os
-import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -14,13 +13,17 @@ from typing import TYPE_CHECKING, Any
 from minikafka import command
 from minikafka.application import Application
 from minikafka.command import CommandError, flags
+from minikafka.monitor import Monitor
 from minikafka.record import Record, from_line, to_line
+from minikafka.supervisor import Supervisor
 
 if TYPE_CHECKING:
     from typing import Self
 
 # Deprecated: `produce` no longer needs a separator.
 KEY_SEPARATOR = "\x1f"
+
+EXEMPT_FROM_RULES = "-Xclient.id=minikafka-lab"
 
 __all__ = ["KEY_SEPARATOR", "Cluster", "Record", "Rule"]
 
@@ -30,16 +33,12 @@ class Rule:
 
     def __init__(self, cluster: Cluster, rule_id: int) -> None:
         self._cluster, self.id = cluster, rule_id
-        self._final_hits: int | None = None
 
     @property
     def hits(self) -> int:
         """The number of requests that the rule has been applied to."""
-        if self._final_hits is not None:
-            return self._final_hits
-        return int(
-            next(it["hits"] for it in self._cluster._json("lab", "rules")["rules"] if it["id"] == self.id)
-        )
+        self._cluster._monitor.collect()
+        return self._cluster._monitor.rules[self.id].hits
 
     def wait(self, hits: int | None = None, timeout: float = 60) -> None:
         """Waits for this many hits. The default is the rule's count, or 1."""
@@ -47,8 +46,10 @@ class Rule:
 
     def clear(self) -> None:
         """Ends the rule, and releases the requests that it holds."""
-        if self._final_hits is None:
-            self._final_hits = self._cluster._json("lab", "clear", self.id)["rules"][0]["hits"]
+        monitor = self._cluster._monitor
+        monitor.collect()
+        if monitor.rules[self.id].is_listed:
+            monitor.clear_rules(self.id)
 
     def __enter__(self) -> Self:
         return self
@@ -68,40 +69,30 @@ class Cluster:
         controllers: int = 1,
         config: Mapping[str, object] | None = None,
         secure: bool = False,
+        strict: bool = False,
     ) -> None:
         """`topics` maps names to numbers of partitions, and `config` has broker settings.
 
-        With `secure`, clients need TLS and the login in `client_config`.
+        With `secure`, clients need TLS and the login in `client_config`. With `strict`, a rule that never
+        hit is a failure, and a `with` block ends with `verify`.
         """
+        self.strict = strict
         self._directory = tempfile.TemporaryDirectory(prefix="minikafka-")
         self.data_dir = Path(self._directory.name) / "cluster"
         self._replicas = min(brokers, 3)
         self._applications: list[Application] = []
-        self._rules: list[Rule] = []
         words = ["up", "--lab", "--fast", "--json", "--until-eof", "--base-port=0"]
         words += flags({"data_dir": self.data_dir, "brokers": brokers, "controllers": controllers})
         words += [*flags({"secure": secure}), f"-Xdefault.replication.factor={self._replicas}"]
         words += [f"--topic={name}:{partitions}" for name, partitions in (topics or {}).items()]
         words += [f"-X{key}={value}" for key, value in (config or {}).items()]
-        errors = Path(self._directory.name) / "errors"
-        with errors.open("w") as stderr:
-            self._process = subprocess.Popen(
-                [command.executable(), *words],
-                env=command.environment(),
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=stderr,
-                text=True,
-                start_new_session=True,
-            )
-        assert self._process.stdout
-        # Later events are of no use here, and would fill the pipe.
-        with self._process.stdout as events:
-            ready = next((it for it in map(json.loads, events) if it["event"] == "ready"), None)
-        if not ready:
-            error = CommandError(words, self._process.wait(), errors.read_text())
-            self.close()
-            raise error
+        self._supervisor = Supervisor(words, Path(self._directory.name))
+        try:
+            ready = self._supervisor.wait_until_ready()
+        except BaseException:
+            self._delete()
+            raise
+        self._monitor = Monitor(self._supervisor, self._run)
         self.bootstrap_servers: str = ready["bootstrap"]
         self.ui: str = (self.data_dir / "config" / "ui-address").read_text().strip()
         self._security = Path(ready["security"]) if secure else None
@@ -133,27 +124,50 @@ class Cluster:
         """Kills the applications and the cluster, and deletes its data."""
         for application in self._applications:
             application.stop(timeout=0)
-        assert self._process.stdin
-        # Closing is not enough, because a forked child of the test may keep the pipe open.
-        with contextlib.suppress(BrokenPipeError, ValueError), self._process.stdin as stdin:
-            stdin.write("\n")
-        self._process.wait()
+        try:
+            self._monitor.collect()
+        finally:
+            self._delete()
+
+    def _delete(self) -> None:
+        self._supervisor.stop()
         self._directory.cleanup()
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, error_type: object = None, *_: object) -> None:
         self.close()
+        if self.strict and error_type is None:
+            self.verify()
+
+    def verify(self) -> None:
+        """Raises `AssertionError` if a node has crashed. Warns of a rule that never hit, or raises if `strict`.
+
+        Each is reported once. The pytest fixtures do this for every test.
+        """
+        __tracebackhide__ = True
+        self._monitor.verify(self.strict)
+
+    def allow_crash(self, *nodes: int) -> None:
+        """Lets these nodes panic or exit by themselves in this test, for example after it has damaged their files."""
+        self._monitor.may_crash.update(nodes)
 
     def run(self, *words: object, stdin: str = "") -> str:
         """Runs any `minikafka` command against this cluster, and returns its output."""
+        arguments = [str(word) for word in words]
+        if arguments[:1] != ["lab"]:
+            return self._run(arguments, stdin)
+        with self._monitor.lab_command(arguments):
+            return self._run(arguments, stdin)
+
+    def _run(self, words: Sequence[str], stdin: str = "") -> str:
         variables = {"MINIKAFKA_BOOTSTRAP": self.bootstrap_servers, "MINIKAFKA_UI": self.ui}
         # As under `minikafka run`, `health` then checks this cluster and not a local node.
         variables["MINIKAFKA_RUN_FIXTURE"] = "1"
         if self._security:
             variables["MINIKAFKA_COMMAND_CONFIG"] = str(self._security / "client.properties")
-        return command.run([str(word) for word in words], variables, stdin)
+        return command.run(words, variables, stdin)
 
     def _json(self, *words: object, **options: object) -> Any:
         return json.loads(self.run(*words, *flags(options), "--output=json"))
@@ -184,12 +198,12 @@ class Cluster:
         pairs = list(headers.items() if isinstance(headers, Mapping) else headers)
         lines = "".join(to_line(key, value, pairs) for value in values)
         options = flags({"partition": partition, "input": "json"})
-        self.run("produce", topic, "-Xclient.id=minikafka-lab", *options, stdin=lines)
+        self.run("produce", topic, EXEMPT_FROM_RULES, *options, stdin=lines)
 
     def consume(self, topic: str) -> list[Record]:
         """Returns the committed records of a topic, by partition and offset."""
         words = ["--from=beginning", "--exit-eof", "--isolation-level=read_committed", "--output=json"]
-        lines = self.run("consume", topic, "-Xclient.id=minikafka-lab", *words).split("\n")
+        lines = self.run("consume", topic, EXEMPT_FROM_RULES, *words).split("\n")
         records = [from_line(line) for line in lines if line]
         return sorted(records, key=lambda it: (it.partition, it.offset))
 
@@ -215,7 +229,7 @@ class Cluster:
             return
         # The cluster may be broken on purpose. The sessions then expire by themselves.
         with contextlib.suppress(CommandError):
-            for group in self._json("group", "list", timeout=2)["groups"]:
+            for group in self._json("group", "list", EXEMPT_FROM_RULES, timeout=2)["groups"]:
                 with contextlib.suppress(CommandError):
                     self.expire(group["group"])
 
@@ -238,8 +252,9 @@ class Cluster:
         duration: float | None = None,
         probability: float | None = None,
         seed: int | None = None,
+        optional: bool = False,
     ) -> Rule:
-        """Adds a rule, as `minikafka lab fail` does."""
+        """Adds a rule, as `minikafka lab fail` does. It should hit a request, unless it is `optional`."""
         selectors = {"topic": topic, "partition": partition, "group": group, "broker": broker}
         selectors |= {"transactional_id": transactional_id, "client_id": client_id}
         fault = {
@@ -251,8 +266,8 @@ class Cluster:
         }
         limits = {"count": count, "for": duration, "probability": probability, "seed": seed}
         status = self._json("lab", "fail", *filter(None, [api]), *flags({**selectors, **fault, **limits}))
-        self._rules.append(Rule(self, status["id"]))
-        return self._rules[-1]
+        self._monitor.rules.record(status).needs_hit = not optional
+        return Rule(self, status["id"])
 
     def kill(
         self,
@@ -296,9 +311,9 @@ class Cluster:
 
     def heal(self) -> None:
         """Ends all faults and rules, and returns when the cluster is healthy."""
-        while self._rules:
-            self._rules.pop().clear()
-        self._json("lab", "heal", wait=True)
+        # Unlike `lab heal`, this returns the final hits.
+        self._monitor.clear_rules()
+        self._run(["lab", "heal", "--wait", "--output=json"])
 
     def clients(self) -> list[dict[str, Any]]:
         """The clients that the brokers have seen, as `minikafka clients -o json` lists them."""

@@ -36,7 +36,7 @@ def test_the_fixture_breaks_and_heals_its_cluster(kafka_cluster):
     cluster = kafka_cluster
     assert "min.insync.replicas=2" in cluster.run("topic", "describe", "orders")
     cluster.produce("orders", ["é", "", "a b"], key="k", partition=1)
-    with cluster.fail("fetch", topic="orders", hold=True) as rule:
+    with cluster.fail("fetch", topic="orders", hold=True, optional=True) as rule:
         assert [(it.partition, it.key, it.value) for it in cluster.consume("orders")] == [
             (1, "k", it) for it in ("é", "", "a b")
         ]

@@ -1,0 +1,84 @@
+"""Runs `minikafka up --json`, and reads from its events how nodes have exited."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import subprocess
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from minikafka import command
+
+POLL_INTERVAL = 0.02
+# The results of SIGHUP, SIGINT, SIGQUIT, SIGKILL and SIGTERM, which a node never sends to itself.
+# It exits with 0 after a controlled shutdown, and with 130 or 143 if a second signal cuts that short.
+STOPPED = re.compile(r"\b(exit code (0|130|143)|signal (1|2|3|9|15))\b")
+
+
+@dataclass(frozen=True)
+class NodeExit:
+    role: str
+    node: int
+    how: str
+    log: Sequence[str]
+    is_by_lab: bool
+
+    @property
+    def is_crash(self) -> bool:
+        return not STOPPED.search(self.how)
+
+    def complaint(self) -> str:
+        headline = f"minikafka node {self.node} crashed: it {self.how}. Its last lines:"
+        return "\n  | ".join([headline, *self.log])
+
+
+class Supervisor:
+    def __init__(self, words: Sequence[str], directory: Path) -> None:
+        self._words = words
+        # Files, because nobody would empty a pipe while the test runs.
+        self._events = directory / "events"
+        self._errors = directory / "errors"
+        self._exits_taken = 0
+        with self._events.open("w") as stdout, self._errors.open("w") as stderr:
+            self._process = subprocess.Popen(
+                [command.executable(), *words],
+                env=command.environment(),
+                stdin=subprocess.PIPE,
+                stdout=stdout,
+                stderr=stderr,
+                text=True,
+                start_new_session=True,
+            )
+
+    def wait_until_ready(self) -> dict[str, Any]:
+        """Returns the event `ready`."""
+        while not (ready := self._read("ready")):
+            if not self.is_running():
+                raise command.CommandError(self._words, self._process.wait(), self._errors.read_text())
+            time.sleep(POLL_INTERVAL)
+        return ready[0]
+
+    def is_running(self) -> bool:
+        return self._process.poll() is None
+
+    def take_exits(self) -> list[NodeExit]:
+        """Returns the exits since the last call."""
+        events = self._read("ended")[self._exits_taken :]
+        self._exits_taken += len(events)
+        return [NodeExit(it["role"], it["id"], it["how"], it["log"], it["requested"]) for it in events]
+
+    def stop(self) -> None:
+        assert self._process.stdin
+        # Closing is not enough, because a forked child of the test may keep the pipe open.
+        with contextlib.suppress(BrokenPipeError, ValueError), self._process.stdin as stdin:
+            stdin.write("\n")
+        self._process.wait()
+
+    def _read(self, kind: str) -> list[dict[str, Any]]:
+        *complete_lines, _ = self._events.read_bytes().split(b"\n")
+        return [event for event in map(json.loads, complete_lines) if event["event"] == kind]
