@@ -29,8 +29,9 @@ def main():
         check_apps.build("java")
         check_frameworks.build_spring()
         run_examples.junit()
-        run_examples.junit_extension()
+        run_examples.install_junit_extension()
         run_examples.spring()
+        run_examples.spring_cases()
     if has("go"):
         programs.go("kafka-go", "read")
         programs.go("franz-go", "share")

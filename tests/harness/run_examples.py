@@ -1,5 +1,7 @@
 """The tests in examples/run. Each function builds one, and returns the command that runs it."""
 
+import filecmp
+import os
 import shutil
 
 import programs
@@ -10,9 +12,19 @@ EXTENSION = ROOT / "testing" / "junit"
 BUILT = ROOT / "target" / "run-examples"
 
 
+def copy_changes(source, destination):
+    """Leaves equal files alone, because a parallel test may be reading them."""
+
+    def copy(old, new):
+        if not (os.path.exists(new) and filecmp.cmp(old, new, shallow=False)):
+            shutil.copy(old, new)
+
+    ignore = shutil.ignore_patterns("target")
+    return shutil.copytree(source, destination, ignore=ignore, copy_function=copy, dirs_exist_ok=True)
+
+
 def maven_project(source, name):
-    project = BUILT / name
-    shutil.copytree(source, project, dirs_exist_ok=True)
+    project = copy_changes(source, BUILT / name)
     maven = ["mvn", "-B", "-f", project]
     # Selecting no test still fetches everything that running one needs.
     programs.build(project / "target", source, *maven, "test", "-Dgroups=absent")
@@ -28,11 +40,21 @@ def junit_extension():
     return maven_project(EXTENSION, "junit-extension")
 
 
+def install_junit_extension():
+    """The Spring projects need it. It has no stamp, because another clone may have installed its own."""
+    junit_extension()
+    programs.run("mvn", "-B", "-f", BUILT / "junit-extension", "install", "-DskipTests")
+
+
 def spring():
-    # The copy makes a change of the extension build the example again.
-    sources = shutil.copytree(EXAMPLES / "spring", BUILT / "spring-sources", dirs_exist_ok=True)
-    shutil.copytree(EXTENSION / "src/main", sources / "extension", dirs_exist_ok=True)
-    return maven_project(sources, "spring")
+    return maven_project(EXAMPLES / "spring", "spring")
+
+
+def spring_cases():
+    """The Spring example with further test classes."""
+    sources = copy_changes(EXAMPLES / "spring", BUILT / "spring-cases-sources")
+    copy_changes(EXTENSION / "src/spring-test", sources / "src/test")
+    return maven_project(sources, "spring-cases")
 
 
 def go():

@@ -19,26 +19,12 @@
       <artifactId>spring-boot-starter-test</artifactId>
       <scope>test</scope>
     </dependency>
+    <!-- Install it first: mvn -f ../../../testing/junit install -DskipTests -->
+    <dependency>
+      <groupId>minikafka</groupId>
+      <artifactId>minikafka-junit</artifactId>
+      <version>0.5.0</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
-  <build>
-    <plugins>
-      <!-- Takes the extension from this repository. In a project of your own, copy its one file. -->
-      <plugin>
-        <groupId>org.codehaus.mojo</groupId>
-        <artifactId>build-helper-maven-plugin</artifactId>
-        <executions>
-          <execution>
-            <goals>
-              <goal>add-test-source</goal>
-            </goals>
-            <configuration>
-              <sources>
-                <source>../../../testing/junit/src/main/java</source>
-              </sources>
-            </configuration>
-          </execution>
-        </executions>
-      </plugin>
-    </plugins>
-  </build>
 </project>

@@ -8,12 +8,19 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.test.annotation.DirtiesContext;
+import org.springframework.test.context.DynamicPropertyRegistry;
+import org.springframework.test.context.DynamicPropertySource;
 
 @SpringBootTest
 @DirtiesContext
 class ShopTest {
     @RegisterExtension
-    static final MiniKafka kafka = new MiniKafka();
+    static final MiniKafka kafka = new MiniKafka().strict();
+
+    @DynamicPropertySource
+    static void useKafka(DynamicPropertyRegistry registry) {
+        registry.add("spring.kafka.bootstrap-servers", kafka::bootstrapServers);
+    }
 
     @Test
     void aRejectedOrderIsNotLost(@Autowired Shop shop) {
