@@ -5,11 +5,10 @@ from __future__ import annotations
 import contextlib
 import json
 import threading
-import warnings
 from collections.abc import Callable, Iterator, Sequence
 
 from minikafka.command import CommandError
-from minikafka.rule_hits import RuleHits, UnusedRuleWarning
+from minikafka.rule_hits import RuleHits
 from minikafka.supervisor import NodeExit, Supervisor
 
 CHANGES_RULES = {"fail", "clear", "heal", "scenario"}
@@ -93,6 +92,6 @@ class Monitor:
             if failures or (strict and not rule.doubt):
                 failures.append(rule.complaint())
             else:
-                warnings.warn(rule.complaint(), UnusedRuleWarning, stacklevel=3)
+                rule.warn()
         if failures:
             raise AssertionError("\n".join(failures))

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import traceback
+import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -11,10 +15,18 @@ class UnusedRuleWarning(UserWarning):
     """A request rule never hit, so the application did not meet its fault."""
 
 
+def _calling_line() -> tuple[str, int]:
+    """The file and line that have called this package."""
+    own = (os.path.dirname(__file__) + os.sep, contextlib.__file__)
+    lines = [(frame.filename, frame.lineno or 0) for frame in traceback.extract_stack()]
+    return next(line for line in reversed(lines) if not line[0].startswith(own))
+
+
 @dataclass
 class TrackedRule:
     id: int
     description: str
+    added_at: tuple[str, int]
     hits: int = 0
     # Whether the lab still has the rule, which may have expired.
     is_listed: bool = True
@@ -22,6 +34,9 @@ class TrackedRule:
     needs_hit: bool = True
     # Why a hit may be missing from `hits`.
     doubt: str | None = None
+
+    def warn(self) -> None:
+        warnings.warn_explicit(self.complaint(), UnusedRuleWarning, *self.added_at)
 
     def complaint(self) -> str:
         if self.doubt:
@@ -46,8 +61,11 @@ class RuleHits:
 
     def record(self, status: Mapping[str, Any]) -> TrackedRule:
         """Takes in one rule of the lab's JSON output."""
-        fields = [f"{name}={value}" for name, value in status["rule"].items() if value is not None]
-        rule = self._rules.setdefault(status["id"], TrackedRule(status["id"], ", ".join(fields)))
+        rule_id = status["id"]
+        if rule_id not in self._rules:
+            fields = [f"{name}={value}" for name, value in status["rule"].items() if value is not None]
+            self._rules[rule_id] = TrackedRule(rule_id, ", ".join(fields), _calling_line())
+        rule = self._rules[rule_id]
         rule.hits = max(rule.hits, status["hits"])
         return rule
 

@@ -18,11 +18,11 @@ def pytest_runtest_logreport(report):
         print(f"\\n{report.nodeid} => {report.when} {report.outcome} {report.longreprtext!r}")
 
 def pytest_warning_recorded(warning_message, nodeid):
-    print(f"\\n{nodeid} => warning {warning_message.message}")
+    print(f"\\n{nodeid} => warning {warning_message.message} at {warning_message.filename}")
 """
 VERDICTS = {
     "passes": "call passed ''",
-    "unused": "call passed ''\nwarning rule .* never hit .*",
+    "unused": "call passed ''\nwarning rule .* never hit .* at .*/test_cases.py",
     "doubted": "call passed ''\nwarning rule .* has no known hit, but .*",
     "skipped": "call skipped .*\nwarning rule .* never hit .*",
     "crashed": "call failed .*node 1 crashed.*panicked.*",
