@@ -49,11 +49,14 @@ class Release:
             pathlib.Path(sources, "target/debug/minikafka").rename(self.binary)
 
 
-PREVIOUS = Release("0.3.0", "0828301", "MINIKAFKA_TEST_PREVIOUS_BIN")
+PREVIOUS = Release("0.4.0", "45383b7", "MINIKAFKA_TEST_PREVIOUS_BIN")
+# The last release whose clusters have no identity.
+LEVEL_1 = Release("0.3.0", "0828301", "MINIKAFKA_TEST_LEVEL_1_BIN")
 # The last release without feature levels.
 LEVEL_0 = Release("0.2.0", "fdf76a1", "MINIKAFKA_TEST_LEVEL_0_BIN")
 
 
 def build() -> None:
     PREVIOUS.build()
+    LEVEL_1.build()
     LEVEL_0.build()

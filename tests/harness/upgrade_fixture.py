@@ -310,7 +310,7 @@ def write(ending: str, version: str, release: str | None = None) -> None:
     if release:
         config |= LONG_SESSIONS
     with tempfile.TemporaryDirectory() as data:
-        with lab.Cluster(config=config, data=data) as c:
+        with lab.Cluster(config=config, timers=lab.LAB, data=data) as c:
             c.http_headers = {"Authorization": f"Bearer {HTTP_TOKEN}"}
             if int(version) >= 8:
                 fill_former_directory(c)

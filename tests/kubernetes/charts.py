@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 from cluster import ROOT
-from previous_release import PREVIOUS
+from previous_release import PREVIOUS, Release
 
 DIRECTORY = "packaging/helm/minikafka"
 CHART = ROOT / DIRECTORY
 
 
-def previous_chart(directory: Path) -> Path:
-    command = ["git", "archive", "--prefix=previous/", f"{PREVIOUS.commit}:{DIRECTORY}"]
+def previous_chart(directory: Path, release: Release = PREVIOUS) -> Path:
+    command = ["git", "archive", "--prefix=previous/", f"{release.commit}:{DIRECTORY}"]
     archive = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if archive.returncode != 0:
         pytest.skip("needs the full Git history")

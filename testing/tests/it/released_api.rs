@@ -1,10 +1,11 @@
-//! Programs written against the client and testing APIs of the releases def44c5, d5705a1, fdf76a1 and 0828301.
+//! Programs written against the client and testing APIs of every release, from def44c5 to 45383b7.
 //!
 //! This file is frozen: if it stops compiling or passing, fix the library. The struct literals and matches
 //! are exhaustive on purpose, because a new field or variant would break users too.
 
 mod fdf76a1;
 mod v0_3_0;
+mod v0_4_0;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

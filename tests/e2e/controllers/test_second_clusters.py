@@ -7,7 +7,7 @@ import pytest
 from clients import produce_all, read_all
 from cluster import eventually
 from deployment import Deployment, await_cause, await_log, mount, unmount
-from previous_release import PREVIOUS
+from previous_release import LEVEL_1
 
 DYNAMIC = "features kraft.version=1"
 NO_SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 1 << 20}
@@ -256,13 +256,13 @@ def test_metadata_that_a_snapshot_replaces_can_be_recovered():
 
 
 @pytest.mark.slow
-def test_a_sole_voter_that_the_previous_release_claims_is_not_healthy(c):
-    if not PREVIOUS.binary.exists():
-        pytest.skip(PREVIOUS.why_missing)
+def test_a_sole_voter_that_0_3_0_claims_is_not_healthy(c):
+    if not LEVEL_1.binary.exists():
+        pytest.skip(LEVEL_1.why_missing)
     node = c.add("node", 1, c.static(1))
     old = c.add("controller", 2, c.static(1, 2, 3))
     old.kill()
-    old.start(PREVIOUS.binary)
+    old.start(LEVEL_1.binary)
     assert "older founding (no id yet)" in await_cause(node, "second_cluster")["text"]
 
 

@@ -11,7 +11,7 @@ from cases_share import ACCEPT, results
 from clients import ask, produce_all, read_all
 from cluster import BINARY, Cluster, eventually
 from maintenance import FEATURE, HIGHEST, level, run, stock_clients
-from previous_release import LEVEL_0, PREVIOUS
+from previous_release import LEVEL_0, LEVEL_1, PREVIOUS
 from upgrade_fixture import (
     FIXTURES,
     QUOTA_ENTITY,
@@ -24,8 +24,7 @@ from upgrade_fixture import (
 FINALIZE = ("features", f"{FEATURE}={HIGHEST}")
 UNSUPPORTED_VERSION = 35
 CONFIG = {
-    "broker.session.timeout.ms": 4000,
-    "replica.lag.time.max.ms": 10000,
+    "broker.heartbeat.interval.ms": 300,
     "offsets.topic.num.partitions": 2,
     "group.initial.rebalance.delay.ms": 0,
     # Each release must read the other's snapshots too.
@@ -42,11 +41,6 @@ def binary_of(release):
 @pytest.fixture
 def old():
     return binary_of(LEVEL_0)
-
-
-@pytest.fixture
-def previous():
-    return binary_of(PREVIOUS)
 
 
 def await_versions(c, exceptions):
@@ -131,7 +125,8 @@ def test_a_new_cluster_has_the_highest_level():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
-def test_a_cluster_of_the_previous_release_gets_its_id_when_it_is_finalized(previous, layout):
+def test_a_cluster_of_0_3_0_gets_its_id_when_it_is_finalized(layout):
+    previous = binary_of(LEVEL_1)
     with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
 
         def founding():
@@ -156,7 +151,9 @@ def test_a_cluster_of_the_previous_release_gets_its_id_when_it_is_finalized(prev
 
 @pytest.mark.slow
 @pytest.mark.parametrize("layout", [[], ["--combined"]], ids=["separate", "combined"])
-def test_clients_lose_nothing_in_an_upgrade_from_the_previous_release_and_back(previous, layout):
+@pytest.mark.parametrize(("release", "its_level"), [(LEVEL_1, 1), (PREVIOUS, 2)], ids=["0.3.0", "previous"])
+def test_clients_lose_nothing_in_an_upgrade_and_back(release, its_level, layout):
+    previous = binary_of(release)
     with Cluster(*layout, config=CONFIG, binary=previous) as c, stock_clients(c) as advance:
         c.create("jobs", [[1, 2, 3]])
         StoredShareGroup(c).configure(auto_offset_reset="earliest")
@@ -172,7 +169,7 @@ def test_clients_lose_nothing_in_an_upgrade_from_the_previous_release_and_back(p
         def not_upgraded():
             nodes = json.loads(run(c, "cluster", "info", "-o", "json").stdout)["versions"]["nodes"]
             assert len(nodes) == 6 and all(it["release"] for it in nodes), nodes
-            return [it["node"] for it in nodes if it["release"] == PREVIOUS.version]
+            return [it["node"] for it in nodes if it["release"] == release.version]
 
         # Each release opens directories that the other has created, also in the mixed cluster.
         topics = []
@@ -182,7 +179,7 @@ def test_clients_lose_nothing_in_an_upgrade_from_the_previous_release_and_back(p
                 topics.append(c.create(f"added-{len(topics)}", [[1, 2, 3]]))
                 assert produce_all(c.bootstrap, topics[-1], [b"kept"]) == [(b"kept", None, 0)]
             eventually("the releases", lambda count=remaining: len(not_upgraded()) == count, 30)
-            assert level(c) == 1
+            assert level(c) == its_level
 
         assert [read_all(c.bootstrap, topic, count=1) for topic in topics] == [[(0, b"kept")]] * len(topics)
         check_share_updates(c)

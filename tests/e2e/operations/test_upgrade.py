@@ -27,12 +27,17 @@ from upgrade_fixture import (
 )
 
 # The name of each pair of archives, and its format version.
-RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6}
+RELEASES = {"release-0.2.0": 5, "release-0.3.0": 6, "release-0.4.0": 8}
 ARCHIVES = {f"format-{version}": version for version in range(1, 9)} | RELEASES
+# A release's archives have all that those of its format have.
+COVERED_BY_A_RELEASE = {f"format-{version}" for version in RELEASES.values()}
 
 
 @pytest.mark.parametrize("ending", ["stopped", "killed"])
-@pytest.mark.parametrize("name", ARCHIVES)
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.slow if name in COVERED_BY_A_RELEASE else []) for name in ARCHIVES],
+)
 def test_an_old_data_directory_serves_every_record(name, ending, tmp_path):
     version = ARCHIVES[name]
     subprocess.run(["tar", "xzf", FIXTURES / f"{name}-{ending}.tar.gz", "-C", tmp_path], check=True)
