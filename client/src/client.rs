@@ -181,12 +181,13 @@ impl Client {
         &self.shared.extras.warnings.texts
     }
 
-    /// Connects now, trying each bootstrap server once, to detect an unreachable cluster early.
+    /// Connects now, to detect an unreachable cluster early. It tries each bootstrap server once, and again
+    /// within `socket.connection.setup.timeout.ms` if one has neither refused nor responded.
     ///
     /// # Errors
     /// [`Error::Unreachable`] with the reason for every address, or [`Error::Authentication`].
     pub async fn connect(&self) -> Result<(), Error> {
-        self.shared.metadata_cache.any().await.map(|_| ())
+        self.shared.metadata_cache.connect().await
     }
 
     /// Returns an admin client.

@@ -24,6 +24,9 @@ use crate::error::{BrokerError, Error};
 /// responds.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Why each address gave no connection. `None` means silence for [`ATTEMPT_TIMEOUT`].
+type Failures = Vec<(Address, Option<Error>)>;
+
 /// The number of brokers that refreshes are spread over once the metadata may be stale.
 const METADATA_SOURCES: usize = 3;
 
@@ -325,7 +328,29 @@ impl MetadataCache {
         self.any_except(&[]).await
     }
 
+    /// Like [`Self::any`], for a caller that does not retry. A silent broker may only be stalled, so it gets
+    /// as many attempts as fit in the setup timeout. Refused connections fail at once.
+    pub(crate) async fn connect(&self) -> Result<(), Error> {
+        let begun = Instant::now();
+        loop {
+            let round_begun = Instant::now();
+            let Err(failures) = self.try_each(&[]).await else { return Ok(()) };
+
+            let any_is_silent = failures.iter().any(|(_, error)| error.is_none());
+            let next_round_fits =
+                begun.elapsed() + round_begun.elapsed() <= self.config.connection_setup_timeout;
+            let error = no_connection(failures);
+            if !(any_is_silent && next_round_fits && error.is_retriable()) {
+                return Err(error);
+            }
+        }
+    }
+
     async fn any_except(&self, tried: &[Arc<Connection>]) -> Result<Arc<Connection>, Error> {
+        self.try_each(tried).await.map_err(no_connection)
+    }
+
+    async fn try_each(&self, tried: &[Arc<Connection>]) -> Result<Arc<Connection>, Failures> {
         let is_new =
             |address: &Address| tried.iter().all(|open| open.is_closed() || open.address() != address);
         let view = self.view();
@@ -360,7 +385,7 @@ impl MetadataCache {
                 Err(reason) => attempts.push((address.clone(), reason)),
             }
         }
-        Err(no_connection(attempts))
+        Err(attempts)
     }
 }
 
@@ -382,7 +407,7 @@ async fn with_attempt_timeout(
 }
 
 /// Combines the failures of all addresses. An authentication failure wins, since retries cannot fix it.
-fn no_connection(failures: Vec<(Address, Option<Error>)>) -> Error {
+fn no_connection(failures: Failures) -> Error {
     let mut attempts = Vec::new();
     for (address, failure) in failures {
         let reason = match failure {

@@ -59,9 +59,19 @@ def requests(broker, api):
     return Metrics(broker)("kafka_network_requestmetrics_requests_total", request=api) or 0
 
 
+def test_a_command_outlasts_a_stall_of_its_only_broker(broker, start):
+    broker.pause()
+    command = start("topic list")
+    with pytest.raises(subprocess.TimeoutExpired):
+        command.wait(4.5)
+    broker.go_on()
+    assert finish(command) == b"t\n"
+
+
 @pytest.mark.parametrize("flags", ["", "--message-send-max-retries 0"])
 def test_the_console_producer_splits_batches_as_often_as_needed(broker, start, flags):
-    finish(start(f"{PRODUCER} {flags}"), lines(range(2000), 100))
+    # The tool's own request timeout is 1.5 s, and without retries a timeout drops the batch.
+    finish(start(f"{PRODUCER} {flags} --request-timeout-ms 30000"), lines(range(2000), 100))
     assert stored(broker) == lines(range(2000), 100)
 
 
