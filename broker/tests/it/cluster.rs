@@ -4,17 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use minikafka_broker::{Broker, BrokerSettings};
 use minikafka_model::TopicId;
-use minikafka_node::load_config_text;
 use minikafka_node::net::ReservedPort;
+use minikafka_node::{PanicScope, load_config_text};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, TIMEOUT};
 use crate::controller::{CLUSTER, Controller};
 
-/// A controller and some brokers.
+/// A controller and some brokers. A broker that panics or fails makes the test fail.
 pub(crate) struct Cluster {
     pub(crate) controller: Controller,
     brokers: Vec<Option<Broker>>,
@@ -22,6 +23,8 @@ pub(crate) struct Cluster {
     /// Each broker's Kafka and HTTP port, which no other test may get while the broker is stopped.
     ports: Vec<[ReservedPort; 2]>,
     adjust: fn(&mut BrokerSettings),
+    /// The threads of each broker, across its restarts.
+    panics: Vec<PanicScope>,
 }
 
 impl Cluster {
@@ -37,7 +40,9 @@ impl Cluster {
         let controller = Controller::start().await;
         let directories = (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
         let ports = (0..count).map(|_| [(); 2].map(|()| ReservedPort::new().expect("a port"))).collect();
-        let mut cluster = Cluster { controller, brokers: Vec::new(), directories, ports, adjust };
+        let panics = (0..count).map(|_| PanicScope::current_or_new()).collect();
+        let mut cluster = Cluster { controller, brokers: Vec::new(), directories, ports, adjust, panics };
+
         for index in 0..count {
             let broker = cluster.boot(index);
             cluster.brokers.push(Some(broker));
@@ -70,6 +75,8 @@ impl Cluster {
         let mut settings =
             BrokerSettings::from_config(Arc::new(loaded.resolved)).expect("valid broker settings");
         (self.adjust)(&mut settings);
+
+        let _entered = self.panics[index].enter();
         Broker::start(settings).expect("it starts")
     }
 
@@ -120,6 +127,17 @@ impl Cluster {
 
     /// Stops a broker with a controlled shutdown.
     pub(crate) async fn stop(&mut self, id: i32) {
+        assert_eq!(self.broker(id).failed().now_or_never(), None, "broker {id} has failed");
+        self.shut_down(id).await;
+    }
+
+    /// Stops a broker whose panic the test has provoked.
+    pub(crate) async fn stop_after_panic(&mut self, id: i32) {
+        self.panics[id as usize - 1] = PanicScope::current_or_new();
+        self.shut_down(id).await;
+    }
+
+    async fn shut_down(&mut self, id: i32) {
         let broker = self.brokers[id as usize - 1].take().expect("it runs");
         broker.controlled_shutdown().await;
         tokio::task::spawn_blocking(move || broker.stop()).await.expect("it stops");
@@ -155,10 +173,17 @@ impl Drop for Cluster {
                 }
             }
         }
+
+        let mut failures = Vec::new();
         for broker in self.brokers.drain(..).flatten() {
+            failures.extend(broker.failed().now_or_never());
             // Stopping blocks, so it runs outside the test's runtime.
-            let _joined = std::thread::spawn(move || broker.stop()).join();
+            if std::thread::spawn(move || broker.stop()).join().is_err() {
+                failures.push("it panicked while it stopped".to_owned());
+            }
         }
+        failures.extend(self.panics.iter().filter_map(PanicScope::message).map(str::to_owned));
+        assert!(failures.is_empty() || std::thread::panicking(), "a broker has failed: {failures:?}");
     }
 }
 

@@ -16,8 +16,18 @@ async fn a_panic_stops_one_broker_and_leaves_no_clean_shutdown_marker() {
     assert!(reason.ends_with("injected panic in heartbeats"), "{reason}");
     assert_eq!(cluster.broker(1).wait_ready().await, Err(reason));
     assert_eq!(cluster.broker(2).wait_ready().await, Ok(()));
+
+    cluster.stop_after_panic(1).await;
+    cluster.stop(2).await;
     for (id, clean) in [(1, false), (2, true)] {
-        cluster.stop(id).await;
         assert_eq!(cluster.directories[id as usize - 1].path().join(".kafka_cleanshutdown").exists(), clean);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[should_panic(expected = "injected panic in heartbeats")]
+async fn a_panic_that_no_assertion_sees_fails_the_test() {
+    let cluster = Cluster::start(1).await;
+    cluster.broker(1).faults().inject_panic(FaultKind::Heartbeats);
+    cluster.broker(1).failed().await;
 }

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use minikafka_controller::{Controller, ControllerSettings};
-use minikafka_node::load_config_text;
 use minikafka_node::net::ReservedPort;
+use minikafka_node::{PanicScope, load_config_text};
 use minikafka_proto::cluster as wire;
 use minikafka_proto::cluster::cluster_client::ClusterClient;
 use minikafka_proto::{AdminCommand, PROTOCOL_LEVEL};
@@ -54,11 +55,14 @@ pub(crate) fn properties(id: i32, ports: &BTreeMap<i32, u16>, data: &Path, more:
     text
 }
 
+/// A controller that panics or fails makes the test fail.
 pub(crate) struct Quorum {
     pub(crate) ports: BTreeMap<i32, u16>,
     pub(crate) running: BTreeMap<i32, Controller>,
     pub(crate) data: TempDir,
     more: Vec<(&'static str, &'static str)>,
+    /// The threads of all controllers, also of those that have stopped.
+    panics: PanicScope,
 }
 
 impl Quorum {
@@ -71,6 +75,7 @@ impl Quorum {
             running: BTreeMap::new(),
             data: TempDir::new().expect("a directory"),
             more: more.to_vec(),
+            panics: PanicScope::current_or_new(),
         }
     }
 
@@ -82,6 +87,7 @@ impl Quorum {
     }
 
     pub(crate) fn start(&mut self, id: i32) {
+        let _entered = self.panics.enter();
         let controller = Controller::start(&self.settings(id)).expect("starts");
         self.running.insert(id, controller);
     }
@@ -97,6 +103,7 @@ impl Quorum {
     /// Stops without a leadership transfer that the other voters could observe.
     pub(crate) async fn stop(&mut self, id: i32) {
         let controller = self.running.remove(&id).expect("runs");
+        assert_eq!(controller.failed().now_or_never(), None, "controller {id} has failed");
         tokio::task::spawn_blocking(move || controller.stop()).await.expect("stops");
     }
 
@@ -147,10 +154,17 @@ impl Drop for Quorum {
                 }
             }
         }
+
+        let mut failures = Vec::new();
         for controller in std::mem::take(&mut self.running).into_values() {
+            failures.extend(controller.failed().now_or_never());
             // Stopping blocks, so it runs outside the test's runtime.
-            let _joined = std::thread::spawn(move || controller.stop()).join();
+            if std::thread::spawn(move || controller.stop()).join().is_err() {
+                failures.push("it panicked while it stopped".to_owned());
+            }
         }
+        failures.extend(self.panics.message().map(str::to_owned));
+        assert!(failures.is_empty() || std::thread::panicking(), "a controller has failed: {failures:?}");
     }
 }
 

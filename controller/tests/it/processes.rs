@@ -20,15 +20,23 @@ struct Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        for child in self.children.values_mut() {
-            // It may have ended by itself.
+        let mut exited = Vec::new();
+        for (id, child) in &mut self.children {
+            if let Ok(Some(status)) = child.try_wait() {
+                exited.push(format!("controller {id}: {status}"));
+            }
             let _ended = child.kill();
             let _waited = child.wait();
         }
-        if std::thread::panicking() {
-            for id in self.ports.keys() {
-                eprintln!("log of controller {id}:\n{}", self.log(*id));
-            }
+
+        // The test runner shows this only after a failure.
+        let logs: String =
+            self.ports.keys().map(|id| format!("log of controller {id}:\n{}", self.log(*id))).collect();
+        eprintln!("{logs}");
+
+        if !std::thread::panicking() {
+            assert!(exited.is_empty(), "exited by itself: {exited:?}");
+            assert!(!logs.contains("panicked at"), "a controller has panicked");
         }
     }
 }
