@@ -1,6 +1,8 @@
 //! Tests of the command line, in one binary.
 
+mod failed_writes;
 mod isolated;
+mod local_cluster;
 mod log_dump;
 mod notices;
 mod usage;
