@@ -48,6 +48,7 @@ class Compose:
     def __exit__(self, *_):
         node_logs.containers.discard(self)
         node_logs.ended.append(self.diagnostics())
+        node_logs.report_panics(node_logs.ended[-1])
         # Nothing is left to hand over.
         self("kill", check=False)
         self("down", "-v")

@@ -4,6 +4,7 @@ Nothing here sleeps for a fixed time: every wait names the condition it waits fo
 import contextlib, http.client, json, os, pathlib, queue, signal, subprocess, sys, tempfile, threading, time, urllib.error, urllib.request
 
 import barrier
+import crashes
 from ports import free_base, release
 from waiting import eventually
 
@@ -12,8 +13,8 @@ BINARY = pathlib.Path(os.environ.get("MINIKAFKA_BIN", ROOT / "target" / "release
 sys.path.insert(0, str(ROOT / "tests" / "oracle" / "probe"))
 import probe  # noqa: E402  (raw Kafka requests: probe.Conn)
 
-# Timers of the lab: the same shape as Kafka's defaults, about six times faster.
-LAB = {"broker.session.timeout.ms": 1500, "broker.heartbeat.interval.ms": 300, "replica.lag.time.max.ms": 2000,
+# Short timers, for a test that waits until a broker is fenced or lags out of an ISR. The default is Kafka's.
+LAB = {"broker.session.timeout.ms": 3000, "broker.heartbeat.interval.ms": 300, "replica.lag.time.max.ms": 4000,
        "replica.high.watermark.checkpoint.interval.ms": 1000}
 
 # The probe stamps records with a fixed date in the past. The first retention check, 30 s after a start, would delete them.
@@ -49,6 +50,8 @@ class Node:
         self.config = facts["config"]
         self.child = None  # set once the test restarted it by itself
         self.has_outside_fault = False  # set by a test that disturbs it in a way that the harness cannot see
+        self.frozen_pid = None  # set while freezes.py stalls it, which is no fault of the test's
+        crashes.forget(self.pid)
 
     def signal(self, number):
         self.cluster.allow_fault()
@@ -56,17 +59,19 @@ class Node:
             raise ProcessLookupError(f"{self} has exited")
         self.await_log()
         os.kill(self.pid, number)
+        if number in (signal.SIGSTOP, signal.SIGCONT):
+            self.frozen_pid = None
 
     def kill(self):
         """kill -9, and wait until it is gone."""
         self.signal(signal.SIGKILL)
-        self.gone()
+        self._await_exit(15)
 
     def stop(self, within=30):
         """SIGTERM: a controlled shutdown; returns the seconds it took."""
         begun = time.monotonic()
         self.signal(signal.SIGTERM)
-        self.gone(within)
+        self._await_exit(within)
         return time.monotonic() - begun
 
     def pause(self):
@@ -85,7 +90,7 @@ class Node:
     def is_running(self):
         """Whether it is alive and not paused."""
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            return self.alive() and ") T " not in pathlib.Path(f"/proc/{self.pid}/stat").read_text()
+            return self.alive() and (self.frozen_pid == self.pid or ") T " not in pathlib.Path(f"/proc/{self.pid}/stat").read_text())
         return False
 
     def faults(self):
@@ -119,16 +124,29 @@ class Node:
         except (FileNotFoundError, ProcessLookupError):  # gone before, or while it was read
             return False
 
-    def gone(self, within=15):
+    def gone(self, within=15, by=None):
+        """Waits for an exit that the test expects, `by` another program's signal or of its own. Returns the exit code, if the test started the process."""
+        self._await_exit(within)
+        crashes.awaited.add(self.pid)
+        if by:
+            crashes.sent_signals[self.pid].add(by)
+        return self.child and self.child.returncode
+
+    def _await_exit(self, within):
         eventually(f"{self} has ended", lambda: not self.alive(), within)
 
     def start(self, binary=BINARY):
         """Start it again from its own configuration, as a user would by hand."""
         assert not self.alive(), f"{self} still runs"
         log = open(self.data / "restarts.log", "ab")
-        self.child = subprocess.Popen([binary, self.role, "--config", self.config, *self.cluster.overrides],
-                                      stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-        self.pid = self.child.pid
+        self.adopt(subprocess.Popen([binary, self.role, "--config", self.config, *self.cluster.overrides],
+                                    stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True))
+
+    def adopt(self, child):
+        """Makes a new process this node's, and has the cluster watch for its exit."""
+        self.child, self.pid = child, child.pid
+        crashes.forget(child.pid)
+        self.cluster.started.append((self, child))
 
     def get(self, path, timeout=10):
         with urllib.request.urlopen(urllib.request.Request(f"http://{self.http}{path}", headers=self.cluster.http_headers), timeout=timeout) as answer:
@@ -187,12 +205,14 @@ class Cluster:
     """`with Cluster(...) as c`: c.brokers[1], c.controllers[101], c.bootstrap."""
 
     running = set()
+    # The data directories of all clusters so far, which node_logs.py tells from those of commands.
+    directories = set()
     # The fixture through which several tests share this cluster, if any.
     shared_by = None
 
-    def __init__(self, *flags, config=None, timers=LAB, data=None, base=None, within=40, binary=BINARY):
+    def __init__(self, *flags, config=None, timers=None, data=None, base=None, within=40, binary=BINARY):
         self.binary = binary
-        self.config = {**timers, **(config or {})}
+        self.config = {**(timers or {}), **(config or {})}
         self.directory = tempfile.TemporaryDirectory(prefix="minikafka-e2e-") if data is None else None
         self.data = pathlib.Path(data or self.directory.name) / ("data" if data is None else "")
         self.base, self.owns_ports = base or free_base(), base is None
@@ -201,10 +221,13 @@ class Cluster:
         self.events, self.lines = [], queue.Queue()
         self.supervisor = None
         self.nodes, self.talk = [], []
+        # The processes that the test has started, `up`'s reports of exits, and the crashes reported so far.
+        self.started, self.exits, self.reported = [], [], set()
         self.http_headers = {"Authorization": f"Bearer {(HTTP_ACCESS | self.config)['minikafka.http.token']}"}
 
     def __enter__(self):
         Cluster.running.add(self)
+        Cluster.directories.add(str(self.data))
         try:
             self.up()
         except BaseException:
@@ -216,6 +239,7 @@ class Cluster:
         begun = time.monotonic()
         self.supervisor = subprocess.Popen([self.binary, "up", "--json", "--until-eof", "--base-port", str(self.base), "--data-dir", str(self.data), *self.flags, *self.overrides],
                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True)
+        crashes.forget(self.supervisor.pid)
         self.talk = []
         threading.Thread(target=self._listen, args=(self.supervisor,), daemon=True).start()
         threading.Thread(target=lambda p: self.talk.extend(p.stderr), args=(self.supervisor,), daemon=True).start()
@@ -231,6 +255,8 @@ class Cluster:
         for line in process.stdout:
             with contextlib.suppress(ValueError):
                 event = json.loads(line)
+                if event.get("event") == "ended":
+                    self.exits.append(event)
                 self.events.append(event)
                 self.lines.put(event)
 
@@ -269,15 +295,40 @@ class Cluster:
             files |= node.diagnostics()
         return files
 
+    def report_crashes(self):
+        """Reports each panic, and each exit that the test has neither caused nor awaited, once."""
+        eventually("`up` reports the exits", self._has_every_exit, 30, every=0.005)
+        found = crashes.in_log("up", "".join(self.talk))
+        for node in self.nodes:
+            found += crashes.in_log(node, node.log())
+        for event in list(self.exits):
+            found += crashes.in_event(event)
+        for node, child in self.started:
+            found += crashes.in_exit(node, child.pid, child.poll())
+        if self.supervisor:
+            found += crashes.in_exit("up", self.supervisor.pid, self.supervisor.poll() or None)
+        new = [crash for crash in found if crash not in self.reported]
+        self.reported.update(new)
+        crashes.report(new)
+
+    def _has_every_exit(self):
+        if not self.supervisor or self.supervisor.poll() is not None or any(e.get("event") == "stopping" for e in self.events):
+            return True
+        return {node.pid for node in self.nodes if not node.child and not node.alive()} <= {event["pid"] for event in self.exits}
+
     def before_close(self):
         """node_logs.py replaces this, to keep the diagnostics."""
 
     def close(self):
         self.shared_by = None
         try:
-            self.before_close()
+            try:
+                self.before_close()
+                self.report_crashes()
+            finally:
+                self._end_processes()
+            self.report_crashes()  # a controlled shutdown can panic too
         finally:
-            self._end_processes()
             Cluster.running.discard(self)
             if self.owns_ports:
                 release(self.base)

@@ -7,7 +7,7 @@ import cluster as lab
 
 names = itertools.count(1)
 # These files wait longest, so they start first.
-LONGEST = {"test_check", "test_guide", "test_lab_scenarios", "test_matrix", "test_tool_cases", "test_upgrade"}
+LONGEST = {"test_check", "test_guide", "test_lab_scenarios", "test_matrix", "test_probe", "test_full_disk", "test_tool_cases", "test_upgrade"}
 
 
 def group(item):
@@ -28,9 +28,15 @@ def pytest_collection_modifyitems(config, items):
 
 
 @pytest.fixture
-def c(request):
-    """Three new controllers and brokers with the lab's timers, or with the file's CLUSTER_TIMERS."""
-    with lab.Cluster(timers=getattr(request.module, "CLUSTER_TIMERS", lab.LAB)) as running:
+def timers(request):
+    """Kafka's, unless the test is marked `short_timers`."""
+    return lab.LAB if request.node.get_closest_marker("short_timers") else {}
+
+
+@pytest.fixture
+def c(timers):
+    """Three new controllers and brokers with the test's `timers`."""
+    with lab.Cluster(timers=timers) as running:
         yield running
 
 

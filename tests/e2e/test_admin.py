@@ -3,6 +3,7 @@ import pathlib, threading
 
 import clients
 from clients import BROKER, TOPIC, ask, configure, described, elect, reassign
+import pytest
 from cluster import LAB, Cluster, eventually
 
 SESSION = LAB["broker.session.timeout.ms"] / 1000
@@ -102,6 +103,7 @@ def test_num_replica_fetchers_changes_live(c, topic):
     eventually("one thread again", lambda: "fetcher-1-1" not in fetchers(c.brokers[2]) + fetchers(c.brokers[3]), 20)
 
 
+@pytest.mark.short_timers
 def test_sole_replica_killed_or_stopped(c, topic):
     """One replica: while it is away the ISR is empty and it is eligible; killed, it is the last known leader and comes back uncleanly."""
     c.create(topic, [[3]])

@@ -7,8 +7,6 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 import clients
 
-# No test here waits for a timer, and Kafka's defaults never fence a broker that is merely busy.
-CLUSTER_TIMERS = {}
 ALL = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
 
 

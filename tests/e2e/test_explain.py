@@ -10,8 +10,8 @@ LAG = LAB["replica.lag.time.max.ms"] / 1000
 
 
 @pytest.fixture
-def c():
-    with Cluster(config={"minikafka.lab.faults.enable": "true"}) as running:
+def c(timers):
+    with Cluster(config={"minikafka.lab.faults.enable": "true"}, timers=timers) as running:
         yield running
 
 
@@ -44,6 +44,7 @@ def test_nothing_stands_in_the_way(c, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0
 
 
+@pytest.mark.short_timers
 def test_no_leader(c, topic):
     c.create(topic, [[3, 2]], min_insync_replicas=1)
     fault(c.brokers[2], kind="fetching", action="stop")
@@ -56,6 +57,7 @@ def test_no_leader(c, topic):
     assert "broker 3" in answer["text"].lower() and "unclean" in answer["text"].lower() and "broker 2" in answer["text"], answer["text"]
 
 
+@pytest.mark.short_timers
 def test_leader_deposed(c, topic):
     """A leader cut off from the controllers goes on believing; another one leads."""
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
@@ -67,6 +69,7 @@ def test_leader_deposed(c, topic):
     assert clients.Raw(c.brokers[1]).produce(topic, b"lost", timeout=500)[0] in (7, 6)
 
 
+@pytest.mark.short_timers
 def test_follower_slow(c, topic):
     """Alive, in the ISR, and not fetching: it will be dropped, and the write succeeds then."""
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
@@ -89,6 +92,7 @@ def test_follower_disk_slow(c, topic):
 
 
 @pytest.mark.parametrize("direction, lost", [("in", "responses do not reach it"), ("out", "requests do not reach the leader")])
+@pytest.mark.short_timers
 def test_link_cut_one_way(c, topic, direction, lost):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
     assert clients.Raw(c.brokers[1]).produce(topic, b"x")[0] == 0, "all three have it"
@@ -164,6 +168,7 @@ def test_internal_topic(c):
     assert clients.Raw(c.brokers[1]).produce("__consumer_offsets", b"x")[0] == 17
 
 
+@pytest.mark.short_timers
 def test_the_command(c, topic):
     c.create(topic, [[1, 2, 3]], min_insync_replicas=3)
     command = [BINARY, "explain", "--bootstrap-server", c.bootstrap, "--topic", topic, "--partition", "0", "--acks", "all"]

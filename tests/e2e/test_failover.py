@@ -10,6 +10,7 @@ LAG = LAB["replica.lag.time.max.ms"] / 1000
 
 
 @pytest.mark.smoke
+@pytest.mark.short_timers
 def test_idempotent_records_through_kill_of_the_leader(c, topic):
     """20,000 idempotent acks=all records while the leader dies by kill -9: none lost, doubled or reordered."""
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
@@ -40,6 +41,7 @@ def test_idempotent_records_through_kill_of_the_leader(c, topic):
 
 
 @pytest.mark.smoke
+@pytest.mark.short_timers
 def test_a_deposed_leader_comes_back_as_a_follower_with_the_same_log(c, topic):
     c.create(topic, [[2, 3, 1]], min_insync_replicas=2)
     clients.produce_all(c.bootstrap, topic, [b"%d" % n for n in range(100)], acks="all")
@@ -67,6 +69,7 @@ def agree(paths):
 
 
 @pytest.mark.smoke
+@pytest.mark.short_timers
 def test_min_isr_three_with_one_broker_killed(c, topic):
     """Writes wait until the dead member is fenced, then hear 19 at once with who is missing; a min ISR 2 topic goes on."""
     strict, loose = c.create(topic + "-strict", [[1, 2, 3]], min_insync_replicas=3), c.create(topic + "-loose", [[1, 2, 3]], min_insync_replicas=2)
@@ -111,6 +114,7 @@ def slow(count, rate):
         yield b"%d" % n
 
 
+@pytest.mark.short_timers
 def test_pause_of_a_leader_beyond_its_session(c, topic):
     """SIGSTOP: fenced like a dead one; on SIGCONT it steps down and truncates nothing that was acknowledged."""
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
@@ -134,6 +138,7 @@ def test_what_was_created_is_known_everywhere(c, topic):
         assert len(set(seen.values())) == 1 and seen[1] >= 0, seen
 
 
+@pytest.mark.short_timers
 def test_followers_of_an_idle_partition_return(c, topic):
     """Nobody writes: a paused follower and two that were stopped come back into the ISR all the same."""
     c.create(topic, [[1, 2, 3]], min_insync_replicas=2)

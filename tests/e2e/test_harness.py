@@ -1,6 +1,7 @@
 """The harness keeps the evidence of a failure, isolates tests, and reports what fails or skips."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -59,6 +60,72 @@ def test_command(command_logs):
 def test_shared(shared):
     shared.brokers[1].kill()
 """
+CRASHES = """
+import contextlib, os, resource, shutil, signal, subprocess, pytest
+from cluster import BINARY, Cluster, eventually
+from config_support import launch, small_cluster
+
+resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+@pytest.fixture
+def c():
+    with small_cluster({"minikafka.lab.faults.enable": "true"}, brokers=2) as c:
+        yield c
+
+def until_dead(node):
+    eventually("the exit", lambda: not node.alive(), 30)
+
+def panic(node, kind=None):
+    with contextlib.suppress(ConnectionError):
+        node.post("/v1/faults/panic", {"kind": kind})
+    node.gone()
+
+def test_fails_with_a_panic_in_a_follower_that_is_healed(c):
+    c.create("t", [[1, 2]])
+    panic(c.brokers[2], "fetching")
+    c.heal()
+
+def test_fails_with_a_panic_whose_log_is_wiped(c):
+    panic(c.controllers[101])
+    shutil.rmtree(c.controllers[101].data)
+
+def test_fails_with_an_abort_in_a_cluster_that_has_ended():
+    with small_cluster() as c:
+        c.brokers[1].signal(signal.SIGABRT)
+        c.brokers[1].gone()
+
+@pytest.mark.parametrize("name", ["KILL", "TERM"])
+def test_fails_with_a_signal_from_elsewhere(c, name):
+    subprocess.run(f"kill -{name} {c.brokers[1].pid}", shell=True)
+    until_dead(c.brokers[1])
+
+def test_fails_with_a_failed_start_before_a_good_one(c):
+    launch(c.brokers[1], {"num.partitions": "many"})
+    until_dead(c.brokers[1])
+    c.heal()
+
+def test_fails_with_a_panic_under_a_command(tmp_path, command_logs):
+    (tmp_path / "server.log").write_text("thread 'network' panicked at a.rs:1:1:")
+    command_logs.scan()
+    (tmp_path / "server.log").unlink()
+
+def test_fails_with_an_exit_under_a_command(tmp_path):
+    with open(tmp_path / "server.log", "w") as log:
+        subprocess.run([BINARY, "broker", "-Xnode.id=one"], stderr=log)
+
+def test_fails_with_a_panic_in_its_output():
+    os.write(2, b"thread 'network' panicked at a.rs:1:1:")
+
+def test_passes_with_exits_that_it_causes_or_awaits(c):
+    launch(c.brokers[1], {"num.partitions": "many"})
+    assert c.brokers[1].gone() == 2
+    os.kill(c.brokers[2].pid, signal.SIGKILL)
+    c.controllers[101].stop()
+
+@pytest.mark.expects_panic
+def test_passes_with_an_expected_panic(c):
+    panic(c.brokers[1])
+"""
 ISOLATION = """
 import os, subprocess
 
@@ -107,6 +174,7 @@ def run_tests(directory, source, **variables):
     ]
     command += ["--rootdir", directory, directory]
     variables = {"MINIKAFKA_TEST_FAILURES": str(directory / "kept"), "MINIKAFKA_NO_SKIPS": ""} | variables
+    variables["MINIKAFKA_TEST_FREEZE"] = ""
     return subprocess.run(
         command, cwd=directory, env=os.environ | variables, capture_output=True, text=True, check=False
     )
@@ -125,6 +193,15 @@ def test_a_failure_prints_and_keeps_the_log_and_events_of_each_node(tmp_path):
         assert f'"topic": "{name}"' in (kept[name] / "broker-1.events").read_text()
     assert "end of cluster-1/broker-1.events" in output and "the node is paused" in output
     assert "needs its own cluster, but the fixture `shared` shares this one" in output
+
+
+@pytest.mark.expects_panic
+@pytest.mark.expects_exit
+def test_a_crash_fails_a_test_whose_assertions_hold(tmp_path):
+    output = run_tests(tmp_path, CRASHES).stdout
+    assert "9 failed, 2 passed in" in output
+    assert len(re.findall(r"_ test_fails_\S+ _+\na node has crashed", output)) == 9
+    assert "injected panic in fetching" in output and "was ended by SIGABRT" in output
 
 
 def test_no_node_outlives_a_terminated_run(tmp_path):

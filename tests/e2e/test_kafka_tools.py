@@ -4,8 +4,6 @@ import json, re
 import pytest
 from kafka_tools import tool
 
-# No test here waits for a timer, and Kafka's defaults never fence a broker that is merely busy.
-CLUSTER_TIMERS = {}
 pytestmark = [pytest.mark.slow, pytest.mark.cpu_bound]
 
 

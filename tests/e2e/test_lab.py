@@ -36,7 +36,7 @@ class Processes(evidence.Lab):
 
 @pytest.fixture
 def lab():
-    with Cluster("--combined", config={"min.insync.replicas": 2}) as cluster:
+    with Cluster("--combined", config={"min.insync.replicas": 2}, timers=LAB) as cluster:
         processes = Processes(cluster)
         processes.create()
         yield processes

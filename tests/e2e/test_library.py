@@ -10,8 +10,6 @@ import check_apps
 import cluster as lab
 import kafka_cluster
 
-# No test here waits for a timer, and Kafka's defaults never fence a broker that is merely busy.
-CLUSTER_TIMERS = {}
 EXAMPLES = lab.ROOT / "target" / "debug" / "examples"
 
 

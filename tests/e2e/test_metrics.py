@@ -1,5 +1,6 @@
 """`/metrics` of every node: the names of docs/reference/metrics.md and no others, with Kafka's meanings."""
 import clients
+import pytest
 from cluster import LAB, Cluster, eventually
 from metrics import Metrics, listed
 
@@ -41,6 +42,7 @@ def test_what_is_written_and_read_is_counted(c, topic):
     assert follower("kafka_server_fetcherstats_bytes_total", source="1") > 500 and follower("kafka_server_fetcherlagmetrics_consumerlag", topic=topic) == 0
 
 
+@pytest.mark.short_timers
 def test_a_dead_broker_in_the_numbers(c, topic):
     """Kafka's meanings: leaders report, the controller's own removals are no shrinks, a leaderless partition is reported by no broker."""
     c.create(topic, [[1, 3], [3, 1]], min_insync_replicas=2)
@@ -65,7 +67,7 @@ def test_a_dead_broker_in_the_numbers(c, topic):
 
 
 def test_a_slow_follower_is_a_shrink_and_an_expansion(topic):
-    with Cluster(config={"minikafka.lab.faults.enable": "true"}) as c:
+    with Cluster(config={"minikafka.lab.faults.enable": "true"}, timers=LAB) as c:
         c.create(topic, [[1, 2, 3]], min_insync_replicas=1)
         c.brokers[2].post("/v1/faults", {"kind": "fetching", "action": "stop", "for_ms": 60000})
         assert Metrics(c.brokers[2])("minikafka_fault_active", kind="fetching") == 1

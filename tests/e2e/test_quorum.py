@@ -25,7 +25,7 @@ def test_who_knows_no_metadata_lets_nobody_in(topic):
 
 def test_a_leader_cut_off_keeps_its_client_but_acknowledges_nothing(topic):
     """Broker 1 is cut from controllers and peers, not from its client: no acks=all success, and its acks=1 tail is truncated on return."""
-    with Cluster(config={"minikafka.lab.faults.enable": "true"}) as c:
+    with Cluster(config={"minikafka.lab.faults.enable": "true"}, timers=LAB) as c:
         c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
         clients.produce_all(c.bootstrap, topic, [b"kept %d" % n for n in range(20)], acks="all")
         # Cut both ways: broker 1's own outgoing traffic at broker 1, and what its followers fetch from it at the followers.
@@ -53,7 +53,7 @@ def test_a_leader_cut_off_keeps_its_client_but_acknowledges_nothing(topic):
 def test_an_alive_but_slow_follower(topic):
     """Fetching stopped by the fault hook: shrunk after the lag time, never fenced, expanded after healing."""
     lag = LAB["replica.lag.time.max.ms"] / 1000
-    with Cluster(config={"minikafka.lab.faults.enable": "true"}) as c:
+    with Cluster(config={"minikafka.lab.faults.enable": "true"}, timers=LAB) as c:
         c.create(topic, [[1, 2, 3]], min_insync_replicas=2)
         writer = clients.Writer(c.brokers[1], topic, timeout=int(lag * 4000), pause=0.02)
         eventually("writes flow", lambda: writer.codes().count(0) > 5, 10)

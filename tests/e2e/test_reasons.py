@@ -3,6 +3,7 @@ import re
 
 import clients
 from barrier import await_replicas
+import pytest
 from cluster import LAB, eventually
 
 SESSION = LAB["broker.session.timeout.ms"] / 1000
@@ -21,6 +22,7 @@ def test_a_refused_batch_is_an_event(c, topic):
     assert 1 <= len(told) <= 2 and told[0]["reason"] == "MESSAGE_TOO_LARGE" and "100" in told[0]["text"], told
 
 
+@pytest.mark.short_timers
 def test_every_event_of_these_kinds_has_a_reason_in_one_word(c, topic):
     c.create(topic, [[3, 1, 2], [1, 2, 3]], min_insync_replicas=1)
     c.brokers[3].kill()

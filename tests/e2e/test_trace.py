@@ -3,10 +3,7 @@ import json, secrets, subprocess, time
 
 import clients
 import confluent_kafka
-from cluster import BINARY, LAB, eventually
-
-# A command must start and write before a paused or killed broker leaves the ISR.
-CLUSTER_TIMERS = LAB | {"broker.session.timeout.ms": 6000, "replica.lag.time.max.ms": 30000}
+from cluster import BINARY, eventually
 
 
 def story(node, trace):

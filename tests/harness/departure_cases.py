@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 import confluent_kafka
+import crashes
 from clients import BROKER, DELETE, SET, TOPIC, codec
 from cluster import BINARY, ROOT, eventually, probe
 from config_support import now
@@ -81,8 +82,7 @@ class Server:
         self.process.wait()
 
     def close(self):
-        self.process.kill()
-        self.process.wait()
+        crashes.end(self.process)
         release(self.base)
 
     def call(self, api, version, **request):

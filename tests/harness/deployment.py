@@ -8,8 +8,7 @@ from cluster import BINARY, Cluster, Node, eventually
 
 ROLES = {"node": "broker,controller", "broker": "broker", "controller": "controller"}
 CONFIG = {
-    "broker.session.timeout.ms": 6000,
-    "replica.lag.time.max.ms": 10000,
+    "broker.heartbeat.interval.ms": 300,
     "offsets.topic.num.partitions": 2,
     "group.initial.rebalance.delay.ms": 0,
     # A new controller then starts from a snapshot.

@@ -23,6 +23,8 @@ def in_namespaces(*tools):
                 test(request, **arguments)
                 return
             require("namespaces", *tools)
+            # Only the inner test knows which exits it expects.
+            request.getfixturevalue("command_logs").directories = ()
             command = ["unshare", "-rmn", sys.executable, own_network.__file__, "--inside"]
             command += [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
             command += [

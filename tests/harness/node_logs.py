@@ -1,4 +1,4 @@
-"""A pytest plugin: a failed test prints the end of each node's log and events, and keeps all of them."""
+"""A pytest plugin: a node's crash fails the test, and a failed test prints and keeps the nodes' logs and events."""
 
 import contextlib
 import os
@@ -8,18 +8,29 @@ import shutil
 import tempfile
 import threading
 
+import crashes
 import pytest
 from cluster import ROOT, Cluster
 
 KEPT = pathlib.Path(os.environ.get("MINIKAFKA_TEST_FAILURES", ROOT / "target" / "test-failures"))
 PRINTED_LINES = {".log": 20, ".events": 8}
 PRINTED_COLUMNS = 300
+SEGMENT = re.compile(r"\d{20}\.log")
+CRASH_ADVICE = (
+    "A test that expects an exit waits for it with `Node.gone`. "
+    "The markers `expects_panic` and `expects_exit` cover the other cases."
+)
 
 # For each cluster that has ended in the current test or in a shared fixture: file name -> text.
 ended = []
 ended_in_fixture = {}
 # Clusters in containers. Like a `Cluster`, each has a method `diagnostics`.
 containers = set()
+# More directories with logs that may be deleted before the test ends.
+log_directories = []
+# The crashes since the last phase of a test.
+pending_crashes = []
+reported_crashes = set()
 
 
 class CommandLogs(threading.Thread):
@@ -29,6 +40,7 @@ class CommandLogs(threading.Thread):
         super().__init__(daemon=True)
         self.directories = directories
         self.files = {}
+        self.scanning = threading.Lock()
         self.stopping = threading.Event()
 
     def run(self):
@@ -36,22 +48,40 @@ class CommandLogs(threading.Thread):
             self.scan()
 
     def scan(self):
-        known = {str(cluster.data) for cluster in list(Cluster.running)}
+        with self.scanning:
+            for path in self.paths():
+                with contextlib.suppress(OSError):
+                    # A node that was wiped has a new log under the same name.
+                    identity = (path, os.stat(path).st_ino)
+                    if identity not in self.files and os.path.isfile(path):
+                        self.files[identity] = os.open(path, os.O_RDONLY)
+
+    def paths(self):
         for top in self.directories:
             for directory, children, files in os.walk(top):
-                if directory in known or "server.log" in files:
+                is_clusters = directory in Cluster.directories
+                if is_clusters or "server.log" in files:
                     children.clear()
-                if "server.log" in files and directory not in self.files:
-                    with contextlib.suppress(FileNotFoundError):
-                        self.files[directory] = os.open(f"{directory}/server.log", os.O_RDONLY)
+                if not is_clusters:
+                    logs = (name for name in files if name.endswith(".log") and not SEGMENT.fullmatch(name))
+                    yield from (pathlib.Path(directory, name) for name in logs)
+
+    def texts(self):
+        self.scan()
+        for (path, _), file in list(self.files.items()):
+            yield path, os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
+
+    def crashes(self):
+        for path, text in self.texts():
+            yield from crashes.in_log(path, text)
+            if path.name in ("server.log", "up.log"):
+                yield from crashes.exits_in_log(path, text)
 
     def clusters(self):
-        self.scan()
         found = {}
-        for directory, file in list(self.files.items()):
-            cluster, node = os.path.split(directory)
-            text = os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
-            found.setdefault(cluster, {})[f"{node}.log"] = text
+        for path, text in self.texts():
+            node = path.parent if path.name == "server.log" else path.with_suffix("")
+            found.setdefault(node.parent, {})[f"{node.name}.log"] = text
         return list(found.values())
 
     def close(self):
@@ -67,16 +97,20 @@ def command_logs(tmp_path):
     temporary = tempfile.TemporaryDirectory(prefix="minikafka-test-", ignore_cleanup_errors=True)
     with temporary, pytest.MonkeyPatch.context() as patch:
         patch.setenv("TMPDIR", temporary.name)
-        with contextlib.closing(CommandLogs(tmp_path, temporary.name)) as logs:
+        with contextlib.closing(CommandLogs(tmp_path, temporary.name, *log_directories)) as logs:
             logs.start()
             yield logs
+            # The other fixtures have stopped their nodes by now.
+            crashes.report(logs.crashes())
 
 
 def pytest_configure():
     Cluster.before_close = lambda cluster: ended.append(cluster.diagnostics())
+    crashes.report = pending_crashes.extend
 
 
 def pytest_runtest_logstart():
+    reported_crashes.clear()
     ended.clear()
 
 
@@ -93,6 +127,8 @@ def pytest_fixture_setup(fixturedef):
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
     report = yield
+    if found := unexpected_crashes(item, report):
+        fail(report, found)
     if report.failed:
         clusters = [it for name in item.fixturenames for it in ended_in_fixture.get(name, [])] + ended
         clusters += [cluster.diagnostics() for cluster in Cluster.running | containers]
@@ -100,6 +136,34 @@ def pytest_runtest_makereport(item):
             clusters += item.funcargs["command_logs"].clusters()
         keep(report, clusters)
     return report
+
+
+def unexpected_crashes(item, report):
+    """The new crashes up to the end of this phase of the test."""
+    if report.when == "call":
+        for cluster in list(Cluster.running):
+            cluster.report_crashes()
+        for cluster in containers:
+            report_panics(cluster.diagnostics())
+        crashes.report(item.funcargs["command_logs"].crashes())
+    # A node without a log file writes to the test's output.
+    report_panics({"the test's output": report.capstdout + report.capstderr})
+
+    new = [crash for crash in dict.fromkeys(pending_crashes) if crash not in reported_crashes]
+    reported_crashes.update(new)
+    pending_crashes.clear()
+    return [crash for crash in new if not item.get_closest_marker(f"expects_{crash.kind}")]
+
+
+def report_panics(logs):
+    for name, text in logs.items():
+        crashes.report(crashes.in_log(name, text))
+
+
+def fail(report, found):
+    text = "\n".join(f"a node has crashed: {crash.text}" for crash in found)
+    report.longrepr = f"{text}\n{report.longreprtext if report.failed else CRASH_ADVICE}"
+    report.outcome = "failed"
 
 
 def keep(report, clusters):

@@ -31,10 +31,7 @@ class SmallDiskNode(Node):
 
     def start(self) -> None:
         with open(self.config.with_suffix(".log"), "ab") as log:
-            self.child = subprocess.Popen(
-                [BINARY, self.role, "--config", self.config], stdout=log, stderr=log
-            )
-        self.pid = self.child.pid
+            self.adopt(subprocess.Popen([BINARY, self.role, "--config", self.config], stdout=log, stderr=log))
 
     def log(self) -> str:
         self.await_log()
@@ -47,7 +44,7 @@ class SmallDisks(Cluster):
     def __init__(
         self, data: pathlib.Path, *, combined: bool, size: int = 6 * MIB, config: dict[str, Any] | None = None
     ) -> None:
-        defaults = {**LAB, "broker.session.timeout.ms": 3000, "offsets.topic.num.partitions": 3}
+        defaults = {**LAB, "offsets.topic.num.partitions": 3}
         super().__init__(timers=defaults, data=data, config=config)
         self.combined, self.size = combined, size
         self.nodes, self.brokers = [], {}

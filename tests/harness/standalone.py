@@ -56,7 +56,8 @@ class Standalone(Cluster):
         node = StandaloneNode(
             self, {"role": command, "id": index + 1, "pid": child.pid, "data": data, "config": file}
         )
-        node.child, node.http, node.kafka = child, f"{self.host}:{http}", f"{self.host}:{kafka}"
+        node.adopt(child)
+        node.http, node.kafka = f"{self.host}:{http}", f"{self.host}:{kafka}"
         self.nodes.append(node)
         if "broker" in roles:
             self.brokers[node.id] = node

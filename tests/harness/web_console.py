@@ -2,11 +2,10 @@
 
 import json
 
-from cluster import LAB
 from confluent_kafka import Producer
 
-TIMERS = LAB | {
-    "broker.session.timeout.ms": 4000,
+TIMERS = {
+    "broker.heartbeat.interval.ms": 300,
     "replica.lag.time.max.ms": 300_000,
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,

@@ -13,6 +13,7 @@ from local_kubernetes import NODE, Kubernetes, shell
 def kubernetes():
     with contextlib.closing(Kubernetes()) as kubernetes:
         node_logs.containers.add(kubernetes)
+        node_logs.log_directories.append("/var/log/pods")
         kubernetes.start()
         shell("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
         yield kubernetes

@@ -14,6 +14,7 @@ import pytest
 from cluster import BINARY, Cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from crashes import node_process
 from kafka.record import MemoryRecords
 from ports import free_base
 from tool_cases import CASES, Place, all_cases, difference
@@ -225,9 +226,6 @@ def test_the_quick_start_formats_a_directory_that_a_node_starts_from(tmp_path: P
     assert "holds logs" in run(offline, f"{command} --standalone", code=1)
     (tmp_path / "new").rename(tmp_path / "moved")
     run(offline, f"{command} --standalone")
-    with subprocess.Popen([BINARY.resolve(), "node", "--config", "server.properties"], cwd=tmp_path) as node:
-        try:
-            found = run(offline, f"kafka-cluster.sh cluster-id --bootstrap-server 127.0.0.1:{base + 4}")
-        finally:
-            node.kill()
+    with node_process([BINARY.resolve(), "node", "--config", "server.properties"], cwd=tmp_path):
+        found = run(offline, f"kafka-cluster.sh cluster-id --bootstrap-server 127.0.0.1:{base + 4}")
     assert found == f"Cluster ID: {cluster_id}\n"

@@ -12,7 +12,6 @@ import pathlib
 import re
 import signal
 import socket
-import subprocess
 import time
 from datetime import datetime
 from types import SimpleNamespace
@@ -21,6 +20,7 @@ import pytest
 from clients import BROKER, TOPIC, ask, described, produce_all
 from cluster import BINARY, probe
 from config_support import DAY, HOUR, MINUTE, Log, covers, create_topic, launch, restart, small_cluster, wait
+from crashes import node_process
 from metrics import Metrics
 from ports import free_base, release
 
@@ -229,7 +229,7 @@ def test_a_broker_without_a_controller():
         wait("a timeout, after 30 s by default", lambda: "forward_timeout" in str(c.kinds(broker)))
         broker.stop()
         launch(broker, {"initial.broker.registration.timeout.ms": 200})
-        assert broker.child.wait(30) != 0
+        assert broker.gone(30) != 0
         assert "regist" in broker.log().splitlines()[-1]
 
 
@@ -517,7 +517,7 @@ def test_identity_directories_and_listeners(tmp_path):
         for command, config in [("node", combined), ("broker", broker)]:
             file = tmp_path / f"{command}.properties"
             file.write_text("".join(f"{key}={value}\n" for key, value in (shared | config).items()))
-            stack.callback(stack.enter_context(subprocess.Popen([BINARY, command, "--config", file])).kill)
+            stack.enter_context(node_process([BINARY, command, "--config", file]))
         ready = wait("the ready file", lambda: json.loads((tmp_path / "ready").read_text()))
         outside = SimpleNamespace(address=lambda: ("127.0.0.1", base))
         inside = SimpleNamespace(address=lambda: ("127.0.0.1", base + 2))

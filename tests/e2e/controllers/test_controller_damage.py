@@ -75,13 +75,13 @@ def test_a_sole_voter_refuses_to_start_and_its_advice_works():
 
         before = metadata_files()
         voter.start()
-        assert voter.child.wait(20) != 0
+        assert voter.gone(20) != 0
         assert re.search(rf"{SEGMENT}: at offset \d+ \(byte {intact}\)", voter.log())
         assert metadata_files() == before
 
         Path(re.search(r"`touch (.+?)`", voter.log())[1]).touch()
         voter.start()
-        assert broker.child.wait(WAIT) != 0
+        assert broker.gone(WAIT) != 0
         assert "went backwards or diverged" in broker.log()
         assert (broker.data / "lost-0").is_dir()
 

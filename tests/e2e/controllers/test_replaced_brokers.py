@@ -2,14 +2,14 @@
 
 import contextlib
 import signal
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import confluent_kafka
 import pytest
 from clients import read_all
-from cluster import BINARY, Cluster, eventually
+from cluster import BINARY, LAB, Cluster, eventually
+from crashes import node_process
 
 REPLACED = "another process has registered with this node.id"
 
@@ -29,14 +29,9 @@ def successor(c: Cluster, directory: Path) -> Iterator[None]:
         voters = (f"{id}@{c.brokers[id].facts['controller']}" for id in (2, 3))
         settings["controller.quorum.voters"] = ",".join(voters)
     flags = [*c.overrides, *(f"-X{key}={value}" for key, value in settings.items())]
-    with subprocess.Popen([BINARY, "broker", "--config", c.brokers[1].config, *flags]) as new:
-        try:
-            eventually(
-                "the successor", lambda: port in [it["Port"] for it in c.metadata(at=2)["Brokers"]], 60
-            )
-            yield
-        finally:
-            new.kill()
+    with node_process([BINARY, "broker", "--config", c.brokers[1].config, *flags]):
+        eventually("the successor", lambda: port in [it["Port"] for it in c.metadata(at=2)["Brokers"]], 60)
+        yield
 
 
 @pytest.mark.parametrize(
@@ -47,7 +42,7 @@ def successor(c: Cluster, directory: Path) -> Iterator[None]:
 def test_a_connected_producer_loses_nothing(
     layout: str, replicas: list[int], acks: str, tmp_path: Path
 ) -> None:
-    with Cluster(layout) as c:
+    with Cluster(layout, timers=LAB) as c:
         old = c.brokers[1]
         c.create("t", [replicas])
         errors = []
@@ -79,7 +74,9 @@ def test_a_connected_producer_loses_nothing(
 
 @pytest.mark.parametrize("is_stopping", [False, True], ids=["serving", "stopping"])
 def test_a_heartbeat_shows_the_successor_without_any_metadata(is_stopping: bool, tmp_path: Path) -> None:
-    with Cluster("--controllers=1", "--brokers=2", config={"minikafka.lab.faults.enable": "true"}) as c:
+    with Cluster(
+        "--controllers=1", "--brokers=2", config={"minikafka.lab.faults.enable": "true"}, timers=LAB
+    ) as c:
         old = c.brokers[1]
         old.post("/v1/faults", {"kind": "metadata", "action": "drop", "for_ms": 120_000})
         old.pause()

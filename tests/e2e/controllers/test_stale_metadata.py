@@ -77,7 +77,7 @@ def test_a_restarted_broker_refuses_a_controller_that_lost_its_data(tmp_path):
         # Each attempt adds a registration, until the wrong history is longer than the right one.
         for _ in range(5):
             broker.start()
-            assert broker.child.wait(60) != 0
+            assert broker.gone(60) != 0
         assert "the metadata went backwards" in broker.log()
         assert not list(broker.data.glob("*-stray"))
         controller.stop()

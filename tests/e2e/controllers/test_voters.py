@@ -42,7 +42,7 @@ def test_each_refusal_gives_its_reason(c):
     c.run(ADOPT)
     assert "cannot be lowered" in c.run("features kraft.version=0 --downgrade", succeeds=False)
     assert "the only voter" in c.run("quorum remove 1", succeeds=False)
-    assert "no connection to controller 7" in c.run("quorum add 7 --timeout 3s", succeeds=False)
+    assert "no connection to controller 7" in c.run("quorum add 7 --timeout 12s", succeeds=False)
     await_log(c.add("controller", 3, c.static(1, 3)), "controller.quorum.bootstrap.servers instead")
     assert [c.json("quorum add 2 --timeout 60s")["changed"] for _ in range(2)] == [True, False]
     await_log(c.add("controller", 2, c.servers(1), host=4), "controller 2 is already connected")

@@ -6,7 +6,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from cluster import BINARY, LAB, Cluster, eventually, probe
+from cluster import BINARY, Cluster, eventually, probe
 
 MEMBER_ID_REQUIRED = 79
 UNKNOWN_TOPIC_ID = 100
@@ -23,8 +23,7 @@ CONFIG = {
 
 @pytest.fixture
 def c():
-    timers = LAB | {"broker.session.timeout.ms": 9000}
-    with Cluster("--brokers", "2", "--controllers", "1", config=CONFIG, timers=timers) as c:
+    with Cluster("--brokers", "2", "--controllers", "1", config=CONFIG) as c:
         explained(c, "g", "unknown", "does not exist")
         eventually("a coordinator exists", lambda: coordinator(c), 30)
         explained(c, "g", "unknown", "does not exist")

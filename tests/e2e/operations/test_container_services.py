@@ -10,6 +10,7 @@ import urllib.request
 
 import pytest
 from cluster import BINARY, eventually, probe
+from crashes import await_exit, node_process
 from namespaces import in_namespaces
 
 UI = "http://127.0.0.1:9442"
@@ -25,10 +26,8 @@ class Containers(contextlib.ExitStack):
         variables = {"LOG_DIRS": self.directory / name, **variables}
         named = {k if "KAFKA_" in k else f"KAFKA_{k}": str(v) for k, v in variables.items()}
         with (self.directory / f"{name}.log").open("w") as log:
-            process = subprocess.Popen([BINARY, "container"], env=os.environ | named, stdout=log, stderr=log)
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
+            container = node_process([BINARY, "container"], env=os.environ | named, stdout=log, stderr=log)
+            return self.enter_context(container)
 
     def log(self, name):
         return (self.directory / f"{name}.log").read_text()
@@ -192,7 +191,7 @@ def test_the_printed_lines_turn_zookeeper_brokers_into_one_cluster(request, cont
             "CREATE_TOPICS": "orders:1:2",
         }
 
-    assert containers.start("refused", **broker(2)).wait(60) == 2
+    assert await_exit(containers.start("refused", **broker(2)), 60) == 2
     blocks = [
         dict(re.findall(r'(?m)^ {6}(\w+): "?(.*?)"?$', it)) for it in containers.log("refused").split("\n\n")
     ]

@@ -17,12 +17,13 @@ def inject_panic(node, kind):
 
 
 def assert_exits(node, thread):
-    assert node.child.wait(30) == 101
+    assert node.gone(30) == 101
     assert f"FATAL the node is exiting: thread '{thread}' panicked at " in node.log()
     assert not (node.data / ".kafka_cleanshutdown").exists()
 
 
 @pytest.mark.parametrize("command", ["controller", "node", "container"])
+@pytest.mark.expects_panic
 def test_a_panic_in_an_http_handler_exits(command, tmp_path):
     with Standalone(tmp_path) as c:
         node = c.add(command)
@@ -39,6 +40,7 @@ def test_a_panic_in_an_http_handler_exits(command, tmp_path):
         (3, "fetching", "fetcher-2-0"),
     ],
 )
+@pytest.mark.expects_panic
 def test_a_panic_in_a_background_task_exits(victim, kind, thread, tmp_path):
     with Standalone(tmp_path) as c:
         for command in ("controller", "broker", "broker"):

@@ -1,7 +1,5 @@
 """Replication goes on where it was after a change of fetcher threads, and after a restart during a move."""
 
-import time
-
 import pytest
 from clients import BROKER, TOPIC, configure, reassign
 from cluster import Cluster, eventually
@@ -9,7 +7,7 @@ from config_support import Log, small_cluster, wait
 from stored_batches import stored
 
 PARTITIONS = 32
-CONNECT_DELAY_MS = 2000
+CONNECT_DELAY_MS = 8000
 
 
 def test_every_partition_is_fetched_after_its_thread_changes_during_a_reconnection():
@@ -20,19 +18,23 @@ def test_every_partition_is_fetched_after_its_thread_changes_during_a_reconnecti
         log = Log(c, replicas=(1, 2), partitions=PARTITIONS)
 
         def threads(reason):
-            return {it["fetcher"] for it in c.kinds(follower)[seen:] if reason in it.get("reason", "")}
+            """In the order of their first such event."""
+            events = c.kinds(follower)[seen:]
+            return list(dict.fromkeys(it["fetcher"] for it in events if reason in it.get("reason", "")))
 
         # The four threads lose their streams, and then take so long to connect that four new ones overtake them.
         seen = len(c.kinds(follower))
         fault = {"kind": "replication", "direction": "out", "for_ms": 600_000}
-        follower.post("/v1/faults", fault | {"action": "delay", "delay_ms": CONNECT_DELAY_MS})
         drop = follower.post("/v1/faults", fault | {"action": "drop"})
         wait("the streams are lost", lambda: len(threads("lost the stream")) == 4)
+        old = set(threads("lost the stream"))
+        follower.post("/v1/faults", fault | {"action": "delay", "delay_ms": CONNECT_DELAY_MS})
         follower.post(f"/v1/faults?id={drop['id']}", {}, "DELETE")
-        time.sleep(0.3)
+        wait("all four are connecting", lambda: follower.faults()[0]["bitten"] >= 4)
         follower.post("/v1/faults", {}, "DELETE")
         assert configure(follower, BROKER, "2", num_replica_fetchers=8) == (0, None)
         wait("all have connected", lambda: len(threads("opened a stream")) == 8)
+        assert set(threads("opened a stream")[4:]) == old, "the new threads did not overtake the old ones"
 
         # A thread learns that its generation is stale only from a response.
         for partition in [*range(PARTITIONS)] * 2:

@@ -106,7 +106,7 @@ def test_with_a_quorum_writes_time_out_and_are_then_rejected():
 
 @pytest.mark.parametrize("flags", [["--combined"], []], ids=["combined", "separate"])
 def test_without_a_quorum_writes_keep_timing_out(flags, tmp_path):
-    with Cluster(*flags) as c:
+    with Cluster(*flags, timers=LAB) as c:
         leader = c.brokers[1]
         c.create(TOPIC, [[1, 2, 3], [2, 3, 1]], min_insync_replicas=2)
         assert write(c, b"committed", timeout=10_000)[0] == 0

@@ -1,5 +1,6 @@
 """Keys and certificates in the forms that Java accepts, those that stay refused, and their renewal."""
 
+import copy
 import os
 import shutil
 import socket
@@ -10,6 +11,7 @@ import pytest
 from clients import ask, configure
 from cluster import BINARY
 from config_support import covers, wait
+from crashes import node_process
 from isolation import require
 from logins import fails, logs, refused_start, succeeds
 from prerequisites import has
@@ -271,13 +273,16 @@ def test_an_accepted_client_certificate(s, name, protocol):
         ("sha1", "signed with SHA-1; issue it again"),
     ],
 )
-def test_a_refused_client_certificate(s, name, reason):
-    # Each listener logs one reason only a few times.
-    before = s.node.log()
-    fails(s, s.java("MTLS") | key_store(s, f"{name}.pem"))
-    wait(
-        reason, lambda: reason in (s.node.log() if before.count(reason) >= 5 else s.node.log()[len(before) :])
-    )
+def test_a_refused_client_certificate(s, name, reason, tmp_path):
+    # A listener logs one reason only a few times, so only a new node's log can speak of this certificate.
+    with Standalone(tmp_path) as cluster:
+        own = copy.copy(s)
+        own.base = cluster.base
+        own.listeners = {it: s.listeners[it] for it in ("PLAINTEXT", "MTLS")}
+        own.node = cluster.add("node", own.server() | key_store(s, "localhost.pem"))
+
+        with logs(own, reason):
+            fails(own, own.java("MTLS") | key_store(s, f"{name}.pem"))
 
 
 def test_a_restricted_ca_cannot_vouch_for_a_broker_by_its_common_name(s):
@@ -483,9 +488,6 @@ def test_nodes_accept_a_renewed_certificate_but_not_version_1(s, tmp_path):
             "-X",
             f"ssl.keystore.location={s / 'v1.pem'}",
         ]
-        with subprocess.Popen(words, stdout=subprocess.DEVNULL) as refused:
-            try:
-                wait("the refusal", lambda: "is X.509 v1, which cannot identify a node" in first.log())
-            finally:
-                refused.kill()
+        with node_process(words, stdout=subprocess.DEVNULL):
+            wait("the refusal", lambda: "is X.509 v1, which cannot identify a node" in first.log())
         assert "keeps its old stores" in first.log() and "other nodes would reject" in first.log()

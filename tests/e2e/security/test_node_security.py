@@ -17,6 +17,7 @@ import web
 from cluster import BINARY, ROOT, Cluster, eventually
 from config_support import covers
 from confluent_kafka.admin import AdminClient, ConfigResource
+from crashes import node_process
 from isolation import require
 from web import expect
 
@@ -266,11 +267,8 @@ def test_a_broker_does_not_join_a_controller_that_it_does_not_list(c, tmp_path):
     flags = [f"-X{key}={value}" for key, value in settings.items()]
     log = c.files / "spare.log"
     command = [BINARY, "broker", "--config", c.brokers[1].config, *flags]
-    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as broker:
-        try:
-            eventually("the refusal", lambda: '"CN=minikafka-node" is not a node' in log.read_text(), 30)
-        finally:
-            broker.kill()
+    with log.open("w") as output, node_process(command, stdout=output, stderr=output):
+        eventually("the refusal", lambda: '"CN=minikafka-node" is not a node' in log.read_text(), 30)
 
 
 def test_commands_work_with_credentials_and_fail_without(c):

@@ -55,6 +55,7 @@ def s(tmp_path_factory):
             USERS: jaas("PLAIN", **passwords),
             "ssl.keystore.password": f"${{dir:{s.directory}:store}}",
             "broker.rack": f"${{file:{s / 'secrets.properties'}:rack}}",
+            "offsets.topic.num.partitions": 1,
             "connection.failed.authentication.delay.ms": 0,
             "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
             "super.users": "User:ANONYMOUS;User:alice;User:erin",

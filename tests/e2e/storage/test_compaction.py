@@ -22,7 +22,6 @@ CONFIG = {
     "offsets.topic.num.partitions": 1,
     BACKOFF: 20,
     "log.retention.check.interval.ms": 50,
-    "broker.session.timeout.ms": 4000,
 }
 COMPACT = {"cleanup.policy": "compact"}
 # Compacts everything, including the active segment.
@@ -32,8 +31,8 @@ INVALID_RECORD = 87
 
 
 @pytest.fixture
-def c():
-    with small_cluster(CONFIG, brokers=2) as running:
+def c(timers):
+    with small_cluster(timers | CONFIG, brokers=2) as running:
         yield running
 
 
@@ -224,6 +223,7 @@ def test_the_buffer_is_returned_to_the_system(c):
 
 
 @covers(RATE)
+@pytest.mark.short_timers
 def test_a_throttled_round_ends_at_a_policy_change_and_survives_a_kill(c):
     def start_round():
         log.alter(TOPIC, log.name, EAGER)
@@ -331,6 +331,7 @@ def test_a_round_without_space_is_reported_and_retried(c):
     assert Metrics(log.broker)("kafka_log_logcleanermanager_uncleanable_partitions_count") == 0
 
 
+@pytest.mark.short_timers
 def test_compaction_pauses_while_the_controllers_are_unreachable(c):
     def silence():
         return Metrics(log.broker)("minikafka_controller_silence_seconds")

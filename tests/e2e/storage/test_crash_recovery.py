@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 
 import cluster as lab
@@ -28,7 +29,7 @@ EAGER = {"cleanup.policy": "compact", "max.compaction.lag.ms": 1, "delete.retent
 
 @pytest.fixture
 def c():
-    timers = {**lab.LAB, "broker.session.timeout.ms": 3000, "replica.lag.time.max.ms": 20000}
+    timers = {**lab.LAB, "replica.lag.time.max.ms": 20000}
     with lab.Cluster("--lab", "--brokers=2", "--controllers=1", config=CONFIG, timers=timers) as running:
         yield running
 
@@ -106,7 +107,7 @@ def test_a_retry_is_acknowledged_only_after_the_recovered_tail_is_synced(c):
         assert "attached" in strace.stderr.readline()
         with pytest.raises((AssertionError, OSError)):
             log.append(**batch)
-    log.broker.gone()
+    log.broker.gone(by=signal.SIGKILL)
     assert segment.stat().st_size > 0
     start(log.broker)
     wait("the retry is acknowledged", lambda: log.produce(acks=-1, **batch) == 0)

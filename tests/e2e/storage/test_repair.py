@@ -30,7 +30,7 @@ from metrics import Metrics
 @pytest.fixture
 def c():
     """Without the scrub and with long sessions, so that only the test moves leaders."""
-    timers = {**lab.LAB, "broker.session.timeout.ms": 20000, "replica.lag.time.max.ms": 20000}
+    timers = {**lab.LAB, "broker.session.timeout.ms": 20000, "replica.lag.time.max.ms": 30000}
     config = {SCRUB_RATE: 0, SCRUB_INTERVAL: 100}
     with lab.Cluster("--controllers", "1", config=config, timers=timers) as running:
         yield running
