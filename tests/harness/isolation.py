@@ -60,6 +60,13 @@ def pytest_load_initial_conftests():
     sys.addaudithook(check_program)
 
 
+def pytest_configure(config):
+    # Linux shares the CPU between sessions first, and each cluster has its own. In one session, the clients and
+    # commands of all workers would together get no more than one cluster does.
+    if hasattr(config, "workerinput"):
+        os.setsid()
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item):
     global current_test
