@@ -10,6 +10,7 @@ use crate::local_cluster::LocalCluster;
 const README: &str = include_str!("../../../README.md");
 const TIMED_OUT: &str = "failed with REQUEST_TIMED_OUT (7); the record may be stored";
 const REJECTED: &str = "failed with NOT_ENOUGH_REPLICAS (19); the record is not stored";
+const NO_QUORUM: &str = "only 1 of 3 controllers are reachable";
 /// Longer than the 9 s of `broker.session.timeout.ms`, after which a controller with a quorum fences a broker.
 const PAST_THE_SESSION: Duration = Duration::from_secs(12);
 
@@ -32,10 +33,10 @@ fn a_write_times_out_until_the_followers_are_fenced_and_is_then_rejected() {
 #[test]
 fn both_writes_time_out_if_the_dead_nodes_were_controllers_too() {
     let cluster = with_dead_followers(&["--combined"]);
-    assert_write_fails(&cluster, "second", TIMED_OUT, "quorum");
+    assert_write_fails(&cluster, "second", TIMED_OUT, NO_QUORUM);
 
     sleep(PAST_THE_SESSION);
-    assert_write_fails(&cluster, "third", TIMED_OUT, "quorum");
+    assert_write_fails(&cluster, "third", TIMED_OUT, NO_QUORUM);
 
     assert_eq!(heal_and_read(&cluster), "first\nsecond\nthird\nlast\n");
 }
