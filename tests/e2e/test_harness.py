@@ -94,6 +94,14 @@ def test_fails_with_an_abort_in_a_cluster_that_has_ended():
         c.brokers[1].signal(signal.SIGABRT)
         c.brokers[1].gone()
 
+def test_fails_with_an_abort_while_up_stops(c):
+    c.brokers[1].pause()
+    c.supervisor.terminate()
+    c.event("stopping", 30)
+    os.kill(c.brokers[1].pid, signal.SIGABRT)
+    os.kill(c.brokers[1].pid, signal.SIGCONT)
+    eventually("the end", lambda: c.events[-1]["event"] == "stopped", 60)
+
 @pytest.mark.parametrize("name", ["KILL", "TERM"])
 def test_fails_with_a_signal_from_elsewhere(c, name):
     subprocess.run(f"kill -{name} {c.brokers[1].pid}", shell=True)
@@ -146,11 +154,12 @@ TERMINATED = """
 import os, signal, time
 from config_support import small_cluster
 
-def test():
+def test(request):
     with small_cluster() as c:
         c.brokers[1].kill()
         c.brokers[1].start()
-        os.kill(os.getpid(), signal.SIGTERM)
+        is_worker = hasattr(request.config, "workerinput")
+        os.kill(os.getppid() if is_worker else os.getpid(), signal.SIGTERM)
         time.sleep(60)
 """
 SKIPS = {
@@ -199,13 +208,15 @@ def test_a_failure_prints_and_keeps_the_log_and_events_of_each_node(tmp_path):
 @pytest.mark.expects_exit
 def test_a_crash_fails_a_test_whose_assertions_hold(tmp_path):
     output = run_tests(tmp_path, CRASHES).stdout
-    assert "9 failed, 2 passed in" in output
-    assert len(re.findall(r"_ test_fails_\S+ _+\na node has crashed", output)) == 9
+    assert "10 failed, 2 passed in" in output
+    assert len(re.findall(r"_ test_fails_\S+ _+\na node has crashed", output)) == 10
     assert "injected panic in fetching" in output and "was ended by SIGABRT" in output
 
 
-def test_no_node_outlives_a_terminated_run(tmp_path):
-    assert run_tests(tmp_path, TERMINATED, MARK=str(tmp_path)).returncode == pytest.ExitCode.INTERRUPTED
+@pytest.mark.parametrize("workers", ["-n0", "-n1"])
+def test_no_node_outlives_a_terminated_run(tmp_path, workers):
+    done = run_tests(tmp_path, TERMINATED, MARK=str(tmp_path), PYTEST_ADDOPTS=workers)
+    assert done.returncode == pytest.ExitCode.INTERRUPTED
     assert processes_with("environ", f"MARK={tmp_path}") == []
 
 

@@ -1,5 +1,6 @@
 """A pytest plugin that keeps tests from depending on each other, on the machine and on the developer."""
 
+import contextlib
 import gc
 import os
 import pathlib
@@ -10,7 +11,7 @@ import own_network
 import ports
 import prerequisites
 import pytest
-from cluster import Cluster
+from cluster import Cluster, children
 
 # The variables that configure the tests. Others with the prefixes below may name a developer's cluster.
 SETTINGS = ("MINIKAFKA_BIN", "MINIKAFKA_NO_SKIPS", "MINIKAFKA_SEEDS", "MINIKAFKA_MATRIX_", "MINIKAFKA_TEST_")
@@ -60,11 +61,22 @@ def pytest_load_initial_conftests():
     sys.addaudithook(check_program)
 
 
+class InterruptWorkers:
+    """The terminal's Ctrl-C does not reach the sessions of the workers."""
+
+    def pytest_keyboard_interrupt(self):
+        for worker in children(os.getpid()):
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(worker, signal.SIGINT)
+
+
 def pytest_configure(config):
     # Linux shares the CPU between sessions first, and each cluster has its own. In one session, the clients and
     # commands of all workers would together get no more than one cluster does.
     if hasattr(config, "workerinput"):
         os.setsid()
+    elif config.getoption("numprocesses", None):
+        config.pluginmanager.register(InterruptWorkers())
 
 
 @pytest.hookimpl(wrapper=True)

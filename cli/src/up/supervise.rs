@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use minikafka_cluster::{Error, LaunchedCluster, Node, Role, Signal, StopSignals, supervisor_log_file};
+use minikafka_cluster::{Error, Exit, LaunchedCluster, Node, Role, Signal, StopSignals, supervisor_log_file};
 use minikafka_command::{Failure, Kind, Outcome};
 
 use super::events::{Event, Process};
@@ -116,22 +116,27 @@ impl Supervisor<'_> {
     }
 
     async fn report_exits(&self, lab: bool) -> Outcome {
-        let program = quoted(&self.cluster.spec().program);
         let mut reported = BTreeMap::new();
         loop {
             let is_new = |node: &Node| self.cluster.latest_pid(node) != reported.get(&node.id).copied();
             let exit = self.cluster.wait_for_exit(is_new).await?;
-            let (role, id) = (exit.node.role.name(), exit.node.id);
-            let restart = &if lab {
-                format!("{program} lab start {id} --data-dir {}", quoted(self.cluster.data_dir()))
-            } else {
-                format!("{program} {role} --config {}", quoted(&exit.node.config))
-            };
-            let (pid, requested) = (exit.pid, exit.requested);
-            Event::Ended { role, id, pid, how: &exit.how(), log: &exit.last_lines, restart, requested }
-                .print(self.json);
-            reported.insert(id, exit.pid);
+            self.report_exit(&exit, lab);
+            reported.insert(exit.node.id, exit.pid);
         }
+    }
+
+    fn report_exit(&self, exit: &Exit, lab: bool) {
+        let program = quoted(&self.cluster.spec().program);
+        let (role, id) = (exit.node.role.name(), exit.node.id);
+        let restart = &if lab {
+            format!("{program} lab start {id} --data-dir {}", quoted(self.cluster.data_dir()))
+        } else {
+            format!("{program} {role} --config {}", quoted(&exit.node.config))
+        };
+
+        let (pid, requested) = (exit.pid, exit.requested);
+        Event::Ended { role, id, pid, how: &exit.how(), log: &exit.last_lines, restart, requested }
+            .print(self.json);
     }
 
     fn running(&self) -> Vec<&Node> {
@@ -159,7 +164,13 @@ impl Supervisor<'_> {
         nodes.iter().for_each(|node| self.cluster.signal(node, Signal::TERM));
         let exits = nodes.iter().map(|node| self.cluster.wait_for_exit(|other| other.id == node.id));
         let outcome = tokio::select! {
-            exits = try_join_all(exits) => return exits.map(drop).map_err(Failure::from),
+            exits = try_join_all(exits) => {
+                for crash in exits?.iter().filter(|exit| exit.is_crash()) {
+                    // The lab has ended by now, so it cannot start the node again.
+                    self.report_exit(crash, false);
+                }
+                return Ok(());
+            }
             () = tokio::time::sleep(STOP_TIMEOUT) => Ok(()),
             // In the background, another signal is only a repeated `down`.
             () = signals.recv(), if !self.background => {

@@ -1,5 +1,6 @@
 """`minikafka check` on the example applications, its reports, and the applications that it cannot judge."""
 
+import os
 import re
 import signal
 import subprocess
@@ -24,7 +25,7 @@ from check_apps import (
     judge,
     variant,
 )
-from cluster import BINARY, ROOT, eventually, processes_with
+from cluster import BINARY, ROOT, children, eventually, processes_with
 from web import expect
 
 LOSSY = EXAMPLES / "python" / "mistakes" / "ignores_errors.py"
@@ -284,3 +285,23 @@ def test_the_guide_shows_the_examples_as_they_are():
     for path, code in blocks:
         source = [line.strip() for line in (ROOT / path).read_text().splitlines()]
         assert [line for line in code.splitlines() if line.strip() not in source] == [], path
+
+
+@pytest.mark.expects_exit
+def test_a_crash_of_its_own_node_is_neither_healed_nor_repeated(tmp_path, command_logs):
+    words = [BINARY, "check", *TOPICS, "--schedule=write-retried", "--", sys.executable, APP]
+    with subprocess.Popen(
+        words, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as run:
+
+        def children_with(argument):
+            return set(children(run.pid)) & set(processes_with("cmdline", f"\0{argument}\0"))
+
+        eventually("the application runs", lambda: children_with(APP) - children_with("check"), 60)
+        command_logs.scan()
+        os.kill(max(children_with("broker")), signal.SIGABRT)
+        output = run.communicate()[0]
+
+    assert run.returncode == 3 and "a bug in minikafka" in " ".join(output.split()), output
+    assert "repeated" not in output
+    assert any("SIGABRT" in crash.text for crash in command_logs.crashes()), "the node's log says why it ends"

@@ -121,6 +121,12 @@ impl<'a> Runner<'a> {
         drop(trial);
         cluster.lab.collect_requests().await;
         traces.lab = (starts > 0).then(|| Arc::clone(&cluster.lab));
+
+        // Healing restarts a crashed node, and a second attempt would blame the machine's load.
+        if let Some(crash) = cluster.crash() {
+            let reason = format!("a node of the check has crashed, which is a bug in minikafka: {crash}");
+            return Err(Error::Inconclusive(reason));
+        }
         result
     }
 }

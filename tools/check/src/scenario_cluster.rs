@@ -8,7 +8,7 @@ use minikafka_client::{
     Admin, BrokerId, Client, ClientBuilder, MorePartitions, OffsetSpec, TransactionFilter,
 };
 use minikafka_cluster::{
-    Cluster, FAST_TIMERS, Launch, LaunchedCluster, Ports, Security, Shape, TokenEndpoint,
+    Cluster, Exit, FAST_TIMERS, Launch, LaunchedCluster, Ports, Security, Shape, TokenEndpoint,
 };
 use minikafka_explain::{ClientActivity, ClientList};
 use minikafka_history::GroupOffsets;
@@ -81,6 +81,10 @@ impl ScenarioCluster {
 
     pub(crate) fn bootstrap(&self) -> String {
         self.cluster.bootstrap()
+    }
+
+    pub(crate) fn crash(&self) -> Option<Exit> {
+        self.cluster.crash()
     }
 
     pub(crate) fn token_endpoint(&self) -> Option<&TokenEndpoint> {

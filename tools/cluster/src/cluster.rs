@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use minikafka_model::ClusterId;
@@ -113,6 +113,8 @@ pub struct Cluster {
     nodes: Vec<Node>,
     /// The latest process of each node. Declared before `data`, so that the lock outlives the processes.
     processes: Mutex<BTreeMap<i32, Process>>,
+    /// The first crash of a process that has been replaced since.
+    earlier_crash: OnceLock<Exit>,
     data: DataDir,
     credentials: Credentials,
     http_token: Option<Secret>,
@@ -183,7 +185,16 @@ impl Cluster {
         let path = bootstrap_file(data.path());
         std::fs::write(&path, bootstrap(&nodes) + "\n").map_err(Error::at(&path))?;
         let http_token = nodes.first().and_then(|node| http_token(node, spec.environment));
-        Ok(Self { spec, id, nodes, processes: Mutex::default(), data, credentials, http_token })
+        Ok(Self {
+            spec,
+            id,
+            nodes,
+            processes: Mutex::default(),
+            earlier_crash: OnceLock::new(),
+            data,
+            credentials,
+            http_token,
+        })
     }
 
     /// The directory with the credentials and client configurations, if the cluster is secured.
@@ -264,7 +275,11 @@ impl Cluster {
     pub fn start(&self, node: &Node, overrides: &[(&str, String)]) -> Result<(), Error> {
         let Spec { program, environment, .. } = &self.spec;
         let mut processes = self.processes.lock();
-        processes.remove(&node.id);
+        let previous = processes.remove(&node.id).and_then(|mut process| process.exit(node));
+        if let Some(crash) = previous.filter(Exit::is_crash) {
+            self.earlier_crash.get_or_init(|| crash);
+        }
+
         // A wiped node has no directory for its log.
         let process = std::fs::create_dir_all(&node.data)
             .and_then(|()| Process::spawn(program, node, *environment, overrides))
@@ -298,6 +313,12 @@ impl Cluster {
     /// How the node's latest process exited, if it has.
     pub fn exit(&self, node: &Node) -> Option<Exit> {
         self.processes.lock().get_mut(&node.id)?.exit(node)
+    }
+
+    /// A crash of any node, also of one that has been started again.
+    pub fn crash(&self) -> Option<Exit> {
+        let current = || self.nodes.iter().filter_map(|node| self.exit(node)).find(Exit::is_crash);
+        self.earlier_crash.get().cloned().or_else(current)
     }
 
     /// Waits until a node that matches `filter` has exited. Cancel safe.

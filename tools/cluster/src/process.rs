@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -16,10 +16,16 @@ use crate::layout::Node;
 const TAIL_BYTES: u64 = 64 * 1024;
 const TAIL_LINES: usize = 8;
 
+const PANIC_CODE: i32 = 101;
+/// The signals with which a process dies of its own fault.
+const CRASH_SIGNALS: [Signal; 5] = [Signal::ABORT, Signal::BUS, Signal::FPE, Signal::ILL, Signal::SEGV];
+
 /// A child process that is killed and reaped when dropped.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
+    /// The node's log, until its exit has been seen.
+    log: Option<File>,
     terminating: bool,
     killed: bool,
 }
@@ -42,9 +48,13 @@ impl Process {
         for (key, value) in overrides {
             command.arg("-X").arg(format!("{key}={value}"));
         }
-        let child =
-            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()?;
-        Ok(Self { child, terminating: false, killed: false })
+        let child = command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log.try_clone()?)
+            .process_group(0)
+            .spawn()?;
+        Ok(Self { child, log: Some(log), terminating: false, killed: false })
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -52,7 +62,13 @@ impl Process {
     }
 
     pub(crate) fn status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().ok()?
+        let status = self.child.try_wait().ok()??;
+
+        // Such a process has had no time to say why its log ends.
+        if let (Some(mut log), Some(signal)) = (self.log.take(), crash_signal(status)) {
+            let _ = writeln!(log, "FATAL the node was ended by signal {signal}{}", signal_name(signal));
+        }
+        Some(status)
     }
 
     pub(crate) fn running_pid(&mut self) -> Option<u32> {
@@ -88,6 +104,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
         let _ = self.child.wait();
+        self.status();
     }
 }
 
@@ -107,6 +124,11 @@ pub struct Exit {
 }
 
 impl Exit {
+    /// Whether the node has panicked, aborted or the like, which is always a bug.
+    pub fn is_crash(&self) -> bool {
+        self.status.code() == Some(PANIC_CODE) || crash_signal(self.status).is_some()
+    }
+
     /// Describes the status. `up --json` publishes this text, so it must stay stable.
     pub fn how(&self) -> String {
         match (self.status.code(), self.status.signal()) {
@@ -122,6 +144,10 @@ impl fmt::Display for Exit {
         write!(f, "{} {}", self.node, self.how())?;
         self.last_lines.iter().try_for_each(|line| write!(f, "\n  | {line}"))
     }
+}
+
+fn crash_signal(status: ExitStatus) -> Option<i32> {
+    status.signal().filter(|number| CRASH_SIGNALS.iter().any(|signal| signal.as_raw() == *number))
 }
 
 fn signal_name(signal: i32) -> &'static str {
