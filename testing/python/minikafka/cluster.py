@@ -167,7 +167,7 @@ class Cluster:
         variables["MINIKAFKA_RUN_FIXTURE"] = "1"
         if self._security:
             variables["MINIKAFKA_COMMAND_CONFIG"] = str(self._security / "client.properties")
-        return command.run(words, variables, stdin)
+        return command.run(words, variables, stdin, self._supervisor.program)
 
     def _json(self, *words: object, **options: object) -> Any:
         return json.loads(self.run(*words, *flags(options), "--output=json"))

@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
 import sysconfig
 from collections.abc import Mapping, Sequence
+
+# By name, because the plugin runs commands while a test's mocks of `subprocess` are still in place.
+from subprocess import PIPE, Popen
 
 # Quarkus and Micronaut read KAFKA_BOOTSTRAP_SERVERS. `minikafka run` has the same list.
 FRAMEWORK_VARIABLES = (
@@ -72,15 +74,18 @@ def flags(options: Mapping[str, object]) -> list[str]:
     return [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
 
 
-def run(words: Sequence[str], variables: Mapping[str, str], stdin: str = "") -> str:
+def run(
+    words: Sequence[str], variables: Mapping[str, str], stdin: str = "", program: str | None = None
+) -> str:
     """Returns the standard output of a command."""
-    result = subprocess.run(
-        [executable(), *words],
-        input=stdin.encode(),
-        env={**environment(), **variables},
-        capture_output=True,
-        check=False,
-    )
-    if result.returncode:
-        raise CommandError(words, result.returncode, result.stderr.decode(errors="replace"))
-    return result.stdout.decode(errors="replace")
+    arguments = [program or executable(), *words]
+    with Popen(
+        arguments, env={**environment(), **variables}, stdin=PIPE, stdout=PIPE, stderr=PIPE
+    ) as process:
+        try:
+            output, errors = process.communicate(stdin.encode())
+        finally:
+            process.kill()
+    if process.returncode:
+        raise CommandError(words, process.returncode, errors.decode(errors="replace"))
+    return output.decode(errors="replace")

@@ -21,6 +21,8 @@ class Monitor:
         self._supervisor = supervisor
         self._run = run
         self._crashes: list[NodeExit] = []
+        self._supervisor_crash: str | None = None
+        self._has_reported_supervisor = False
         # An application's restart runs lab commands from another thread.
         self._lock = threading.RLock()
 
@@ -63,6 +65,7 @@ class Monitor:
     def _collect_exits(self) -> None:
         # A closed cluster has no files.
         with self._lock, contextlib.suppress(FileNotFoundError):
+            self._supervisor_crash = self._supervisor.crash()
             for ended in self._supervisor.take_exits():
                 if ended.is_crash:
                     self._crashes.append(ended)
@@ -75,6 +78,9 @@ class Monitor:
         with self._lock:
             crashes = [it.complaint() for it in self._crashes if it.node not in self.may_crash]
             self._crashes.clear()
+            if self._supervisor_crash and not self._has_reported_supervisor:
+                crashes.append(self._supervisor_crash)
+                self._has_reported_supervisor = True
         return crashes
 
     def verify_nodes(self) -> None:

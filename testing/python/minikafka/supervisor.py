@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import re
+import shutil
 import subprocess
 import time
 from collections.abc import Sequence
@@ -39,6 +41,9 @@ class NodeExit:
 
 class Supervisor:
     def __init__(self, words: Sequence[str], directory: Path) -> None:
+        # Found once, because a test may change its environment or its working directory.
+        name = command.executable()
+        self.program = os.path.abspath(shutil.which(name) or name)
         self._words = words
         # Files, because nobody would empty a pipe while the test runs.
         self._events = directory / "events"
@@ -46,7 +51,7 @@ class Supervisor:
         self._exits_taken = 0
         with self._events.open("w") as stdout, self._errors.open("w") as stderr:
             self._process = subprocess.Popen(
-                [command.executable(), *words],
+                [self.program, *words],
                 env=command.environment(),
                 stdin=subprocess.PIPE,
                 stdout=stdout,
@@ -65,6 +70,17 @@ class Supervisor:
 
     def is_running(self) -> bool:
         return self._process.poll() is None
+
+    def crash(self) -> str | None:
+        """Describes a crash of the supervisor itself. Its nodes then exit too, without any event."""
+        code = self._process.poll()
+        if code is None:
+            return None
+        how = f"signal {-code}" if code < 0 else f"exit code {code}"
+        if STOPPED.search(how):
+            return None
+        errors = self._errors.read_text(errors="replace").splitlines()
+        return "\n  | ".join([f"`minikafka up` crashed with {how}, which ended all nodes", *errors])
 
     def take_exits(self) -> list[NodeExit]:
         """Returns the exits since the last call."""
