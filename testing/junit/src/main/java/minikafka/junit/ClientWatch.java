@@ -25,6 +25,9 @@ final class ClientWatch {
     /** {@code minikafka up} numbers the brokers' HTTP ports from its first Kafka port plus this. */
     private static final int HTTP_PORT_OFFSET = 200;
 
+    /** A test gives a client this id to exempt it from rules. {@code minikafka clients} leaves it out. */
+    private static final String EXEMPT_ID = "minikafka-lab";
+
     /** A class may have several clusters, and a client of any of them is in the right place. */
     private static final Set<ClientWatch> OPEN = ConcurrentHashMap.newKeySet();
 
@@ -163,6 +166,7 @@ final class ClientWatch {
 
     private Set<String> unknown(Set<String> ids) {
         ids.removeAll(knownIds);
+        ids.remove(EXEMPT_ID);
         return ids;
     }
 

@@ -23,11 +23,12 @@ final class Cluster {
 
     String run(String... arguments) {
         boolean isOfLab = arguments.length > 0 && arguments[0].equals("lab");
+        boolean stopsNodes = isOfLab && Stream.of(arguments).anyMatch(STOPS_NODES::contains);
         if (isOfLab) {
             collect();
         }
         // A broker that exits forgets its clients. Other actions skip this look, which waits for stopped brokers.
-        if (isOfLab && Stream.of(arguments).anyMatch(STOPS_NODES::contains)) {
+        if (stopsNodes) {
             clients.collect();
         }
 
@@ -39,6 +40,9 @@ final class Cluster {
         }
         if (isOfLab && Stream.of(arguments).anyMatch(CHANGES_RULES::contains)) {
             rules.collectChanges();
+        }
+        if (stopsNodes) {
+            exits.collectRequested();
         }
         return output;
     }

@@ -24,6 +24,9 @@ final class NodeExits {
 
     private final Set<Crash> crashes = new HashSet<>();
     private final Set<Long> mayCrash = new HashSet<>();
+    /** The brokers that the last status has shown as exited. */
+    private final Set<Long> exitedBrokers = new HashSet<>();
+
     private int eventsRead;
 
     NodeExits(Commands commands, Supervisor supervisor) {
@@ -38,8 +41,7 @@ final class NodeExits {
     /** Returns the brokers that are known to have exited without the lab since the last call. */
     synchronized List<Long> collect() {
         if (supervisor == null) {
-            collectFromStatus();
-            return List.of();
+            return collectFromStatus();
         }
 
         List<Long> lostBrokers = new ArrayList<>();
@@ -57,14 +59,28 @@ final class NodeExits {
         return lostBrokers;
     }
 
-    /** The status shows an exit only until the node is started again. */
-    private void collectFromStatus() {
+    /** Call this after a command that stops nodes, because the status does not say who has caused an exit. */
+    synchronized void collectRequested() {
+        if (supervisor == null) {
+            collectFromStatus();
+        }
+    }
+
+    /** Returns the brokers that have newly exited. The status shows an exit only until the node is started again. */
+    private List<Long> collectFromStatus() {
+        List<Long> lostBrokers = new ArrayList<>();
         for (Json node : Json.parse(commands.run("lab", "status", "--output=json")).list("nodes")) {
             String how = node.text("exit");
             if (how != null && isCrash(how)) {
                 crashes.add(new Crash(node.number("id"), how + ". `minikafka run` has printed its last lines"));
             }
+            if (how == null) {
+                exitedBrokers.remove(node.number("id"));
+            } else if (!node.text("role").equals("controller") && exitedBrokers.add(node.number("id"))) {
+                lostBrokers.add(node.number("id"));
+            }
         }
+        return lostBrokers;
     }
 
     private static boolean isCrash(String how) {
