@@ -24,9 +24,6 @@ use crate::error::{BrokerError, Error};
 /// responds.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Why each address gave no connection. `None` means silence for [`ATTEMPT_TIMEOUT`].
-type Failures = Vec<(Address, Option<Error>)>;
-
 /// The number of brokers that refreshes are spread over once the metadata may be stale.
 const METADATA_SOURCES: usize = 3;
 
@@ -328,29 +325,26 @@ impl MetadataCache {
         self.any_except(&[]).await
     }
 
-    /// Like [`Self::any`], for a caller that does not retry. A silent broker may only be stalled, so it gets
-    /// as many attempts as fit in the setup timeout. Refused connections fail at once.
+    /// Like [`Self::any`], for a caller that does not retry. A silent broker may only be stalled, so the
+    /// attempts go on until the setup timeout. Refused connections fail at once.
     pub(crate) async fn connect(&self) -> Result<(), Error> {
-        let begun = Instant::now();
-        loop {
-            let round_begun = Instant::now();
-            let Err(failures) = self.try_each(&[]).await else { return Ok(()) };
+        let limit = self.config.connection_setup_timeout;
+        // An attempt that has failed before either of its timeouts was refused.
+        let shortest_silence = ATTEMPT_TIMEOUT.min(self.config.request_timeout);
 
-            let any_is_silent = failures.iter().any(|(_, error)| error.is_none());
-            let next_round_fits =
-                begun.elapsed() + round_begun.elapsed() <= self.config.connection_setup_timeout;
-            let error = no_connection(failures);
-            if !(any_is_silent && next_round_fits && error.is_retriable()) {
-                return Err(error);
-            }
+        let begun = Instant::now();
+        let mut round_begun = begun;
+        let mut result = self.any().await;
+        while result.as_ref().is_err_and(Error::is_retriable) && round_begun.elapsed() >= shortest_silence {
+            round_begun = Instant::now();
+            let Some(left) = limit.checked_sub(begun.elapsed()) else { break };
+            let Ok(next) = tokio::time::timeout(left, self.any()).await else { break };
+            result = next;
         }
+        result.map(drop)
     }
 
     async fn any_except(&self, tried: &[Arc<Connection>]) -> Result<Arc<Connection>, Error> {
-        self.try_each(tried).await.map_err(no_connection)
-    }
-
-    async fn try_each(&self, tried: &[Arc<Connection>]) -> Result<Arc<Connection>, Failures> {
         let is_new =
             |address: &Address| tried.iter().all(|open| open.is_closed() || open.address() != address);
         let view = self.view();
@@ -385,7 +379,7 @@ impl MetadataCache {
                 Err(reason) => attempts.push((address.clone(), reason)),
             }
         }
-        Err(attempts)
+        Err(no_connection(attempts))
     }
 }
 
@@ -407,7 +401,7 @@ async fn with_attempt_timeout(
 }
 
 /// Combines the failures of all addresses. An authentication failure wins, since retries cannot fix it.
-fn no_connection(failures: Failures) -> Error {
+fn no_connection(failures: Vec<(Address, Option<Error>)>) -> Error {
     let mut attempts = Vec::new();
     for (address, failure) in failures {
         let reason = match failure {

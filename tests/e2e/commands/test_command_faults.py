@@ -59,11 +59,12 @@ def requests(broker, api):
     return Metrics(broker)("kafka_network_requestmetrics_requests_total", request=api) or 0
 
 
-def test_a_command_outlasts_a_stall_of_its_only_broker(broker, start):
+@pytest.mark.parametrize("flags", ["", "--timeout 8s"])
+def test_a_command_outlasts_a_stall_of_its_only_broker(broker, start, flags):
     broker.pause()
-    command = start("topic list")
+    command = start(f"topic list {flags}")
     with pytest.raises(subprocess.TimeoutExpired):
-        command.wait(4.5)
+        command.wait(4)
     broker.go_on()
     assert finish(command) == b"t\n"
 
