@@ -84,8 +84,15 @@ final class ClientWatch {
         String[] brokers = servers().split(",");
         int firstHttpPort = URI.create("//" + brokers[0]).getPort() + HTTP_PORT_OFFSET;
         List<String> targets = new ArrayList<>();
-        for (int index = 0; index < brokers.length; index++) {
-            targets.add("--at=" + (firstHttpPort + index));
+        // A paused broker would delay the test's next step until the command times out.
+        for (Json node : Json.parse(commands.run("lab", "status", "--output=json")).list("nodes")) {
+            boolean isDown = List.of("paused", "exited").contains(node.text("state"));
+            if (!isDown && !node.text("role").equals("controller")) {
+                targets.add("--at=" + (firstHttpPort + node.number("id") - 1));
+            }
+        }
+        if (targets.isEmpty()) {
+            return List.of();
         }
         targets.add("--bootstrap-server=" + servers());
 
