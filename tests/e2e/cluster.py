@@ -375,7 +375,7 @@ class Cluster:
         """Leader, epoch, replicas and ISR of a partition, as Metadata of one broker tells."""
         facts = self.metadata(topic, at)["Topics"][0]
         assert not facts["ErrorCode"], facts
-        p = next(p for p in facts["Partitions"] if p["PartitionIndex"] == partition)
+        p = {p["PartitionIndex"]: p for p in facts["Partitions"]}[partition]
         return {"leader": p["LeaderId"], "epoch": p["LeaderEpoch"], "replicas": p["ReplicaNodes"], "isr": sorted(p["IsrNodes"]), "error": p["ErrorCode"]}
 
     def create(self, topic, assignment, **config):

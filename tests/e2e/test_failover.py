@@ -127,6 +127,7 @@ def test_pause_of_a_leader_beyond_its_session(c, topic):
     assert [v for _, v in clients.read_all(c.bootstrap, topic, count=100)] == [b"%d" % n for n in range(100)]
 
 
+@pytest.mark.no_stall  # The response does not wait for a stalled broker.
 def test_what_was_created_is_known_everywhere(c, topic):
     """A client that hears "created" asks any broker next, and must not hear that there is no such topic."""
     connection = probe.Conn(c.brokers[1].address(), 30)

@@ -66,7 +66,7 @@ class Freezer(threading.Thread):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item):
-    if not SEED or item.get_closest_marker("short_timers"):
+    if not SEED or item.get_closest_marker("no_stall"):
         return (yield)
 
     freezer = Freezer(item.nodeid)

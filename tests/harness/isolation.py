@@ -18,6 +18,8 @@ SETTINGS = ("MINIKAFKA_BIN", "MINIKAFKA_NO_SKIPS", "MINIKAFKA_SEEDS", "MINIKAFKA
 FOREIGN = ("MINIKAFKA_", "KAFKA", "CLUSTER_ID", "COMPOSE_", "RUST_LOG", "KCAT_")
 COMPILERS = {"cargo", "go", "javac", "mvn", "npm"}
 SLOW_RUNTIMES = {"java", "node"}
+# About five times the usual weight.
+CPU_BOUND_NICE = -7
 
 current_test = None
 
@@ -114,6 +116,16 @@ def empty_working_directory(tmp_path_factory):
 def pytest_collection_finish():
     """Keeps the garbage collection after each test cheap."""
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def cpu_share(request):
+    """A `cpu_bound` test runs its nodes and its load in the worker's session, which needs several shares."""
+    if hasattr(request.config, "workerinput"):
+        nice = CPU_BOUND_NICE if request.node.get_closest_marker("cpu_bound") else 0
+        # Only root may raise a share, and not every kernel has them.
+        with contextlib.suppress(OSError):
+            pathlib.Path("/proc/self/autogroup").write_text(str(nice))
 
 
 @pytest.fixture(autouse=True)

@@ -9,6 +9,7 @@ from clients import read_all
 from cluster import eventually
 from deployment import Deployment, await_log
 from upgrade_fixture import FIXTURES
+from waiting import Deadline
 
 ADOPT = "features kraft.version=1"
 
@@ -156,7 +157,12 @@ def test_a_voter_that_has_started_a_cluster_of_its_own_is_not_healthy(c):
     eventually(
         "the diagnosis", lambda: "newer founding" in c.run("wait healthy --timeout 2s", succeeds=False), 30
     )
-    assert "belongs to a second cluster" in c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)
+
+    # Each answer must be a refusal, but it has no reason while the active controller is stalled.
+    deadline = Deadline(30)
+    while "the effect is unknown" in (refusal := c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)):
+        assert not deadline.has_expired(), refusal
+    assert "belongs to a second cluster" in refusal
 
 
 def test_stored_dynamic_voters_open_on_other_hosts(tmp_path):

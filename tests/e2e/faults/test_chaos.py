@@ -106,7 +106,9 @@ def test_no_anomaly_when_stragglers_leave_the_isr(tmp_path):
 
 
 def test_maintenance_disrupts_no_client(tmp_path):
-    with chaos(tmp_path, "--seed 1 --only maintenance --faults 1 --combined --no-groups --rate 50") as run:
+    flags = "--seed 1 --only maintenance --faults 1 --combined --no-groups --rate 50"
+    # Nothing here waits for fencing, so the session is Kafka's.
+    with chaos(tmp_path, f"{flags} -X broker.session.timeout.ms=9000") as run:
         assert run.verdict("passed", 0)["reassignments"] >= 4
 
 

@@ -155,6 +155,7 @@ def slow_proxy(port, target, bytes_per_second):
             listener.shutdown(socket.SHUT_RDWR)
 
 
+@pytest.mark.no_stall  # A fetcher gives a silent link 3 s.
 def test_a_follower_keeps_a_slow_link_and_drops_a_silent_one(tmp_path):
     with Standalone(tmp_path) as c, slow_proxy(c.base + 1, ("127.0.0.1", c.base), 100_000):
         leader = c.add("node", {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{c.base + 1}"})

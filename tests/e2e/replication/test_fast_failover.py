@@ -39,8 +39,10 @@ def await_watched(c):
 
 
 def fencings(c):
-    """The brokers that the active controller has fenced early."""
-    events = c.kinds(active(c)[0])
+    """The brokers that were fenced early, by whichever controller was active then."""
+    events = [
+        event for node in c.nodes if node.role != "broker" and node.is_running() for event in c.kinds(node)
+    ]
     return [e["broker"] for e in events if e["kind"] == "fencing" and e["reason"] == "connection_refused"]
 
 

@@ -56,7 +56,8 @@ def test_a_second_spelling_is_refused_with_the_reason(exfat):
 
         ask(node, "Metadata", 12, {"Topics": [{"Name": "ORDERS"}], "AllowAutoTopicCreation": True})
         eventually("the log gives the reason", lambda: "ignores letter case" in node.log(), 30)
-        assert "collides with existing topic: orders" in node.get("/v1/explain?topic=ORDERS")["text"]
+        reason = "collides with existing topic: orders"
+        eventually("`explain` gives it", lambda: reason in node.get("/v1/explain?topic=ORDERS")["text"], 30)
         assert values(c, "orders") == [b"kept"]
 
         delete(node, "orders")
