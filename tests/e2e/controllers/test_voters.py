@@ -160,7 +160,7 @@ def test_a_voter_that_has_started_a_cluster_of_its_own_is_not_healthy(c):
 
     # Each answer must be a refusal, but it has no reason while the active controller is stalled.
     deadline = Deadline(30)
-    while "the effect is unknown" in (refusal := c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)):
+    while "no active controller" in (refusal := c.run("wait safe-to-stop 1 --timeout 0s", succeeds=False)):
         assert not deadline.has_expired(), refusal
     assert "belongs to a second cluster" in refusal
 
