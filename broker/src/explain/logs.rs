@@ -106,6 +106,7 @@ impl Explainer {
             isr_departures: history.departures(now.mono),
             throttle,
             segments,
+            ages: None,
         })
     }
 

@@ -10,18 +10,23 @@ use minikafka_command::{BOOTSTRAP, Connection, Output, duration, key_and_value};
 ///
 /// It follows a record's way from connecting to being deleted, and names each problem with its fix, the worst
 /// first. Without a topic or a group, it lists the problems of the cluster. Nothing is written.
+/// It also works on Apache Kafka, where it says what the standard protocol does not show.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka explain
   minikafka explain orders --partition 0
   minikafka explain orders --timeout 5s --size 2000000
   minikafka explain --group billing -b kafka2:9092
+  minikafka explain orders -b kafka1:9093 --command-config client.properties --watch 30s
   minikafka explain --cluster -o json")]
 pub(crate) struct Explain {
     #[command(flatten)]
     pub(crate) subject: Subject,
     #[command(flatten)]
     pub(crate) write: WriteParams,
+    /// How long to watch Apache Kafka for trends; 0 takes one sample [default: up to 10s, if needed]
+    #[arg(long, value_name = "TIME", value_parser = watch_time)]
+    pub(crate) watch: Option<Duration>,
     #[command(flatten)]
     pub(crate) target: QueryTarget,
     /// Output format
@@ -50,6 +55,14 @@ impl Subject {
     pub(crate) fn topic(&self) -> Option<&String> {
         self.positional.as_ref().or(self.topic.as_ref())
     }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.cluster || (self.topic().is_none() && self.group.is_none())
+    }
+}
+
+fn watch_time(text: &str) -> Result<Duration, String> {
+    if ["0", "0s", "0ms"].contains(&text.trim()) { Ok(Duration::ZERO) } else { duration(text) }
 }
 
 #[derive(Debug, Args)]

@@ -20,16 +20,21 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the JSON of `/v1/ROUTE?PARAMS`.
 pub(super) fn query(target: &QueryTarget, route: &str, params: &[(&str, String)]) -> Outcome<Value> {
-    query_and_keep_brokers(target, route, params).map(|(response, _)| response)
+    match send(target, route, params)? {
+        Reply::Answered(response, _) => Ok(response),
+        Reply::Declined(failure, _) => Err(failure),
+    }
 }
 
-/// Also returns the bootstrap servers, if it is one of them that has responded. Their settings may come from a pipe, which
-/// cannot be read again.
-pub(super) fn query_and_keep_brokers(
-    target: &QueryTarget,
-    route: &str,
-    params: &[(&str, String)],
-) -> Outcome<(Value, Option<Brokers>)> {
+/// It keeps the bootstrap servers if one of them has responded. Their settings may come from a pipe, which cannot be read
+/// again.
+pub(super) enum Reply {
+    Answered(Value, Option<Brokers>),
+    /// See [`Failure::why_declined`].
+    Declined(Failure, Brokers),
+}
+
+pub(super) fn send(target: &QueryTarget, route: &str, params: &[(&str, String)]) -> Outcome<Reply> {
     // A trace is polled, so the note would repeat.
     static NOTE: Once = Once::new();
     let own_node = std::env::var(HTTP_LISTEN).ok().filter(|at| !at.is_empty());
@@ -39,26 +44,33 @@ pub(super) fn query_and_keep_brokers(
     let bootstrap = is_named.then_some(servers.as_str());
     if let Some(at) = target.at.as_ref().or(own_node.as_ref().filter(|_| bootstrap.is_none())) {
         let http = Http::at(http_address(at)?).with_token(http_token().as_deref());
-        return Ok((query_node(&http, route, params)?, None));
+        return Ok(Reply::Answered(query_node(&http, route, params)?, None));
     }
-    let outcome = connection.brokers().and_then(|brokers| Ok((brokers.query(route, params)?, Some(brokers))));
-    let failure = match outcome {
-        Err(failure) if failure.kind() != Kind::Interrupted => failure,
-        outcome => return outcome,
-    };
+
+    let without_node = connection.brokers().and_then(|brokers| match brokers.query(route, params) {
+        Ok(response) => Ok(Reply::Answered(response, Some(brokers))),
+        Err(failure) if failure.why_declined().is_some() => Ok(Reply::Declined(failure, brokers)),
+        Err(failure) => Err(failure),
+    });
+    match &without_node {
+        Ok(Reply::Answered(..)) => return without_node,
+        Err(failure) if failure.kind() == Kind::Interrupted => return without_node,
+        Ok(Reply::Declined(..)) | Err(_) => {}
+    }
+
     let own_node = own_node.and_then(|at| loopback_address(&at).ok());
     let node = run(async { Ok(local_node::find(bootstrap, own_node).await) })?;
-    let Some(node) = node else { return Err(failure) };
+    let Some(node) = node else { return without_node };
     // The port was guessed, so it does not get the token.
-    let response = query_node(&Http::at(node), route, params).map_err(|other| {
+    let response = match query_node(&Http::at(node), route, params) {
         // An older node rejects `--group` and `--cluster` for lack of a topic.
-        let is_older = failure.kind() == Kind::Error && params.iter().all(|(name, _)| *name != "topic");
-        if is_older { failure } else { other }
-    })?;
+        Err(_) if without_node.is_ok() => return without_node,
+        response => response?,
+    };
     NOTE.call_once(|| {
         errln!("note: no bootstrap server handled the query; the node at http://{node} responded");
     });
-    Ok((response, None))
+    Ok(Reply::Answered(response, None))
 }
 
 fn query_node(http: &Http, route: &str, params: &[(&str, String)]) -> Outcome<Value> {

@@ -118,6 +118,9 @@ impl Answer {
                 page.line(&format!("{}. {}", worst.summary, worst.seen));
                 page.line(&worst.effect);
                 fix(worst).for_each(|line| page.line(&line));
+                if self.cause == "not_checked" {
+                    page.line(&self.text);
+                }
             }
             None => self.write_verdict(page),
         }

@@ -57,7 +57,7 @@ macro_rules! catalog {
 }
 
 catalog! {
-    AddressUnreachable = "address_unreachable" in Connect {
+    AddressUnreachable = "address_unreachable" in Connect for Cause::AddressUnreachable {
         summary: "An advertised address cannot be reached from here",
         effect: "Clients here can bootstrap, but then time out on that broker's partitions and groups.",
         fix: "Set advertised.listeners to a host and port that your clients reach, such as the published \
@@ -65,7 +65,7 @@ catalog! {
         zh: "从本机无法连接 broker 公布的地址",
         zh_fix: "把 advertised.listeners 设为客户端能访问的主机和端口，例如容器发布的端口。位于其他网络的客户端需要单独的监听器。",
     }
-    AddressShared = "address_shared" in Connect {
+    AddressShared = "address_shared" in Connect for Cause::AddressShared {
         summary: "An advertised address leads to another broker",
         effect: "Requests reach the wrong broker, which refuses them with NOT_LEADER_OR_FOLLOWER or \
                  NOT_COORDINATOR.",

@@ -25,6 +25,8 @@ const MARGIN_PERCENT: u64 = 20;
 const MIN_ISR_WITHOUT_STRAGGLERS: usize = 2;
 /// Allows for the other followers to get the write, and for the controller to commit the ISR without a straggler.
 const ISR_CHANGE_MS: u64 = 100;
+/// The default of `broker.heartbeat.interval.ms`.
+const HEARTBEAT_MS: u64 = 2000;
 /// Any busy cluster delays a write by less than this now and then.
 const BRIEF_DELAY_MS: u64 = 1000;
 
@@ -107,8 +109,16 @@ impl ClusterView<'_> {
             _ => worst?.cause,
         };
         let waits = disk_ms.saturating_add(lagging.iter().map(delay_ms).max().unwrap_or(0));
-        let failure = self.blocked(leader, &leaving, cause).or_else(|| self.too_late(waits, &leaving, cause));
-        if let Some((cause, why)) = failure {
+        let blocked = self.blocked(leader, &leaving, cause);
+        if let Some(outlook) = self.uncertain_outlook(leader, &lagging, blocked.is_some()) {
+            return Some(Verdict {
+                cause,
+                outcome: Outcome::Unknown,
+                code: None,
+                text: format!("{text} {outlook}"),
+            });
+        }
+        if let Some((cause, why)) = blocked.or_else(|| self.too_late(waits, &leaving, cause)) {
             return Some(Verdict::times_out(cause, format!("{text} {why}")));
         }
         let how = if lagging.is_empty() {
@@ -129,6 +139,35 @@ impl ClusterView<'_> {
             Elapsed(waits)
         );
         Some(Verdict::accepted(cause, Some(waits), text))
+    }
+
+    /// A client can foresee only the fencing of a dead broker, and only to within a heartbeat. It does not know since when a
+    /// live follower has lagged, or whether that will fetch again.
+    fn uncertain_outlook(
+        &self,
+        leader: &ReplicaDiagnostics,
+        lagging: &[LaggingReplica],
+        is_blocked: bool,
+    ) -> Option<String> {
+        let client = self.client?;
+        let leaves_ms = lagging.iter().map(|it| it.leaves_ms).max()?;
+        let all_are_dead = lagging.iter().all(|it| it.cause == Cause::FollowerSilent);
+        let is_close_call = leaves_ms.abs_diff(self.query.timeout_ms) < HEARTBEAT_MS;
+        let knows_fencing = client.has_seen_controller && client.knows_settings && !is_close_call;
+        if all_are_dead && (is_blocked || knows_fencing) {
+            return None;
+        }
+
+        let mut text =
+            "Writes with acks=all wait, and fail with REQUEST_TIMED_OUT if their timeout ends first."
+                .to_owned();
+        if self.has_quorum() {
+            text += &format!(" A working controller shrinks the ISR within {}.", Elapsed(leaves_ms));
+        }
+        if self.has_quorum() && (is_blocked || leader.needed == 0) {
+            text += " Below min.insync.replicas, they then fail with NOT_ENOUGH_REPLICAS.";
+        }
+        Some(text)
     }
 
     /// The replicas that the leader gives up on before they have the write. It keeps waiting for slow ones
@@ -223,9 +262,9 @@ impl ClusterView<'_> {
     /// Returns why these members stay in the ISR, if they do.
     fn isr_frozen(&self, members: &[&LaggingReplica]) -> Option<(Cause, String)> {
         if !self.has_quorum() {
-            return Some((Cause::IsrFrozen, format!("only {}", self.quorum())));
+            return Some((Cause::IsrFrozen, self.no_quorum()));
         }
-        if self.active().is_none() {
+        if !self.has_active_controller() {
             return Some((Cause::IsrFrozen, "no controller is active".to_owned()));
         }
         // The controller removes a silent broker by itself, and the leader learns that from the metadata.

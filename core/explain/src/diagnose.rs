@@ -30,25 +30,31 @@ const CHECKS: [Check; 9] = [
 /// Predicts the outcome of a write from the state that the nodes reported.
 pub fn diagnose(query: &PartitionQuery, reports: &[NodeReport]) -> Explanation {
     let view = ClusterView::of(query, reports);
-    let verdict = view.clients_refused().or_else(|| view.frame());
-    let verdict =
-        verdict.or_else(|| view.topic_refused()).or_else(|| view.topic()).or_else(|| view.obstacle());
-    let verdict =
-        verdict.or_else(|| view.failed_writes()).or_else(|| view.throttled()).unwrap_or_else(|| view.fine());
-    Explanation {
-        cause: verdict.cause,
-        outcome: verdict.outcome,
-        code: verdict.code.map(ErrorCode::code),
-        error: verdict.code.map(ErrorCode::name),
-        text: verdict.text,
-        details: view.details(),
-        clients: clients::print(verdict.outcome, verdict.code),
-        commands: view.commands(),
-        facts: reports.iter().map(Source::of).collect(),
-    }
+    view.explain(view.verdict())
 }
 
 impl ClusterView<'_> {
+    pub(crate) fn verdict(&self) -> Verdict {
+        let verdict = self.clients_refused().or_else(|| self.frame());
+        let verdict =
+            verdict.or_else(|| self.topic_refused()).or_else(|| self.topic()).or_else(|| self.obstacle());
+        verdict.or_else(|| self.failed_writes()).or_else(|| self.throttled()).unwrap_or_else(|| self.fine())
+    }
+
+    pub(crate) fn explain(&self, verdict: Verdict) -> Explanation {
+        Explanation {
+            cause: verdict.cause,
+            outcome: verdict.outcome,
+            code: verdict.code.map(ErrorCode::code),
+            error: verdict.code.map(ErrorCode::name),
+            text: verdict.text,
+            details: self.details(),
+            clients: clients::print(verdict.outcome, verdict.code),
+            commands: self.commands(),
+            facts: self.reports.iter().map(Source::of).collect(),
+        }
+    }
+
     /// Returns the first reason why an append to the partition fails or waits.
     pub(crate) fn obstacle(&self) -> Option<Verdict> {
         CHECKS.iter().find_map(|check| check(self))
@@ -121,7 +127,7 @@ impl ClusterView<'_> {
             text += &format!(" {}", problem.text);
         }
         if !self.has_quorum() {
-            text += &format!(" Only {}: an election needs a majority.", self.quorum());
+            text += &format!(" {}", self.no_quorum_for("an election needs a majority"));
         }
         Some(Verdict {
             cause: Cause::NoLeader,
@@ -152,6 +158,8 @@ impl ClusterView<'_> {
              records from that offset on would be lost, {}.",
             if self.is_unclean_allowed(partition) {
                 "enabled, so it happens automatically"
+            } else if self.client.is_some_and(|client| !client.knows_settings) {
+                "see unclean.leader.election.enable"
             } else {
                 "unclean.leader.election.enable=false: only on demand"
             },
@@ -230,7 +238,7 @@ impl ClusterView<'_> {
                 (false, _) if self.has_quorum() => {
                     "The partition has no other replica and is unavailable until it returns.".to_owned()
                 }
-                (false, _) => format!("No other leader can be elected: only {}.", self.quorum()),
+                (false, _) => format!("No other leader can be elected: {}.", self.no_quorum()),
             };
         Some(Verdict { cause: Cause::LeaderSilent, outcome: Outcome::Unsent, code: None, text })
     }
@@ -302,20 +310,25 @@ impl ClusterView<'_> {
             .map(|follower| format!("broker {} {}", follower.id, self.out_of_sync(leader, follower).1))
             .collect();
         let s = if leader.isr.len() == 1 { "" } else { "s" };
+        let needed = match leader.configured {
+            0 => "more (min.insync.replicas)".to_owned(),
+            configured => format!("{} (min.insync.replicas={configured})", leader.needed),
+        };
+        let others = if missing.is_empty() {
+            "It has no other replica".to_owned()
+        } else {
+            format!("Out of sync: {}", missing.join("; "))
+        };
         let text = format!(
-            "{} has {} in-sync replica{s} (broker{s} {}), but acks=all needs {} (min.insync.replicas={}). \
-             Out of sync: {}.",
+            "{} has {} in-sync replica{s} (broker{s} {}), but acks=all needs {needed}. {others}.",
             self.at(),
             leader.isr.len(),
-            names(&leader.isr),
-            leader.needed,
-            leader.configured,
-            missing.join("; ")
+            names(&leader.isr)
         );
         let text = if self.has_quorum() {
             text
         } else {
-            format!("{text} Only {}: the ISR cannot expand without a majority.", self.quorum())
+            format!("{text} {}", self.no_quorum_for("the ISR cannot expand without a majority"))
         };
         Some(Verdict::refused(Cause::IsrTooSmall, ErrorCode::NotEnoughReplicas, text))
     }
@@ -382,6 +395,7 @@ impl ClusterView<'_> {
 
     fn fine(&self) -> Verdict {
         let waits = match (self.query.acks, self.leader()) {
+            (Acks::All, Some(leader)) if leader.configured == 0 => "all replicas are in sync".to_owned(),
             (Acks::All, Some(leader)) => {
                 format!("the ISR has size {} and acks=all needs {}", leader.isr.len(), leader.needed)
             }
@@ -393,8 +407,8 @@ impl ClusterView<'_> {
             self.replica_problems().iter().fold(text, |text, problem| format!("{text} {}", problem.text))
         } else {
             format!(
-                "{text} However, only {}: if a replica fails, it cannot be removed from the ISR.",
-                self.quorum()
+                "{text} However, {}: if a replica fails, it cannot be removed from the ISR.",
+                self.no_quorum()
             )
         };
         Verdict::accepted(Cause::Nothing, None, text)

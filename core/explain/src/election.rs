@@ -61,6 +61,9 @@ impl ClusterView<'_> {
     /// Without an active controller, a broker that responds is assumed to be unfenced once there is one.
     fn is_active(&self, id: BrokerId) -> bool {
         let broker = self.brokers.get(&id);
+        if self.client.is_some() {
+            return broker.is_some();
+        }
         let is_unfenced = self.liveness(id).map_or(broker.is_some(), |it| !it.fenced);
         is_unfenced && !broker.is_some_and(|it| it.service.stopping)
     }

@@ -47,7 +47,24 @@ pub struct Evidence {
     /// For some committed offsets: where the next record is, past any markers and aborted records. Without one, that is
     /// the last stable offset or beyond.
     pub next_records: BTreeMap<LogPosition, i64>,
+    /// Set if all histories come from samples that the collector has taken itself.
+    pub watch: Option<Watch>,
     pub gaps: Vec<Gap>,
+}
+
+/// Histories that begin with the question. What a broker would have seen lasting for minutes shows only for this long.
+#[derive(Debug, Clone, Default)]
+pub struct Watch {
+    pub ms: u64,
+    /// For how much of that time each group has been in its present rebalance.
+    pub rebalancing_ms: BTreeMap<String, u64>,
+    /// The age of the next record at some committed offsets, by its timestamp.
+    pub record_ages: BTreeMap<LogPosition, u64>,
+}
+
+impl Watch {
+    /// Two of a consumer's default commit intervals, and more than a broker's session.
+    pub const DEFAULT_MS: u64 = 10_000;
 }
 
 /// The diagnosis of the subject itself.
@@ -91,10 +108,13 @@ pub struct PartitionEvidence {
     pub leader: Option<BrokerId>,
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
+    pub elr: Vec<BrokerId>,
     /// The replicas that a reassignment adds.
     pub adding: Vec<BrokerId>,
     /// `None` if the leader has not reported it.
     pub log: Option<LogEvidence>,
+    /// Whether a new leader refuses to give its high watermark, and cannot raise it because the ISR is too small.
+    pub is_end_unavailable: bool,
     /// The coordinators' view of the transaction that holds it back, for the few that have waited longest.
     pub stability: Option<Stability>,
 }
@@ -111,14 +131,18 @@ pub struct AdvertisedAddress {
     pub failure: Option<AddressFailure>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressFailure {
+    #[error("{0}")]
     Unreachable(String),
     /// Another broker or cluster responds.
+    #[error("another broker responds there")]
     OtherBroker,
     /// TLS or the login fails.
+    #[error("{0}")]
     Rejected(String),
     /// The broker responds, but not at this IP address of its host name.
+    #[error("nothing listens at {0}")]
     Partial(std::net::IpAddr),
 }
 
@@ -193,6 +217,10 @@ pub enum EvidenceKind {
     Logs,
     Transactions,
     Groups,
+    /// What has happened before the question: ISR changes, and the rebalances, refusals and expiries of groups.
+    History,
+    /// The segments of the logs, and how far they are compacted.
+    Segments,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -230,9 +258,9 @@ impl Evidence {
     /// What follows from the number of a topic's partitions, for faults that stay inside a producer.
     pub fn describe_partitions(&self, topic: &str) -> Option<String> {
         Some(match self.topics.get(topic)?.partition_count {
-            0 | 1 => format!(
-                "{topic} has only partition 0. A producer that names another waits for it, and times out."
-            ),
+            0 | 1 => {
+                format!("{topic} has only partition 0. A write that names another fails in the producer.")
+            }
             count => format!(
                 "{topic} has partitions 0 to {}. Records keep their order only within one, so related records need \
                  the same key and the same partitioner (librdkafka matches Java with partitioner=murmur2_random).",

@@ -93,6 +93,10 @@ pub enum Cause {
     DuplicateNode,
     /// A node that matters has not answered in time, but is not known to be down.
     NotChecked,
+    /// This machine cannot use the address that the leader advertises.
+    AddressUnreachable,
+    /// Another broker responds at that address.
+    AddressShared,
 }
 
 /// The predicted outcome of a write.

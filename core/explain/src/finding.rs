@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::Code;
 use crate::evidence::{EvidenceKind, Partition};
+use crate::explanation::Cause;
 
 /// A step on a record's way. The nodes come first, because every step needs them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -101,6 +102,12 @@ pub struct Findings {
     /// The steps whose rules had all their evidence.
     pub checked: Vec<Stage>,
     pub not_checked: Vec<NotChecked>,
+}
+
+impl Finding {
+    pub(crate) fn has_cause(&self, cause: Cause) -> bool {
+        Code::of(cause).is_some_and(|code| code.entry().code == self.code)
+    }
 }
 
 impl Findings {

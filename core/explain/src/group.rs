@@ -71,8 +71,15 @@ pub fn diagnose_group(
     coordinators: &[CoordinatorDiagnostics],
     reports: &[NodeReport],
 ) -> Diagnosis {
-    let query = offsets_query(coordinators);
-    let view = ClusterView::of(&query, reports);
+    group_diagnosis(id, coordinators, &ClusterView::of(&offsets_query(coordinators), reports))
+}
+
+/// `view` is that of the group's partition.
+pub(crate) fn group_diagnosis(
+    id: &str,
+    coordinators: &[CoordinatorDiagnostics],
+    view: &ClusterView<'_>,
+) -> Diagnosis {
     let coordinator = coordinators
         .iter()
         .find(|diagnostics| view.partition.is_none_or(|it| it.leader == Some(diagnostics.broker)));
@@ -83,12 +90,12 @@ pub fn diagnose_group(
         {
             (Cause::LeaderDiskSlow, "has a coordinator that waits for its disk.".to_owned())
         }
-        Some(diagnostics) => coordinator_state(diagnostics, &view),
+        Some(diagnostics) => coordinator_state(diagnostics, view),
         None => (Cause::BrokerSilent, "has no coordinator that responds.".to_owned()),
     };
     let at = view.at();
     let (cause, text) = match view.obstacle() {
-        Some(verdict) if !matches!(verdict.outcome, Outcome::Accepted { .. }) => (
+        Some(verdict) if !matches!(verdict.outcome, Outcome::Accepted { .. } | Outcome::Unknown) => (
             verdict.cause,
             format!(
                 "cannot commit offsets or complete a rebalance, because its coordinator cannot write to \
@@ -113,7 +120,7 @@ pub fn diagnose_group(
         cause,
         text: format!("Group {} {text}", id.escape_debug()),
         details: coordinator.into_iter().flat_map(details).chain(view.details()).collect(),
-        facts: reports.iter().map(Source::of).collect(),
+        facts: view.reports.iter().map(Source::of).collect(),
     }
 }
 
@@ -175,9 +182,19 @@ pub(crate) fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
             Err(_) => id.escape_debug().to_string(),
         };
         let members: Vec<String> = waits().filter_map(|wait| wait.member_id.as_ref()).map(describe).collect();
-        let who = if members.is_empty() { String::new() } else { some_names(&members) + " " };
+        let who = match (kind, &members[..]) {
+            // DescribeGroups does not tell which members have joined.
+            (WaitKind::Join, []) => {
+                format!("one of {} ", some_names(&Vec::from_iter(group.members.iter().map(member))))
+            }
+            (_, []) => String::new(),
+            _ => some_names(&members) + " ",
+        };
         let rebalancing = if group.state == GroupState::Stable { "" } else { "is rebalancing and " };
-        let mut text = format!("{rebalancing}is waiting for {who}{what}. At most {} remain.", Elapsed(limit));
+        let mut text = format!("{rebalancing}is waiting for {who}{what}.");
+        if limit > 0 {
+            text += &format!(" At most {} remain.", Elapsed(limit));
+        }
 
         let is_awaited =
             |it: &&MemberStatus| waits().any(|wait| wait.member_id.as_ref() == Some(&it.member_id));
@@ -256,9 +273,10 @@ pub(crate) fn change(rebalance: &Rebalance, now: WallMs) -> String {
 
 fn details(diagnostics: &CoordinatorDiagnostics) -> Vec<String> {
     let Some(group) = &diagnostics.status.group else { return Vec::new() };
+    let generation = if group.epoch < 0 { String::new() } else { format!(" Generation: {}.", group.epoch) };
     let mut details = vec![format!(
-        "Coordinator: broker {}. Protocol: {}. State: {}. Generation: {}.",
-        diagnostics.broker, group.group_type, group.state, group.epoch
+        "Coordinator: broker {}. Protocol: {}. State: {}.{generation}",
+        diagnostics.broker, group.group_type, group.state
     )];
     if let CoordinatorState::Active { uncommitted_records: records @ 1.., stalled_ms, .. } =
         diagnostics.status.state

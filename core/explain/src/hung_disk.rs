@@ -30,7 +30,7 @@ impl ClusterView<'_> {
             "The controller elects another in-sync replica once one has completed a probe write, and has had no \
              slow disk operation for a minute.".to_owned()
         } else {
-            format!("No other leader can be elected: only {}.", self.quorum())
+            format!("No other leader can be elected: {}.", self.no_quorum())
         };
 
         // It was replaced, and then elected again before its disk returned.

@@ -51,6 +51,9 @@ impl ClusterView<'_> {
         leader: &ReplicaDiagnostics,
         member: &FollowerDiagnostics,
     ) -> Option<LaggingReplica> {
+        if self.client.is_some() {
+            return self.lagging_by_offsets(leader, member);
+        }
         let fetching = self.replica_of(member.id).and_then(|replica| replica.fetching.as_ref());
         let stream = member.stream.filter(|it| it.open);
         let append = fetching.map_or(0, |it| it.append_ms);
@@ -99,6 +102,53 @@ impl ClusterView<'_> {
         })
     }
 
+    /// A client sees no fetch stream, but only whether the follower is down or has lacked a record for a while.
+    fn lagging_by_offsets(
+        &self,
+        leader: &ReplicaDiagnostics,
+        member: &FollowerDiagnostics,
+    ) -> Option<LaggingReplica> {
+        let session = self.liveness(member.id);
+        let (cause, why) = match (session, member.caught_up_ms_ago) {
+            (Some(_), _) => (Cause::FollowerSilent, "is not responding".to_owned()),
+            (None, Some(ms)) => (
+                Cause::FollowerSlow,
+                format!("has lagged for at least {}, {}", Elapsed(ms), behind(member, leader)),
+            ),
+            (None, None) => return None,
+        };
+        let removed_ms = removal_ms(leader, member.caught_up_ms_ago.unwrap_or(0));
+        let leaves_ms = session.and_then(|it| it.session_left_ms).map_or(removed_ms, |ms| ms.min(removed_ms));
+        Some(LaggingReplica { id: member.id, cause, why, is_member: true, acknowledges_ms: None, leaves_ms })
+    }
+
+    /// Like [`Self::out_of_sync`], from what a client sees.
+    fn out_of_sync_by_offsets(
+        &self,
+        leader: &ReplicaDiagnostics,
+        follower: &FollowerDiagnostics,
+    ) -> (Cause, String) {
+        if let Some(session) = self.liveness(follower.id) {
+            return (
+                Cause::FollowerSilent,
+                if session.fenced { "is offline" } else { "is not responding" }.to_owned(),
+            );
+        }
+        let throttle =
+            follower.throttle.as_ref().map_or_else(String::new, |it| format!(" under the throttle {it}"));
+        let why = match follower.trend {
+            _ if follower.log_end.is_none() => {
+                return (Cause::ReplicaOutOfSync, "has not given its log end".to_owned());
+            }
+            _ if let Some(growth) = follower.describe_growing_lag() => growth,
+            Some(trend) if trend.to < trend.from => {
+                format!("is catching up{throttle}, {}", behind(follower, leader))
+            }
+            _ => format!("is {}{throttle}", behind(follower, leader)),
+        };
+        (Cause::FollowerSlow, why)
+    }
+
     /// Finds the causes that the fetch stream does not show, because all partitions share it.
     fn unable_to_fetch(&self, broker: BrokerId) -> Option<(Cause, String)> {
         if !self.brokers.contains_key(&broker) {
@@ -140,6 +190,9 @@ impl ClusterView<'_> {
     }
 
     pub(crate) fn silent(&self, broker: BrokerId) -> String {
+        if self.client.is_some() && self.liveness(broker).is_some_and(|it| it.fenced) {
+            return "is offline: it has stopped, or has lost contact with the controller".to_owned();
+        }
         let last_contact = self.liveness(broker).and_then(|liveness| liveness.heard_ms_ago);
         let last_contact =
             last_contact.map_or_else(String::new, |ms| format!(" (last heartbeat {} ago)", Elapsed(ms)));
@@ -152,6 +205,9 @@ impl ClusterView<'_> {
         leader: &ReplicaDiagnostics,
         follower: &FollowerDiagnostics,
     ) -> (Cause, String) {
+        if self.client.is_some() {
+            return self.out_of_sync_by_offsets(leader, follower);
+        }
         let id = follower.id;
         let is_fenced = self.liveness(id).is_some_and(|liveness| liveness.fenced);
         if let Some(ms) = follower.held_for_ms
@@ -260,13 +316,8 @@ fn is_progressing(stream: StreamDiagnostics) -> bool {
     stream.open && (stream.turn_ms < STOPPED_MS || stream.turn_ms > stream.asked_ms_ago)
 }
 
-/// Determines why a running follower lags, from the state at both ends of its fetch stream.
-fn why(
-    member: &FollowerDiagnostics,
-    leader: &ReplicaDiagnostics,
-    fetching: Option<&Fetching>,
-) -> (Cause, String) {
-    let behind = match (leader.log_end, member.log_end) {
+fn behind(member: &FollowerDiagnostics, leader: &ReplicaDiagnostics) -> String {
+    match (leader.log_end, member.log_end) {
         (Some(leader), Some(own)) => match (leader.0 - own.0).max(0) {
             1 => "1 record behind".to_owned(),
             records if member.fetches_behind > 1 => {
@@ -275,7 +326,16 @@ fn why(
             records => format!("{records} records behind"),
         },
         _ => "with an unknown log end".to_owned(),
-    };
+    }
+}
+
+/// Determines why a running follower lags, from the state at both ends of its fetch stream.
+fn why(
+    member: &FollowerDiagnostics,
+    leader: &ReplicaDiagnostics,
+    fetching: Option<&Fetching>,
+) -> (Cause, String) {
+    let behind = behind(member, leader);
     let Some(fetching) = fetching else {
         return (Cause::FollowerSlow, format!("is not fetching, {behind}"));
     };

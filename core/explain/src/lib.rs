@@ -9,6 +9,8 @@
 //!
 //! That verdict is one piece of the [`Evidence`] about a topic, a group or the cluster. [`evaluate`] runs the rules of
 //! every step of a record's way on it, from connecting to being deleted, and returns [`Findings`].
+//!
+//! For a cluster whose nodes report nothing, [`observed`] derives both from what a client can see.
 
 mod addresses;
 mod catalog;
@@ -28,11 +30,13 @@ mod hung_disk;
 mod lagging;
 mod log_evidence;
 mod log_history;
+pub mod observed;
 mod problems;
 mod query;
 mod refused_nodes;
 mod refused_topics;
 mod report;
+mod response;
 mod risks;
 mod rules;
 mod silence;
@@ -55,14 +59,14 @@ pub use diagnose::diagnose;
 pub use election::Election;
 pub use evidence::{
     AddressFailure, AdvertisedAddress, ClientEvidence, ClientRefusal, Evidence, EvidenceKind, Gap,
-    LogPosition, PartitionEvidence, Reading, RefusedClient, Subject, SubjectVerdict, TopicEvidence,
+    LogPosition, PartitionEvidence, Reading, RefusedClient, Subject, SubjectVerdict, TopicEvidence, Watch,
 };
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
 pub use finding::{Finding, Findings, NotChecked, Severity, Stage, Translation};
 pub use group::{CoordinatorDiagnostics, diagnose_group, offsets_query};
 pub use health::{ClusterHealth, PartitionHealth, Unhealthy, diagnose_health};
 pub use log_evidence::{
-    CleanupSettings, CompactionSettings, IsrDepartures, LagTrend, LogEvidence, OffsetSample,
+    CleanupSettings, CompactionSettings, IsrDepartures, LagTrend, LogEvidence, OffsetSample, RecordAges,
     ReplicationThrottle, Segments,
 };
 pub use log_history::{LogHistory, LogOffsets};
@@ -74,6 +78,7 @@ pub use report::{
     PartitionDiagnostics, QuorumDiagnostics, Recent, RefusalReason, RefusedNode, ReplicaDiagnostics, Role,
     ServiceDiagnostics, StopLease, StreamDiagnostics, StreamPace,
 };
+pub use response::Response;
 pub use risks::{quorum_risk, setting_risk};
 pub use rules::{evaluate, positions_to_read};
 pub use silence::is_silence_confirmed;

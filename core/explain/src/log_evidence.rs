@@ -9,7 +9,7 @@ use crate::report::FollowerDiagnostics;
 #[serde(default)]
 pub struct LogEvidence {
     pub partition: i32,
-    /// `min.insync.replicas`, limited to the number of replicas.
+    /// `min.insync.replicas`, limited to the number of replicas. 0 if it is unknown.
     pub min_isr: usize,
     pub log_start: i64,
     pub last_stable: i64,
@@ -32,6 +32,16 @@ pub struct LogEvidence {
     /// Set if the query is about its topic, or the oldest segment has a timestamp in the future.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub segments: Option<Segments>,
+    /// What a client can learn instead.
+    #[serde(skip)]
+    pub ages: Option<RecordAges>,
+}
+
+/// The age of a log's first record, and of its largest timestamp. Both can be negative.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RecordAges {
+    pub first_ms: Option<i64>,
+    pub latest_ms: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,9 +88,17 @@ pub struct ReplicationThrottle {
     pub bytes_per_second: i64,
 }
 
+impl ReplicationThrottle {
+    /// The rate of a broker that shows only that one is set.
+    pub(crate) const HIDDEN_RATE: i64 = -1;
+}
+
 impl std::fmt::Display for ReplicationThrottle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}={} on broker {}", self.key, self.bytes_per_second, self.broker)
+        match self.bytes_per_second {
+            Self::HIDDEN_RATE => write!(f, "{} on broker {}", self.key, self.broker),
+            rate => write!(f, "{}={rate} on broker {}", self.key, self.broker),
+        }
     }
 }
 
@@ -123,6 +141,7 @@ pub struct CleanupSettings {
     pub deletes: bool,
     pub retention_ms: Option<i64>,
     pub retention_bytes: Option<u64>,
+    /// 0 if it is unknown.
     pub retention_check_interval_ms: u64,
     pub segment_ms: i64,
     pub segment_bytes: u64,

@@ -85,7 +85,7 @@ pub(crate) fn on_broker(broker: BrokerId, cause: Cause, text: String) -> Problem
 }
 
 impl ClusterView<'_> {
-    fn problems(&self) -> Vec<Problem> {
+    pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = self.refusal_problems();
         problems.extend(self.address_problems());
         problems.extend(self.quorum_problem().into_iter().chain(self.replica_problems()));
@@ -105,15 +105,15 @@ impl ClusterView<'_> {
     }
 
     pub(crate) fn quorum_problem(&self) -> Option<Problem> {
-        let state = match (self.has_quorum(), self.active()) {
-            (true, Some(_)) => return None,
-            (true, None) => "has no active controller, although",
-            (false, _) => "has no majority: only",
+        let state = match (self.has_quorum(), self.has_active_controller()) {
+            (true, true) => return None,
+            (true, false) => format!("has no active controller, although {}", self.quorum()),
+            (false, _) if self.client.is_some() => {
+                format!("has no majority, or the brokers cannot reach it: {}", self.no_quorum())
+            }
+            (false, _) => format!("has no majority: {}", self.no_quorum()),
         };
-        let text = format!(
-            "The controller quorum {state} {}. Topics, configs, leaders and ISRs cannot change.",
-            self.quorum()
-        );
+        let text = format!("The controller quorum {state}. Topics, configs, leaders and ISRs cannot change.");
         Some(Problem { cause: Cause::NoQuorum, node: None, text })
     }
 

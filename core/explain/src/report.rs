@@ -225,7 +225,7 @@ pub struct ReplicaDiagnostics {
     pub isr: Vec<BrokerId>,
     /// On a leader: how many members a write with acks=all needs.
     pub needed: usize,
-    /// `min.insync.replicas` as configured.
+    /// `min.insync.replicas` as configured, or 0 if it is unknown.
     pub configured: usize,
     /// On a leader: an ISR change that the controllers have not decided.
     pub isr_change: Option<IsrChange>,

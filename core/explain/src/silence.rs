@@ -10,7 +10,7 @@ use crate::report::{Node, NodeReport};
 use crate::view::ClusterView;
 
 /// A broker's heartbeat is overdue after half of its session, or after this time: more than two default intervals.
-const MAX_OVERDUE_MS: u64 = 4500;
+pub(crate) const MAX_OVERDUE_MS: u64 = 4500;
 
 /// Whether the nodes that have responded confirm the silence of `node`.
 pub fn is_silence_confirmed(node: &Node, reports: &[NodeReport]) -> bool {

@@ -6,6 +6,7 @@
 use minikafka_model::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use serde::{Deserialize, Serialize};
 
+use crate::log_history::LogOffsets;
 use crate::time::Elapsed;
 
 /// The brokers report at different moments, so a transaction that wrote this recently may just have ended.
@@ -71,6 +72,8 @@ pub enum TransactionStatus {
     CoordinatorUnavailable,
     /// An operator, because no coordinator knows it.
     Hanging,
+    /// No coordinator has shown it, but one may have hidden it or not have answered.
+    NotChecked,
 }
 
 /// The transaction that holds back a last stable offset.
@@ -110,15 +113,58 @@ pub fn diagnose_stability(
     let leader = diagnostics.iter().filter_map(|it| it.leader).max_by_key(|it| it.leader_epoch)?;
     let StableOffsetDiagnostics { high_watermark, last_stable_offset, oldest, .. } = leader;
     let transaction = oldest.map(|logged| find_coordinator(logged, diagnostics));
-    let reason = match &transaction {
-        None => "the high watermark: no transaction holds back read_committed consumers.".to_owned(),
-        Some(it) => format!(
-            "below the high watermark {high_watermark}. read_committed consumers wait there for {}",
-            describe(it, topic, partition)
-        ),
-    };
-    let text = format!("The last stable offset of {topic}-{partition} is {last_stable_offset}, {reason}");
-    Some(Stability { last_stable_offset, high_watermark, transaction, text })
+    Some(Stability::new(topic, partition, last_stable_offset, high_watermark, transaction))
+}
+
+impl Stability {
+    fn new(
+        topic: &str,
+        partition: i32,
+        last_stable_offset: Offset,
+        high_watermark: Offset,
+        transaction: Option<BlockingTransaction>,
+    ) -> Stability {
+        let reason = match &transaction {
+            None => "the high watermark: no transaction holds back read_committed consumers.".to_owned(),
+            Some(it) => format!(
+                "below the high watermark {high_watermark}. read_committed consumers wait there for {}",
+                describe(it, topic, partition)
+            ),
+        };
+        let text = format!("The last stable offset of {topic}-{partition} is {last_stable_offset}, {reason}");
+        Stability { last_stable_offset, high_watermark, transaction, text }
+    }
+
+    /// For a transaction that the leader had before and after the coordinators were asked, so that it has not just ended.
+    /// `is_complete` says that none of them can have left it out.
+    pub fn observed(
+        topic: &str,
+        partition: i32,
+        offsets: LogOffsets,
+        logged: LoggedTransaction,
+        known: Option<(BrokerId, CoordinatedTransaction)>,
+        is_complete: bool,
+    ) -> Stability {
+        let (coordinator, known) = known.unzip();
+        let times_out_in_ms = known.as_ref().and_then(|it| it.times_out_in_ms);
+        let status = match known {
+            Some(_) if times_out_in_ms.is_some() => TransactionStatus::Open,
+            Some(_) => TransactionStatus::Ending,
+            None if is_complete => TransactionStatus::Hanging,
+            None => TransactionStatus::NotChecked,
+        };
+
+        let transactional_id = known.map(|it| it.transactional_id);
+        let transaction =
+            BlockingTransaction { status, logged, transactional_id, coordinator, times_out_in_ms };
+        Stability::new(
+            topic,
+            partition,
+            Offset(offsets.last_stable),
+            Offset(offsets.high_watermark),
+            Some(transaction),
+        )
+    }
 }
 
 fn find_coordinator(
@@ -170,6 +216,7 @@ fn describe(it: &BlockingTransaction, topic: &str, partition: i32) -> String {
         TransactionStatus::CoordinatorUnavailable => {
             "Its coordinator has not reported it, and may be down or loading.".to_owned()
         }
+        TransactionStatus::NotChecked => "Whether it is open or hangs was not checked.".to_owned(),
         TransactionStatus::Hanging => format!(
             "No coordinator knows it, so it does not time out. If that persists, run `kafka-transactions.sh \
              --bootstrap-server HOST:PORT abort --topic {topic} --partition {partition} --start-offset \

@@ -2,6 +2,13 @@
 
 use std::fmt;
 
+use minikafka_model::Mono;
+
+/// 0 if `from` is the later one.
+pub(crate) fn ms_between(from: Mono, to: Mono) -> u64 {
+    to.since(from).as_millis() as u64
+}
+
 /// A time in milliseconds, which is shown in the unit that a person would choose.
 #[derive(Debug, Clone, Copy)]
 pub struct Elapsed(pub u64);

@@ -10,6 +10,7 @@ use crate::report::{
     BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, IsrChange, Node, NodeReport,
     PartitionDiagnostics, QuorumDiagnostics, ReplicaDiagnostics, Role,
 };
+use crate::time::Elapsed;
 
 /// An append that takes this many milliseconds or more indicates a slow disk.
 pub const SLOW_APPEND_MS: u64 = 100;
@@ -27,6 +28,20 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) responding_voters: usize,
     /// The partition according to the newest metadata.
     pub(crate) partition: Option<&'a PartitionDiagnostics>,
+    /// Set if the reports were derived from what a client sees. They then lack the controllers and the fetch streams.
+    pub(crate) client: Option<&'a ClientView>,
+}
+
+/// What a client knows in place of the controllers' reports.
+pub(crate) struct ClientView {
+    /// Set if no controller has answered for so long that none can be active.
+    pub(crate) controller_silence_ms: Option<u64>,
+    /// Without this and without that silence, a quorum is only assumed.
+    pub(crate) has_seen_controller: bool,
+    /// Whether the topic's settings could be read.
+    pub(crate) knows_settings: bool,
+    /// The brokers that are down.
+    pub(crate) down: Vec<BrokerLiveness>,
 }
 
 /// Formats a list as `1, 2 and 3`, or `none` if it is empty.
@@ -81,12 +96,39 @@ impl<'a> ClusterView<'a> {
                 .count(),
             brokers,
             controllers,
+            client: None,
         }
+    }
+
+    pub(crate) fn seen_by(self, client: &'a ClientView) -> ClusterView<'a> {
+        ClusterView { client: Some(client), ..self }
     }
 
     /// Whether a majority of the voters responded, so that metadata changes can commit.
     pub(crate) fn has_quorum(&self) -> bool {
-        self.responding_voters * 2 > self.voters
+        match self.client {
+            Some(client) => client.controller_silence_ms.is_none(),
+            None => self.responding_voters * 2 > self.voters,
+        }
+    }
+
+    pub(crate) fn has_active_controller(&self) -> bool {
+        self.client.map_or(self.active().is_some(), |client| client.controller_silence_ms.is_none())
+    }
+
+    /// The clause that says why there is no quorum.
+    pub(crate) fn no_quorum(&self) -> String {
+        match self.client.and_then(|client| client.controller_silence_ms) {
+            Some(ms) => format!("no controller has answered for {}", Elapsed(ms)),
+            None => format!("only {}", self.quorum()),
+        }
+    }
+
+    /// A sentence about something that cannot happen without a quorum.
+    pub(crate) fn no_quorum_for(&self, consequence: &str) -> String {
+        let mut sentence = format!("{}: {consequence}.", self.no_quorum());
+        sentence[..1].make_ascii_uppercase();
+        sentence
     }
 
     pub(crate) fn quorum(&self) -> String {
@@ -98,7 +140,11 @@ impl<'a> ClusterView<'a> {
     }
 
     pub(crate) fn liveness(&self, broker: BrokerId) -> Option<&'a BrokerLiveness> {
-        self.active()?.brokers.iter().find(|it| it.id == broker)
+        let brokers = match self.client {
+            Some(client) => &client.down,
+            None => &self.active()?.brokers,
+        };
+        brokers.iter().find(|it| it.id == broker)
     }
 
     pub(crate) fn leading(&self) -> Option<(&'a BrokerDiagnostics, &'a ReplicaDiagnostics)> {

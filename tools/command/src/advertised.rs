@@ -23,7 +23,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first version that can forbid the creation of topics. It has the cluster id too.
 const METADATA_VERSION: i16 = 4;
 /// The first version in which a client says which broker it expects.
-const API_VERSIONS_VERSION: i16 = 5;
+pub(crate) const IDENTITY_VERSION: i16 = 5;
+pub(crate) const NO_BROKER: &str =
+    "the connection is accepted, but no broker with this security.protocol responds";
 
 impl Brokers {
     /// Returns the addresses on the listener of the bootstrap servers. It tries only the brokers that are known to run,
@@ -87,36 +89,45 @@ impl Brokers {
         broker: BrokerId,
         cluster_id: Option<String>,
     ) -> Option<Result<(), AddressFailure>> {
-        Connector::await_names(std::slice::from_ref(address), DNS_TIMEOUT).await;
-        if let Err(error) = Connector::default().connect(address, STEP_TIMEOUT).await {
-            return Some(Err(failure(error)));
+        if let Err(failure) = try_tcp(address).await {
+            return Some(Err(failure));
         }
 
         let identify = async {
             let stream = self.connector.connect(address, 2 * STEP_TIMEOUT).await.map_err(failure)?;
             let request = ApiVersionsRequest {
-                client_software_name: CLIENT.to_owned(),
-                client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
                 node_id: if cluster_id.is_some() { broker.0 } else { -1 },
                 cluster_id,
+                ..api_versions_request()
             };
-            match QueryConnection::over(stream).request(&request, API_VERSIONS_VERSION).await {
+            match QueryConnection::over(stream).request(&request, IDENTITY_VERSION).await {
                 Ok(response) if response.error_code == ErrorCode::RebootstrapRequired.code() => {
                     Err(AddressFailure::OtherBroker)
                 }
                 Ok(_) => refusing_ip(address).await.map_or(Ok(()), |ip| Err(AddressFailure::Partial(ip))),
-                Err(_) => Err(AddressFailure::Unreachable(
-                    "the connection is accepted, but no broker with this security.protocol responds"
-                        .to_owned(),
-                )),
+                Err(_) => Err(AddressFailure::Unreachable(NO_BROKER.to_owned())),
             }
         };
         timeout(STEP_TIMEOUT, identify).await.ok()
     }
 }
 
+pub(crate) fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: CLIENT.to_owned(),
+        client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
+        ..ApiVersionsRequest::default()
+    }
+}
+
+/// Connects without a handshake, which tells an unreachable address from a broker that is only late.
+pub(crate) async fn try_tcp(address: &Address) -> Result<(), AddressFailure> {
+    Connector::await_names(std::slice::from_ref(address), DNS_TIMEOUT).await;
+    Connector::default().connect(address, STEP_TIMEOUT).await.map(drop).map_err(failure)
+}
+
 /// An address of the host name that refuses connections, as `::1` of `localhost` often does.
-async fn refusing_ip(address: &Address) -> Option<IpAddr> {
+pub(crate) async fn refusing_ip(address: &Address) -> Option<IpAddr> {
     let find = async { first_refusing(lookup_host((address.host.as_str(), address.port)).await.ok()?).await };
     timeout(STEP_TIMEOUT / 10, find).await.ok()?
 }
@@ -130,7 +141,7 @@ async fn first_refusing(addresses: impl Iterator<Item = SocketAddr>) -> Option<I
     None
 }
 
-fn failure(error: Error) -> AddressFailure {
+pub(crate) fn failure(error: Error) -> AddressFailure {
     match error {
         Error::Unreachable { mut attempts } if attempts.len() == 1 => {
             AddressFailure::Unreachable(attempts.remove(0).1)

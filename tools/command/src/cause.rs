@@ -2,12 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use minikafka_explain::{Acks, Findings, PartitionQuery, Query, Stage};
 use serde::Deserialize;
 
 use crate::connect::run;
 use crate::diagnostics::{Brokers, query};
 use crate::failure::{Failure, Outcome, Report, Subject};
 use crate::flags::Connection;
+use crate::observe::{parse_query, uses_only_the_protocol};
 
 /// The timeout per broker. It is short because the user's own timeout has already passed, but lets the broker wait until
 /// a paused peer has missed a heartbeat.
@@ -102,6 +104,53 @@ pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
 }
 
 async fn find(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Report>> {
+    if !uses_only_the_protocol()? {
+        match query_nodes(brokers, subjects).await {
+            Err(failure) if failure.why_declined().is_some() => {}
+            outcome => return outcome,
+        }
+    }
+    observe(brokers, subjects).await
+}
+
+/// Looks at each subject through the standard protocol. It does not search the rest of the cluster.
+async fn observe(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Report>> {
+    let mut queries = subjects.iter().map(Subject::to_query).collect::<Outcome<Vec<_>>>()?;
+    if queries.is_empty() {
+        queries.push((Query::Health, &[]));
+    }
+
+    let mut other_problem = None;
+    for (query, partitions) in &queries {
+        let response = brokers.observe_cause(query, partitions).await?;
+        let verdict = Finding::deserialize(&response).map_err(Failure::error)?;
+        if verdict.is_problem() {
+            return Ok(Some(Report { cause: Some(verdict.cause), text: verdict.text }));
+        }
+        let findings = Findings::deserialize(&response).map_err(Failure::error)?;
+        let of_nodes = findings
+            .problems()
+            .find(|it| matches!(it.step, Stage::Nodes | Stage::Connect | Stage::Replicate));
+        other_problem = other_problem.or(of_nodes.map(|it| Report { cause: None, text: it.seen.clone() }));
+    }
+    Ok(other_problem)
+}
+
+impl Subject {
+    /// With the partitions that were read.
+    fn to_query(&self) -> Outcome<(Query, &[i32])> {
+        Ok(match self {
+            Subject::Write(params) => (parse_query(params)?, &[]),
+            Subject::Group(group) => (Query::Group(group.clone()), &[]),
+            Subject::Read { topic, partitions } => (
+                Query::Topic(PartitionQuery { acks: Acks::Leader, ..PartitionQuery::new(topic, 0) }),
+                partitions,
+            ),
+        })
+    }
+}
+
+async fn query_nodes(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Report>> {
     for subject in subjects {
         if let Some(Finding { cause, text }) = problem_of(brokers, subject).await? {
             return Ok(Some(Report { cause: Some(cause), text }));

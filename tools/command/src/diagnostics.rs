@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::client_file::ClientKind;
 use crate::connect::{builder, run};
-use crate::failure::{Failure, Kind, Outcome};
+use crate::failure::{Declined, Failure, Kind, Outcome};
 use crate::flags::{BOOTSTRAP, Connection, bare_address};
 use crate::input::read_text;
 use crate::permission::{Permission, denial_hint};
@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// For `explain`, a broker may first wait five seconds for a late peer.
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this, the next broker is queried too. A paused broker accepts connections but never responds.
-const NEXT_BROKER_DELAY: Duration = Duration::from_millis(300);
+pub(crate) const NEXT_BROKER_DELAY: Duration = Duration::from_millis(300);
 const MAX_RESPONSE_BYTES: u32 = 256 << 20;
 pub(crate) const CLIENT: &str = "minikafka-cli";
 /// The lab's client id, which request rules pass over.
@@ -132,7 +132,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
             (String::from_utf8_lossy(&response.invalid.0), ErrorCode::ClusterAuthorizationFailed);
         let hint = denial_hint(denied, &[Permission::cluster(Operation::Describe)]);
         return Err(match hint.filter(|_| text.starts_with(denied.name())) {
-            Some(hint) => Failure::usage(text).hint(hint),
+            Some(hint) => Failure::usage(text).hint(hint).declined(Declined::Denied),
             None => Failure::usage(text),
         });
     }
@@ -141,7 +141,8 @@ pub(crate) async fn query<T: DeserializeOwned>(
             "the broker at {address} does not support {route}: it is Apache Kafka, another implementation \
              or an older minikafka"
         ))
-        .hint("`minikafka topic describe` and `minikafka quorum status` work with any Kafka cluster"));
+        .hint("`minikafka explain` and `minikafka topic describe` work with any Kafka cluster")
+        .declined(Declined::Unsupported));
     }
     serde_json::from_slice(&response.json.0)
         .map_err(|error| Failure::error(format!("{address} sent a malformed {route} response: {error}")))
@@ -203,9 +204,9 @@ async fn exchange(connector: &Connector, address: &Address, frame: Frame) -> io:
     QueryConnection::open(connector, address).await?.exchange(frame).await
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for T {}
 
 /// A connection for several queries to one broker. It must be dropped after an error or a cancelled query.
 pub struct QueryConnection(Box<dyn Stream>);
@@ -237,13 +238,24 @@ impl QueryConnection {
 
     /// Sends an ordinary Kafka request, which no request rule fails or counts.
     pub(crate) async fn request<R: Request>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
-        let frame = encode_request(CORRELATION_ID, Some(EXEMPT_CLIENT), version, request)
-            .map_err(io::Error::other)?;
+        self.request_as(EXEMPT_CLIENT, request, version).await
+    }
+
+    pub(crate) async fn request_as<R: Request>(
+        &mut self,
+        client_id: &str,
+        request: &R,
+        version: i16,
+    ) -> io::Result<R::Response> {
+        let frame =
+            encode_request(CORRELATION_ID, Some(client_id), version, request).map_err(io::Error::other)?;
         decode_response::<R>(&self.round_trip(frame).await?, CORRELATION_ID, version)
             .map_err(io::Error::other)
     }
 
-    pub(crate) fn over(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> QueryConnection {
+    pub(crate) fn over(
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + Sync + 'static,
+    ) -> QueryConnection {
         QueryConnection(Box::new(stream))
     }
 

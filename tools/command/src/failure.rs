@@ -51,6 +51,15 @@ pub struct Failure {
     /// What the command worked on. Empty for the cluster as a whole.
     subjects: Vec<Subject>,
     report: Option<Box<Report>>,
+    declined: Option<Declined>,
+}
+
+/// Why a broker that responds has not answered a query. The standard protocol may still tell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Declined {
+    Unsupported,
+    /// The user may not describe the cluster.
+    Denied,
 }
 
 /// Something that the cluster can explain.
@@ -109,6 +118,7 @@ impl Failure {
             timed_out: false,
             subjects: Vec::new(),
             report: None,
+            declined: None,
         }
     }
 
@@ -182,6 +192,15 @@ impl Failure {
 
     pub(crate) fn with_report(self, report: Option<Report>) -> Failure {
         Failure { report: report.map(Box::new).or(self.report), ..self }
+    }
+
+    pub(crate) fn declined(self, reason: Declined) -> Failure {
+        Failure { declined: Some(reason), ..self }
+    }
+
+    /// Set if this is the failure of a query that a broker has declined.
+    pub fn why_declined(&self) -> Option<Declined> {
+        self.declined
     }
 
     /// Returns what failed, without the hint.

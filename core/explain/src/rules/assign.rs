@@ -7,7 +7,7 @@ use minikafka_model::group_progress::{GroupProgress, GroupRefusal, GroupRefusalK
 
 use super::{counted, severity_after};
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject};
+use crate::evidence::{Evidence, Subject, Watch};
 use crate::explanation::Cause;
 use crate::finding::{Observation, Severity};
 use crate::group::{change, member, membership, rebalance_wait};
@@ -81,7 +81,7 @@ pub(super) fn rebalances(evidence: &Evidence) -> Vec<Observation> {
     for group in &evidence.groups.groups {
         let found = [
             keeps_leaving(evidence, group).or_else(|| removed_member(group)),
-            waiting(group),
+            waiting(evidence, group),
             mixed_subscriptions(group),
         ];
         observations.extend(found.into_iter().flatten().map(|it| it.in_group(&group.id)));
@@ -90,13 +90,15 @@ pub(super) fn rebalances(evidence: &Evidence) -> Vec<Observation> {
 }
 
 /// A rebalance that is under way, or a member that will cause one.
-fn waiting(group: &GroupProgress) -> Option<Observation> {
+fn waiting(evidence: &Evidence, group: &GroupProgress) -> Option<Observation> {
     let (cause, text) = rebalance_wait(&group.status).unwrap_or_else(|| membership(&group.status));
     let running = group.status.rebalances.iter().find(|rebalance| rebalance.took_ms.is_none());
+    let watched_ms = evidence.watch.as_ref().and_then(|watch| watch.rebalancing_ms.get(&group.id));
     let severity = match cause {
         Cause::Nothing | Cause::GroupEmpty => return None,
         Cause::MemberSilent => Severity::Problem,
         _ if running.is_some_and(|it| age_ms(group, it) >= LONG_REBALANCE_MS) => Severity::Problem,
+        _ if watched_ms.is_some_and(|ms| *ms >= Watch::DEFAULT_MS) => Severity::Problem,
         _ => Severity::Note,
     };
     Some(Observation::new(severity, Code::of(cause)?, format!("{} {text}", name(&group.id))))
@@ -157,6 +159,9 @@ fn has_made_no_progress(evidence: &Evidence, group: &GroupProgress, for_ms: u64)
 /// A deployment also makes members leave and join. It does not repeat, its members do not time out, and the group
 /// consumes meanwhile. So a pattern needs one more sign than the departures themselves.
 fn keeps_leaving(evidence: &Evidence, group: &GroupProgress) -> Option<Observation> {
+    if let Some(watch) = &evidence.watch {
+        return left_while_watched(evidence, group, watch);
+    }
     let history = &group.status.rebalances;
     let last_join = history.iter().rposition(|it| it.cause == RebalanceCause::Joined)?;
     let departures = Vec::from_iter(history.iter().filter(|it| is_departure(it)));
@@ -203,6 +208,41 @@ fn keeps_leaving(evidence: &Evidence, group: &GroupProgress) -> Option<Observati
         change(last, group.now)
     );
     Some(Observation::problem(Code::MembersKeepLeaving, seen))
+}
+
+/// Samples do not show why a member has left, and a short watch sees only one round, which may be a restart.
+fn left_while_watched(evidence: &Evidence, group: &GroupProgress, watch: &Watch) -> Option<Observation> {
+    let changes = group.status.rebalances.iter();
+    let departures = Vec::from_iter(changes.clone().filter(|it| is_departure(it)));
+    let joins = Vec::from_iter(changes.filter(|it| it.cause == RebalanceCause::Joined));
+    let last = departures.last().filter(|_| !joins.is_empty())?;
+
+    // In a deployment, the new members stay.
+    let is_of_newcomer = |left: &&Rebalance| {
+        let may_be_same =
+            |id: &Option<String>| id.is_none() || left.member_id.is_none() || *id == left.member_id;
+        joins.iter().any(|join| join.at < left.at && may_be_same(&join.member_id))
+    };
+    let repeats = departures.len().min(joins.len()) >= REPEATED && departures.iter().any(is_of_newcomer);
+    let stands_still = has_made_no_progress(evidence, group, watch.ms / 2);
+    let severity = match (repeats, stands_still) {
+        (true, _) => Severity::Problem,
+        (false, true) => Severity::Note,
+        (false, false) => return None,
+    };
+
+    let seen = format!(
+        "{} has lost {} and gained {} in {}{}. The application may exceed max.poll.interval.ms, or restart. The last \
+         departure was {}{}",
+        name(&group.id),
+        counted(departures.len(), "member"),
+        joins.len(),
+        Elapsed(watch.ms),
+        if stands_still { ", and its offsets stand still" } else { "" },
+        change(last, group.now),
+        if severity == Severity::Note { " A longer --watch shows whether this repeats." } else { "" }
+    );
+    Some(Observation::new(severity, Code::MembersKeepLeaving, seen))
 }
 
 /// A single departure, if it is known to be for a slow poll.

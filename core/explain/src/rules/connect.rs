@@ -14,7 +14,7 @@ use crate::view::some_names;
 const MAX_CLIENTS: usize = 3;
 
 impl AdvertisedAddress {
-    fn host_port(&self) -> String {
+    pub(crate) fn host_port(&self) -> String {
         let host = self.host.escape_debug();
         if self.host.contains(':') {
             format!("[{host}]:{}", self.port)

@@ -14,7 +14,7 @@ use super::assign::name;
 use super::write::dominant_partition;
 use super::{counted, others};
 use crate::catalog::Code;
-use crate::evidence::{Evidence, LogPosition, Partition, Subject};
+use crate::evidence::{Evidence, LogPosition, Partition, Subject, Watch};
 use crate::explanation::Cause;
 use crate::finding::{Observation, Severity};
 use crate::group::member;
@@ -37,6 +37,8 @@ const BACKLOG_MS: u64 = 5000;
 const BURST_SECONDS: f64 = 300.0;
 /// The shortest time over which a pace is measured.
 const MIN_PACE_MS: u64 = 5000;
+/// Samples can show commits that are five seconds apart as this close.
+const MIN_SAMPLED_PACE_MS: u64 = 4000;
 /// A record may have been readable for this much longer than the history shows.
 const SAMPLING_ERROR_MS: u64 = 2000;
 /// For this long after a group's first commit, where it has started is worth a note.
@@ -51,6 +53,7 @@ struct Cursor<'a> {
     committed: i64,
     /// The offset of the next record, if the log was read there.
     next_record: Option<i64>,
+    watch: Option<&'a Watch>,
 }
 
 fn cursors<'a>(evidence: &'a Evidence, group: &'a GroupProgress) -> impl Iterator<Item = Cursor<'a>> {
@@ -58,8 +61,14 @@ fn cursors<'a>(evidence: &'a Evidence, group: &'a GroupProgress) -> impl Iterato
         topic.positions.iter().filter_map(move |position| {
             let partition = evidence.partition(&topic.topic, position.partition)?;
             let log = partition.state.log.as_ref()?;
-            let mut cursor =
-                Cursor { partition, log, position, committed: position.committed?, next_record: None };
+            let mut cursor = Cursor {
+                partition,
+                log,
+                position,
+                committed: position.committed?,
+                next_record: None,
+                watch: evidence.watch.as_ref(),
+            };
             if cursor.lag() > 0 {
                 cursor.next_record = evidence.next_records.get(&cursor.resumes_at()).copied();
             }
@@ -92,6 +101,12 @@ impl Cursor<'_> {
     fn standstill_ms(&self, group: &GroupProgress) -> u64 {
         let moved_ms = self.position.history.map_or(u64::MAX, |history| history.moved_ms_ago);
         self.waited_ms().min(moved_ms).min(group.settled_ms)
+    }
+
+    /// The age of the next record, if the offset has stood still through a whole watch. It stands in for a longer history.
+    fn record_age_ms(&self, group: &GroupProgress) -> Option<u64> {
+        let age_ms = *self.watch?.record_ages.get(&self.resumes_at())?;
+        (self.position.history.is_none() && self.standstill_ms(group) >= Watch::DEFAULT_MS).then_some(age_ms)
     }
 
     fn has_reader(&self) -> bool {
@@ -340,7 +355,8 @@ fn one_short(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> {
         let waited_ms = cursor.waited_ms();
         let was_there =
             cursor.position.history.is_none_or(|it| waited_ms + SAMPLING_ERROR_MS >= it.moved_ms_ago);
-        cursor.lag() == 1 && was_there && waited_ms >= NOTICEABLE_STANDSTILL_MS
+        let may_be_a_marker = cursor.watch.is_some() && cursor.has_records().is_none();
+        cursor.lag() == 1 && !may_be_a_marker && was_there && waited_ms >= NOTICEABLE_STANDSTILL_MS
     };
     let lagging = Vec::from_iter(all.iter().filter(|it| it.has_records() != Some(false)));
     if !lagging.iter().all(is_one_short) {
@@ -386,11 +402,10 @@ fn without_members(evidence: &Evidence, group: &GroupProgress, all: &[Cursor<'_>
 
     let has_valid_offsets = all.iter().all(|cursor| cursor.committed <= cursor.log.log_end);
     let is_about_group = matches!(evidence.subject, Subject::Group(_)) && has_valid_offsets;
-    let seen = format!(
-        "{} has no members, and a lag of {lag} where it has offsets. They are kept for {} without members.",
-        name(&group.id),
-        Elapsed(group.offsets_retention_ms)
-    );
+    let mut seen = format!("{} has no members, and a lag of {lag} where it has offsets.", name(&group.id));
+    if group.offsets_retention_ms > 0 {
+        seen += &format!(" They are kept for {} without members.", Elapsed(group.offsets_retention_ms));
+    }
     (lag > 0 || is_about_group).then(|| Observation::note(Code::GroupEmpty, seen))
 }
 
@@ -420,6 +435,8 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
         let mut limit = stuck_after_ms(cursor.position.history);
         if busy_members.contains(&cursor.position.owner) {
             limit = limit.max(STUCK_WITHOUT_RHYTHM_MS);
+        } else if cursor.record_age_ms(group).is_some_and(|ms| ms >= limit) {
+            return true;
         }
         cursor.standstill_ms(group) >= limit && cursor.has_records() == Some(true)
     };
@@ -433,16 +450,26 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
     let count = standing.iter().filter(|cursor| is_stuck(cursor) == is_stuck(worst)).count();
 
     let mut seen = format!(
-        "{} has stood at offset {} of {} for {}, with a lag of {}. The owner is {}.",
+        "{} has stood at offset {} of {} for {}{}, with a lag of {}. The owner is {}.",
         name(&group.id),
         worst.committed,
         worst.partition,
+        if worst.watch.is_some() { "at least " } else { "" },
         Elapsed(worst.standstill_ms(group)),
         worst.lag(),
         member(group.status.members.get(worst.position.owner?)?)
     );
     if busy_members.contains(&worst.position.owner) {
         seen += " It advances in other partitions.";
+    }
+    if let Some(ms) = worst.record_age_ms(group) {
+        seen += &format!(
+            " By its timestamp, that record is {} old. A longer --watch tells this from a consumer that commits rarely.",
+            Elapsed(ms)
+        );
+    }
+    if worst.has_records().is_none() {
+        seen += " The log was not read there, so a small lag may be only transaction markers.";
     }
     seen += &others(count);
 
@@ -470,7 +497,8 @@ impl Pace {
         let window_ms = history.earlier.ms_ago.saturating_sub(history.moved_ms_ago);
         let may_include_downtime = history.earlier.ms_ago > group.settled_ms;
         let has_backlog = cursor.has_records() != Some(false) && waited_at_commit_ms >= BACKLOG_MS;
-        if !has_backlog || window_ms < MIN_PACE_MS || may_include_downtime {
+        let min_window_ms = if cursor.watch.is_some() { MIN_SAMPLED_PACE_MS } else { MIN_PACE_MS };
+        if !has_backlog || window_ms < min_window_ms || may_include_downtime {
             return None;
         }
 
@@ -481,6 +509,22 @@ impl Pace {
             arriving_per_second: per_second(arrived),
         })
     }
+}
+
+/// Names the groups that advance and have a backlog, but whose pace a watch was too short to measure.
+pub(crate) fn unmeasured_backlogs(evidence: &Evidence) -> Vec<String> {
+    let describe = |group: &GroupProgress| {
+        let all = Vec::from_iter(cursors(evidence, group));
+        let is_behind = |it: &Cursor<'_>| {
+            it.position.history.is_some()
+                && it.has_records() != Some(false)
+                && it.waited_ms() >= NOTICEABLE_STANDSTILL_MS
+        };
+        let is_unmeasured = all.iter().any(is_behind) && all.iter().all(|it| Pace::of(it, group).is_none());
+        is_unmeasured
+            .then(|| format!("group {} with a lag of {}", group.id.escape_debug(), waiting_records(&all)))
+    };
+    evidence.consumer_groups().filter_map(describe).collect()
 }
 
 /// Judges the partitions of one topic together.
@@ -495,12 +539,13 @@ fn pace(evidence: &Evidence, group: &GroupProgress, cursors: &[Cursor<'_>]) -> O
     let consumed: f64 = behind.iter().map(|(_, pace)| pace.consumed_per_second).sum();
     let arriving: f64 = behind.iter().map(|(_, pace)| pace.arriving_per_second).sum();
     let mut seen = format!(
-        "{} has a lag of {lag} in {}, {} of it in {}, where a record has waited for {}. Where it is behind, it \
+        "{} has a lag of {lag} in {}, {} of it in {}, where a record has waited for {}{}. Where it is behind, it \
          consumes {consumed:.1} records a second, and {arriving:.1} arrive.",
         name(&group.id),
         worst.partition.topic,
         worst.lag(),
         worst.partition,
+        if worst.watch.is_some() { "at least " } else { "" },
         Elapsed(worst.waited_ms())
     );
 

@@ -1,10 +1,10 @@
 //! Why are a topic's oldest records still there, and when will they go?
 
-use super::{counted, others, size};
+use super::{cleanup_settings, counted, others, size};
 use crate::catalog::Code;
 use crate::evidence::{Evidence, Partition, Subject, TopicEvidence};
 use crate::finding::Observation;
-use crate::log_evidence::{CleanupSettings, CompactionSettings, LogEvidence, Segments};
+use crate::log_evidence::{CleanupSettings, CompactionSettings, LogEvidence, RecordAges, Segments};
 use crate::time::Elapsed;
 
 /// A producer's clock may be ahead by this much without anybody noticing it in retention.
@@ -22,18 +22,20 @@ const LARGE_TOPIC_BYTES: u64 = 1_000_000;
 struct StoredLog<'a> {
     partition: Partition<'a>,
     log: &'a LogEvidence,
-    segments: &'a Segments,
+    /// `None` if only the ages of its records are known.
+    segments: Option<&'a Segments>,
     topic: &'a TopicEvidence,
     settings: &'a CleanupSettings,
 }
 
 fn stored_logs(evidence: &Evidence) -> impl Iterator<Item = StoredLog<'_>> {
-    evidence.logs().filter_map(|(partition, log)| {
+    let described = evidence.logs().filter(|(_, log)| log.segments.is_some() || log.ages.is_some());
+    described.filter_map(|(partition, log)| {
         let topic = evidence.topics.get(partition.topic)?;
         Some(StoredLog {
             partition,
             log,
-            segments: log.segments.as_ref()?,
+            segments: log.segments.as_ref(),
             topic,
             settings: topic.cleanup.as_ref()?,
         })
@@ -50,7 +52,8 @@ pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
 
     if let Some((worst, ms)) = ahead.iter().rev().max_by_key(|(_, ms)| *ms) {
         let seen = format!(
-            "The oldest segment of {} has a timestamp that is {} in the future, and retention.ms counts from then.{}",
+            "{} segment of {} has a timestamp that is {} in the future, and retention.ms counts from then.{}",
+            if worst.segments.is_some() { "The oldest" } else { "By this machine's clock, a" },
             worst.partition,
             if *ms > CENTURY_MS {
                 "probably in microseconds, and so is centuries".to_owned()
@@ -73,9 +76,19 @@ pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
     if !matches!(evidence.subject, Subject::Topic(_)) {
         return Vec::new();
     }
-    let is_oversized =
-        |it: &StoredLog<'_>| it.settings.retention_bytes.is_some_and(|limit| it.segments.bytes > limit);
-    let oldest = deleting.iter().rev().max_by_key(|it| (is_oversized(it), it.segments.first_age_ms));
+    let is_oversized = |it: &StoredLog<'_>| {
+        it.settings
+            .retention_bytes
+            .is_some_and(|limit| it.segments.map_or(it.log.bytes, |all| all.bytes) > limit)
+    };
+    if let Some(kept) =
+        stored_logs(evidence).find(|it| !it.settings.deletes && it.settings.compaction.is_none())
+    {
+        let seen =
+            format!("{} keeps all records, because its cleanup.policy is empty.", kept.partition.topic);
+        return vec![Observation::note(Code::RetentionWaits, seen).at(kept.partition, 0)];
+    }
+    let oldest = deleting.iter().rev().max_by_key(|it| (is_oversized(it), it.ages().first_ms));
     let note =
         |it: &StoredLog<'_>| Observation::note(Code::RetentionWaits, it.why_retained()).at(it.partition, 0);
     oldest.map(note).into_iter().collect()
@@ -86,13 +99,14 @@ pub(super) fn compaction(evidence: &Evidence) -> Vec<Observation> {
         return Vec::new();
     }
     let compacted = stored_logs(evidence).filter_map(|it| Some((it, it.settings.compaction.as_ref()?)));
-    let dirtiest = compacted.max_by_key(|(it, _)| it.segments.dirty_bytes + it.segments.active_bytes);
+    let dirtiest = compacted
+        .max_by_key(|(it, _)| it.segments.map_or(it.log.bytes, |all| all.dirty_bytes + all.active_bytes));
     let Some((stored, settings)) = dirtiest else {
         return Vec::new();
     };
 
     let mut seen = stored.why_not_compacted(settings);
-    if let Some(ms) = stored.segments.tombstones_left_ms {
+    if let Some(ms) = stored.segments.and_then(|it| it.tombstones_left_ms) {
         seen += &format!(
             " Tombstones stay for another {} (delete.retention.ms={}).",
             elapsed(ms),
@@ -148,20 +162,30 @@ pub(super) fn sizes(evidence: &Evidence) -> Vec<Observation> {
 }
 
 impl StoredLog<'_> {
+    /// Those of the oldest segment, or else of the whole log.
+    fn ages(&self) -> RecordAges {
+        match self.segments {
+            Some(segments) => {
+                RecordAges { first_ms: segments.first_age_ms, latest_ms: segments.latest_age_ms }
+            }
+            None => self.log.ages.unwrap_or_default(),
+        }
+    }
+
     /// How far the oldest segment's timestamp is ahead, if that delays its deletion noticeably.
     fn blocking_future_ms(&self) -> Option<i64> {
-        let ahead_ms = self.segments.latest_age_ms?.saturating_neg();
+        let ahead_ms = self.ages().latest_ms?.saturating_neg();
         (ahead_ms > self.settings.retention_ms?.clamp(CLOCK_SKEW_MS, HOUR_MS)).then_some(ahead_ms)
     }
 
     fn is_expired_by_decades(&self) -> bool {
-        let ages = self.segments.latest_age_ms.zip(self.settings.retention_ms);
+        let ages = self.ages().latest_ms.zip(self.settings.retention_ms);
         ages.is_some_and(|(age_ms, retention_ms)| age_ms > retention_ms.max(HALF_CENTURY_MS))
     }
 
-    fn when_active_closes(&self) -> String {
+    fn when_active_closes(&self, segments: &Segments) -> String {
         let CleanupSettings { segment_ms, segment_bytes, .. } = self.settings;
-        let left_ms = segment_ms.saturating_sub(self.segments.active_age_ms);
+        let left_ms = segment_ms.saturating_sub(segments.active_age_ms);
         let by_time = if left_ms > 0 {
             format!("the first write after {}", elapsed(left_ms))
         } else {
@@ -172,6 +196,10 @@ impl StoredLog<'_> {
 
     fn why_retained(&self) -> String {
         let StoredLog { partition, log, segments, topic, settings } = *self;
+        let Some(segments) = segments else {
+            return cleanup_settings::why_retained(partition, log, settings);
+        };
+
         let next_check = format!("log.retention.check.interval.ms={}", settings.retention_check_interval_ms);
         let excess = settings.retention_bytes.map_or(0, |limit| segments.bytes.saturating_sub(limit));
         let left_ms =
@@ -216,14 +244,25 @@ impl StoredLog<'_> {
             );
         }
         if segments.count == 1 && (overdue_ms.is_some() || excess > 0) {
-            text +=
-                &format!(" It is the active segment, so each write renews it. {}", self.when_active_closes());
+            text += &format!(
+                " It is the active segment, so each write renews it. {}",
+                self.when_active_closes(segments)
+            );
         }
         text
     }
 
     fn why_not_compacted(&self, settings: &CompactionSettings) -> String {
         let StoredLog { partition, log, segments, .. } = *self;
+        if !settings.is_enabled {
+            return format!(
+                "{partition} is never compacted, because its leader has log.cleaner.enable=false."
+            );
+        }
+        let Some(segments) = segments else {
+            return cleanup_settings::why_not_compacted(partition, self.settings, settings);
+        };
+
         let closed_bytes = segments.bytes - segments.active_bytes;
         let ratio = segments.dirty_bytes as f64 / closed_bytes.max(1) as f64;
         let too_young_ms =
@@ -233,16 +272,14 @@ impl StoredLog<'_> {
             ms => format!(" max.compaction.lag.ms={ms} limits the wait."),
         };
 
-        if !settings.is_enabled {
-            format!("{partition} is never compacted, because its leader has log.cleaner.enable=false.")
-        } else if segments.dirty_bytes == 0 && segments.active_bytes == 0 {
+        if segments.dirty_bytes == 0 && segments.active_bytes == 0 {
             format!("{partition} is compacted to its end.")
         } else if segments.dirty_bytes == 0 {
             format!(
                 "The records of {partition} from offset {} on are in the active segment, which is never compacted. {}\
                  {by_max_lag}",
                 segments.active_base,
-                self.when_active_closes()
+                self.when_active_closes(segments)
             )
         } else if log.last_stable < segments.active_base {
             format!("{partition} is not compacted beyond its last stable offset, {}.", log.last_stable)

@@ -4,6 +4,7 @@
 //! needs. If one of them has a gap, its step is reported as not checked, and never as clean.
 
 mod assign;
+mod cleanup_settings;
 mod connect;
 mod consume;
 mod delete;
@@ -13,16 +14,28 @@ mod replicate;
 mod write;
 
 use crate::catalog::Code;
-use crate::evidence::EvidenceKind::{Addresses, Groups, Logs, Metadata, Nodes, Refusals, Transactions};
+use crate::evidence::EvidenceKind::{
+    Addresses, Groups, History, Logs, Metadata, Nodes, Refusals, Segments, Transactions,
+};
 use crate::evidence::{Evidence, EvidenceKind, Subject};
 use crate::finding::{Findings, NotChecked, Observation, Severity, Stage};
 
 pub use consume::positions_to_read;
+pub(crate) use consume::unmeasured_backlogs;
 
 /// The most findings in one answer.
 const MAX_FINDINGS: usize = 1000;
 /// A refusal is a problem for this long, and then a note.
 const CURRENT_MS: u64 = 60_000;
+/// A cluster has a note on nearly every topic and group. It keeps those that may announce a problem.
+const CLUSTER_NOTES: [Code; 6] = [
+    Code::MembersKeepLeaving,
+    Code::CommittedOneShort,
+    Code::OffsetNotMoving,
+    Code::PartitionMoving,
+    Code::ThrottleLeft,
+    Code::LargestTopic,
+];
 
 struct Rule {
     step: Stage,
@@ -43,19 +56,19 @@ const RULES: &[Rule] = &[
     Rule { step: Stage::Write, needs: &[Logs], check: write::empty_topics },
     Rule { step: Stage::Replicate, needs: &[Metadata], check: replicate::out_of_sync },
     Rule { step: Stage::Replicate, needs: &[Logs], check: replicate::followers },
-    Rule { step: Stage::Replicate, needs: &[Logs], check: replicate::isr_changes },
+    Rule { step: Stage::Replicate, needs: &[Logs, History], check: replicate::isr_changes },
     Rule { step: Stage::Replicate, needs: &[Metadata, Logs], check: replicate::moves_and_throttles },
     Rule { step: Stage::BecomeReadable, needs: &[Logs], check: readable::above_high_watermark },
     Rule { step: Stage::BecomeReadable, needs: &[Logs, Transactions], check: readable::transactions },
     Rule { step: Stage::BeAssigned, needs: &[Metadata], check: assign::missing_coordinators },
-    Rule { step: Stage::BeAssigned, needs: &[Groups], check: assign::refusals },
-    Rule { step: Stage::BeAssigned, needs: &[Groups], check: assign::rebalances },
+    Rule { step: Stage::BeAssigned, needs: &[Groups, History], check: assign::refusals },
+    Rule { step: Stage::BeAssigned, needs: &[Groups, History], check: assign::rebalances },
     Rule { step: Stage::BeAssigned, needs: &[Groups, Metadata], check: assign::assignments },
-    Rule { step: Stage::BeConsumed, needs: &[Groups], check: consume::expired_offsets },
+    Rule { step: Stage::BeConsumed, needs: &[Groups, History], check: consume::expired_offsets },
     Rule { step: Stage::BeConsumed, needs: &[Groups, Logs], check: consume::starting_points },
     Rule { step: Stage::BeConsumed, needs: &[Groups, Logs], check: consume::progress },
-    Rule { step: Stage::BeDeleted, needs: &[Logs], check: delete::retention },
-    Rule { step: Stage::BeDeleted, needs: &[Logs], check: delete::compaction },
+    Rule { step: Stage::BeDeleted, needs: &[Logs, Segments], check: delete::retention },
+    Rule { step: Stage::BeDeleted, needs: &[Logs, Segments], check: delete::compaction },
     Rule { step: Stage::BeDeleted, needs: &[Logs], check: delete::sizes },
 ];
 
@@ -76,12 +89,8 @@ pub fn evaluate(evidence: &Evidence) -> Findings {
     });
     put_verdict_first(evidence, &mut observations);
 
-    // A cluster has a note on nearly every topic and group. It keeps those that may announce a problem.
     if evidence.subject == Subject::Cluster {
-        observations.retain(|it| {
-            it.severity == Severity::Problem
-                || [Code::CommittedOneShort, Code::OffsetNotMoving, Code::LargestTopic].contains(&it.code)
-        });
+        observations.retain(|it| it.severity == Severity::Problem || CLUSTER_NOTES.contains(&it.code));
     }
     let omitted_findings = observations.len().saturating_sub(MAX_FINDINGS);
     observations.truncate(MAX_FINDINGS);

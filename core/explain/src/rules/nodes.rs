@@ -8,8 +8,10 @@ use crate::finding::{Observation, Severity};
 pub(super) fn verdict(evidence: &Evidence) -> Option<Observation> {
     let verdict = evidence.verdict.as_ref()?;
     let severity = match verdict.problem.cause {
-        // The rules for groups and for refused writes know more about these.
-        Cause::GroupEmpty
+        // The rules for addresses, groups and refused writes know more about these.
+        Cause::AddressUnreachable
+        | Cause::AddressShared
+        | Cause::GroupEmpty
         | Cause::MemberSilent
         | Cause::WaitingForJoin
         | Cause::WaitingForSync

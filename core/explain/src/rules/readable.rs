@@ -21,7 +21,7 @@ pub(super) fn above_high_watermark(evidence: &Evidence) -> Vec<Observation> {
     }));
     let Some((partition, log)) = held.iter().rev().max_by_key(|(_, log)| log.log_end - log.high_watermark)
     else {
-        return Vec::new();
+        return unavailable_ends(evidence);
     };
 
     let until = if is_below_minimum(partition, log) {
@@ -40,6 +40,17 @@ pub(super) fn above_high_watermark(evidence: &Evidence) -> Vec<Observation> {
         others(held.len())
     );
     vec![Observation::problem(Code::RecordsInvisible, seen).at(*partition, held.len())]
+}
+
+fn unavailable_ends(evidence: &Evidence) -> Vec<Observation> {
+    let held = Vec::from_iter(evidence.partitions().filter(|it| it.state.is_end_unavailable));
+    let Some(first) = held.first() else { return Vec::new() };
+    let seen = format!(
+        "The new leader of {first} has records above its high watermark. Until the ISR reaches min.insync.replicas they \
+         stay invisible, and a consumer that looks for the end gets OFFSET_NOT_AVAILABLE.{}",
+        others(held.len())
+    );
+    vec![Observation::problem(Code::RecordsInvisible, seen).at(*first, held.len())]
 }
 
 /// Names each hanging transaction, and the oldest of the others.

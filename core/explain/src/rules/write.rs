@@ -26,11 +26,15 @@ pub(super) fn no_leader(evidence: &Evidence) -> Vec<Observation> {
     let leaderless = Vec::from_iter(evidence.partitions().filter(|it| it.state.leader.is_none()));
     let Some(first) = leaderless.first() else { return Vec::new() };
 
-    let seen = format!(
+    let mut seen = format!(
         "There is no leader for {}. The replicas of {first} are on broker {}.",
         some_names(&leaderless),
         some_names(&first.state.replicas)
     );
+    let eligible = if first.state.elr.is_empty() { &first.state.isr } else { &first.state.elr };
+    if !eligible.is_empty() {
+        seen += &format!(" Broker {} can be elected without a loss.", some_names(eligible));
+    }
     vec![with_command(
         Observation::problem(Code::NoLeader, seen).at(*first, leaderless.len()),
         evidence,
@@ -39,8 +43,9 @@ pub(super) fn no_leader(evidence: &Evidence) -> Vec<Observation> {
 }
 
 pub(super) fn isr_too_small(evidence: &Evidence) -> Vec<Observation> {
-    let small = evidence.logs().filter(|(partition, log)| partition.state.isr.len() < log.min_isr);
-    let small = Vec::from_iter(small.map(|(partition, _)| partition));
+    let small = Vec::from_iter(evidence.partitions().filter(|Partition { state, .. }| {
+        state.is_end_unavailable || state.log.as_ref().is_some_and(|log| state.isr.len() < log.min_isr)
+    }));
     let Some(first) = small.first() else { return Vec::new() };
 
     let seen = format!(

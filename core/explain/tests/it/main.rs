@@ -6,5 +6,6 @@ mod delays;
 mod faults;
 mod findings;
 mod groups;
+mod observed;
 mod silence;
 mod writes;

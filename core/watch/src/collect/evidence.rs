@@ -139,6 +139,7 @@ fn add_topics(image: &Image, evidence: &mut Evidence, only_partition: Option<i32
                 leader: state.leader,
                 replicas: state.replicas.clone(),
                 isr: state.isr.clone(),
+                elr: state.elr.clone(),
                 adding: state.adding.clone(),
                 ..PartitionEvidence::default()
             };

@@ -4,35 +4,19 @@ use std::cmp::Reverse;
 
 use futures::future::{BoxFuture, join, join_all};
 use minikafka_explain::{
-    Cause, CoordinatorDiagnostics, Diagnosis, Evidence, EvidenceKind, Explanation, Findings,
-    PartitionDiagnostics, PartitionHealth, PartitionQuery, Problem, Query, Source, Stability, Subject,
-    SubjectVerdict, brief_delay, diagnose, diagnose_group, diagnose_health, evaluate,
-    internal_topic_problems, node_problems, offsets_query, problems, representative_partitions, severity,
-    troubled_partitions,
+    Cause, CoordinatorDiagnostics, Diagnosis, Evidence, EvidenceKind, Explanation, PartitionDiagnostics,
+    PartitionHealth, PartitionQuery, Problem, Query, Response, Source, Stability, Subject, SubjectVerdict,
+    brief_delay, diagnose, diagnose_group, diagnose_health, evaluate, internal_topic_problems, node_problems,
+    offsets_query, problems, representative_partitions, severity, troubled_partitions,
 };
 use minikafka_metadata::Image;
 use minikafka_model::PartitionIndex;
-use serde::Serialize;
 use serde_json::Value;
 
 use super::NodeClient;
 use super::evidence::{gather, stability};
 use super::queries::BrokerQuery;
 use super::roll_call::{Nodes, Reports, UNTIL_MISSED_MS, describe_late};
-
-#[derive(Serialize)]
-struct Response<T> {
-    #[serde(flatten)]
-    diagnosis: T,
-    /// The partition of a write.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    partition: Option<i32>,
-    problems: Vec<Problem>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    read_committed: Option<Stability>,
-    #[serde(flatten)]
-    findings: Option<Findings>,
-}
 
 /// Returns the body of `/v1/explain`.
 ///

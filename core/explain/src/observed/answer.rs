@@ -1,0 +1,372 @@
+//! Runs the checks and the rules on an observed cluster, and withdraws a verdict that rests on something unseen.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use minikafka_model::group::{CoordinatorState, CoordinatorStatus, OFFSETS_TOPIC};
+use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, WallMs};
+use serde::Serialize;
+
+use super::assessment::{Assessment, BrokerState};
+use super::cluster::{GroupLookup, ObservedCluster};
+use super::partitions::ObservedPartition;
+use super::quorum::QuorumState;
+use super::reports::Reports;
+use crate::evidence::{AddressFailure, Evidence, SubjectVerdict};
+use crate::explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Verdict};
+use crate::group::{CoordinatorDiagnostics, group_diagnosis};
+use crate::problems::on_broker;
+use crate::query::{Acks, PartitionQuery, Query};
+use crate::response::Response;
+use crate::rules::evaluate;
+use crate::time::Elapsed;
+use crate::view::some_names;
+use crate::worst_partition::severity;
+
+/// A log directory with less has no space for a batch of the default size limit.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+/// The default of `offsets.commit.timeout.ms`.
+const COMMIT_TIMEOUT_MS: u64 = 5000;
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Answer {
+    Write(Response<Explanation>),
+    State(Response<Diagnosis>),
+}
+
+/// Returns what a node would respond to `/v1/explain`.
+pub fn answer(query: &Query, cluster: &ObservedCluster) -> impl Serialize + use<> {
+    let nodes = Assessment::of(cluster);
+    let evidence = nodes.evidence();
+    match query {
+        Query::Write(query) | Query::Topic(query) => Answer::Write(nodes.write_response(query, evidence)),
+        Query::Group(id) => Answer::State(nodes.group_response(id, evidence)),
+        Query::Cluster | Query::Health => Answer::State(nodes.cluster_response(evidence)),
+    }
+}
+
+impl Assessment<'_> {
+    fn write_response(&self, query: &PartitionQuery, mut evidence: Evidence) -> Response<Explanation> {
+        let reports = self.reports(self.worst_partition(query).unwrap_or_else(|| query.clone()));
+        let index = reports.query.partition;
+        let mut diagnosis = Explanation { facts: self.sources(), ..self.explain_write(&reports) };
+        diagnosis.details.extend(evidence.describe_partitions(&query.topic));
+        diagnosis.details.push(self.method());
+
+        let problems = self.problems(&reports);
+        evidence.verdict = Some(SubjectVerdict::of_write(&diagnosis, index));
+        evidence.problems = [problems.clone(), reports.view().internal_topic_problems()].concat();
+        Response {
+            diagnosis,
+            partition: Some(index),
+            problems,
+            read_committed: self.cluster.partition(&query.topic, index).and_then(|it| it.stability.clone()),
+            findings: Some(evaluate(&evidence)),
+        }
+    }
+
+    /// This write, to the watched partition in which it fares worst. One stands for all that are in the same state.
+    fn worst_partition(&self, write: &PartitionQuery) -> Option<PartitionQuery> {
+        let mut states = BTreeSet::new();
+        let distinct = self.cluster.watched().filter(|(topic, _, partition)| {
+            let is_calm = !partition.is_under_replicated()
+                && partition.offsets().is_some_and(|it| it.last_stable == it.log_end)
+                && partition.metadata.isr.iter().all(|id| self.state(*id) == BrokerState::Responding);
+            !is_calm || states.insert((partition.metadata.leader, self.cluster.has_min_isr(topic, partition)))
+        });
+
+        let ranked = distinct.map(|(topic, index, partition)| {
+            let reports =
+                self.reports(PartitionQuery { topic: topic.to_owned(), partition: index, ..write.clone() });
+            let severity = severity(&self.explain_write(&reports));
+            (
+                (severity, partition.stability.is_some(), partition.is_under_replicated(), Reverse(index)),
+                reports.query,
+            )
+        });
+        ranked.max_by_key(|(rank, _)| *rank).map(|(_, query)| query)
+    }
+
+    fn explain_write(&self, reports: &Reports) -> Explanation {
+        let (view, query) = (reports.view(), &reports.query);
+        let Some(partition) = self.cluster.partition(&query.topic, query.partition) else {
+            return self.explain_missing(query, view.explain(view.verdict()));
+        };
+        if let Some(Problem { cause, text, .. }) = self.leader_address_problem(&view.at(), partition) {
+            return view.explain(Verdict { cause, outcome: Outcome::Unsent, code: None, text });
+        }
+
+        let mut explanation = view.explain(view.verdict());
+        let is_presumed = |id: &BrokerId| self.state(*id) == BrokerState::PresumedDown;
+        if explanation.cause == Cause::IsrFrozen && partition.metadata.isr.iter().any(is_presumed) {
+            explanation.text += " A broker that is only out of this machine's reach would not hold it up.";
+        }
+
+        match (self.doubt(query, partition, &explanation), explanation.cause) {
+            (None, _) => explanation,
+            (Some(doubt), Cause::Nothing) => {
+                explanation.not_checked(format!("A write to {} was not checked: {doubt}.", view.at()))
+            }
+            (Some(doubt), cause) => {
+                let text = format!("{} That outcome is not certain: {doubt}.", explanation.text);
+                Explanation { cause, ..explanation.not_checked(text) }
+            }
+        }
+    }
+
+    fn explain_missing(&self, query: &PartitionQuery, explanation: Explanation) -> Explanation {
+        let topic = &query.topic;
+        let knows_creation = self.cluster.setting::<bool>("auto.create.topics.enable").is_some();
+        let reason = match self.cluster.topic_errors.get(topic) {
+            Some(ErrorCode::UnknownTopicOrPartition) if !knows_creation => {
+                let text = format!(
+                    "Topic {topic} does not exist. A write may create it (auto.create.topics.enable)."
+                );
+                return Explanation { cause: Cause::Unknown, ..explanation.not_checked(text) };
+            }
+            _ if self.cluster.lacks_topic(topic) || self.cluster.topics.contains_key(topic) => {
+                return explanation;
+            }
+            Some(ErrorCode::TopicAuthorizationFailed) => "this user lacks the ACL Describe on it".to_owned(),
+            Some(code) => format!("its metadata has the error {}", code.name()),
+            None => "no broker has described it".to_owned(),
+        };
+        explanation.not_checked(format!("Topic {topic} was not checked: {reason}."))
+    }
+
+    /// Why no client on this machine gets to the leader, although that is not known to be down.
+    fn leader_address_problem(&self, name: &str, partition: &ObservedPartition) -> Option<Problem> {
+        if partition.metadata.lacks_listener {
+            let text = format!(
+                "The leader of {name} advertises no address on this listener (advertised.listeners)."
+            );
+            return Some(Problem { cause: Cause::AddressUnreachable, node: None, text });
+        }
+
+        let leader = partition.metadata.leader.filter(|id| self.state(*id) != BrokerState::Responding)?;
+        let address = self.addresses().into_iter().find(|it| it.broker == leader)?;
+        let why = address.failure.as_ref()?;
+        let cause = match why {
+            AddressFailure::Unreachable(_) => Cause::AddressUnreachable,
+            AddressFailure::OtherBroker => Cause::AddressShared,
+            AddressFailure::Rejected(_) | AddressFailure::Partial(_) => return None,
+        };
+        let text = format!(
+            "Broker {leader} leads {name}, but this machine cannot use its address {} (advertised.listeners): {why}.",
+            address.host_port()
+        );
+        Some(on_broker(leader, cause, text))
+    }
+
+    /// What is unknown, and could change the outcome of a write that gets as far as being appended.
+    fn doubt(
+        &self,
+        query: &PartitionQuery,
+        partition: &ObservedPartition,
+        write: &Explanation,
+    ) -> Option<String> {
+        if matches!(write.outcome, Outcome::Refused | Outcome::Unsent | Outcome::ConnectionClosed) {
+            return None;
+        }
+        let configs = self.cluster.topic_configs(&query.topic, partition.metadata.leader);
+        if query.size.is_some() && configs.get::<u64>("max.message.bytes").is_none() {
+            return Some("max.message.bytes is unknown".to_owned());
+        }
+        if query.producer.producer_id.is_some() {
+            return Some("only a minikafka node judges a producer's epoch and sequence".to_owned());
+        }
+        self.replica_doubt(query, partition, write.cause)
+    }
+
+    fn replica_doubt(
+        &self,
+        query: &PartitionQuery,
+        partition: &ObservedPartition,
+        cause: Cause,
+    ) -> Option<String> {
+        let leader = partition.metadata.leader.filter(|id| !self.state(*id).is_down())?;
+        if partition.offsets().is_none() && !partition.withholds_end() {
+            return Some(match partition.latest.error {
+                Some(code) => format!(
+                    "its leader, broker {leader}, responds with {}. It may just have been elected, or its address may \
+                     lead to another broker",
+                    code.name()
+                ),
+                None => {
+                    format!("its leader, broker {leader}, has not reported it ({})", self.why_silent(leader))
+                }
+            });
+        }
+        if query.acks != Acks::All {
+            return None;
+        }
+
+        let isr = &partition.metadata.isr;
+        let unknown = Vec::from_iter(isr.iter().filter(|id| self.state(**id) == BrokerState::Unknown));
+        if self.cluster.has_min_isr(&query.topic, partition).is_none() {
+            Some(format!(
+                "it fails with NOT_ENOUGH_REPLICAS if min.insync.replicas, which is unknown, is above {}",
+                isr.len()
+            ))
+        } else if !unknown.is_empty() && cause != Cause::IsrFrozen {
+            Some(format!(
+                "broker {} is in the ISR and does not answer this machine. If it is down, writes with acks=all wait until it \
+                 is removed",
+                some_names(&unknown)
+            ))
+        } else if self.has_unexplained_wait(&query.topic, partition) {
+            Some("earlier records still wait for the ISR".to_owned())
+        } else {
+            None
+        }
+    }
+
+    /// Adds the faults that the reports have no place for.
+    fn problems(&self, reports: &Reports) -> Vec<Problem> {
+        let mut problems = reports.view().problems();
+        for id in self.brokers_in(BrokerState::WithoutListener) {
+            let text = format!("Broker {id} is in an ISR, but advertises no address on this listener.");
+            problems.push(on_broker(id, Cause::AddressUnreachable, text));
+        }
+        for (id, broker) in &self.cluster.brokers {
+            for (directory, free) in &broker.log_dirs {
+                let (cause, state) = match free {
+                    None => (Cause::ReplicaOffline, "is offline".to_owned()),
+                    Some(bytes @ ..MIN_FREE_BYTES) => {
+                        (Cause::DiskFull, format!("has only {bytes} bytes free"))
+                    }
+                    Some(_) => continue,
+                };
+                problems.push(on_broker(
+                    *id,
+                    cause,
+                    format!("The log directory {directory} of broker {id} {state}."),
+                ));
+            }
+        }
+        problems
+    }
+
+    fn group_response(&self, id: &str, mut evidence: Evidence) -> Response<Diagnosis> {
+        let timeout_ms = self.cluster.setting("offsets.commit.timeout.ms").unwrap_or(COMMIT_TIMEOUT_MS);
+        let reports = self.reports(match self.cluster.coordinator_partition() {
+            Some(index) => PartitionQuery { timeout_ms, ..PartitionQuery::new(OFFSETS_TOPIC, index) },
+            None => PartitionQuery::without_partition(),
+        });
+        let view = reports.view();
+        let partition = self.cluster.partition(&reports.query.topic, reports.query.partition);
+
+        let name = id.escape_debug();
+        let mut diagnosis = group_diagnosis(id, self.coordinator(id, &evidence).as_slice(), &view);
+        if let Some(problem) = partition.and_then(|it| self.leader_address_problem(&view.at(), it)) {
+            diagnosis.cause = problem.cause;
+            diagnosis.text =
+                format!("Group {name} has a coordinator that cannot be reached. {}", problem.text);
+        } else if diagnosis.cause == Cause::BrokerSilent {
+            let reason = match &self.cluster.group_lookup {
+                GroupLookup::Failed(reason) => reason,
+                GroupLookup::Loading(_) => "its coordinator is loading",
+                _ => {
+                    "no broker that responds coordinates it, so its coordinator is down or no group exists yet"
+                }
+            };
+            diagnosis = Diagnosis::not_checked(format!("Group {name} was not checked: {reason}."));
+        } else if let Some(doubt) =
+            partition.and_then(|it| self.replica_doubt(&reports.query, it, diagnosis.cause))
+        {
+            diagnosis.text += &format!(" A commit to {} was not checked: {doubt}.", view.at());
+        }
+        diagnosis.facts = self.sources();
+        diagnosis.details.push(self.method());
+
+        let problems = self.problems(&reports);
+        evidence.verdict = Some(SubjectVerdict::of(&diagnosis));
+        evidence.problems.clone_from(&problems);
+        let read_committed = partition.and_then(|it| it.stability.clone());
+        Response { diagnosis, partition: None, problems, read_committed, findings: Some(evaluate(&evidence)) }
+    }
+
+    /// What the coordinator would report, if it has responded.
+    fn coordinator(&self, id: &str, evidence: &Evidence) -> Option<CoordinatorDiagnostics> {
+        let cluster = self.cluster;
+        let group = evidence.groups.groups.first();
+        let partition = cluster.coordinator_partition().map(PartitionIndex);
+        let active = CoordinatorState::Active { uncommitted_records: 0, waiting_responses: 0, stalled_ms: 0 };
+
+        let (broker, state) = match cluster.group_lookup {
+            _ if group.is_some() => (cluster.groups.get(id)?.latest.coordinator, active),
+            GroupLookup::NotFound(broker) => (broker, active),
+            GroupLookup::Loading(broker) if partition.is_some() => (broker, CoordinatorState::NotCoordinator),
+            GroupLookup::NoCoordinator if cluster.lacks_topic(OFFSETS_TOPIC) => {
+                let replication_factor = cluster.setting("offsets.topic.replication.factor").unwrap_or(0);
+                let brokers = cluster.registered_brokers.max(self.brokers.len());
+                (*self.brokers.keys().next()?, CoordinatorState::NoTopic { replication_factor, brokers })
+            }
+            _ => return None,
+        };
+        Some(CoordinatorDiagnostics {
+            broker,
+            now: group.map_or(WallMs(0), |it| it.now),
+            write_timeout_ms: COMMIT_TIMEOUT_MS,
+            status: CoordinatorStatus { partition, state, group: group.map(|it| it.status.clone()) },
+            throttled_consumers: Vec::new(),
+        })
+    }
+
+    fn cluster_response(&self, mut evidence: Evidence) -> Response<Diagnosis> {
+        let reports = self.reports(PartitionQuery::without_partition());
+        let problems = self.problems(&reports);
+        evidence.problems = [problems.clone(), reports.view().internal_topic_problems()].concat();
+        evidence.problems.extend(self.delayed_write());
+        let findings = evaluate(&evidence);
+
+        // The cause is that of the worst fault of the cluster itself. An application's trouble is none.
+        let of_partitions = [Cause::NoLeader, Cause::IsrTooSmall, Cause::ReplicaOutOfSync];
+        let of_addresses = [Cause::AddressUnreachable, Cause::AddressShared];
+        let causes = evidence.problems.iter().map(|it| it.cause).chain(of_partitions).chain(of_addresses);
+        let worst = findings.problems().find_map(|finding| {
+            Some((causes.clone().find(|cause| finding.has_cause(*cause))?, finding.seen.clone()))
+        });
+        let (cause, text) = worst.unwrap_or_else(|| self.health());
+
+        let diagnosis = Diagnosis { cause, text, details: vec![self.method()], facts: self.sources() };
+        Response { diagnosis, partition: None, problems, read_committed: None, findings: Some(findings) }
+    }
+
+    /// A member of an ISR that holds up writes, which the metadata does not show.
+    fn delayed_write(&self) -> Option<Problem> {
+        let (topic, index, _) = self.cluster.watched().find(|(topic, _, partition)| {
+            let is_late = |id: &BrokerId| self.state(*id).is_down() || partition.lagging_ms(*id).is_some();
+            partition.offsets().is_some()
+                && partition.metadata.isr.iter().any(is_late)
+                && self.cluster.has_min_isr(topic, partition) != Some(false)
+        })?;
+        let Verdict { cause, text, .. } = self.reports(PartitionQuery::new(topic, index)).view().delayed()?;
+        Some(Problem { cause, node: None, text: format!("In {topic}-{index}: {text}") })
+    }
+
+    /// The verdict on a cluster in which no fault was found.
+    fn health(&self) -> (Cause, String) {
+        let all_respond = self.brokers.values().all(|state| *state == BrokerState::Responding);
+        if !all_respond || self.brokers.is_empty() || self.quorum == QuorumState::Late {
+            let text =
+                "The cluster's health was not checked: some of its nodes have not answered this machine.";
+            return (Cause::NotChecked, text.to_owned());
+        }
+
+        let controller = if self.quorum == QuorumState::Active { ", a controller is active" } else { "," };
+        let visible = if self.cluster.hides_topics { " that this user may describe" } else { "" };
+        (
+            Cause::Nothing,
+            format!("All brokers respond{controller} and every partition{visible} has a leader."),
+        )
+    }
+
+    fn method(&self) -> String {
+        match self.watched_ms() {
+            0 => "This is what the standard Kafka protocol showed in one sample.".to_owned(),
+            ms => format!("This is what the standard Kafka protocol showed over {}.", Elapsed(ms)),
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! What this machine has seen of one broker.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use minikafka_model::Mono;
+
+use super::configs::Configs;
+use crate::evidence::AddressFailure;
+
+/// Why a broker takes no requests from this machine.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NoConnection {
+    /// It has not answered yet. A paused process and a starved one look the same.
+    #[error("no answer in time")]
+    Late,
+    #[error(transparent)]
+    Failed(AddressFailure),
+}
+
+/// A broker that the metadata lists.
+#[derive(Debug, Default)]
+pub struct ObservedBroker {
+    pub host: String,
+    pub port: u16,
+    /// An IP address of its name that refuses connections.
+    pub refusing_ip: Option<IpAddr>,
+    /// Whether it limits `min.insync.replicas` to the replication factor, as Kafka does since 3.7.
+    pub limits_min_isr: bool,
+    pub configs: Configs,
+    /// The free bytes of each log directory that reports them, or `None` if it is offline.
+    pub log_dirs: BTreeMap<String, Option<u64>>,
+    /// Since when it has not responded, and the latest reason.
+    pub(super) failure: Option<(Mono, NoConnection)>,
+}
+
+impl ObservedBroker {
+    pub fn record_connection(&mut self, now: Mono, result: Result<(), NoConnection>) {
+        let since = self.failure.as_ref().map_or(now, |(since, _)| *since);
+        self.failure = result.err().map(|reason| (since, reason));
+    }
+
+    pub fn responds(&self) -> bool {
+        self.failure.is_none()
+    }
+
+    pub(super) fn address_failure(&self) -> Option<&AddressFailure> {
+        match &self.failure {
+            Some((_, NoConnection::Failed(failure))) => Some(failure),
+            Some((_, NoConnection::Late)) | None => None,
+        }
+    }
+}

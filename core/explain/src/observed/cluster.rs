@@ -1,0 +1,201 @@
+//! All that a collector has recorded for one question.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
+
+use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
+use minikafka_model::{BrokerId, ErrorCode, Mono};
+
+use super::brokers::ObservedBroker;
+use super::configs::{Configs, UNKNOWN};
+use super::groups::{GroupSample, ObservedGroup};
+use super::partitions::{ObservedPartition, ObservedTopic};
+use super::quorum::ObservedQuorum;
+use crate::evidence::{EvidenceKind, LogPosition, Subject};
+
+/// The most partitions whose offsets are sampled.
+pub(super) const MAX_WATCHED_PARTITIONS: usize = 20_000;
+
+#[derive(Debug, Default)]
+pub struct ObservedCluster {
+    pub subject: Subject,
+    /// Narrows a topic down, unless it is empty.
+    pub only_partitions: Vec<i32>,
+    /// The ends of the first and of the last sample.
+    pub first_sampled_at: Option<Mono>,
+    pub now: Mono,
+    /// The brokers that the metadata lists, which leaves out the fenced ones.
+    pub brokers: BTreeMap<BrokerId, ObservedBroker>,
+    /// The number of brokers with those, if it is known.
+    pub registered_brokers: usize,
+    pub quorum: ObservedQuorum,
+    pub topics: BTreeMap<String, ObservedTopic>,
+    /// The topics that were requested by name, and not described.
+    pub topic_errors: BTreeMap<String, ErrorCode>,
+    /// Whether lists of topics and of offsets may be incomplete, because the user may not describe every topic.
+    pub hides_topics: bool,
+    /// Whether the reassignments have been listed.
+    pub knows_moves: bool,
+    pub groups: BTreeMap<String, ObservedGroup>,
+    /// Why the group in question is not among them.
+    pub group_lookup: GroupLookup,
+    /// See [`Evidence::next_records`](crate::Evidence::next_records) and [`Watch::record_ages`](crate::Watch::record_ages).
+    pub next_records: BTreeMap<LogPosition, i64>,
+    pub record_ages: BTreeMap<LogPosition, u64>,
+    /// What the last sample and the look-ups after it have missed.
+    pub gaps: BTreeSet<(EvidenceKind, String)>,
+    /// With the names of the resources.
+    pub denials: BTreeMap<Denial, BTreeSet<String>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum GroupLookup {
+    /// No broker that responds coordinates it.
+    #[default]
+    NoCoordinator,
+    /// This coordinator does not know it.
+    NotFound(BrokerId),
+    Loading(BrokerId),
+    /// It could not be described, for this reason.
+    Failed(String),
+}
+
+/// Evidence that an ACL withholds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Denial {
+    /// Such as `Read on topic`.
+    pub acl: &'static str,
+    /// What it would show.
+    pub shows: &'static str,
+    pub evidence: &'static [EvidenceKind],
+}
+
+impl ObservedCluster {
+    pub fn add_gap(&mut self, evidence: EvidenceKind, reason: String) {
+        self.gaps.insert((evidence, reason));
+    }
+
+    /// The cluster has no name.
+    pub fn add_denial(&mut self, denial: Denial, resource: Option<&str>) {
+        self.denials.entry(denial).or_default().extend(resource.map(str::to_owned));
+    }
+
+    pub fn is_denied(&self, denial: Denial, resource: Option<&str>) -> bool {
+        self.denials.get(&denial).is_some_and(|names| resource.is_none_or(|name| names.contains(name)))
+    }
+
+    pub fn record_group(&mut self, now: Mono, id: String, sample: GroupSample) {
+        self.groups.entry(id).or_insert_with(|| ObservedGroup::new(now, sample.clone())).record(now, sample);
+    }
+
+    pub fn finish_sample(&mut self, now: Mono) {
+        self.first_sampled_at.get_or_insert(now);
+        self.now = now;
+    }
+
+    /// The topics that the question or its groups name. One about the cluster also concerns all others.
+    pub fn named_topics(&self) -> BTreeSet<String> {
+        match &self.subject {
+            Subject::Topic(topic) => [topic.clone()].into(),
+            Subject::Cluster | Subject::Group(_) => {
+                self.groups.values().flat_map(ObservedGroup::topics).cloned().collect()
+            }
+        }
+    }
+
+    /// Chooses the partitions to sample. If there are too many, those that lack a replica come first.
+    pub fn select_partitions(&mut self) {
+        let named = self.named_topics();
+        let coordinator = self.coordinator_partition();
+        let mut wanted = Vec::new();
+        for (name, topic) in &mut self.topics {
+            let is_named = self.subject == Subject::Cluster || named.contains(name);
+            for (index, partition) in &mut topic.partitions {
+                partition.is_watched = false;
+                let is_chosen = self.only_partitions.is_empty() || self.only_partitions.contains(index);
+                if (is_named && is_chosen) || (name == OFFSETS_TOPIC && coordinator == Some(*index)) {
+                    wanted.push(partition);
+                }
+            }
+        }
+
+        wanted.sort_by_key(|partition| !partition.is_under_replicated());
+        for partition in wanted.into_iter().take(MAX_WATCHED_PARTITIONS) {
+            partition.is_watched = true;
+        }
+    }
+
+    pub fn watched(&self) -> impl Iterator<Item = (&str, i32, &ObservedPartition)> {
+        self.topics.iter().flat_map(|(name, topic)| {
+            let watched = topic.partitions.iter().filter(|(_, partition)| partition.is_watched);
+            watched.map(move |(index, partition)| (name.as_str(), *index, partition))
+        })
+    }
+
+    pub fn partition(&self, topic: &str, index: i32) -> Option<&ObservedPartition> {
+        self.topics.get(topic)?.partitions.get(&index)
+    }
+
+    pub fn partition_mut(&mut self, topic: &str, index: i32) -> Option<&mut ObservedPartition> {
+        self.topics.get_mut(topic)?.partitions.get_mut(&index)
+    }
+
+    /// Whether a topic is known not to exist.
+    pub fn lacks_topic(&self, name: &str) -> bool {
+        matches!(
+            self.topic_errors.get(name),
+            Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
+        )
+    }
+
+    /// The partition of the offsets topic that stores the group in question.
+    pub(super) fn coordinator_partition(&self) -> Option<i32> {
+        let Subject::Group(id) = &self.subject else { return None };
+        Some(coordinator_partition(id, self.topics.get(OFFSETS_TOPIC)?.partitions.len()).0)
+    }
+
+    /// The groups of the last sample that the question concerns.
+    pub(super) fn current_groups(&self) -> impl Iterator<Item = (&String, &ObservedGroup)> {
+        self.groups.iter().filter(|(_, group)| match &self.subject {
+            Subject::Topic(topic) => group.is_current && group.topics().contains(topic),
+            Subject::Cluster | Subject::Group(_) => group.is_current,
+        })
+    }
+
+    pub(super) fn broker_configs(&self, id: Option<BrokerId>) -> &Configs {
+        id.and_then(|id| self.brokers.get(&id)).map_or(&UNKNOWN, |broker| &broker.configs)
+    }
+
+    pub(super) fn topic_configs(&self, topic: &str, leader: Option<BrokerId>) -> &Configs {
+        self.topics.get(topic).map_or(&UNKNOWN, |topic| topic.configs_at(leader))
+    }
+
+    /// A setting that the brokers usually share.
+    pub(super) fn setting<T: FromStr>(&self, key: &str) -> Option<T> {
+        self.brokers.values().find_map(|broker| broker.configs.get(key))
+    }
+
+    /// How many in-sync replicas a write with `acks=all` needs. A partition has an ELR only while it has too few
+    /// (KIP-966), which shows that much to a user who may not read the setting.
+    pub(super) fn min_isr(&self, topic: &str, partition: &ObservedPartition) -> Option<usize> {
+        let metadata = &partition.metadata;
+        let Some(configured) = self.topic_configs(topic, metadata.leader).get("min.insync.replicas") else {
+            return (!partition.elr.is_empty()).then_some(metadata.isr.len() + 1);
+        };
+        let is_limited = self.limits_min_isr(partition);
+        Some(if is_limited { metadata.replicas.len().min(configured) } else { configured })
+    }
+
+    /// `None` if it is unknown.
+    pub(super) fn has_min_isr(&self, topic: &str, partition: &ObservedPartition) -> Option<bool> {
+        match self.min_isr(topic, partition) {
+            Some(needed) => Some(partition.metadata.isr.len() >= needed),
+            None if !partition.is_under_replicated() && self.limits_min_isr(partition) => Some(true),
+            None => None,
+        }
+    }
+
+    fn limits_min_isr(&self, partition: &ObservedPartition) -> bool {
+        partition.metadata.leader.and_then(|id| self.brokers.get(&id)).is_none_or(|it| it.limits_min_isr)
+    }
+}

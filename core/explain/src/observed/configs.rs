@@ -1,0 +1,91 @@
+//! The settings that the rules need, as DescribeConfigs gives them. No other key is requested, so no secret is.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use minikafka_model::BrokerId;
+
+use crate::log_evidence::{CleanupSettings, CompactionSettings};
+
+pub const TOPIC_KEYS: &[&str] = &[
+    "cleanup.policy",
+    "delete.retention.ms",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "min.insync.replicas",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+    "unclean.leader.election.enable",
+];
+
+pub const BROKER_KEYS: &[&str] = &[
+    "auto.create.topics.enable",
+    "broker.session.timeout.ms",
+    "default.replication.factor",
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "log.cleaner.enable",
+    "log.retention.check.interval.ms",
+    "num.partitions",
+    "offsets.commit.timeout.ms",
+    "offsets.retention.minutes",
+    "offsets.topic.replication.factor",
+    "replica.lag.time.max.ms",
+    "socket.request.max.bytes",
+    "zookeeper.session.timeout.ms",
+];
+
+/// The settings of one topic or broker. It is empty if they could not be read, and a broker may hide a value.
+#[derive(Debug, Clone, Default)]
+pub struct Configs(pub BTreeMap<String, Option<String>>);
+
+pub(super) static UNKNOWN: Configs = Configs(BTreeMap::new());
+
+impl Configs {
+    pub(super) fn get<T: FromStr>(&self, key: &str) -> Option<T> {
+        debug_assert!(TOPIC_KEYS.contains(&key) || BROKER_KEYS.contains(&key), "{key} is not requested");
+        self.0.get(key)?.as_ref()?.trim().to_ascii_lowercase().parse().ok()
+    }
+
+    pub(super) fn has_item(&self, key: &str, item: &str) -> bool {
+        self.get::<String>(key).is_some_and(|list| list.split(',').any(|it| it.trim() == item))
+    }
+
+    /// Whether a topic's list of throttled replicas has this one.
+    pub(super) fn lists_replica(&self, key: &str, partition: i32, broker: BrokerId) -> bool {
+        self.has_item(key, "*") || self.has_item(key, &format!("{partition}:{broker}"))
+    }
+
+    /// Those of a topic whose leader has the settings `broker`.
+    pub(super) fn cleanup(&self, broker: &Configs) -> Option<CleanupSettings> {
+        self.get::<String>("cleanup.policy")?;
+        let compaction = if self.has_item("cleanup.policy", "compact") {
+            Some(CompactionSettings {
+                is_enabled: broker.get("log.cleaner.enable").unwrap_or(true),
+                min_dirty_ratio: self.get("min.cleanable.dirty.ratio")?,
+                min_lag_ms: self.get("min.compaction.lag.ms")?,
+                max_lag_ms: self.get("max.compaction.lag.ms").unwrap_or(i64::MAX),
+                delete_retention_ms: self.get("delete.retention.ms")?,
+            })
+        } else {
+            None
+        };
+
+        Some(CleanupSettings {
+            deletes: self.has_item("cleanup.policy", "delete"),
+            retention_ms: Some(self.get::<i64>("retention.ms")?).filter(|ms| *ms >= 0),
+            retention_bytes: self.get::<i64>("retention.bytes")?.try_into().ok(),
+            retention_check_interval_ms: broker.get("log.retention.check.interval.ms").unwrap_or(0),
+            segment_ms: self.get("segment.ms")?,
+            segment_bytes: self.get("segment.bytes")?,
+            compaction,
+        })
+    }
+}

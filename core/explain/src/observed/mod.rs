@@ -1,0 +1,27 @@
+//! Explains a cluster from what any Kafka client can see of it.
+//!
+//! Apache Kafka has neither the reports of a minikafka node nor its history. So a collector samples the cluster through
+//! the standard protocol, and records each sample in an [`ObservedCluster`], until no [`OpenQuestion`] is left or its time
+//! is up. [`answer`] then turns that into the reports and the evidence that the nodes would have given, as far as they are
+//! known, and runs the same checks and rules on them.
+
+mod answer;
+mod assessment;
+mod brokers;
+mod cluster;
+mod configs;
+mod evidence;
+mod groups;
+mod partitions;
+mod quorum;
+mod reports;
+
+pub use answer::answer;
+pub use assessment::{OpenQuestion, open_question};
+pub use brokers::{NoConnection, ObservedBroker};
+pub use cluster::{Denial, GroupLookup, ObservedCluster};
+pub use configs::{BROKER_KEYS, Configs, TOPIC_KEYS};
+pub use evidence::positions_to_fetch;
+pub use groups::{GroupSample, MemberSample, ObservedGroup};
+pub use partitions::{ObservedPartition, ObservedTopic, OffsetsSample, PartitionMetadata};
+pub use quorum::{ObservedQuorum, QuorumSample};

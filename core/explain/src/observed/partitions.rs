@@ -1,0 +1,171 @@
+//! What the samples have shown of topics and their partitions.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::{BrokerId, ErrorCode, Mono};
+
+use super::configs::{Configs, UNKNOWN};
+use crate::log_evidence::RecordAges;
+use crate::log_history::{LogHistory, LogOffsets};
+use crate::stability::Stability;
+use crate::time::ms_between;
+
+/// A follower that has lacked a record for this long does not keep up. A new one may back off for a second.
+pub(super) const LAGGING_MS: u64 = 3000;
+
+#[derive(Debug, Default)]
+pub struct ObservedTopic {
+    /// As each of its leaders applies them, because their defaults may differ.
+    pub configs: BTreeMap<BrokerId, Configs>,
+    pub partitions: BTreeMap<i32, ObservedPartition>,
+}
+
+impl ObservedTopic {
+    /// Those of this broker, or else of another.
+    pub(super) fn configs_at(&self, broker: Option<BrokerId>) -> &Configs {
+        broker.and_then(|id| self.configs.get(&id)).or(self.configs.values().next()).unwrap_or(&UNKNOWN)
+    }
+}
+
+/// A partition in a Metadata response.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionMetadata {
+    pub leader: Option<BrokerId>,
+    /// Whether it has a leader that is not named, because that broker lacks this client's listener.
+    pub lacks_listener: bool,
+    pub leader_epoch: i32,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
+}
+
+/// The offsets of a partition, in the order in which they are read. Each is newer than the one before, so a watermark
+/// that is below an earlier offset really holds records back.
+#[derive(Debug, Clone, Default)]
+pub struct OffsetsSample {
+    pub log_start: Option<i64>,
+    /// Those of the leader, and of the followers that were asked.
+    pub log_ends: BTreeMap<BrokerId, i64>,
+    pub high_watermark: Option<i64>,
+    pub last_stable: Option<i64>,
+    /// The leader's error.
+    pub error: Option<ErrorCode>,
+}
+
+#[derive(Debug, Default)]
+pub struct ObservedPartition {
+    pub metadata: PartitionMetadata,
+    /// Whether its offsets are sampled.
+    pub is_watched: bool,
+    pub elr: Vec<BrokerId>,
+    pub last_known_leader: Option<BrokerId>,
+    /// The replicas that a reassignment adds.
+    pub adding: Vec<BrokerId>,
+    pub bytes: Option<u64>,
+    pub ages: Option<RecordAges>,
+    pub stability: Option<Stability>,
+    pub(super) latest: OffsetsSample,
+    pub(super) history: LogHistory,
+    sampled_at: Mono,
+    /// Whether there is no earlier sample to compare the latest with.
+    pub(super) is_new: bool,
+    /// Every member of the ISR has fetched after this time.
+    pub(super) replicated_after: Option<Mono>,
+    /// For each follower that is behind: the log end that it has yet to reach, and when the leader had that.
+    targets: BTreeMap<BrokerId, (i64, Mono)>,
+}
+
+impl ObservedPartition {
+    pub fn record_metadata(&mut self, now: Mono, metadata: PartitionMetadata) {
+        for id in &self.metadata.isr {
+            if !metadata.isr.contains(id) && metadata.replicas.contains(id) {
+                self.history.record_departure(now, *id);
+            }
+        }
+        if metadata != self.metadata {
+            self.latest = OffsetsSample::default();
+            self.replicated_after = None;
+            self.targets.clear();
+        }
+        self.metadata = metadata;
+    }
+
+    /// `now` is the time before the log ends were read.
+    pub fn record_offsets(&mut self, now: Mono, sample: OffsetsSample) {
+        let earlier = self.offsets().map(|offsets| (self.sampled_at, offsets));
+        self.latest = sample;
+        self.sampled_at = now;
+        self.is_new = earlier.is_none();
+        let Some(offsets) = self.offsets() else { return };
+
+        self.history.record(now, offsets);
+        if let Some((at, _)) = earlier.filter(|(_, earlier)| offsets.high_watermark > earlier.log_end) {
+            self.replicated_after = Some(at);
+        }
+
+        let log_ends = &self.latest.log_ends;
+        self.targets.retain(|id, (target, _)| log_ends.get(id).is_some_and(|end| end < target));
+        let mut outside_isr = Vec::new();
+        for (id, end) in log_ends.iter().filter(|(id, _)| Some(**id) != self.metadata.leader) {
+            if *end < offsets.log_end {
+                self.targets.entry(*id).or_insert((offsets.log_end, now));
+            }
+            if !self.metadata.isr.contains(id) {
+                outside_isr.push((*id, *end));
+            }
+        }
+        self.history.record_followers(now, offsets.log_end, &outside_isr);
+    }
+
+    /// `None` unless the leader has answered the last sample.
+    pub fn offsets(&self) -> Option<LogOffsets> {
+        let last_stable = self.latest.last_stable?.max(self.latest.log_start?);
+        let high_watermark = self.latest.high_watermark?.max(last_stable);
+        let log_end = self.latest.log_ends.get(&self.metadata.leader?).map_or(0, |end| *end);
+        Some(LogOffsets { last_stable, high_watermark, log_end: log_end.max(high_watermark) })
+    }
+
+    /// Whether a new leader takes writes, but has not committed all that it has taken over (KIP-207). Below the minimum ISR,
+    /// it never does.
+    pub(super) fn withholds_end(&self) -> bool {
+        self.latest.error == Some(ErrorCode::OffsetNotAvailable)
+    }
+
+    pub fn has_records(&self) -> bool {
+        self.offsets().is_some_and(|it| Some(it.high_watermark) > self.latest.log_start)
+    }
+
+    /// The replicas whose log end matters. While all records are committed, that of an ISR member is the leader's.
+    pub fn replicas_to_sample(&self) -> impl Iterator<Item = BrokerId> {
+        let PartitionMetadata { leader, replicas, isr, .. } = &self.metadata;
+        let has_uncommitted = self.offsets().is_some_and(|it| it.log_end > it.high_watermark);
+        replicas
+            .iter()
+            .copied()
+            .filter(move |id| Some(*id) == *leader || !isr.contains(id) || has_uncommitted)
+    }
+
+    pub fn is_under_replicated(&self) -> bool {
+        self.metadata.leader.is_none() || self.metadata.isr.len() < self.metadata.replicas.len()
+    }
+
+    pub(super) fn unreplicated_ms(&self) -> u64 {
+        self.offsets().map_or(0, |it| self.history.unreplicated_ms(self.sampled_at, it.high_watermark))
+    }
+
+    pub fn unstable_ms(&self) -> u64 {
+        self.offsets().map_or(0, |it| self.history.unstable_ms(self.sampled_at, it.last_stable))
+    }
+
+    /// How long a follower has lacked a record of its leader, at least. `None` if that is no longer than usual.
+    pub(super) fn lagging_ms(&self, follower: BrokerId) -> Option<u64> {
+        let (_, since) = self.targets.get(&follower)?;
+        Some(ms_between(*since, self.sampled_at)).filter(|ms| *ms >= LAGGING_MS)
+    }
+
+    /// Whether a member of the ISR has reported a log end that explains the high watermark.
+    pub(super) fn has_member_behind(&self) -> bool {
+        let high_watermark = self.offsets().map(|it| it.high_watermark);
+        let mut log_ends = self.metadata.isr.iter().filter_map(|id| self.latest.log_ends.get(id));
+        log_ends.any(|end| Some(*end) <= high_watermark)
+    }
+}

@@ -1,0 +1,141 @@
+//! Decides from DescribeQuorum whether the controllers work, and which nodes they miss.
+//!
+//! A broker forwards that request to the active controller, and holds it while there is none. So silence counts only
+//! while the broker answers other requests, and while no broker receives new metadata.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minikafka_model::Mono;
+
+use crate::silence::MAX_OVERDUE_MS;
+use crate::time::ms_between;
+
+/// An election takes two to four seconds.
+const MIN_SILENCE_MS: u64 = 5000;
+/// One long wait may be this process's own pause.
+const MIN_SILENT_SAMPLES: u32 = 3;
+/// What a quorum has committed just before its end may reach a broker this much later.
+const METADATA_DELAY_MS: u64 = 1000;
+/// The most that a fetch or the interval between two heartbeats takes. Kafka dates a fetch by its end, which may be
+/// after the death of its node.
+const FETCH_MS: u64 = 2500;
+/// A voter fetches twice a second.
+const VOTER_LATE_MS: u64 = 1500;
+
+/// A response of the active controller.
+#[derive(Debug, Clone, Default)]
+pub struct QuorumSample {
+    pub voters: BTreeSet<i32>,
+    /// How long ago each voter and broker last fetched. A new leader does not list those that have not.
+    pub fetched_ms_ago: BTreeMap<i32, u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum QuorumState {
+    Active,
+    /// No controller has answered for this many milliseconds.
+    Silent(u64),
+    /// None has answered, but it is too early to tell.
+    Late,
+    /// It cannot be asked.
+    Unknown,
+}
+
+#[derive(Debug, Default)]
+pub struct ObservedQuorum {
+    /// Whether the brokers lack DescribeQuorum, as they do with ZooKeeper.
+    pub is_unsupported: bool,
+    /// The latest response, with the time of its request.
+    latest: Option<(Mono, QuorumSample)>,
+    /// Since when the responses have listed the same nodes.
+    same_nodes_since: Mono,
+    /// The time of the first request without a response, and the number of samples since.
+    unanswered: Option<(Mono, u32)>,
+    /// The highest metadata offset of any broker, and when it last rose. An idle KRaft cluster commits twice a second.
+    metadata_offset: Option<i64>,
+    metadata_advanced_at: Option<Mono>,
+}
+
+impl ObservedQuorum {
+    pub fn record_response(&mut self, requested_at: Mono, sample: QuorumSample) {
+        let earlier = self.latest.as_ref().map(|(_, earlier)| earlier.fetched_ms_ago.keys());
+        if !earlier.is_some_and(|nodes| nodes.eq(sample.fetched_ms_ago.keys())) {
+            self.same_nodes_since = requested_at;
+        }
+        self.latest = Some((requested_at, sample));
+        self.unanswered = None;
+    }
+
+    /// A broker that responds to other requests has got no answer from a controller.
+    pub fn record_silence(&mut self, requested_at: Mono) {
+        let (_, samples) = self.unanswered.get_or_insert((requested_at, 0));
+        *samples += 1;
+    }
+
+    /// The request was denied, or could not be sent.
+    pub fn record_failure(&mut self) {
+        self.latest = None;
+        self.unanswered = None;
+    }
+
+    pub fn record_metadata_offset(&mut self, now: Mono, offset: i64) {
+        if self.metadata_offset.is_some_and(|highest| offset > highest) {
+            self.metadata_advanced_at = Some(now);
+        }
+        self.metadata_offset = self.metadata_offset.max(Some(offset));
+    }
+
+    pub fn is_unanswered(&self) -> bool {
+        self.unanswered.is_some()
+    }
+
+    pub(super) fn state(&self, now: Mono) -> QuorumState {
+        let Some((since, samples)) = self.unanswered else {
+            return if self.latest.is_some() { QuorumState::Active } else { QuorumState::Unknown };
+        };
+
+        // The request may wait at a paused controller that has been replaced.
+        let committed_at = self.metadata_advanced_at.filter(|at| ms_between(since, *at) > METADATA_DELAY_MS);
+        let silent_ms = ms_between(committed_at.unwrap_or(since), now);
+        if silent_ms >= MIN_SILENCE_MS && samples >= MIN_SILENT_SAMPLES {
+            QuorumState::Silent(silent_ms)
+        } else if committed_at.is_some() && silent_ms < VOTER_LATE_MS {
+            QuorumState::Active
+        } else {
+            QuorumState::Late
+        }
+    }
+
+    /// How long the active controller had not heard of a node at its last response, at least.
+    pub(super) fn silence_ms(&self, node: i32) -> Option<u64> {
+        let (at, sample) = self.latest.as_ref().filter(|(_, sample)| !sample.fetched_ms_ago.is_empty())?;
+        Some(sample.fetched_ms_ago.get(&node).copied().unwrap_or(ms_between(self.same_nodes_since, *at)))
+    }
+
+    pub(super) fn misses(&self, node: i32) -> bool {
+        self.silence_ms(node).is_some_and(|ms| ms > MAX_OVERDUE_MS)
+    }
+
+    /// Whether a node was still fetching at the last response, and has begun a fetch after this time.
+    pub(super) fn has_heard_since(&self, node: i32, since: Mono) -> bool {
+        self.latest.as_ref().is_some_and(|(at, sample)| {
+            sample
+                .fetched_ms_ago
+                .get(&node)
+                .is_some_and(|ms_ago| *ms_ago < FETCH_MS && ms_ago + FETCH_MS < ms_between(since, *at))
+        })
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = i32> {
+        self.latest.iter().flat_map(|(_, sample)| sample.voters.iter().copied())
+    }
+
+    /// The voters that are not known to fetch, and are not missed yet.
+    pub(super) fn late_voters(&self) -> impl Iterator<Item = i32> {
+        self.voters().filter(|id| {
+            let fetched_ms_ago = self.latest.as_ref().and_then(|(_, sample)| sample.fetched_ms_ago.get(id));
+            let is_current = fetched_ms_ago.is_some_and(|ms| *ms < VOTER_LATE_MS);
+            self.silence_ms(*id).is_some() && !is_current && !self.misses(*id)
+        })
+    }
+}

@@ -1,0 +1,266 @@
+//! Puts what was observed of the nodes and of one partition into the form that the checks of a write take.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
+
+use super::assessment::{Assessment, BrokerState};
+use super::brokers::NoConnection;
+use super::partitions::ObservedPartition;
+use super::quorum::QuorumState;
+use crate::explanation::Source;
+use crate::log_evidence::ReplicationThrottle;
+use crate::query::PartitionQuery;
+use crate::report::{
+    AutoCreation, BrokerDiagnostics, BrokerLiveness, FollowerDiagnostics, Limits, Node, NodeDiagnostics,
+    NodeReport, PartitionDiagnostics, ReplicaDiagnostics, Role, ServiceDiagnostics, StreamPace,
+};
+use crate::view::{ClientView, ClusterView};
+
+/// Kafka's defaults, for a user who may not read the brokers' settings.
+const SESSION_MS: u64 = 9000;
+const ZOOKEEPER_SESSION_MS: u64 = 18_000;
+const LAG_LIMIT_MS: u64 = 30_000;
+
+/// What a [`ClusterView`] borrows.
+pub(super) struct Reports {
+    pub(super) query: PartitionQuery,
+    nodes: Vec<NodeReport>,
+    client: ClientView,
+}
+
+impl Reports {
+    pub(super) fn view(&self) -> ClusterView<'_> {
+        ClusterView::of(&self.query, &self.nodes).seen_by(&self.client)
+    }
+}
+
+impl Assessment<'_> {
+    /// Every broker that is not known to be down gets a report, so that no check takes it for dead.
+    pub(super) fn reports(&self, query: PartitionQuery) -> Reports {
+        let report = |node, said| NodeReport { node, age_ms: 0, said, address_faults: Vec::new() };
+        let mut nodes = Vec::new();
+        for (id, state) in &self.brokers {
+            let said = if state.is_down() {
+                Err(self.why_silent(*id))
+            } else {
+                Ok(NodeDiagnostics { broker: Some(self.broker(*id, &query)), controller: None })
+            };
+            nodes.push(report(Node::Broker(*id), said));
+        }
+        let quorum = &self.cluster.quorum;
+        for id in quorum.voters().filter(|id| quorum.misses(*id)) {
+            nodes.push(report(Node::Controller(id.to_string()), Err("it does not fetch".to_owned())));
+        }
+
+        let client = ClientView {
+            controller_silence_ms: if let QuorumState::Silent(ms) = self.quorum { Some(ms) } else { None },
+            has_seen_controller: self.quorum == QuorumState::Active,
+            knows_settings: !self.cluster.topic_configs(&query.topic, None).0.is_empty(),
+            down: self.brokers.keys().filter_map(|id| self.liveness(*id)).collect(),
+        };
+        Reports { query, nodes, client }
+    }
+
+    pub(super) fn sources(&self) -> Vec<Source> {
+        let source = |(id, state): (&BrokerId, &BrokerState)| {
+            let responds = *state == BrokerState::Responding;
+            Source {
+                node: Node::Broker(*id).to_string(),
+                age_ms: responds.then_some(0),
+                silent_because: (!responds).then(|| self.why_silent(*id)),
+            }
+        };
+        self.brokers.iter().map(source).collect()
+    }
+
+    pub(super) fn why_silent(&self, id: BrokerId) -> String {
+        let Some(broker) = self.cluster.brokers.get(&id) else {
+            return "the cluster lists no address for it".to_owned();
+        };
+        broker.failure.as_ref().map_or(&NoConnection::Late, |(_, reason)| reason).to_string()
+    }
+
+    /// How long a dead broker stays listed. The controllers apply their own value, which is usually the same.
+    pub(super) fn session_ms(&self) -> u64 {
+        if self.cluster.quorum.is_unsupported {
+            self.cluster.setting("zookeeper.session.timeout.ms").unwrap_or(ZOOKEEPER_SESSION_MS)
+        } else {
+            self.cluster.setting("broker.session.timeout.ms").unwrap_or(SESSION_MS)
+        }
+    }
+
+    fn liveness(&self, id: BrokerId) -> Option<BrokerLiveness> {
+        let fenced = self.state(id) == BrokerState::Fenced;
+        let silence_ms = self.cluster.quorum.silence_ms(id.0).unwrap_or(0);
+        let session_left_ms = if fenced { None } else { self.session_ms().checked_sub(silence_ms) };
+        self.state(id).is_down().then_some(BrokerLiveness { id, fenced, heard_ms_ago: None, session_left_ms })
+    }
+
+    fn broker(&self, id: BrokerId, query: &PartitionQuery) -> BrokerDiagnostics {
+        let partition = self.cluster.partition(&query.topic, query.partition);
+        let own = self.cluster.broker_configs(Some(id));
+        let topic = self.cluster.topic_configs(&query.topic, Some(id));
+        BrokerDiagnostics {
+            id,
+            fenced: false,
+            controller_silence_ms: None,
+            metadata_offset: None,
+            partition: partition.map(|partition| PartitionDiagnostics {
+                replicas: partition.metadata.replicas.clone(),
+                isr: partition.metadata.isr.clone(),
+                elr: partition.elr.clone(),
+                last_known_leader: partition.last_known_leader,
+                leader: partition.metadata.leader,
+                leader_epoch: LeaderEpoch(partition.metadata.leader_epoch),
+                partition_epoch: PartitionEpoch(0),
+                unclean_allowed: topic.get("unclean.leader.election.enable").unwrap_or(false),
+            }),
+            replica: partition.and_then(|partition| self.replica(id, query, partition)),
+            limits: Limits {
+                request: own.get("socket.request.max.bytes").unwrap_or(u64::MAX),
+                batch: topic.get("max.message.bytes").unwrap_or(u64::MAX),
+                segment: topic.get("segment.bytes").unwrap_or(u64::MAX),
+            },
+            recent: Vec::new(),
+            shortage: None,
+            blocked_repairs: Vec::new(),
+            failed_writes: Vec::new(),
+            throttled_clients: Vec::new(),
+            auto_creation: self.auto_creation(&query.topic),
+            troubled_partitions: Vec::new(),
+            below_min_isr: Vec::new(),
+            offline_leaders: BTreeMap::new(),
+            hung_disk: None,
+            refused_topics: self.refused_topics(&query.topic),
+            service: ServiceDiagnostics::default(),
+        }
+    }
+
+    fn auto_creation(&self, topic: &str) -> Option<AutoCreation> {
+        let is_missing = self.cluster.topic_errors.get(topic) == Some(&ErrorCode::UnknownTopicOrPartition);
+        let defaults = AutoCreation {
+            partitions: self.cluster.setting("num.partitions")?,
+            replication_factor: self.cluster.setting("default.replication.factor")?,
+        };
+        (is_missing && self.cluster.setting("auto.create.topics.enable")?).then_some(defaults)
+    }
+
+    /// The topics that are created on first use, and need more brokers than there are.
+    fn refused_topics(&self, topic: &str) -> BTreeMap<String, String> {
+        let brokers = self.cluster.registered_brokers.max(self.brokers.len());
+        let refusal = |topic: &str, key: &str| {
+            let needed = self.cluster.setting::<usize>(key).filter(|needed| *needed > brokers)?;
+            Some((
+                topic.to_owned(),
+                format!("It needs {needed} brokers ({key}), and the cluster has {brokers}."),
+            ))
+        };
+
+        let mut refused = BTreeMap::new();
+        if self.auto_creation(topic).is_some() {
+            refused.extend(refusal(topic, "default.replication.factor"));
+        }
+        if self.cluster.lacks_topic(OFFSETS_TOPIC) {
+            refused.extend(refusal(OFFSETS_TOPIC, "offsets.topic.replication.factor"));
+        }
+        refused
+    }
+
+    fn replica(
+        &self,
+        id: BrokerId,
+        query: &PartitionQuery,
+        partition: &ObservedPartition,
+    ) -> Option<ReplicaDiagnostics> {
+        let metadata = &partition.metadata;
+        let follower = ReplicaDiagnostics {
+            role: Role::Follower,
+            leader_epoch: Some(LeaderEpoch(metadata.leader_epoch)),
+            log_end: partition.latest.log_ends.get(&id).copied().map(Offset),
+            high_watermark: None,
+            offline_because: None,
+            isr: metadata.isr.clone(),
+            needed: self.cluster.min_isr(&query.topic, partition).unwrap_or(0),
+            configured: self
+                .cluster
+                .topic_configs(&query.topic, Some(id))
+                .get("min.insync.replicas")
+                .unwrap_or(0),
+            isr_change: None,
+            followers: Vec::new(),
+            lag_limit_ms: self.cluster.setting("replica.lag.time.max.ms").unwrap_or(LAG_LIMIT_MS),
+            isr_check_in_ms: None,
+            producer_refused: None,
+            fetching: None,
+        };
+        if metadata.leader != Some(id) {
+            return follower.log_end.is_some().then_some(follower);
+        }
+        if partition.latest.error == Some(ErrorCode::KafkaStorageError) {
+            let offline_because = Some("its log directory has failed.".to_owned());
+            return Some(ReplicaDiagnostics { role: Role::Offline, offline_because, ..follower });
+        }
+
+        // A replica that is being added is outside the ISR for a good reason.
+        let is_filling =
+            |id| partition.adding.contains(&id) && !metadata.isr.contains(&id) && !self.state(id).is_down();
+        let mut followers = self.followers(&query.topic, query.partition, partition);
+        followers.retain(|follower| !is_filling(follower.id));
+        Some(ReplicaDiagnostics {
+            role: Role::Leader,
+            log_end: partition.offsets().map(|it| Offset(it.log_end)),
+            high_watermark: partition.offsets().map(|it| Offset(it.high_watermark)),
+            followers,
+            ..follower
+        })
+    }
+
+    pub(super) fn followers(
+        &self,
+        topic: &str,
+        index: i32,
+        partition: &ObservedPartition,
+    ) -> Vec<FollowerDiagnostics> {
+        let leader = partition.metadata.leader;
+        let describe = |id: BrokerId| {
+            let throttles = [
+                leader.and_then(|it| self.throttle("leader", topic, index, it)),
+                self.throttle("follower", topic, index, id),
+            ];
+            FollowerDiagnostics {
+                id,
+                log_end: partition.latest.log_ends.get(&id).copied().map(Offset),
+                caught_up_ms_ago: partition.lagging_ms(id),
+                stream: None,
+                pace: StreamPace::default(),
+                reported_ms_ago: None,
+                fetches_behind: 0,
+                joining: false,
+                straggler_ms: None,
+                held_for_ms: None,
+                was_held: false,
+                trend: partition.history.lag_trend(id),
+                throttle: throttles.into_iter().flatten().min_by_key(|it| it.bytes_per_second),
+            }
+        };
+        partition.metadata.replicas.iter().copied().filter(|id| Some(*id) != leader).map(describe).collect()
+    }
+
+    /// `side` is `leader` or `follower`.
+    fn throttle(&self, side: &str, topic: &str, index: i32, broker: BrokerId) -> Option<ReplicationThrottle> {
+        let key = format!("{side}.replication.throttled.rate");
+        let configs = self.cluster.broker_configs(Some(broker));
+        configs.0.get(&key)?;
+        let bytes_per_second = configs.get(&key).unwrap_or(ReplicationThrottle::HIDDEN_RATE);
+
+        let replicas = format!("{side}.replication.throttled.replicas");
+        let is_listed = self.cluster.topic_configs(topic, None).lists_replica(&replicas, index, broker);
+        (is_listed && bytes_per_second < i64::MAX).then_some(ReplicationThrottle {
+            key,
+            broker,
+            bytes_per_second,
+        })
+    }
+}

@@ -1,0 +1,202 @@
+//! The collector's state, and the order of one sample. The other modules add a step each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use minikafka_explain::observed::{Denial, ObservedCluster};
+use minikafka_explain::{EvidenceKind, Query, Subject};
+use minikafka_model::group::GroupType;
+use minikafka_model::{BrokerId, ErrorCode, Mono};
+use tokio::time::Instant;
+
+use super::link::{Dialer, ReadRequest, RequestError};
+use super::links::Links;
+use super::quorum::QuorumPoller;
+use crate::diagnostics::{Brokers, addresses};
+use crate::failure::Outcome;
+
+/// The pause between two samples is a millisecond for each partition and committed offset, within these bounds.
+const MIN_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_PARTITIONS_PER_REQUEST: usize = 2000;
+
+pub(super) struct Collector {
+    pub(super) cluster: ObservedCluster,
+    pub(super) links: Links,
+    /// Whether the question is about all topics, and not only the nodes.
+    pub(super) lists_topics: bool,
+    pub(super) samples_groups: bool,
+    /// The broker that takes requests for the controller.
+    pub(super) controller: Option<BrokerId>,
+    pub(super) directory: GroupDirectory,
+    quorum: QuorumPoller,
+    started: Instant,
+}
+
+/// Where the groups are, according to ListGroups.
+#[derive(Default)]
+pub(super) struct GroupDirectory {
+    /// The brokers whose list is still valid.
+    pub(super) listed_by: BTreeSet<BrokerId>,
+    pub(super) coordinators: BTreeMap<String, (BrokerId, GroupType)>,
+    /// The groups that are not sampled, with the reason if they may matter.
+    pub(super) skipped: BTreeMap<String, Option<&'static str>>,
+    pub(super) is_truncated: bool,
+}
+
+impl Collector {
+    pub(super) async fn start(brokers: &Brokers, query: &Query, time: Duration) -> Outcome<Collector> {
+        let started = Instant::now();
+        let dialer = Dialer { connector: brokers.connector.clone(), deadline: started + time };
+        let (subject, only_partitions) = match query {
+            Query::Write(write) => (Subject::Topic(write.topic.clone()), vec![write.partition]),
+            Query::Topic(write) => (Subject::Topic(write.topic.clone()), Vec::new()),
+            Query::Group(id) => (Subject::Group(id.clone()), Vec::new()),
+            Query::Cluster | Query::Health => (Subject::Cluster, Vec::new()),
+        };
+
+        let mut collector = Collector {
+            cluster: ObservedCluster { subject, only_partitions, ..ObservedCluster::default() },
+            links: Links::bootstrap(dialer, addresses(&brokers.servers)?).await?,
+            lists_topics: *query == Query::Cluster,
+            samples_groups: true,
+            controller: None,
+            directory: GroupDirectory::default(),
+            quorum: QuorumPoller::default(),
+            started,
+        };
+        collector.metadata(Some(&[])).await?;
+        collector.links.connect(collector.now(), &mut collector.cluster.brokers).await;
+        Ok(collector)
+    }
+
+    pub(super) fn now(&self) -> Mono {
+        Mono(0).after(self.started.elapsed())
+    }
+
+    /// The groups are read between the starts and the ends of the logs. A committed offset is then never outside its log
+    /// merely because one of them is newer.
+    pub(super) async fn sample(&mut self) -> Outcome {
+        self.cluster.gaps.clear();
+        if let Some(offset) = self.links.ping().await {
+            self.cluster.quorum.record_metadata_offset(self.now(), offset);
+        }
+        self.sample_topics().await?;
+        self.links.connect(self.now(), &mut self.cluster.brokers).await;
+        self.quorum.poll(self.now(), &self.links, &mut self.cluster).await;
+
+        let mut offsets = self.sample_log_starts().await;
+        if self.samples_groups {
+            self.sample_groups().await;
+        }
+        if self.has_new_topics() {
+            self.sample_topics().await?;
+            offsets = self.sample_log_starts().await;
+            self.sample_groups().await;
+        }
+        self.sample_log_ends(offsets).await;
+        self.cluster.finish_sample(self.now());
+        Ok(())
+    }
+
+    fn has_new_topics(&self) -> bool {
+        let is_known =
+            |name| self.cluster.topics.contains_key(name) || self.cluster.topic_errors.contains_key(name);
+        self.samples_groups && !self.cluster.named_topics().iter().all(is_known)
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        let partitions = self.cluster.topics.values().map(|topic| topic.partitions.len());
+        let offsets = self.cluster.groups.values().map(|group| 1 + group.latest.offsets.len());
+        Duration::from_millis(partitions.chain(offsets).sum::<usize>() as u64)
+            .clamp(MIN_INTERVAL, MAX_INTERVAL)
+    }
+
+    /// Returns the responses. Each failure is a gap in `evidence`.
+    pub(super) async fn send_each<R: ReadRequest>(
+        &mut self,
+        evidence: EvidenceKind,
+        requests: Vec<(BrokerId, R)>,
+    ) -> Vec<(BrokerId, R::Response)> {
+        let mut responses = Vec::new();
+        for (result, (id, _)) in self.links.send_each(&requests).await.into_iter().zip(&requests) {
+            match result {
+                Ok(response) => responses.push((*id, response)),
+                Err(error) => self.add_failure(evidence, *id, &error),
+            }
+        }
+        responses
+    }
+
+    pub(super) fn add_failure(&mut self, evidence: EvidenceKind, broker: BrokerId, error: &RequestError) {
+        match error {
+            RequestError::Unsupported(_) => self.cluster.add_gap(evidence, format!("a broker {error}")),
+            _ => self.cluster.add_gap(evidence, format!("broker {broker} {error}")),
+        }
+    }
+
+    /// Whether a response has no error. Otherwise it records that `denial.shows` is missing, and why.
+    pub(super) fn accepts(&mut self, error_code: i16, denial: Denial, resource: Option<&str>) -> bool {
+        match error(error_code) {
+            None => return true,
+            Some(
+                ErrorCode::ClusterAuthorizationFailed
+                | ErrorCode::TopicAuthorizationFailed
+                | ErrorCode::GroupAuthorizationFailed
+                | ErrorCode::TransactionalIdAuthorizationFailed,
+            ) => self.cluster.add_denial(denial, resource),
+            Some(code) => {
+                for evidence in denial.evidence {
+                    self.cluster.add_gap(
+                        *evidence,
+                        format!("a request for {} failed with {}", denial.shows, code.name()),
+                    );
+                }
+            }
+        }
+        false
+    }
+}
+
+pub(super) fn error(code: i16) -> Option<ErrorCode> {
+    (code != 0).then(|| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
+}
+
+/// Makes requests of at most `max` items for each broker.
+pub(super) fn batches<T: Clone, R>(
+    items: impl IntoIterator<Item = (BrokerId, T)>,
+    max: usize,
+    request: impl Fn(Vec<T>) -> R,
+) -> Vec<(BrokerId, R)> {
+    let mut by_broker = BTreeMap::<BrokerId, Vec<T>>::new();
+    for (broker, item) in items {
+        by_broker.entry(broker).or_default().push(item);
+    }
+
+    let mut requests = Vec::new();
+    for (broker, items) in by_broker {
+        requests.extend(items.chunks(max).map(|chunk| (broker, request(chunk.to_vec()))));
+    }
+    requests
+}
+
+/// Like [`batches`], for requests that list partitions by topic.
+pub(super) fn partition_batches<'a, P: Clone, T, R>(
+    partitions: impl IntoIterator<Item = (BrokerId, (&'a str, P))>,
+    topic: impl Fn(String, Vec<P>) -> T,
+    request: impl Fn(Vec<T>) -> R,
+) -> Vec<(BrokerId, R)> {
+    batches(partitions, MAX_PARTITIONS_PER_REQUEST, |chunk| {
+        let mut by_topic = BTreeMap::<&str, Vec<P>>::new();
+        for (name, partition) in chunk {
+            by_topic.entry(name).or_default().push(partition);
+        }
+        request(by_topic.into_iter().map(|(name, partitions)| topic(name.to_owned(), partitions)).collect())
+    })
+}
+
+/// How old a record's timestamp is by this machine's clock. `None` if the record has none.
+pub(super) fn age_ms(timestamp: i64) -> Option<i64> {
+    let now = std::time::UNIX_EPOCH.elapsed().ok()?.as_millis() as i64;
+    (timestamp >= 0).then(|| now - timestamp)
+}

@@ -1,0 +1,225 @@
+//! Reads the brokers, the partitions with their replicas, and how much of them the user may see.
+
+use std::collections::BTreeSet;
+
+use minikafka_explain::EvidenceKind::{Groups, Logs, Metadata};
+use minikafka_explain::Subject;
+use minikafka_explain::observed::{Denial, ObservedTopic, PartitionMetadata};
+use minikafka_model::acl::{Operation, WILDCARD};
+use minikafka_model::group::OFFSETS_TOPIC;
+use minikafka_model::text::nearest_name;
+use minikafka_model::{BrokerId, ErrorCode};
+use minikafka_wire::ApiKey;
+use minikafka_wire::describe_cluster::DescribeClusterRequest;
+use minikafka_wire::describe_topic_partitions::{DescribeTopicPartitionsRequest, RequestTopic};
+use minikafka_wire::list_partition_reassignments::ListPartitionReassignmentsRequest;
+use minikafka_wire::metadata::{MetadataPartition, MetadataTopic};
+
+use super::collector::{Collector, error};
+use super::link::{RequestError, metadata_request};
+use crate::failure::{Failure, Kind, Outcome};
+
+/// Each has 2,000 partitions.
+const MAX_ELR_PAGES: usize = 10;
+const MOVES_TIMEOUT_MS: i32 = 2000;
+
+pub(super) const TOPIC: Denial =
+    Denial { acl: "Describe on topic", shows: "the partitions", evidence: &[Metadata, Logs] };
+const COORDINATORS: Denial =
+    Denial { acl: "Describe on topic", shows: "whether commits can be stored", evidence: &[Groups] };
+const ALL_TOPICS: Denial =
+    Denial { acl: "Describe on all topics", shows: "any other topic", evidence: &[Metadata, Logs] };
+const ALL_GROUPS: Denial =
+    Denial { acl: "Describe on the cluster", shows: "any other group", evidence: &[Groups] };
+const MOVES: Denial =
+    Denial { acl: "Describe on the cluster", shows: "reassignments", evidence: &[Metadata] };
+
+impl Collector {
+    /// Describes these topics, or all. It also records the brokers.
+    pub(super) async fn metadata(&mut self, names: Option<&[String]>) -> Outcome<Vec<MetadataTopic>> {
+        let response =
+            self.links.send_to_any(&metadata_request(names)).await.map_err(|error| match error {
+                RequestError::Unsupported(_) => Failure::error(
+                    "the broker lacks version 4 of Metadata, so a request could create a topic",
+                )
+                .hint("explain needs Kafka 0.11 or later"),
+                _ => Failure::of(
+                    Kind::CannotConnect,
+                    format!("no broker gives the metadata: the last one {error}"),
+                ),
+            })?;
+
+        let brokers = &mut self.cluster.brokers;
+        brokers.retain(|id, _| response.brokers.iter().any(|it| it.node_id == id.0));
+        for listed in response.brokers {
+            let broker = brokers.entry(BrokerId(listed.node_id)).or_default();
+            broker.host = listed.host;
+            broker.port = listed.port.try_into().unwrap_or(0);
+        }
+        self.links.cluster_id = response.cluster_id;
+        self.controller = Some(BrokerId(response.controller_id));
+        Ok(response.topics)
+    }
+
+    /// Before 2.8, which added DescribeCluster, Kafka creates an internal topic that is named, whatever the request says.
+    fn may_name(&self, topic: &str) -> bool {
+        !topic.starts_with("__") || self.links.all_offer(ApiKey::DescribeCluster, 0)
+    }
+
+    pub(super) async fn sample_topics(&mut self) -> Outcome {
+        let mut wanted = self.cluster.named_topics();
+        if self.samples_groups {
+            wanted.insert(OFFSETS_TOPIC.to_owned());
+        }
+        self.cluster.topic_errors.retain(|_, code| *code == ErrorCode::TopicAuthorizationFailed);
+        wanted.retain(|name| !self.cluster.topic_errors.contains_key(name) && self.may_name(name));
+
+        // A topic that is not in the list is missing or hidden, and only a request by name tells which.
+        let mut described = if self.lists_topics { self.metadata(None).await? } else { Vec::new() };
+        for name in described.iter().flat_map(|topic| &topic.name) {
+            wanted.remove(name);
+        }
+        if !self.lists_topics || !wanted.is_empty() {
+            described.extend(self.metadata(Some(&Vec::from_iter(wanted))).await?);
+        }
+
+        let mut earlier = std::mem::take(&mut self.cluster.topics);
+        for MetadataTopic { name, error_code, partitions, .. } in described {
+            let name = name.unwrap_or_default();
+            match error(error_code) {
+                Some(code) if partitions.is_empty() => self.record_topic_error(&name, code),
+                _ => self.record_topic(earlier.remove(&name).unwrap_or_default(), name, partitions),
+            }
+        }
+        self.cluster.select_partitions();
+        Ok(())
+    }
+
+    fn record_topic(&mut self, mut topic: ObservedTopic, name: String, partitions: Vec<MetadataPartition>) {
+        let now = self.now();
+        // A topic that was created again may have fewer.
+        topic.partitions.retain(|index, _| (*index as usize) < partitions.len());
+        for described in partitions {
+            let metadata = PartitionMetadata {
+                leader: (described.leader_id >= 0).then_some(BrokerId(described.leader_id)),
+                lacks_listener: error(described.error_code) == Some(ErrorCode::ListenerNotFound),
+                leader_epoch: described.leader_epoch,
+                replicas: broker_ids(described.replica_nodes),
+                isr: broker_ids(described.isr_nodes),
+            };
+            topic.partitions.entry(described.partition_index).or_default().record_metadata(now, metadata);
+        }
+        self.cluster.topics.insert(name, topic);
+    }
+
+    fn record_topic_error(&mut self, name: &str, code: ErrorCode) {
+        self.cluster.topic_errors.insert(name.to_owned(), code);
+        if !self.cluster.lacks_topic(name) {
+            let stores_groups = name == OFFSETS_TOPIC && !self.cluster.named_topics().contains(name);
+            self.accepts(code.code(), if stores_groups { COORDINATORS } else { TOPIC }, Some(name));
+        }
+    }
+
+    /// Lists of topics, groups and offsets silently leave out what the user may not describe.
+    pub(super) async fn read_permissions(&mut self) {
+        let request = DescribeClusterRequest {
+            include_cluster_authorized_operations: true,
+            include_fenced_brokers: true,
+            ..Default::default()
+        };
+        if let Ok(response) = self.links.send_to_any(&request).await {
+            self.cluster.registered_brokers = response.brokers.len();
+            let may_describe =
+                response.cluster_authorized_operations & (1 << Operation::Describe.code()) != 0;
+            if !may_describe && !matches!(self.cluster.subject, Subject::Group(_)) {
+                self.cluster.add_denial(ALL_GROUPS, None);
+            }
+        }
+        if matches!(self.cluster.subject, Subject::Topic(_)) {
+            return;
+        }
+
+        // No topic can have this name, and only an ACL for all topics covers it.
+        let probed = self.metadata(Some(&[WILDCARD.to_owned()])).await.unwrap_or_default();
+        if probed.iter().any(|it| error(it.error_code) == Some(ErrorCode::TopicAuthorizationFailed)) {
+            self.cluster.hides_topics = true;
+            self.cluster.add_denial(ALL_TOPICS, None);
+        }
+    }
+
+    pub(super) async fn read_moves(&mut self) {
+        let responding = self.links.responding();
+        let broker = self.controller.filter(|id| responding.contains(id)).or(responding.first().copied());
+        let broker = match broker {
+            Some(broker) if !self.cluster.quorum.is_unanswered() => broker,
+            _ => {
+                return self
+                    .cluster
+                    .add_gap(Metadata, "no controller could be asked for reassignments".to_owned());
+            }
+        };
+
+        let request = ListPartitionReassignmentsRequest { timeout_ms: MOVES_TIMEOUT_MS, topics: None };
+        let Some((_, response)) = self.send_each(Metadata, vec![(broker, request)]).await.pop() else {
+            return;
+        };
+        self.cluster.knows_moves = self.accepts(response.error_code, MOVES, None);
+        for topic in response.topics {
+            for moving in topic.partitions {
+                if let Some(partition) = self.cluster.partition_mut(&topic.name, moving.partition_index) {
+                    partition.adding = broker_ids(moving.adding_replicas);
+                }
+            }
+        }
+    }
+
+    /// Only a partition that lacks a replica can have an ELR, and only on a broker with DescribeTopicPartitions.
+    pub(super) async fn read_elrs(&mut self) {
+        let affected = self.cluster.watched().filter(|(_, _, partition)| partition.is_under_replicated());
+        let names = BTreeSet::from_iter(affected.map(|(topic, ..)| topic.to_owned()));
+        if names.is_empty() || self.cluster.quorum.is_unsupported {
+            return;
+        }
+
+        let topics = names.into_iter().map(|name| RequestTopic { name }).collect();
+        let mut request = DescribeTopicPartitionsRequest { topics, ..Default::default() };
+        for _ in 0..MAX_ELR_PAGES {
+            let response = match self.links.send_to_any(&request).await {
+                Ok(response) => response,
+                Err(RequestError::Unsupported(_)) => return,
+                Err(_) => break,
+            };
+            for topic in response.topics {
+                let name = topic.name.unwrap_or_default();
+                for described in topic.partitions {
+                    if let Some(partition) = self.cluster.partition_mut(&name, described.partition_index)
+                        && partition.metadata.isr == broker_ids(described.isr_nodes)
+                    {
+                        partition.elr = broker_ids(described.eligible_leader_replicas.unwrap_or_default());
+                        partition.last_known_leader =
+                            described.last_known_elr.into_iter().flatten().next().map(BrokerId);
+                    }
+                }
+            }
+            request.cursor = response.next_cursor;
+            if request.cursor.is_none() {
+                return;
+            }
+        }
+        self.cluster
+            .add_gap(Metadata, "the eligible leader replicas of some partitions were not read".to_owned());
+    }
+
+    pub(super) async fn nearest_topic(&mut self) -> Option<String> {
+        let Subject::Topic(topic) = &self.cluster.subject else { return None };
+        if !self.cluster.lacks_topic(topic) {
+            return None;
+        }
+        let all = self.links.send_to_any(&metadata_request(None)).await.ok()?.topics;
+        nearest_name(topic, all.iter().filter_map(|it| it.name.as_deref())).map(str::to_owned)
+    }
+}
+
+fn broker_ids(ids: Vec<i32>) -> Vec<BrokerId> {
+    ids.into_iter().map(BrokerId).collect()
+}

@@ -1,0 +1,147 @@
+//! Collects the evidence for `explain` through the standard Kafka protocol, from a cluster that does not explain itself.
+//!
+//! It samples the metadata, the offsets and the groups until the answer is clear, and then looks up the rest once.
+//! `minikafka_explain::observed` draws all conclusions. It is meant for production clusters: only a
+//! `ReadRequest` can be sent, each broker has one request at a time beside DescribeQuorum, and a denied request
+//! is not repeated.
+
+mod collector;
+mod configs;
+mod groups;
+mod link;
+mod links;
+mod metadata;
+mod offsets;
+mod quorum;
+mod records;
+mod transactions;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use minikafka_explain::observed::{OpenQuestion, answer, open_question};
+use minikafka_explain::{Query, Watch};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::diagnostics::Brokers;
+use crate::failure::{Failure, Outcome};
+use collector::Collector;
+
+/// Setting this to `protocol` treats a minikafka cluster like any other.
+const EVIDENCE_VARIABLE: &str = "MINIKAFKA_EXPLAIN_EVIDENCE";
+/// However short the watch, connections and the controllers get this long.
+const MIN_WAIT: Duration = Duration::from_secs(2);
+/// Long enough to miss a broker or the controllers.
+const CAUSE_WAIT: Duration = Duration::from_secs(6);
+/// No request begins later than this after the end of the watch.
+const OVERTIME: Duration = Duration::from_secs(30);
+
+/// Whether the nodes' own evidence is switched off.
+pub fn uses_only_the_protocol() -> Outcome<bool> {
+    match std::env::var(EVIDENCE_VARIABLE).unwrap_or_default().as_str() {
+        "" => Ok(false),
+        "protocol" => Ok(true),
+        other => {
+            Err(Failure::usage(format!("{EVIDENCE_VARIABLE} must be `protocol` or unset, not {other:?}")))
+        }
+    }
+}
+
+/// Parses the parameters of `/v1/explain`.
+pub fn parse_query(params: &[(&str, String)]) -> Outcome<Query> {
+    let params = params.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
+    Query::parse(&params.collect()).map_err(Failure::usage)
+}
+
+/// The state of a watch, before each further sample.
+#[derive(Debug, Clone, Copy)]
+pub struct Progress {
+    pub elapsed: Duration,
+    pub limit: Duration,
+    pub question: Option<OpenQuestion>,
+}
+
+#[derive(Debug)]
+pub struct Observation {
+    /// As from `/v1/explain`.
+    pub response: Value,
+    /// The topic that the user may have meant, if the one in question does not exist.
+    pub nearest_topic: Option<String>,
+}
+
+impl Brokers {
+    /// Answers a query of `explain`. Without a time to `watch`, it stops as soon as no trend is needed.
+    pub fn observe<'a>(
+        &'a self,
+        query: &'a Query,
+        watch: Option<Duration>,
+        on_progress: &'a mut (dyn FnMut(Progress) + Send),
+    ) -> BoxFuture<'a, Outcome<Observation>> {
+        Box::pin(async move {
+            let limit = watch.unwrap_or(Duration::from_millis(Watch::DEFAULT_MS));
+            let mut collector = Collector::start(self, query, limit + OVERTIME).await?;
+            collector.read_permissions().await;
+            collector.sample().await?;
+            collector.read_configs().await;
+
+            let started = Instant::now();
+            let mut elapsed = Duration::ZERO;
+            loop {
+                let question = open_question(&collector.cluster);
+                let limit = match question {
+                    Some(question) if !question.is_trend() => limit.max(MIN_WAIT),
+                    None if watch.is_none() => break,
+                    _ => limit,
+                };
+                if elapsed >= limit {
+                    break;
+                }
+                on_progress(Progress { elapsed: started.elapsed(), limit, question });
+                sleep(collector.interval().min(limit.saturating_sub(started.elapsed()))).await;
+                elapsed = started.elapsed();
+                collector.sample().await?;
+            }
+
+            collector.read_moves().await;
+            collector.read_elrs().await;
+            if !elapsed.is_zero() {
+                collector.read_configs().await;
+            }
+            collector.read_transactions().await;
+            collector.read_log_dirs().await;
+            collector.read_ages().await;
+            let nearest_topic = collector.nearest_topic().await;
+            // A quota on fetched bytes would delay whatever came after this.
+            collector.read_next_records().await;
+
+            let response = serde_json::to_value(answer(query, &collector.cluster)).map_err(Failure::error)?;
+            Ok(Observation { response, nearest_topic })
+        })
+    }
+
+    /// Like [`Brokers::observe`], but finds only the verdict. `partitions` narrows a topic down, unless it is empty.
+    pub(crate) fn observe_cause<'a>(
+        &'a self,
+        query: &'a Query,
+        partitions: &'a [i32],
+    ) -> BoxFuture<'a, Outcome<Value>> {
+        Box::pin(async move {
+            let mut collector = Collector::start(self, query, 2 * CAUSE_WAIT).await?;
+            collector.cluster.only_partitions.extend(partitions);
+            collector.samples_groups = matches!(query, Query::Group(_));
+            collector.sample().await?;
+            collector.read_configs().await;
+
+            let end = Instant::now() + CAUSE_WAIT;
+            while Instant::now() < end && open_question(&collector.cluster).is_some_and(|it| !it.is_trend()) {
+                sleep(collector.interval()).await;
+                collector.sample().await?;
+            }
+
+            collector.read_elrs().await;
+            collector.read_configs().await;
+            serde_json::to_value(answer(query, &collector.cluster)).map_err(Failure::error)
+        })
+    }
+}

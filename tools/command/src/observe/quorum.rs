@@ -1,0 +1,156 @@
+//! Sends DescribeQuorum. It gets no response without a quorum, so it has connections of its own.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use minikafka_client::Address;
+use minikafka_explain::EvidenceKind;
+use minikafka_explain::observed::{Denial, ObservedBroker, ObservedCluster, QuorumSample};
+use minikafka_model::{ErrorCode, Mono};
+use minikafka_wire::ApiKey;
+use minikafka_wire::describe_quorum::{
+    DescribeQuorumRequest, DescribeQuorumResponse, PartitionState, QuorumPartition, QuorumTopic,
+};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::link::{Link, REQUEST_TIMEOUT, RequestError};
+use super::links::Links;
+
+/// One broker may be cut off from the controllers, so others are asked too while it is silent.
+const MAX_PENDING: usize = 3;
+/// How long a sample waits. A later response counts in the next one.
+const RESPONSE_WAIT: Duration = Duration::from_millis(200);
+/// Kafka gives up after a minute.
+const FORWARDING_TIMEOUT: Duration = Duration::from_secs(70);
+
+const QUORUM: Denial =
+    Denial { acl: "Describe on the cluster", shows: "the controllers", evidence: &[EvidenceKind::Nodes] };
+
+#[derive(Default)]
+pub(super) struct QuorumPoller {
+    idle: Vec<(Address, Link)>,
+    /// With the time of each request.
+    pending: Vec<(Address, Mono)>,
+    exchanges: JoinSet<Exchange>,
+    /// The time of the latest request that has been answered.
+    answered: Option<Mono>,
+}
+
+struct Exchange {
+    address: Address,
+    requested_at: Mono,
+    link: Link,
+    result: Result<DescribeQuorumResponse, RequestError>,
+}
+
+impl QuorumPoller {
+    pub(super) async fn poll(&mut self, now: Mono, links: &Links, cluster: &mut ObservedCluster) {
+        cluster.quorum.is_unsupported = !links.all_offer(ApiKey::DescribeQuorum, 0);
+        // In Kafka the denial comes from the active controller. So it is worth repeating while a broker may be dead.
+        let all_respond = cluster.brokers.values().all(ObservedBroker::responds);
+        if cluster.quorum.is_unsupported || (cluster.is_denied(QUORUM, None) && all_respond) {
+            return cluster.quorum.record_failure();
+        }
+
+        let working = links.working_addresses();
+        self.request(now, links, &working).await;
+        let mut next = timeout(RESPONSE_WAIT, self.exchanges.join_next()).await.ok().flatten();
+        let mut has_news = false;
+        while let Some(Ok(exchange)) = next {
+            has_news |= self.finish(exchange, cluster);
+            next = self.exchanges.try_join_next();
+        }
+        if has_news {
+            return;
+        }
+
+        let waiting = self.pending.iter().filter(|(address, _)| working.contains(address));
+        match waiting.map(|(_, at)| *at).min() {
+            Some(at) => cluster.quorum.record_silence(self.answered.map_or(at, |answered| answered.max(at))),
+            None => {
+                cluster.quorum.record_failure();
+                cluster
+                    .add_gap(EvidenceKind::Nodes, "the connection for DescribeQuorum has failed".to_owned());
+            }
+        }
+    }
+
+    async fn request(&mut self, now: Mono, links: &Links, working: &[Address]) {
+        self.idle.retain(|(address, link)| link.is_open() && working.contains(address));
+        if self.pending.iter().filter(|(address, _)| working.contains(address)).count() >= MAX_PENDING {
+            return;
+        }
+        let unused = working.iter().find(|it| self.pending.iter().all(|(address, _)| address != *it));
+        if self.idle.is_empty()
+            && let Some(address) = unused
+            && let Ok(Ok(link)) = timeout(REQUEST_TIMEOUT, links.dialer.open(address)).await
+        {
+            self.idle.push((address.clone(), link));
+        }
+        let Some((address, mut link)) = self.idle.pop() else { return };
+
+        self.pending.push((address.clone(), now));
+        self.exchanges.spawn(async move {
+            let partitions = vec![QuorumPartition { partition_index: 0 }];
+            let topics = vec![QuorumTopic { topic_name: "__cluster_metadata".to_owned(), partitions }];
+            let result = link.send(&DescribeQuorumRequest { topics }, FORWARDING_TIMEOUT).await;
+            Exchange { address, requested_at: now, link, result }
+        });
+    }
+
+    /// Returns whether the exchange says anything new.
+    fn finish(&mut self, exchange: Exchange, cluster: &mut ObservedCluster) -> bool {
+        let Exchange { address, requested_at, link, result } = exchange;
+        self.pending.retain(|(pending, _)| *pending != address);
+        self.idle.push((address, link));
+        let Ok(response) = result else { return false };
+        if Some(requested_at) < self.answered {
+            return false;
+        }
+
+        let state = response.topics.first().and_then(|topic| topic.partitions.first());
+        let code = state.filter(|_| response.error_code == 0).map_or(response.error_code, |it| it.error_code);
+        match (state, ErrorCode::from_code(code)) {
+            (Some(state), _) if code == 0 => {
+                cluster.quorum.record_response(requested_at, sample(state, cluster))
+            }
+            (
+                _,
+                Some(ErrorCode::RequestTimedOut | ErrorCode::NotLeaderOrFollower | ErrorCode::NotController),
+            ) => {
+                cluster.quorum.record_silence(requested_at);
+                return true;
+            }
+            (_, Some(ErrorCode::ClusterAuthorizationFailed)) => {
+                cluster.quorum.record_failure();
+                cluster.add_denial(QUORUM, None);
+            }
+            _ => {
+                cluster.quorum.record_failure();
+                cluster.add_gap(EvidenceKind::Nodes, format!("DescribeQuorum failed with error {code}"));
+            }
+        }
+        self.answered = Some(requested_at);
+        true
+    }
+}
+
+/// The times are those of the controller's clock, and its own is the present.
+fn sample(state: &PartitionState, cluster: &ObservedCluster) -> QuorumSample {
+    let replicas = state.current_voters.iter().chain(&state.observers);
+    let mut fetches = Vec::from_iter(replicas.filter(|it| it.last_fetch_timestamp >= 0));
+    // A node that has had several directories is listed with each, and the latest fetch replaces the others.
+    fetches.sort_by_key(|it| it.last_fetch_timestamp);
+    let now = fetches.last().map_or(0, |it| it.last_fetch_timestamp);
+    let mut fetched_ms_ago = BTreeMap::new();
+    for replica in fetches {
+        fetched_ms_ago.insert(replica.replica_id, now.abs_diff(replica.last_fetch_timestamp));
+    }
+
+    // If no broker is listed, the absence of one means nothing.
+    if cluster.brokers.keys().all(|id| !fetched_ms_ago.contains_key(&id.0)) {
+        fetched_ms_ago.clear();
+    }
+    QuorumSample { voters: state.current_voters.iter().map(|it| it.replica_id).collect(), fetched_ms_ago }
+}

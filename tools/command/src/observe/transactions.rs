@@ -1,0 +1,224 @@
+//! Finds the transactions that hold back last stable offsets, and asks the coordinators about them.
+//!
+//! The remedy for a hanging transaction aborts it, which breaks one that is merely open. So a transaction counts as unknown
+//! to the coordinators only if all of them have answered, no ACL can hide it, and it is still open afterwards.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use minikafka_explain::EvidenceKind::Transactions;
+use minikafka_explain::observed::Denial;
+use minikafka_explain::{CoordinatedTransaction, LoggedTransaction, Stability};
+use minikafka_model::acl::{Permission, ResourceType, WILDCARD};
+use minikafka_model::{BrokerId, ErrorCode, Offset, ProducerId};
+use minikafka_wire::describe_acls::DescribeAclsRequest;
+use minikafka_wire::describe_producers::{DescribeProducersRequest, RequestTopic};
+use minikafka_wire::describe_transactions::{DescribeTransactionsRequest, DescribedTransaction};
+use minikafka_wire::list_transactions::ListTransactionsRequest;
+
+use super::collector::{Collector, age_ms, batches, error, partition_batches};
+use super::link::metadata_request;
+
+const MAX_PARTITIONS: usize = 100;
+const TRANSACTION_TOPIC: &str = "__transaction_state";
+/// In a filter of ACLs.
+const ANY: i8 = 1;
+
+const PRODUCERS: Denial =
+    Denial { acl: "Read on topic", shows: "whose transaction is open", evidence: &[Transactions] };
+const ALL_IDS: Denial = Denial {
+    acl: "Describe on all transactional ids",
+    shows: "whether a transaction hangs",
+    evidence: &[Transactions],
+};
+const ACLS: Denial = Denial { acl: "Describe on the cluster", ..ALL_IDS };
+const COORDINATORS: Denial = Denial { acl: "Describe on topic", ..ALL_IDS };
+
+/// What the coordinators know about some producers.
+struct Coordinated {
+    transactions: Vec<(BrokerId, DescribedTransaction)>,
+    all_answered: bool,
+}
+
+impl Coordinated {
+    fn find(
+        &self,
+        producer_id: ProducerId,
+        topic: &str,
+        index: i32,
+    ) -> Option<(BrokerId, CoordinatedTransaction)> {
+        let (coordinator, found) = self.transactions.iter().find(|(_, transaction)| {
+            let has_partition =
+                transaction.topics.iter().any(|it| it.topic == topic && it.partitions.contains(&index));
+            transaction.producer_id == producer_id.0 && has_partition
+        })?;
+
+        let open_ms = age_ms(found.transaction_start_time_ms).unwrap_or(0).max(0);
+        let left_ms = u64::try_from(i64::from(found.transaction_timeout_ms) - open_ms).unwrap_or(0);
+        let transaction = CoordinatedTransaction {
+            transactional_id: found.transactional_id.clone(),
+            producer_id,
+            times_out_in_ms: (found.transaction_state == "Ongoing").then_some(left_ms),
+        };
+        Some((*coordinator, transaction))
+    }
+}
+
+impl Collector {
+    pub(super) async fn read_transactions(&mut self) {
+        let before = self.blocking_transactions().await;
+        if before.is_empty() {
+            return;
+        }
+        let coordinated = self.coordinated(before.values().map(|it| it.producer_id.0).collect()).await;
+        let has_unknown = before
+            .iter()
+            .any(|((topic, index), it)| coordinated.find(it.producer_id, topic, *index).is_none());
+        let is_complete = has_unknown && coordinated.all_answered && self.sees_all_transactions().await;
+
+        for ((topic, index), logged) in self.blocking_transactions().await {
+            let was_asked_for =
+                before.get(&(topic.clone(), index)).is_some_and(|it| it.first_offset == logged.first_offset);
+            let Some(partition) = self.cluster.partition_mut(&topic, index) else { continue };
+            if let Some(offsets) = partition.offsets()
+                && was_asked_for
+            {
+                let known = coordinated.find(logged.producer_id, &topic, index);
+                partition.stability =
+                    Some(Stability::observed(&topic, index, offsets, logged, known, is_complete));
+            }
+        }
+    }
+
+    /// The transaction at the last stable offset of each partition that is held back, for those that have waited longest.
+    async fn blocking_transactions(&mut self) -> BTreeMap<(String, i32), LoggedTransaction> {
+        let mut blocked = Vec::from_iter(self.cluster.watched().filter(|(topic, _, partition)| {
+            partition.offsets().is_some_and(|it| it.last_stable < it.high_watermark)
+                && !self.cluster.is_denied(PRODUCERS, Some(topic))
+        }));
+        blocked.sort_by_key(|(_, _, partition)| Reverse(partition.unstable_ms()));
+        let is_truncated = blocked.len() > MAX_PARTITIONS;
+        let requests = partition_batches(
+            blocked
+                .into_iter()
+                .take(MAX_PARTITIONS)
+                .filter_map(|(topic, index, it)| Some((it.metadata.leader?, (topic, index)))),
+            |name, partition_indexes| RequestTopic { name, partition_indexes },
+            |topics| DescribeProducersRequest { topics },
+        );
+        if is_truncated {
+            self.cluster.add_gap(
+                Transactions,
+                format!("the transactions of only {MAX_PARTITIONS} partitions were looked up"),
+            );
+        }
+
+        let mut found = BTreeMap::new();
+        for topic in self.send_each(Transactions, requests).await.into_iter().flat_map(|(_, it)| it.topics) {
+            for result in topic.partitions {
+                self.accepts(result.error_code, PRODUCERS, Some(&topic.name));
+                let offsets =
+                    self.cluster.partition(&topic.name, result.partition_index).and_then(|it| it.offsets());
+                let blocking = 0..=offsets.map_or(-1, |it| it.last_stable);
+                let producers = result
+                    .active_producers
+                    .iter()
+                    .filter(|it| blocking.contains(&it.current_txn_start_offset));
+                if let Some(producer) = producers.min_by_key(|it| it.current_txn_start_offset) {
+                    let logged = LoggedTransaction {
+                        producer_id: ProducerId(producer.producer_id),
+                        first_offset: Offset(producer.current_txn_start_offset),
+                        marker_offset: None,
+                        idle_ms: age_ms(producer.last_timestamp).unwrap_or(0),
+                    };
+                    found.insert((topic.name.clone(), result.partition_index), logged);
+                }
+            }
+        }
+        found
+    }
+
+    async fn coordinated(&mut self, producer_id_filters: Vec<i64>) -> Coordinated {
+        let request = ListTransactionsRequest { producer_id_filters, ..Default::default() };
+        let requests = self.cluster.brokers.keys().map(|id| (*id, request.clone())).collect();
+        let mut ids = Vec::new();
+        let mut answers = 0;
+        for (broker, response) in self.send_each(Transactions, requests).await {
+            if self.accepts(response.error_code, ALL_IDS, None) {
+                answers += 1;
+            }
+            ids.extend(response.transaction_states.into_iter().map(|it| (broker, it.transactional_id)));
+        }
+
+        let listed = ids.len();
+        let requests = batches(ids, MAX_PARTITIONS, |transactional_ids| DescribeTransactionsRequest {
+            transactional_ids,
+        });
+        let mut transactions = Vec::new();
+        for (broker, response) in self.send_each(Transactions, requests).await {
+            for described in response.transaction_states {
+                if self.accepts(described.error_code, ALL_IDS, None) {
+                    transactions.push((broker, described));
+                }
+            }
+        }
+        Coordinated {
+            all_answered: answers == self.cluster.brokers.len() && transactions.len() == listed,
+            transactions,
+        }
+    }
+
+    /// ListTransactions silently leaves out the ids that the user may not describe, and those without a coordinator.
+    async fn sees_all_transactions(&mut self) -> bool {
+        self.may_describe_all_ids().await && self.has_no_deny_acl().await && self.has_all_coordinators().await
+    }
+
+    async fn may_describe_all_ids(&mut self) -> bool {
+        let request = DescribeTransactionsRequest { transactional_ids: vec![WILDCARD.to_owned()] };
+        let Ok(response) = self.links.send_to_any(&request).await else { return false };
+        let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
+        let is_denied = response.transaction_states.iter().any(|it| it.error_code == denied);
+        if is_denied {
+            self.cluster.add_denial(ALL_IDS, None);
+        }
+        !is_denied
+    }
+
+    async fn has_no_deny_acl(&mut self) -> bool {
+        let request = DescribeAclsRequest {
+            resource_type_filter: ResourceType::TransactionalId.code(),
+            resource_name_filter: None,
+            pattern_type_filter: ANY,
+            principal_filter: None,
+            host_filter: None,
+            operation: ANY,
+            permission_type: Permission::Deny.code(),
+        };
+        let Ok(response) = self.links.send_to_any(&request).await else { return false };
+        if !response.resources.is_empty() {
+            self.cluster
+                .add_gap(Transactions, "a Deny ACL may hide a transactional id from this user".to_owned());
+            return false;
+        }
+        error(response.error_code) == Some(ErrorCode::SecurityDisabled)
+            || self.accepts(response.error_code, ACLS, None)
+    }
+
+    async fn has_all_coordinators(&mut self) -> bool {
+        let request = metadata_request(Some(&[TRANSACTION_TOPIC.to_owned()]));
+        let Some(topic) = self.links.send_to_any(&request).await.ok().and_then(|mut it| it.topics.pop())
+        else {
+            return false;
+        };
+        if error(topic.error_code) == Some(ErrorCode::UnknownTopicOrPartition) {
+            return true;
+        }
+
+        let were_asked =
+            topic.partitions.iter().all(|it| self.cluster.brokers.contains_key(&BrokerId(it.leader_id)));
+        if !were_asked {
+            self.cluster.add_gap(Transactions, format!("a partition of {TRANSACTION_TOPIC} has no leader"));
+        }
+        self.accepts(topic.error_code, COORDINATORS, Some(TRANSACTION_TOPIC)) && were_asked
+    }
+}
