@@ -6,6 +6,7 @@ import sys
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TESTS / it) for it in ("e2e", "compatibility", "oracle/sequences", "oracle/probe")]
 
+import any_cluster
 import apicurio
 import check_apps
 import check_frameworks
@@ -19,6 +20,10 @@ from prerequisites import has
 
 
 def main():
+    if sys.argv[1:] == ["servers"]:
+        any_cluster.install("kraft")
+        any_cluster.install("zookeeper")
+        return
     if has("mvn") and has("java"):
         apicurio.install()
         kafka_cluster.install()
