@@ -48,6 +48,12 @@ impl OfferedVersions {
         self.apis.iter().map(|(key, versions)| (*key, *versions))
     }
 
+    /// Only such a broker has the API LeaderAndIsr.
+    pub(crate) fn uses_zookeeper(&self) -> bool {
+        const LEADER_AND_ISR: i16 = 4;
+        self.apis.contains_key(&LEADER_AND_ISR)
+    }
+
     /// Returns the highest version that both sides support, capped at `most`.
     pub(crate) fn common(&self, api: ApiKey, most: i16) -> Option<i16> {
         let theirs = self.of(api)?;

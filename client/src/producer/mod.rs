@@ -507,12 +507,19 @@ impl Drop for MemoryWaiter<'_> {
 
 /// Fetches a topic's min ISR, and warns if acks=all guarantees no more than acks=1.
 async fn refresh_durability(core: Arc<ProducerState>, topic: String) {
+    // While ZooKeeper is down, each such request holds one of the broker's few threads. A warning is not worth that.
+    let has_own_minimum = core.shared.config.require_min_insync_replicas.is_some();
+    if !has_own_minimum
+        && core.shared.metadata_cache.any().await.is_ok_and(|it| it.offered().uses_zookeeper())
+    {
+        return;
+    }
+
     match core.durability_cache.fetch(&core.shared, &topic).await {
         Ok(durability) => {
             core.accumulator().set_min_isr(&topic, durability.effective());
 
             let followers_are_optional = durability.effective() == 1 && durability.replicas > 1;
-            let has_own_minimum = core.shared.config.require_min_insync_replicas.is_some();
             if followers_are_optional && !has_own_minimum {
                 tracing::warn!(
                     "topic {topic} has min.insync.replicas=1: acks=all may succeed with the leader as the \
