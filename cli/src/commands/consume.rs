@@ -11,6 +11,7 @@ use minikafka_command::{
     ClientKind, Failure, Interrupts, Kind, LEAVE_GRACE, Outcome, connect_as, errln, run, run_member,
 };
 use minikafka_model::{ErrorCode, Offset, WallMs};
+use tokio::sync::mpsc;
 
 use crate::args::{Consume, Position};
 
@@ -18,6 +19,8 @@ use crate::args::{Consume, Position};
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a read without an end looks for added partitions.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause after a member has asked the cluster why it fails.
+const CAUSE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Consumes until a limit from the flags is reached or the user interrupts.
 pub(crate) fn consume(args: &Consume) -> Outcome {
@@ -110,6 +113,7 @@ fn reading<'a>(args: &'a Consume, client: &'a Client, printer: &'a Printer) -> R
         max_records: args.max.unwrap_or(u64::MAX),
         exits_at_end: args.exit_eof,
         stall_timeout: reads_to_end.then(|| args.connection.timeout.unwrap_or(STALL_TIMEOUT)),
+        on_retry: &drop,
     }
 }
 
@@ -146,11 +150,14 @@ async fn join(args: &Consume, group: &str, printer: &Printer, mut interrupts: In
     };
     let mut consumer = client.group_consumer().subscribe([args.topic.name()])?;
     let member = consumer.group();
-    let reading = reading(args, &client, printer);
+    let (retried, errors) = mpsc::channel(1);
+    let on_retry = |error| drop(retried.try_send(error));
+    let reading = Reading { on_retry: &on_retry, ..reading(args, &client, printer) };
     let outcome = tokio::select! {
         biased;
         _ = interrupts.recv() => interrupted(),
         outcome = reading.print_as_member(&mut consumer) => outcome,
+        () = Box::pin(print_causes(args, group, errors)) => Ok(()),
         () = owned_by_others(&client, &member, args.topic.name(), count), if args.exit_eof => Ok(()),
     };
     let closed = consumer.close().await.map_err(Failure::from);
@@ -159,6 +166,19 @@ async fn join(args: &Consume, group: &str, printer: &Printer, mut interrupts: In
         outcome => closed.and(outcome),
     };
     outcome.map_err(|failure| failure.about_group(group))
+}
+
+/// A member retries for ever, so the cause of its timeouts is printed meanwhile.
+async fn print_causes(args: &Consume, group: &str, mut errors: mpsc::Receiver<Error>) {
+    while let Some(error) = errors.recv().await {
+        let failure = Failure::from(error).about_group(group).about_read(args.topic.name(), &[]);
+        if let Some(brokers) = args.connection.brokers_again()
+            && let Some(report) = failure.query_brokers(&brokers).await
+        {
+            errln!("  {report}");
+        }
+        tokio::time::sleep(CAUSE_INTERVAL).await;
+    }
 }
 
 /// Returns when the group has settled with all `count` partitions on other members. An empty assignment

@@ -18,6 +18,7 @@ use crate::near_names::nearest_topic;
 /// A watch that ends sooner is not worth a line. A longer one gets about this many.
 const FIRST_PROGRESS: Duration = Duration::from_secs(1);
 const PROGRESS_LINES: u32 = 3;
+const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) fn explain(args: &Explain) -> Outcome {
     if uses_only_the_protocol()? && args.target.at.is_none() {
@@ -64,8 +65,8 @@ fn observe(args: &Explain, brokers: &Brokers) -> Outcome {
     let query = parse_query(&params(args))?;
     let mut next_line = FIRST_PROGRESS;
     let mut show_progress = |Progress { elapsed, limit, question }| {
-        if elapsed >= next_line {
-            next_line = elapsed + limit / PROGRESS_LINES;
+        if (next_line..limit).contains(&elapsed) {
+            next_line = elapsed + (limit / PROGRESS_LINES).min(MAX_PROGRESS_INTERVAL);
             let subject = question.map_or_else(|| "the cluster".to_owned(), |it| it.to_string());
             errln!("watching {subject}: {} of {} s", elapsed.as_secs(), limit.as_secs());
         }

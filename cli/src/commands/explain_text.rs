@@ -134,7 +134,7 @@ impl Answer {
         let clean = Vec::from_iter(
             findings.checked.iter().filter(|step| findings.notes().all(|it| it.step != **step)),
         );
-        if findings.problems().next().is_none() && !clean.is_empty() {
+        if findings.problems().next().is_none() && !clean.is_empty() && self.cause != "not_checked" {
             if has_notes {
                 page.line("");
             }

@@ -245,9 +245,10 @@ catalog! {
         summary: "A write exceeds a size limit",
         effect: "It is refused.",
         fix: "Send smaller records or batches, compress them, or raise the limit that is named, usually the \
-              topic's max.message.bytes.",
+              topic's max.message.bytes. Above 1 MB, also raise the producer's max.request.size (librdkafka: \
+              message.max.bytes).",
         zh: "写入超过大小限制",
-        zh_fix: "减小记录或批次、启用压缩，或调高所示的限制，通常是主题的 max.message.bytes。",
+        zh_fix: "减小记录或批次、启用压缩，或调高所示的限制，通常是主题的 max.message.bytes。超过 1 MB 时，还要调高生产者的 max.request.size（librdkafka：message.max.bytes）。",
     }
     ProducerRefused = "producer_refused" in Write for Cause::ProducerRefused {
         summary: "A producer's epoch or sequence is refused",
@@ -507,10 +508,10 @@ catalog! {
     ConsumerStuck = "consumer_stuck" in BeConsumed {
         summary: "A consumer seems to be stuck",
         effect: "The group's lag stays or grows.",
-        fix: "Look at the record at that offset, and at the consumer's log. It may fail on that record, \
-              have paused the partition, or no longer poll or commit.",
+        fix: "Look at the record at that offset, and at the consumer's log. It may fail on that record \
+              or one soon after, have paused the partition, or no longer poll or commit.",
         zh: "消费者似乎卡住了",
-        zh_fix: "查看该 offset 处的记录和消费者的日志。它可能在这条记录上出错、暂停了该分区，或不再调用 poll 或提交。",
+        zh_fix: "查看该 offset 处的记录和消费者的日志。它可能在这条或随后的记录上出错、暂停了该分区，或不再调用 poll 或提交。",
     }
     HotPartition = "hot_partition" in BeConsumed {
         summary: "One partition has nearly all the records and the lag",

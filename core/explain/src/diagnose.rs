@@ -1,5 +1,6 @@
 //! Runs the checks of the produce path in order. The first one that finds a problem gives the verdict.
 
+use minikafka_model::acl::quoted;
 use minikafka_model::{BrokerId, ErrorCode};
 
 use crate::clients;
@@ -448,7 +449,7 @@ impl ClusterView<'_> {
 
     fn commands(&self) -> Vec<String> {
         vec![
-            format!("minikafka topic describe {}", self.query.topic),
+            format!("minikafka topic describe {}", quoted(&self.query.topic)),
             "minikafka topic describe --under-min-isr".to_owned(),
             "minikafka quorum status".to_owned(),
         ]

@@ -217,8 +217,12 @@ pub enum EvidenceKind {
     Logs,
     Transactions,
     Groups,
-    /// What has happened before the question: ISR changes, and the rebalances, refusals and expiries of groups.
-    History,
+    /// Reassignments.
+    Moves,
+    /// The ISR changes before the question.
+    IsrHistory,
+    /// The rebalances, refusals and expiries before the question.
+    GroupHistory,
     /// The segments of the logs, and how far they are compacted.
     Segments,
     /// A kind of a later release.

@@ -10,7 +10,6 @@ use crate::report::{
     BrokerDiagnostics, BrokerLiveness, ControllerDiagnostics, IsrChange, Node, NodeReport,
     PartitionDiagnostics, QuorumDiagnostics, ReplicaDiagnostics, Role,
 };
-use crate::time::Elapsed;
 
 /// An append that takes this many milliseconds or more indicates a slow disk.
 pub const SLOW_APPEND_MS: u64 = 100;
@@ -34,9 +33,9 @@ pub(crate) struct ClusterView<'a> {
 
 /// What a client knows in place of the controllers' reports.
 pub(crate) struct ClientView {
-    /// Set if no controller has answered for so long that none can be active.
-    pub(crate) controller_silence_ms: Option<u64>,
-    /// Without this and without that silence, a quorum is only assumed.
+    /// The clause that says why no controller can be active, if that is so.
+    pub(crate) no_quorum: Option<String>,
+    /// Without this and without that clause, a quorum is only assumed.
     pub(crate) has_seen_controller: bool,
     /// Whether the topic's settings could be read.
     pub(crate) knows_settings: bool,
@@ -107,19 +106,19 @@ impl<'a> ClusterView<'a> {
     /// Whether a majority of the voters responded, so that metadata changes can commit.
     pub(crate) fn has_quorum(&self) -> bool {
         match self.client {
-            Some(client) => client.controller_silence_ms.is_none(),
+            Some(client) => client.no_quorum.is_none(),
             None => self.responding_voters * 2 > self.voters,
         }
     }
 
     pub(crate) fn has_active_controller(&self) -> bool {
-        self.client.map_or(self.active().is_some(), |client| client.controller_silence_ms.is_none())
+        self.client.map_or(self.active().is_some(), |client| client.no_quorum.is_none())
     }
 
     /// The clause that says why there is no quorum.
     pub(crate) fn no_quorum(&self) -> String {
-        match self.client.and_then(|client| client.controller_silence_ms) {
-            Some(ms) => format!("no controller has answered for {}", Elapsed(ms)),
+        match self.client.and_then(|client| client.no_quorum.as_ref()) {
+            Some(clause) => clause.clone(),
             None => format!("only {}", self.quorum()),
         }
     }

@@ -5,9 +5,10 @@ import signal
 import pytest
 from any_cluster import AnyCluster
 from clients import BROKER, TOPIC, ask, codec, configure
+from cluster import BINARY
 from config_support import HOUR, now
 from findings import problems, producer, repeating, send
-from group_members import Members
+from group_members import Member, Members
 from protocol_explain import MARKS, assert_not_checked, await_first, explain, run, verdict
 from waiting import eventually
 
@@ -53,6 +54,7 @@ def test_a_misspelt_topic(c):
     c.create("payments", [[1]])
     result = run(c.bootstrap, "explain paymnets")
     assert "does not exist" in result.stdout and "did you mean payments?" in result.stderr
+    assert explain(c.bootstrap, "pay/ments")["error"] == "INVALID_TOPIC_EXCEPTION"
 
 
 def test_settings_keep_records(c, topic):
@@ -190,3 +192,19 @@ def test_the_topic_of_a_group_has_no_leader(tmp_path):
             members.start("t").await_lines("committed 1")
             c.brokers[2].stop()
             await_first(c.bootstrap, "--group t", "problem no_leader", "t-0", "broker 2")
+
+
+def test_a_member_that_retries_prints_the_cause(tmp_path):
+    with AnyCluster(tmp_path, brokers=2, controllers=1) as c:
+        c.create("__consumer_offsets", [[2]], cleanup_policy="compact")
+        c.create("t", [[1]])
+        c.brokers[2].stop()
+        words = f"consume t --group g --timeout 5s -b {c.bootstrap}".split()
+        member = Member(
+            ["env", "MINIKAFKA_EXPLAIN_EVIDENCE=protocol", BINARY, *words], tmp_path / "member.txt"
+        )
+        try:
+            member.await_lines("  cause: Group g cannot commit")
+        finally:
+            member.process.kill()
+            member.process.wait()

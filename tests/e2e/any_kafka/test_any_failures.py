@@ -1,11 +1,14 @@
 """Through the standard protocol, `explain` names the cause of a failed write, and a stock producer agrees."""
 
 import json
+import re
 
 import pytest
 from any_cluster import HAS_ZOOKEEPER, AnyCluster
-from clients import BROKER, ask, configure, reassign
+from clients import BROKER, TOPIC, ask, configure, reassign
+from cluster import ROOT
 from findings import assert_contains, problems, producer, repeating, send
+from manual_pages import commands, shows
 from protocol_explain import MARKS, assert_not_checked, await_first, codes, explain, run, verdict
 from waiting import eventually
 
@@ -66,6 +69,12 @@ def test_kraft_loses_two_of_three_combined_nodes(tmp_path, way):
 
         write = "produce t -p 0 -X retries=0 -X request.timeout.ms=2000 -X enable.idempotence=false"
         eventually("produce gives the cause", lambda: cause_of(c, write) == "isr_frozen", 90)
+
+        [session] = [
+            shown for command, shown in commands(ROOT / "README.md") if "explain orders -b" in command
+        ]
+        shown = re.sub(r"(?m)^watching .*", "", session)
+        eventually("the README is right", lambda: shows(shown, run(c.bootstrap, "explain t -p 0").stdout), 90)
 
 
 @pytest.mark.slow
@@ -178,7 +187,9 @@ def test_a_follower_runs_but_does_not_fetch(tmp_path):
 
 def test_a_throttle_is_forgotten_and_then_starves_a_move(tmp_path):
     with AnyCluster(tmp_path, brokers=2, controllers=1, config={"replica.fetch.max.bytes": 10_000}) as c:
-        c.create("t", [[1]], leader_replication_throttled_replicas="*")
+        c.create("t", [[1]])
+        # With ZooKeeper, Kafka ignores this key at a topic's creation.
+        assert configure(c.brokers[1], TOPIC, "t", leader_replication_throttled_replicas="*")[0] == 0
         c.create("idle", [[1, 2]], leader_replication_throttled_replicas="0:1")
         assert configure(c.brokers[1], BROKER, "1", leader_replication_throttled_rate=20_000)[0] == 0
         await_first(c.bootstrap, "", "note throttle_left", "leader.replication.throttled.rate", "idle-0")

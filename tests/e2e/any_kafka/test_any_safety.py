@@ -3,6 +3,7 @@
 import gc
 import json
 
+import pytest
 from any_cluster import HAS_ZOOKEEPER, AnyCluster
 from clients import ask
 from findings import problems, producer, send
@@ -119,3 +120,26 @@ def test_a_user_who_may_only_describe_one_topic_and_one_group(tmp_path):
         await_transaction("open")
         add_acl("Describe --transactional-id checkout", "deny")
         await_transaction("not_checked", "Deny ACL")
+
+
+def test_asking_again_and_again_without_controllers_does_not_stop_a_broker(tmp_path, monkeypatch):
+    """With ZooKeeper, each request for a topic's settings would hold one of the broker's threads."""
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    with AnyCluster(tmp_path, controllers=1, config={"num.io.threads": 2}) as c:
+        c.create("t", [[1]])
+        assert not send(producer(c.bootstrap), "t")
+        c.controllers[101].kill()
+        await_first(c.bootstrap, "t", "problem no_quorum", "ZooKeeper" if HAS_ZOOKEEPER else "no controller")
+        for _ in range(3):
+            assert explain(c.bootstrap, "--watch 0")["cause"] in ("not_checked", "no_quorum")
+            assert run(c.bootstrap, "produce t -X enable.idempotence=false", "v\n").returncode == 0
+        assert not send(producer(c.bootstrap, message_timeout_ms=30_000), "t")
+
+
+@pytest.mark.slow
+def test_a_quota_delays_the_answer_but_does_not_change_it(tmp_path):
+    with AnyCluster(tmp_path) as c:
+        leave_work(c, tmp_path)
+        quota = "--add-config request_percentage=0.001 --entity-type clients --entity-name minikafka-explain"
+        assert run(c.bootstrap, f"kafka-configs.sh --alter {quota}").returncode == 0
+        assert codes(explain(c.bootstrap, "t"))[0] == "problem transaction_open"

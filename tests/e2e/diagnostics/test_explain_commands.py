@@ -63,11 +63,11 @@ def published(broker):
 @pytest.mark.parametrize(
     ("response", "code", "text"),
     [
-        (struct.pack(">iihbib", 12, 1, 0, 1, 0, 0), 1, "does not support explain: it is Apache Kafka"),
+        (struct.pack(">iihbib", 12, 1, 0, 1, 0, 0), CANNOT_CONNECT, "no broker responded"),
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", CANNOT_CONNECT, "not a plaintext Kafka listener"),
         (b"", CANNOT_CONNECT, "closed the connection"),
     ],
-    ids=["kafka", "http", "closed"],
+    ids=["only-api-versions", "http", "closed"],
 )
 def test_other_servers(response, code, text):
     with server(lambda client: client.recv(65536) and client.sendall(response)) as address:
@@ -77,8 +77,8 @@ def test_other_servers(response, code, text):
 
 def test_an_older_broker_is_queried_over_http():
     def kafka(client):
-        client.recv(65536)
-        client.sendall(struct.pack(">iihbib", 12, 1, 0, 1, 0, 0))
+        if client.recv(65536):
+            client.sendall(struct.pack(">iihbib", 12, 1, 0, 1, 0, 0))
 
     def http(client):
         body = {
@@ -90,7 +90,8 @@ def test_an_older_broker_is_queried_over_http():
 
     with server(kafka) as own, server(kafka) as other, server(http) as node:
         prints("explain t", own, "From HTTP.", KAFKA_MINIKAFKA_HTTP_LISTEN=node)
-        assert "an older minikafka" in run("explain t", other, KAFKA_MINIKAFKA_HTTP_LISTEN=node).stderr
+        assert "no broker responded" in run("explain t", other, KAFKA_MINIKAFKA_HTTP_LISTEN=node).stderr
+        assert "an older minikafka" in run("clients", other).stderr
 
 
 class TestHealthyCluster:

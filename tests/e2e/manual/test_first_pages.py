@@ -14,8 +14,8 @@ PREPARED = {
     "cargo install --locked --path cli": "minikafka --version",
     "python3 -m venv .venv && .venv/bin/pip install -q confluent-kafka": f"ln -s '{sys.prefix}' .venv",
 }
-# The first two are the tests, and tests/compose/test_readme.py runs the others.
-ELSEWHERE = ("cargo test --workspace", "tests/run", "docker compose ")
+# The first two are the tests. tests/compose/test_readme.py and tests/e2e/any_kafka run the others.
+ELSEWHERE = ("cargo test --workspace", "tests/run", "docker compose ", "minikafka explain orders -b")
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use minikafka_explain::{Acks, Findings, PartitionQuery, Query, Stage};
+use minikafka_model::ErrorCode;
 use serde::Deserialize;
 
 use crate::connect::run;
@@ -51,7 +52,7 @@ impl Failure {
 
     /// Adds the cause that the cluster reports, if a fault in the cluster may explain the failure. Blocks.
     pub fn explained_by_brokers(self, brokers: &Brokers) -> Failure {
-        let report = self.subjects().and_then(|subjects| run(find(brokers, subjects)).ok()?);
+        let report = self.subjects().and_then(|subjects| run(find(brokers, subjects, self.code)).ok()?);
         self.with_report(report)
     }
 
@@ -62,7 +63,7 @@ impl Failure {
 
     /// Like [`Failure::query_cluster`], for brokers that may be secured.
     pub async fn query_brokers(&self, brokers: &Brokers) -> Option<Report> {
-        find(brokers, self.subjects()?).await.ok()?
+        find(brokers, self.subjects()?, self.code).await.ok()?
     }
 
     #[deprecated(note = "renamed to `query_cluster`")]
@@ -82,13 +83,17 @@ impl Connection {
         if failure.subjects().is_none() {
             return failure;
         }
-        // A pipe cannot be read again.
+        match self.brokers_again() {
+            Some(brokers) => failure.explained_by_brokers(&brokers),
+            None => failure,
+        }
+    }
+
+    /// Like [`Connection::brokers`], but leaves out a pipe, which cannot be read again.
+    pub fn brokers_again(&self) -> Option<Brokers> {
         let flags = self.resolved().into_owned();
         let command_config = flags.command_config.clone().filter(|file| file.is_file());
-        match (Connection { command_config, bootstrap: flags.servers(), ..flags }).brokers() {
-            Ok(brokers) => failure.explained_by_brokers(&brokers),
-            Err(_) => failure,
-        }
+        Connection { command_config, bootstrap: flags.servers(), ..flags }.brokers().ok()
     }
 }
 
@@ -103,18 +108,22 @@ pub async fn explained<T>(outcome: Outcome<T>, bootstrap: &str) -> Outcome<T> {
     }
 }
 
-async fn find(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Report>> {
+async fn find(brokers: &Brokers, subjects: &[Subject], error: Option<ErrorCode>) -> Outcome<Option<Report>> {
     if !uses_only_the_protocol()? {
         match query_nodes(brokers, subjects).await {
             Err(failure) if failure.why_declined().is_some() => {}
             outcome => return outcome,
         }
     }
-    observe(brokers, subjects).await
+    observe(brokers, subjects, error).await
 }
 
 /// Looks at each subject through the standard protocol. It does not search the rest of the cluster.
-async fn observe(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Report>> {
+async fn observe(
+    brokers: &Brokers,
+    subjects: &[Subject],
+    error: Option<ErrorCode>,
+) -> Outcome<Option<Report>> {
     let mut queries = subjects.iter().map(Subject::to_query).collect::<Outcome<Vec<_>>>()?;
     if queries.is_empty() {
         queries.push((Query::Health, &[]));
@@ -122,18 +131,19 @@ async fn observe(brokers: &Brokers, subjects: &[Subject]) -> Outcome<Option<Repo
 
     let mut other_problem = None;
     for (query, partitions) in &queries {
-        let response = brokers.observe_cause(query, partitions).await?;
+        let response = brokers.observe_cause(query, partitions, error).await?;
         let verdict = Finding::deserialize(&response).map_err(Failure::error)?;
         if verdict.is_problem() {
             return Ok(Some(Report { cause: Some(verdict.cause), text: verdict.text }));
         }
         let findings = Findings::deserialize(&response).map_err(Failure::error)?;
+        let doubt = (verdict.cause == "not_checked").then_some(verdict.text);
         let of_nodes = findings
             .problems()
             .find(|it| matches!(it.step, Stage::Nodes | Stage::Connect | Stage::Replicate));
-        other_problem = other_problem.or(of_nodes.map(|it| Report { cause: None, text: it.seen.clone() }));
+        other_problem = other_problem.or(doubt.or(of_nodes.map(|it| it.seen.clone())));
     }
-    Ok(other_problem)
+    Ok(other_problem.map(|text| Report { cause: None, text }))
 }
 
 impl Subject {

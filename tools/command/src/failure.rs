@@ -44,7 +44,7 @@ pub struct Failure {
     /// Replaces the message in text output when the cluster's report gives the details.
     summary: Option<Box<str>>,
     hint: Option<String>,
-    code: Option<ErrorCode>,
+    pub(crate) code: Option<ErrorCode>,
     retriable: bool,
     /// Whether a deadline passed. The kind follows the last error, so it may not show that.
     timed_out: bool,

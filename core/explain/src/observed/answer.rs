@@ -9,10 +9,10 @@ use serde::Serialize;
 
 use super::assessment::{Assessment, BrokerState};
 use super::cluster::{GroupLookup, ObservedCluster};
-use super::partitions::ObservedPartition;
+use super::partitions::{ObservedPartition, PartitionMetadata};
 use super::quorum::QuorumState;
 use super::reports::Reports;
-use crate::evidence::{AddressFailure, Evidence, SubjectVerdict};
+use crate::evidence::{AddressFailure, Evidence, Subject, SubjectVerdict};
 use crate::explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Verdict};
 use crate::group::{CoordinatorDiagnostics, group_diagnosis};
 use crate::problems::on_broker;
@@ -91,6 +91,17 @@ impl Assessment<'_> {
     fn explain_write(&self, reports: &Reports) -> Explanation {
         let (view, query) = (reports.view(), &reports.query);
         let Some(partition) = self.cluster.partition(&query.topic, query.partition) else {
+            if self.cluster.topic_errors.get(&query.topic) == Some(&ErrorCode::InvalidTopicException) {
+                let text = format!(
+                    "{:?} is no valid topic name, which has 1 to 249 letters, digits, '.', '_' and '-'.",
+                    query.topic
+                );
+                return view.explain(Verdict::refused(
+                    Cause::Unknown,
+                    ErrorCode::InvalidTopicException,
+                    text,
+                ));
+            }
             return self.explain_missing(query, view.explain(view.verdict()));
         };
         if let Some(Problem { cause, text, .. }) = self.leader_address_problem(&view.at(), partition) {
@@ -98,6 +109,10 @@ impl Assessment<'_> {
         }
 
         let mut explanation = view.explain(view.verdict());
+        for id in partition.metadata.offline.iter().filter(|id| self.state(**id) == BrokerState::Responding) {
+            explanation.text +=
+                &format!(" Broker {id} runs, but the log directory of its replica has failed.");
+        }
         let is_presumed = |id: &BrokerId| self.state(*id) == BrokerState::PresumedDown;
         if explanation.cause == Cause::IsrFrozen && partition.metadata.isr.iter().any(is_presumed) {
             explanation.text += " A broker that is only out of this machine's reach would not hold it up.";
@@ -230,13 +245,20 @@ impl Assessment<'_> {
             problems.push(on_broker(id, Cause::AddressUnreachable, text));
         }
         for (id, broker) in &self.cluster.brokers {
+            let concerns_subject = |replicas: fn(&PartitionMetadata) -> &Vec<BrokerId>| {
+                self.cluster.subject == Subject::Cluster
+                    || self.cluster.watched().any(|(_, _, it)| replicas(&it.metadata).contains(id))
+            };
             for (directory, free) in &broker.log_dirs {
                 let (cause, state) = match free {
-                    None => (Cause::ReplicaOffline, "is offline".to_owned()),
-                    Some(bytes @ ..MIN_FREE_BYTES) => {
+                    None if concerns_subject(|it| &it.offline) => (
+                        Cause::DiskHung,
+                        "has failed, and stays offline until that broker restarts".to_owned(),
+                    ),
+                    Some(bytes @ ..MIN_FREE_BYTES) if concerns_subject(|it| &it.replicas) => {
                         (Cause::DiskFull, format!("has only {bytes} bytes free"))
                     }
-                    Some(_) => continue,
+                    _ => continue,
                 };
                 problems.push(on_broker(
                     *id,
@@ -349,7 +371,7 @@ impl Assessment<'_> {
     /// The verdict on a cluster in which no fault was found.
     fn health(&self) -> (Cause, String) {
         let all_respond = self.brokers.values().all(|state| *state == BrokerState::Responding);
-        if !all_respond || self.brokers.is_empty() || self.quorum == QuorumState::Late {
+        if !all_respond || self.brokers.is_empty() || self.cluster.quorum.is_unanswered() {
             let text =
                 "The cluster's health was not checked: some of its nodes have not answered this machine.";
             return (Cause::NotChecked, text.to_owned());

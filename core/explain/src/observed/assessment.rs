@@ -77,6 +77,14 @@ impl<'a> Assessment<'a> {
         self.brokers.keys().copied().filter(|id| self.state(*id) == state).collect()
     }
 
+    /// Whether a broker in an unknown state has more likely failed than its address is wrong.
+    pub(super) fn may_have_just_failed(&self, id: BrokerId) -> bool {
+        let has_responded = self.cluster.brokers.get(&id).is_some_and(|broker| broker.has_responded);
+        let others_respond = self.cluster.brokers.values().any(ObservedBroker::responds);
+        self.state(id) == BrokerState::Unknown
+            && (has_responded || (others_respond && self.cluster.quorum.is_unanswered()))
+    }
+
     fn has_undecided_broker(&self) -> bool {
         let listed = &self.cluster.brokers;
         // A broker that restarts fetches metadata before it listens. That cannot explain the failure of every address.
@@ -94,7 +102,7 @@ impl<'a> Assessment<'a> {
     fn has_undecided_quorum(&self) -> bool {
         match self.quorum {
             QuorumState::Late => true,
-            QuorumState::Silent(ms) => ms < SETTLED_SILENCE_MS,
+            QuorumState::Silent(ms) => ms < SETTLED_SILENCE_MS && !self.cluster.quorum.is_unsupported,
             QuorumState::Active => self.cluster.quorum.late_voters().next().is_some(),
             QuorumState::Unknown => false,
         }
@@ -163,7 +171,7 @@ fn listed_state(
     let has_replicated = followed().any(|(_, _, partition)| partition.replicated_after >= Some(*since));
     let holds_up_writes = followed().any(|(topic, _, partition)| {
         partition.unreplicated_ms() >= LAGGING_MS
-            && cluster.has_min_isr(topic, partition) == Some(true)
+            && cluster.has_min_isr(topic, partition).unwrap_or(!partition.is_under_replicated())
             && !partition.has_member_behind()
     });
     // Some broker has given the metadata, and some process has refused the handshake.
@@ -217,6 +225,16 @@ impl fmt::Display for OpenQuestion {
             OpenQuestion::Transactions => "whether a transaction ends",
             OpenQuestion::Groups => "whether the consumers advance",
         })
+    }
+}
+
+/// Whether a few more seconds will tell if the controllers or a broker have just failed.
+pub fn is_about_to_settle(cluster: &ObservedCluster) -> bool {
+    let nodes = Assessment::of(cluster);
+    match nodes.quorum {
+        QuorumState::Late => true,
+        QuorumState::Active => nodes.brokers.keys().any(|id| nodes.may_have_just_failed(*id)),
+        QuorumState::Silent(_) | QuorumState::Unknown => false,
     }
 }
 

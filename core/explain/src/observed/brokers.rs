@@ -30,6 +30,8 @@ pub struct ObservedBroker {
     pub configs: Configs,
     /// The free bytes of each log directory that reports them, or `None` if it is offline.
     pub log_dirs: BTreeMap<String, Option<u64>>,
+    /// Whether its address has worked at some time.
+    pub(super) has_responded: bool,
     /// Since when it has not responded, and the latest reason.
     pub(super) failure: Option<(Mono, NoConnection)>,
 }
@@ -37,6 +39,7 @@ pub struct ObservedBroker {
 impl ObservedBroker {
     pub fn record_connection(&mut self, now: Mono, result: Result<(), NoConnection>) {
         let since = self.failure.as_ref().map_or(now, |(since, _)| *since);
+        self.has_responded |= result.is_ok();
         self.failure = result.err().map(|reason| (since, reason));
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use minikafka_model::group::{OFFSETS_TOPIC, coordinator_partition};
+use minikafka_model::group::{GroupState, OFFSETS_TOPIC, coordinator_partition};
 use minikafka_model::{BrokerId, ErrorCode, Mono};
 
 use super::brokers::ObservedBroker;
@@ -34,6 +34,8 @@ pub struct ObservedCluster {
     pub topic_errors: BTreeMap<String, ErrorCode>,
     /// Whether lists of topics and of offsets may be incomplete, because the user may not describe every topic.
     pub hides_topics: bool,
+    /// Whether the write in question has just failed with NOT_ENOUGH_REPLICAS.
+    pub lacked_replicas: bool,
     /// Whether the reassignments have been listed.
     pub knows_moves: bool,
     pub groups: BTreeMap<String, ObservedGroup>,
@@ -86,6 +88,17 @@ impl ObservedCluster {
 
     pub fn record_group(&mut self, now: Mono, id: String, sample: GroupSample) {
         self.groups.entry(id).or_insert_with(|| ObservedGroup::new(now, sample.clone())).record(now, sample);
+    }
+
+    /// Kafka deletes a group that has neither members nor offsets, also between two joins of a consumer that never commits.
+    pub fn record_missing_group(&mut self, now: Mono, id: &str, coordinator: BrokerId) {
+        self.group_lookup = GroupLookup::NotFound(coordinator);
+        if let Some(group) = self.groups.get_mut(id).filter(|group| group.latest.offsets.is_empty()) {
+            group.record(
+                now,
+                GroupSample { state: GroupState::Empty, members: BTreeMap::new(), ..group.latest.clone() },
+            );
+        }
     }
 
     pub fn finish_sample(&mut self, now: Mono) {
@@ -180,7 +193,9 @@ impl ObservedCluster {
     pub(super) fn min_isr(&self, topic: &str, partition: &ObservedPartition) -> Option<usize> {
         let metadata = &partition.metadata;
         let Some(configured) = self.topic_configs(topic, metadata.leader).get("min.insync.replicas") else {
-            return (!partition.elr.is_empty()).then_some(metadata.isr.len() + 1);
+            let is_too_small =
+                !partition.elr.is_empty() || (self.lacked_replicas && partition.is_under_replicated());
+            return is_too_small.then_some(metadata.isr.len() + 1);
         };
         let is_limited = self.limits_min_isr(partition);
         Some(if is_limited { metadata.replicas.len().min(configured) } else { configured })

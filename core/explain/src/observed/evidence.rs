@@ -6,7 +6,7 @@ use minikafka_model::acl::quoted;
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::group_progress::GroupProgress;
 
-use super::assessment::{Assessment, BrokerState, open_question};
+use super::assessment::{Assessment, BrokerState, OpenQuestion, open_question};
 use super::cluster::{MAX_WATCHED_PARTITIONS, ObservedCluster};
 use super::groups::ObservedGroup;
 use super::partitions::{ObservedPartition, ObservedTopic};
@@ -16,7 +16,7 @@ use crate::evidence::{
     TopicEvidence, Watch,
 };
 use crate::log_evidence::LogEvidence;
-use crate::rules::{positions_to_read, unmeasured_backlogs};
+use crate::rules::positions_to_read;
 use crate::time::{Elapsed, ms_between};
 use crate::view::some_names;
 
@@ -72,7 +72,7 @@ impl Assessment<'_> {
         let mut addresses = Vec::new();
         for (id, broker) in &self.cluster.brokers {
             let failure = match (self.state(*id), broker.address_failure()) {
-                (state, _) if state.is_down() => None,
+                (state, _) if state.is_down() || self.may_have_just_failed(*id) => None,
                 (BrokerState::Unknown, Some(AddressFailure::Unreachable(reason))) => {
                     Some(AddressFailure::Unreachable(format!(
                         "{reason}. Check first that it runs: a dead broker stays listed for {}, and for longer without a \
@@ -255,21 +255,17 @@ impl Assessment<'_> {
 
     /// What a longer watch would show.
     fn add_time_gaps(&self, evidence: &mut Evidence) {
-        let watched = Elapsed(self.watched_ms());
         if let Some(question) = open_question(self.cluster)
             && self.watched_ms() < Watch::DEFAULT_MS
         {
-            evidence
-                .add_gap(EvidenceKind::Logs, format!("the watch was too short to tell {question} (--watch)"));
-        }
-
-        let backlogs = unmeasured_backlogs(evidence);
-        if !backlogs.is_empty() {
-            let reason = format!(
-                "the pace of {} is unknown, because there were too few commits in {watched} (--watch)",
-                some_names(&backlogs)
-            );
-            evidence.add_gap(EvidenceKind::Groups, reason);
+            let kind = match question {
+                OpenQuestion::Brokers | OpenQuestion::Quorum => EvidenceKind::Nodes,
+                OpenQuestion::Leaders | OpenQuestion::Replication => EvidenceKind::Logs,
+                OpenQuestion::Followers => EvidenceKind::IsrHistory,
+                OpenQuestion::Transactions => EvidenceKind::Transactions,
+                OpenQuestion::Groups => EvidenceKind::Groups,
+            };
+            evidence.add_gap(kind, format!("the watch was too short to tell {question} (--watch)"));
         }
     }
 
@@ -293,10 +289,21 @@ impl Assessment<'_> {
             format!("the protocol does not show what stops other clients, such as {}", causes.join(", "));
         evidence.add_gap(EvidenceKind::Refusals, reason);
 
-        let reason = "only minikafka nodes report earlier ISR changes and rebalances (max.poll.interval.ms), refused joins \
-                      (partition.assignment.strategy), where a group began (auto.offset.reset) and expired offsets \
-                      (offsets.retention.minutes)";
-        evidence.add_gap(EvidenceKind::History, reason.to_owned());
+        let of_groups: &[&str] = match evidence.subject {
+            Subject::Group(_) => &[
+                "a consumer that is no member here may have been refused, as for another partition.assignment.strategy; \
+                 see its log",
+                "if records were skipped or repeated, the group may have begun at the end (auto.offset.reset), or have \
+                 lost its offsets (offsets.retention.minutes)",
+                "members may keep leaving more rarely than was watched, as at max.poll.interval.ms; try --watch 10m",
+            ],
+            _ => &[
+                "only minikafka nodes report earlier rebalances, refused joins, where a group began and expired offsets",
+            ],
+        };
+        for reason in of_groups {
+            evidence.add_gap(EvidenceKind::GroupHistory, (*reason).to_owned());
+        }
 
         let reason = match evidence.subject {
             Subject::Cluster => "the ages of records are read only for `minikafka explain TOPIC`",
@@ -304,5 +311,7 @@ impl Assessment<'_> {
             Subject::Group(_) => return,
         };
         evidence.add_gap(EvidenceKind::Segments, reason.to_owned());
+        let reason = "only minikafka nodes report earlier ISR changes; a longer --watch shows whether a replica keeps leaving";
+        evidence.add_gap(EvidenceKind::IsrHistory, reason.to_owned());
     }
 }

@@ -17,11 +17,11 @@ mod quorum;
 mod reports;
 
 pub use answer::answer;
-pub use assessment::{OpenQuestion, open_question};
+pub use assessment::{OpenQuestion, is_about_to_settle, open_question};
 pub use brokers::{NoConnection, ObservedBroker};
 pub use cluster::{Denial, GroupLookup, ObservedCluster};
 pub use configs::{BROKER_KEYS, Configs, TOPIC_KEYS};
 pub use evidence::positions_to_fetch;
 pub use groups::{GroupSample, MemberSample, ObservedGroup};
 pub use partitions::{ObservedPartition, ObservedTopic, OffsetsSample, PartitionMetadata};
-pub use quorum::{ObservedQuorum, QuorumSample};
+pub use quorum::{ObservedQuorum, QuorumSample, ZooKeeperState};

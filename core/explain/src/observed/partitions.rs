@@ -36,6 +36,8 @@ pub struct PartitionMetadata {
     pub leader_epoch: i32,
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
+    /// The replicas whose broker or log directory is offline.
+    pub offline: Vec<BrokerId>,
 }
 
 /// The offsets of a partition, in the order in which they are read. Each is newer than the one before, so a watermark

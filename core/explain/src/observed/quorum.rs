@@ -41,8 +41,20 @@ pub(super) enum QuorumState {
     Unknown,
 }
 
+/// What a request that a broker answers from ZooKeeper has shown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ZooKeeperState {
+    #[default]
+    Unsuspected,
+    /// An earlier one has failed, and none was sent now.
+    Suspected,
+    /// It has had no answer, although the broker responds to others.
+    Silent { ms: u64 },
+}
+
 #[derive(Debug, Default)]
 pub struct ObservedQuorum {
+    pub zookeeper: ZooKeeperState,
     /// Whether the brokers lack DescribeQuorum, as they do with ZooKeeper.
     pub is_unsupported: bool,
     /// The latest response, with the time of its request.
@@ -86,10 +98,13 @@ impl ObservedQuorum {
     }
 
     pub fn is_unanswered(&self) -> bool {
-        self.unanswered.is_some()
+        self.unanswered.is_some() || self.zookeeper != ZooKeeperState::Unsuspected
     }
 
     pub(super) fn state(&self, now: Mono) -> QuorumState {
+        if let ZooKeeperState::Silent { ms } = self.zookeeper {
+            return QuorumState::Silent(ms);
+        }
         let Some((since, samples)) = self.unanswered else {
             return if self.latest.is_some() { QuorumState::Active } else { QuorumState::Unknown };
         };

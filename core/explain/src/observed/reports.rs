@@ -6,7 +6,7 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 
 use super::assessment::{Assessment, BrokerState};
-use super::brokers::NoConnection;
+
 use super::partitions::ObservedPartition;
 use super::quorum::QuorumState;
 use crate::explanation::Source;
@@ -16,6 +16,7 @@ use crate::report::{
     AutoCreation, BrokerDiagnostics, BrokerLiveness, FollowerDiagnostics, Limits, Node, NodeDiagnostics,
     NodeReport, PartitionDiagnostics, ReplicaDiagnostics, Role, ServiceDiagnostics, StreamPace,
 };
+use crate::time::Elapsed;
 use crate::view::{ClientView, ClusterView};
 
 /// Kafka's defaults, for a user who may not read the brokers' settings.
@@ -55,7 +56,13 @@ impl Assessment<'_> {
         }
 
         let client = ClientView {
-            controller_silence_ms: if let QuorumState::Silent(ms) = self.quorum { Some(ms) } else { None },
+            no_quorum: match self.quorum {
+                QuorumState::Silent(ms) if quorum.is_unsupported => {
+                    Some(format!("ZooKeeper has not answered a broker for {}", Elapsed(ms)))
+                }
+                QuorumState::Silent(ms) => Some(format!("no controller has answered for {}", Elapsed(ms))),
+                _ => None,
+            },
             has_seen_controller: self.quorum == QuorumState::Active,
             knows_settings: !self.cluster.topic_configs(&query.topic, None).0.is_empty(),
             down: self.brokers.keys().filter_map(|id| self.liveness(*id)).collect(),
@@ -79,7 +86,10 @@ impl Assessment<'_> {
         let Some(broker) = self.cluster.brokers.get(&id) else {
             return "the cluster lists no address for it".to_owned();
         };
-        broker.failure.as_ref().map_or(&NoConnection::Late, |(_, reason)| reason).to_string()
+        broker
+            .failure
+            .as_ref()
+            .map_or_else(|| "the request has failed".to_owned(), |(_, reason)| reason.to_string())
     }
 
     /// How long a dead broker stays listed. The controllers apply their own value, which is usually the same.

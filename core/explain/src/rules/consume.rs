@@ -31,6 +31,8 @@ const MAX_STUCK_MS: u64 = 15 * 60_000;
 const RHYTHM_ADVANCES: u32 = 3;
 /// Any other consumer is stuck after this long.
 const STUCK_WITHOUT_RHYTHM_MS: u64 = 150_000;
+/// The default of `max.poll.records`.
+const RECORDS_PER_POLL: i64 = 500;
 /// A group has a backlog if a record had waited this long when it last committed.
 const BACKLOG_MS: u64 = 5000;
 /// A backlog that is worked off within this time is a burst.
@@ -328,7 +330,7 @@ pub(super) fn progress(evidence: &Evidence) -> Vec<Observation> {
             found.push(standstill(group, &all));
         }
         for of_topic in all.chunk_by(|a, b| a.partition.topic == b.partition.topic) {
-            found.push(pace(evidence, group, of_topic));
+            found.push(pace(evidence, group, of_topic).or_else(|| unmeasured_backlog(group, of_topic)));
         }
         observations.extend(found.into_iter().flatten().map(|it| it.in_group(&group.id)));
     }
@@ -431,11 +433,15 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
     };
     let positions = group.topics.iter().flat_map(|topic| &topic.positions);
     let busy_members = BTreeSet::from_iter(positions.filter(is_moving).map(|position| position.owner));
+    // Every backlog has old records, and a consumer may take minutes for one poll of it.
+    let has_old_record =
+        |cursor: &Cursor<'_>| cursor.record_age_ms(group).is_some_and(|ms| ms >= STUCK_WITHOUT_RHYTHM_MS);
+    let waiting = waiting_records(all);
     let is_stuck = |cursor: &Cursor<'_>| {
         let mut limit = stuck_after_ms(cursor.position.history);
         if busy_members.contains(&cursor.position.owner) {
             limit = limit.max(STUCK_WITHOUT_RHYTHM_MS);
-        } else if cursor.record_age_ms(group).is_some_and(|ms| ms >= limit) {
+        } else if has_old_record(cursor) && waiting < RECORDS_PER_POLL {
             return true;
         }
         cursor.standstill_ms(group) >= limit && cursor.has_records() == Some(true)
@@ -446,7 +452,10 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
             && cursor.has_records() != Some(false)
             && cursor.standstill_ms(group) >= NOTICEABLE_STANDSTILL_MS
     }));
-    let worst = standing.iter().rev().max_by_key(|cursor| (is_stuck(cursor), cursor.standstill_ms(group)))?;
+    let worst = standing
+        .iter()
+        .rev()
+        .max_by_key(|cursor| (is_stuck(cursor), has_old_record(cursor), cursor.standstill_ms(group)))?;
     let count = standing.iter().filter(|cursor| is_stuck(cursor) == is_stuck(worst)).count();
 
     let mut seen = format!(
@@ -464,7 +473,8 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
     }
     if let Some(ms) = worst.record_age_ms(group) {
         seen += &format!(
-            " By its timestamp, that record is {} old. A longer --watch tells this from a consumer that commits rarely.",
+            " By its timestamp, that record is {} old. A slow consumer also stands still between two \
+             commits; --watch 3m tells which it is.",
             Elapsed(ms)
         );
     }
@@ -475,6 +485,8 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
 
     let observation = if is_stuck(worst) {
         Observation::problem(Code::ConsumerStuck, seen)
+    } else if has_old_record(worst) && busy_members.is_empty() {
+        Observation::problem(Code::OffsetNotMoving, seen)
     } else {
         Observation::note(Code::OffsetNotMoving, seen)
     };
@@ -511,20 +523,23 @@ impl Pace {
     }
 }
 
-/// Names the groups that advance and have a backlog, but whose pace a watch was too short to measure.
-pub(crate) fn unmeasured_backlogs(evidence: &Evidence) -> Vec<String> {
-    let describe = |group: &GroupProgress| {
-        let all = Vec::from_iter(cursors(evidence, group));
-        let is_behind = |it: &Cursor<'_>| {
-            it.position.history.is_some()
-                && it.has_records() != Some(false)
-                && it.waited_ms() >= NOTICEABLE_STANDSTILL_MS
-        };
-        let is_unmeasured = all.iter().any(is_behind) && all.iter().all(|it| Pace::of(it, group).is_none());
-        is_unmeasured
-            .then(|| format!("group {} with a lag of {}", group.id.escape_debug(), waiting_records(&all)))
-    };
-    evidence.consumer_groups().filter_map(describe).collect()
+/// A group that advances and has a backlog, but has committed too rarely during a watch to show its pace.
+fn unmeasured_backlog(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<Observation> {
+    let behind = Vec::from_iter(cursors.iter().filter(|it| {
+        let has_advanced = it.position.history.is_some_and(|history| history.advances > 0);
+        has_advanced && it.has_records() != Some(false) && it.waited_ms() >= NOTICEABLE_STANDSTILL_MS
+    }));
+    let worst = behind.iter().rev().max_by_key(|cursor| cursor.lag())?;
+
+    let seen = format!(
+        "{} has a lag of {} in {}. It advances, but may be slower than the producers: that takes more commits to tell \
+         than there were in {}. Try --watch 3m.",
+        name(&group.id),
+        waiting_records(cursors),
+        worst.partition.topic,
+        Elapsed(worst.watch?.ms)
+    );
+    Some(Observation::note(Code::CatchingUp, seen).at(worst.partition, behind.len()))
 }
 
 /// Judges the partitions of one topic together.
@@ -538,14 +553,14 @@ fn pace(evidence: &Evidence, group: &GroupProgress, cursors: &[Cursor<'_>]) -> O
     let lag: i64 = cursors.iter().map(Cursor::lag).sum();
     let consumed: f64 = behind.iter().map(|(_, pace)| pace.consumed_per_second).sum();
     let arriving: f64 = behind.iter().map(|(_, pace)| pace.arriving_per_second).sum();
+    let at_least = if worst.watch.is_some() { "at least " } else { "" };
     let mut seen = format!(
-        "{} has a lag of {lag} in {}, {} of it in {}, where a record has waited for {}{}. Where it is behind, it \
-         consumes {consumed:.1} records a second, and {arriving:.1} arrive.",
+        "{} has a lag of {lag} in {}, {} of it in {}, where a record has waited for {at_least}{}. Where it is behind, it \
+         consumes {consumed:.1} records a second, and {at_least}{arriving:.1} arrive.",
         name(&group.id),
         worst.partition.topic,
         worst.lag(),
         worst.partition,
-        if worst.watch.is_some() { "at least " } else { "" },
         Elapsed(worst.waited_ms())
     );
 

@@ -15,23 +15,24 @@ mod write;
 
 use crate::catalog::Code;
 use crate::evidence::EvidenceKind::{
-    Addresses, Groups, History, Logs, Metadata, Nodes, Refusals, Segments, Transactions,
+    Addresses, GroupHistory, Groups, IsrHistory, Logs, Metadata, Moves, Nodes, Refusals, Segments,
+    Transactions,
 };
 use crate::evidence::{Evidence, EvidenceKind, Subject};
 use crate::finding::{Findings, NotChecked, Observation, Severity, Stage};
 
 pub use consume::positions_to_read;
-pub(crate) use consume::unmeasured_backlogs;
 
 /// The most findings in one answer.
 const MAX_FINDINGS: usize = 1000;
 /// A refusal is a problem for this long, and then a note.
 const CURRENT_MS: u64 = 60_000;
 /// A cluster has a note on nearly every topic and group. It keeps those that may announce a problem.
-const CLUSTER_NOTES: [Code; 6] = [
+const CLUSTER_NOTES: [Code; 7] = [
     Code::MembersKeepLeaving,
     Code::CommittedOneShort,
     Code::OffsetNotMoving,
+    Code::CatchingUp,
     Code::PartitionMoving,
     Code::ThrottleLeft,
     Code::LargestTopic,
@@ -56,15 +57,15 @@ const RULES: &[Rule] = &[
     Rule { step: Stage::Write, needs: &[Logs], check: write::empty_topics },
     Rule { step: Stage::Replicate, needs: &[Metadata], check: replicate::out_of_sync },
     Rule { step: Stage::Replicate, needs: &[Logs], check: replicate::followers },
-    Rule { step: Stage::Replicate, needs: &[Logs, History], check: replicate::isr_changes },
-    Rule { step: Stage::Replicate, needs: &[Metadata, Logs], check: replicate::moves_and_throttles },
+    Rule { step: Stage::Replicate, needs: &[Logs, IsrHistory], check: replicate::isr_changes },
+    Rule { step: Stage::Replicate, needs: &[Moves, Logs], check: replicate::moves_and_throttles },
     Rule { step: Stage::BecomeReadable, needs: &[Logs], check: readable::above_high_watermark },
     Rule { step: Stage::BecomeReadable, needs: &[Logs, Transactions], check: readable::transactions },
     Rule { step: Stage::BeAssigned, needs: &[Metadata], check: assign::missing_coordinators },
-    Rule { step: Stage::BeAssigned, needs: &[Groups, History], check: assign::refusals },
-    Rule { step: Stage::BeAssigned, needs: &[Groups, History], check: assign::rebalances },
+    Rule { step: Stage::BeAssigned, needs: &[Groups, GroupHistory], check: assign::refusals },
+    Rule { step: Stage::BeAssigned, needs: &[Groups, GroupHistory], check: assign::rebalances },
     Rule { step: Stage::BeAssigned, needs: &[Groups, Metadata], check: assign::assignments },
-    Rule { step: Stage::BeConsumed, needs: &[Groups, History], check: consume::expired_offsets },
+    Rule { step: Stage::BeConsumed, needs: &[Groups, GroupHistory], check: consume::expired_offsets },
     Rule { step: Stage::BeConsumed, needs: &[Groups, Logs], check: consume::starting_points },
     Rule { step: Stage::BeConsumed, needs: &[Groups, Logs], check: consume::progress },
     Rule { step: Stage::BeDeleted, needs: &[Logs, Segments], check: delete::retention },

@@ -28,6 +28,9 @@ pub(super) fn verdict(evidence: &Evidence) -> Option<Observation> {
     if verdict.problem.cause == Cause::Unknown && is_group(evidence) {
         seen += " A consumer that uses assign() and never commits leaves no group, and the offsets of an empty one \
                  expire after offsets.retention.minutes.";
+        if evidence.watch.is_some() {
+            seen += " A group also vanishes for a while if its consumer exceeds max.poll.interval.ms before its first commit.";
+        }
     }
     let observation = Observation::new(severity, Code::of(verdict.problem.cause)?, seen);
     Some(match &evidence.subject {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minikafka_explain::observed::{
     Configs, GroupSample, MemberSample, NoConnection, ObservedCluster, OffsetsSample, OpenQuestion,
-    PartitionMetadata, QuorumSample, answer, open_question,
+    PartitionMetadata, QuorumSample, answer, is_about_to_settle, open_question,
 };
 use minikafka_explain::{AddressFailure, LogPosition, PartitionQuery, Query, Subject};
 use minikafka_model::group::{GroupState, GroupType};
@@ -229,6 +229,15 @@ fn a_consumer_that_commits_once_a_minute_is_not_stuck() {
         cluster.record_ages.insert(position.clone(), age_ms);
         assert_finds(&cluster, "nothing", problems);
     }
+
+    // One poll of a long backlog may outlast the watch.
+    let backlog = watch(|_| Sample { log_end: 9000, high_watermark: Ok(9000), ..read_by("a", 1, 7) });
+    let ObservedCluster { next_records, record_ages, .. } = cluster;
+    assert_finds(
+        &ObservedCluster { next_records, record_ages, ..backlog },
+        "nothing",
+        &["offset_not_moving"],
+    );
 }
 
 #[test]
@@ -241,7 +250,7 @@ fn an_unread_lag_of_one_may_be_a_marker() {
 #[test]
 fn a_single_commit_shows_no_pace() {
     let response = explain(&watch(|ms| read_by("a", 1, if ms < 6000 { 1 } else { 2 })));
-    assert!(response["not_checked"].to_string().contains("the pace of group g with a lag of 18 is unknown"));
+    assert!(response["findings"].to_string().contains("a lag of 18 in t. It advances, but may be slower"));
 }
 
 #[test]
@@ -250,4 +259,36 @@ fn one_restart_is_no_endless_rebalance() {
     assert_finds(&watch(|ms| read_by(&(ms / 4000).to_string(), -1, 7)), "nothing", &["members_keep_leaving"]);
     // With KIP-848, a member may return under its id between two samples.
     assert_finds(&watch(|ms| read_by("a", 2 * (ms / 4000) as i32, 7)), "nothing", &["members_keep_leaving"]);
+}
+
+#[test]
+fn a_failure_at_the_end_of_a_watch_is_no_wrong_address() {
+    let broker_dies = watch(|ms| if ms < 9000 { healthy() } else { refused(Quorum::Responds(ms - 9000)) });
+    let quorum_ends = watch(|ms| refused(if ms < 6000 { Quorum::Denied } else { Quorum::Silent }));
+    for cluster in [broker_dies, quorum_ends] {
+        assert_finds(&cluster, "not_checked", &[]);
+        assert!(is_about_to_settle(&cluster));
+    }
+}
+
+#[test]
+fn a_failed_log_directory_concerns_only_its_replicas() {
+    let mut cluster = watch(|_| healthy());
+    cluster.brokers.entry(BROKERS[1]).or_default().log_dirs.insert("/data".to_owned(), None);
+    assert_finds(&cluster, "nothing", &[]);
+
+    cluster.partition_mut("t", 0).expect("it exists").metadata.offline = vec![BROKERS[1]];
+    assert_finds(&cluster, "nothing", &["disk_hung"]);
+}
+
+#[test]
+fn a_group_that_is_deleted_between_two_joins_is_still_known() {
+    let uncommitted = |ms: u64| {
+        let group = read_by(&(ms / 4000).to_string(), -1, 0).group;
+        Sample { group: group.map(|it| GroupSample { offsets: [].into(), ..it }), ..healthy() }
+    };
+    let mut cluster = watch(uncommitted);
+    cluster.groups.values_mut().for_each(|group| group.is_current = false);
+    cluster.record_missing_group(cluster.now, "g", BROKERS[0]);
+    assert_finds(&cluster, "nothing", &["members_keep_leaving"]);
 }

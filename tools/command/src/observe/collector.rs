@@ -7,6 +7,7 @@ use minikafka_explain::observed::{Denial, ObservedCluster};
 use minikafka_explain::{EvidenceKind, Query, Subject};
 use minikafka_model::group::GroupType;
 use minikafka_model::{BrokerId, ErrorCode, Mono};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::link::{Dialer, ReadRequest, RequestError};
@@ -26,11 +27,18 @@ pub(super) struct Collector {
     /// Whether the question is about all topics, and not only the nodes.
     pub(super) lists_topics: bool,
     pub(super) samples_groups: bool,
+    /// Whether a failed command asks, and not the user.
+    pub(super) is_after_failure: bool,
+    /// On a broker that would create them: the internal topics that exist, once they have been listed.
+    pub(super) internal_topics: Option<BTreeSet<String>>,
     /// The broker that takes requests for the controller.
     pub(super) controller: Option<BrokerId>,
     pub(super) directory: GroupDirectory,
     quorum: QuorumPoller,
     started: Instant,
+    /// The time for each sample, and for the look-ups after it.
+    budget: Duration,
+    deadline: watch::Sender<Instant>,
 }
 
 /// Where the groups are, according to ListGroups.
@@ -45,9 +53,10 @@ pub(super) struct GroupDirectory {
 }
 
 impl Collector {
-    pub(super) async fn start(brokers: &Brokers, query: &Query, time: Duration) -> Outcome<Collector> {
+    pub(super) async fn start(brokers: &Brokers, query: &Query, budget: Duration) -> Outcome<Collector> {
         let started = Instant::now();
-        let dialer = Dialer { connector: brokers.connector.clone(), deadline: started + time };
+        let deadline = watch::Sender::new(started + budget);
+        let dialer = Dialer { connector: brokers.connector.clone(), deadline: deadline.subscribe() };
         let (subject, only_partitions) = match query {
             Query::Write(write) => (Subject::Topic(write.topic.clone()), vec![write.partition]),
             Query::Topic(write) => (Subject::Topic(write.topic.clone()), Vec::new()),
@@ -60,10 +69,14 @@ impl Collector {
             links: Links::bootstrap(dialer, addresses(&brokers.servers)?).await?,
             lists_topics: *query == Query::Cluster,
             samples_groups: true,
+            is_after_failure: false,
+            internal_topics: None,
             controller: None,
             directory: GroupDirectory::default(),
             quorum: QuorumPoller::default(),
             started,
+            budget,
+            deadline,
         };
         collector.metadata(Some(&[])).await?;
         collector.links.connect(collector.now(), &mut collector.cluster.brokers).await;
@@ -77,6 +90,7 @@ impl Collector {
     /// The groups are read between the starts and the ends of the logs. A committed offset is then never outside its log
     /// merely because one of them is newer.
     pub(super) async fn sample(&mut self) -> Outcome {
+        self.deadline.send_replace(Instant::now() + self.budget);
         self.cluster.gaps.clear();
         if let Some(offset) = self.links.ping().await {
             self.cluster.quorum.record_metadata_offset(self.now(), offset);
@@ -96,6 +110,7 @@ impl Collector {
         }
         self.sample_log_ends(offsets).await;
         self.cluster.finish_sample(self.now());
+        self.deadline.send_replace(Instant::now() + self.budget);
         Ok(())
     }
 

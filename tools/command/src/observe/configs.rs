@@ -28,6 +28,10 @@ fn resource(resource_type: i8, resource_name: String, keys: &[&str]) -> ConfigRe
     ConfigResource { resource_type, resource_name, configuration_keys: Some(keys.collect()) }
 }
 
+fn request(resources: Vec<ConfigResource>) -> DescribeConfigsRequest {
+    DescribeConfigsRequest { resources, ..Default::default() }
+}
+
 impl Collector {
     /// A topic's settings come from its leaders, or from another broker for a leader that does not respond.
     pub(super) async fn read_configs(&mut self) {
@@ -43,22 +47,23 @@ impl Collector {
                 ));
             }
         }
-        let mut resources = Vec::from_iter(
-            topics
-                .into_iter()
-                .map(|(id, topic)| (id, resource(TOPIC_RESOURCE, topic.to_owned(), TOPIC_KEYS))),
-        );
-        if !self.cluster.is_denied(BROKER_CONFIGS, None) {
-            resources.extend(
-                responding.iter().map(|id| (*id, resource(BROKER_RESOURCE, id.to_string(), BROKER_KEYS))),
-            );
-        }
+        let resources = topics
+            .into_iter()
+            .map(|(id, topic)| (id, resource(TOPIC_RESOURCE, topic.to_owned(), TOPIC_KEYS)));
+        let requests = batches(resources, MAX_RESOURCES_PER_REQUEST, request);
+        let mut responses = if self.links.any_uses_zookeeper() {
+            self.read_from_zookeeper(requests).await
+        } else {
+            self.send_each(Logs, requests).await
+        };
 
-        let requests = batches(resources, MAX_RESOURCES_PER_REQUEST, |resources| DescribeConfigsRequest {
-            resources,
-            ..Default::default()
-        });
-        for (id, response) in self.send_each(Logs, requests).await {
+        if !self.cluster.is_denied(BROKER_CONFIGS, None) {
+            let own =
+                |id: BrokerId| (id, request(vec![resource(BROKER_RESOURCE, id.to_string(), BROKER_KEYS)]));
+            let requests = responding.into_iter().map(own).collect();
+            responses.extend(self.send_each(Nodes, requests).await);
+        }
+        for (id, response) in responses {
             for result in response.results {
                 self.record_configs(id, result);
             }

@@ -18,6 +18,7 @@ use minikafka_wire::{ApiKey, embedded};
 use super::collector::{Collector, batches, error};
 
 const MAX_GROUPS: usize = 5000;
+const MAX_UNBATCHED_GROUPS: usize = 200;
 const MAX_GROUPS_PER_REQUEST: usize = 100;
 /// The first version of OffsetFetch that takes several groups.
 const BATCHED_VERSION: i16 = 8;
@@ -71,7 +72,7 @@ impl Collector {
             return;
         }
         let known = self.directory.coordinators.len() + self.directory.skipped.len();
-        if known >= MAX_GROUPS && !self.directory.coordinators.contains_key(&id) {
+        if known >= self.max_groups() && !self.directory.coordinators.contains_key(&id) {
             self.directory.is_truncated = true;
             return;
         }
@@ -82,6 +83,14 @@ impl Collector {
             _ => return self.skip_group(id, "share groups and streams groups are not examined"),
         };
         self.directory.coordinators.insert(id, (coordinator, group_type));
+    }
+
+    fn max_groups(&self) -> usize {
+        if self.links.all_offer(ApiKey::OffsetFetch, BATCHED_VERSION) {
+            MAX_GROUPS
+        } else {
+            MAX_UNBATCHED_GROUPS
+        }
     }
 
     fn skip_group(&mut self, id: String, reason: &'static str) {
@@ -149,7 +158,7 @@ impl Collector {
             ErrorCode::TopicAuthorizationFailed => {
                 return self.skip_group(id, "this user lacks the ACL Describe on one of the group's topics");
             }
-            ErrorCode::GroupIdNotFound => self.cluster.group_lookup = GroupLookup::NotFound(broker),
+            ErrorCode::GroupIdNotFound => self.cluster.record_missing_group(self.now(), &id, broker),
             ErrorCode::CoordinatorLoadInProgress => self.cluster.group_lookup = GroupLookup::Loading(broker),
             _ => {}
         }
@@ -187,7 +196,7 @@ impl Collector {
                 match (error(error_code), samples.remove(&id)) {
                     (Some(code), _) => self.record_group_error(broker, id, code),
                     (None, Some(sample)) => {
-                        self.cluster.record_group(now, id, GroupSample { offsets, ..sample })
+                        self.cluster.record_group(now, id, GroupSample { offsets, ..sample });
                     }
                     (None, None) => {}
                 }
@@ -219,8 +228,10 @@ impl Collector {
             self.cluster.add_gap(Groups, format!("{reason} ({})", some_names(&ids)));
         }
         if self.directory.is_truncated {
-            self.cluster
-                .add_gap(Groups, format!("only {MAX_GROUPS} groups were examined; name one with --group"));
+            self.cluster.add_gap(
+                Groups,
+                format!("only {} groups were examined; name one with --group", self.max_groups()),
+            );
         }
 
         let is_about_group = matches!(self.cluster.subject, Subject::Group(_));

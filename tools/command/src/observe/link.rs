@@ -12,6 +12,7 @@ use minikafka_wire::api_versions::ApiVersionsRequest;
 use minikafka_wire::describe_configs::{ConfigResource, DescribeConfigsRequest};
 use minikafka_wire::metadata::{MetadataRequest, RequestTopic};
 use minikafka_wire::{self as wire, ApiKey, Request, Versions};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::advertised::{IDENTITY_VERSION, NO_BROKER, api_versions_request, failure, try_tcp};
@@ -21,6 +22,8 @@ use crate::diagnostics::QueryConnection;
 const CLIENT_ID: &str = "minikafka-explain";
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const BROKER_RESOURCE: i8 = 4;
+/// The key of an API that only brokers with ZooKeeper have.
+const LEADER_AND_ISR: i16 = 4;
 
 /// A request that changes nothing. FindCoordinator is none, because it creates the offsets topic.
 pub(super) trait ReadRequest: Request {
@@ -114,7 +117,7 @@ impl From<RequestError> for NoConnection {
 pub(super) struct Dialer {
     pub(super) connector: Connector,
     /// No request begins after it.
-    pub(super) deadline: Instant,
+    pub(super) deadline: watch::Receiver<Instant>,
 }
 
 impl Dialer {
@@ -128,7 +131,7 @@ impl Dialer {
             connection: Some(QueryConnection::over(stream)),
             offered: [(ApiKey::ApiVersions.code(), Versions::between(0, 0))].into(),
             throttled_until: Instant::now(),
-            deadline: self.deadline,
+            deadline: self.deadline.clone(),
         };
         let apis = link.send(&api_versions_request(), REQUEST_TIMEOUT).await?.api_keys;
         link.offered.extend(
@@ -144,7 +147,7 @@ pub(super) struct Link {
     /// By API key.
     offered: BTreeMap<i16, Versions>,
     throttled_until: Instant,
-    deadline: Instant,
+    deadline: watch::Receiver<Instant>,
 }
 
 impl Link {
@@ -154,6 +157,10 @@ impl Link {
 
     pub(super) fn offers(&self, api: ApiKey, version: i16) -> bool {
         self.offered.get(&api.code()).is_some_and(|offered| offered.max >= version)
+    }
+
+    pub(super) fn uses_zookeeper(&self) -> bool {
+        self.offered.contains_key(&LEADER_AND_ISR)
     }
 
     /// Waits first for as long as the broker has throttled this client (KIP-219).
@@ -168,10 +175,11 @@ impl Link {
         if version < offered.min.max(R::VERSIONS.min) {
             return Err(RequestError::Unsupported(api));
         }
-        if Instant::now() > self.deadline {
+        let deadline = *self.deadline.borrow();
+        if Instant::now() > deadline {
             return Err(RequestError::OutOfTime);
         }
-        if self.throttled_until > self.deadline {
+        if self.throttled_until > deadline {
             return Err(RequestError::Throttled);
         }
         sleep_until(self.throttled_until).await;
@@ -240,7 +248,7 @@ mod tests {
             connection: Some(QueryConnection::over(client)),
             offered: [(ApiKey::Metadata.code(), Versions::between(0, version))].into(),
             throttled_until: Instant::now(),
-            deadline: Instant::now() + Duration::from_secs(600),
+            deadline: watch::channel(Instant::now() + Duration::from_secs(600)).1,
         }
     }
 

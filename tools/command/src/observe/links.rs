@@ -174,6 +174,15 @@ impl Links {
         links.all(|link| link.offers(api, version))
     }
 
+    /// During a migration, only some brokers do.
+    pub(super) fn any_uses_zookeeper(&self) -> bool {
+        self.brokers.values().filter_map(Slot::open_link).any(Link::uses_zookeeper)
+    }
+
+    pub(super) async fn open_another(&self, broker: BrokerId) -> Option<Link> {
+        self.dialer.open(&self.brokers.get(&broker)?.address).await.ok()
+    }
+
     /// Sends a request that any broker can answer. It tries two of them, and then the bootstrap server.
     pub(super) async fn send_to_any<R: ReadRequest>(
         &mut self,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use minikafka_explain::EvidenceKind::{Groups, Logs, Metadata};
+use minikafka_explain::EvidenceKind::{Groups, Logs, Metadata, Moves};
 use minikafka_explain::Subject;
 use minikafka_explain::observed::{Denial, ObservedTopic, PartitionMetadata};
 use minikafka_model::acl::{Operation, WILDCARD};
@@ -19,11 +19,12 @@ use super::collector::{Collector, error};
 use super::link::{RequestError, metadata_request};
 use crate::failure::{Failure, Kind, Outcome};
 
+pub(super) const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// Each has 2,000 partitions.
 const MAX_ELR_PAGES: usize = 10;
 const MOVES_TIMEOUT_MS: i32 = 2000;
 
-pub(super) const TOPIC: Denial =
+const TOPIC: Denial =
     Denial { acl: "Describe on topic", shows: "the partitions", evidence: &[Metadata, Logs] };
 const COORDINATORS: Denial =
     Denial { acl: "Describe on topic", shows: "whether commits can be stored", evidence: &[Groups] };
@@ -31,8 +32,7 @@ const ALL_TOPICS: Denial =
     Denial { acl: "Describe on all topics", shows: "any other topic", evidence: &[Metadata, Logs] };
 const ALL_GROUPS: Denial =
     Denial { acl: "Describe on the cluster", shows: "any other group", evidence: &[Groups] };
-const MOVES: Denial =
-    Denial { acl: "Describe on the cluster", shows: "reassignments", evidence: &[Metadata] };
+const MOVES: Denial = Denial { acl: "Describe on the cluster", shows: "reassignments", evidence: &[Moves] };
 
 impl Collector {
     /// Describes these topics, or all. It also records the brokers.
@@ -40,9 +40,9 @@ impl Collector {
         let response =
             self.links.send_to_any(&metadata_request(names)).await.map_err(|error| match error {
                 RequestError::Unsupported(_) => Failure::error(
-                    "the broker lacks version 4 of Metadata, so a request could create a topic",
+                    "the server lacks version 4 of Metadata: it is a controller, or older than Kafka 0.11",
                 )
-                .hint("explain needs Kafka 0.11 or later"),
+                .hint("name a broker's listener with -b"),
                 _ => Failure::of(
                     Kind::CannotConnect,
                     format!("no broker gives the metadata: the last one {error}"),
@@ -62,8 +62,23 @@ impl Collector {
     }
 
     /// Before 2.8, which added DescribeCluster, Kafka creates an internal topic that is named, whatever the request says.
-    fn may_name(&self, topic: &str) -> bool {
-        !topic.starts_with("__") || self.links.all_offer(ApiKey::DescribeCluster, 0)
+    async fn remove_uncreated(&mut self, wanted: &mut BTreeSet<String>) -> Outcome {
+        let is_internal = |name: &String| name == OFFSETS_TOPIC || name == TRANSACTION_TOPIC;
+        if self.links.all_offer(ApiKey::DescribeCluster, 0) || !wanted.iter().any(is_internal) {
+            return Ok(());
+        }
+        if self.internal_topics.is_none() {
+            let all = self.metadata(None).await?;
+            self.internal_topics =
+                Some(all.into_iter().filter_map(|it| it.name).filter(is_internal).collect());
+        }
+
+        let unlisted =
+            |name: &String| is_internal(name) && self.internal_topics.iter().all(|all| !all.contains(name));
+        for name in wanted.extract_if(.., unlisted) {
+            self.cluster.add_gap(Groups, format!("{name} does not exist, or this user may not describe it"));
+        }
+        Ok(())
     }
 
     pub(super) async fn sample_topics(&mut self) -> Outcome {
@@ -72,7 +87,8 @@ impl Collector {
             wanted.insert(OFFSETS_TOPIC.to_owned());
         }
         self.cluster.topic_errors.retain(|_, code| *code == ErrorCode::TopicAuthorizationFailed);
-        wanted.retain(|name| !self.cluster.topic_errors.contains_key(name) && self.may_name(name));
+        wanted.retain(|name| !self.cluster.topic_errors.contains_key(name));
+        self.remove_uncreated(&mut wanted).await?;
 
         // A topic that is not in the list is missing or hidden, and only a request by name tells which.
         let mut described = if self.lists_topics { self.metadata(None).await? } else { Vec::new() };
@@ -106,6 +122,7 @@ impl Collector {
                 leader_epoch: described.leader_epoch,
                 replicas: broker_ids(described.replica_nodes),
                 isr: broker_ids(described.isr_nodes),
+                offline: broker_ids(described.offline_replicas),
             };
             topic.partitions.entry(described.partition_index).or_default().record_metadata(now, metadata);
         }
@@ -148,6 +165,9 @@ impl Collector {
     }
 
     pub(super) async fn read_moves(&mut self) {
+        if matches!(self.cluster.subject, Subject::Group(_)) {
+            return;
+        }
         let responding = self.links.responding();
         let broker = self.controller.filter(|id| responding.contains(id)).or(responding.first().copied());
         let broker = match broker {
@@ -155,12 +175,12 @@ impl Collector {
             _ => {
                 return self
                     .cluster
-                    .add_gap(Metadata, "no controller could be asked for reassignments".to_owned());
+                    .add_gap(Moves, "no controller could be asked for reassignments".to_owned());
             }
         };
 
         let request = ListPartitionReassignmentsRequest { timeout_ms: MOVES_TIMEOUT_MS, topics: None };
-        let Some((_, response)) = self.send_each(Metadata, vec![(broker, request)]).await.pop() else {
+        let Some((_, response)) = self.send_each(Moves, vec![(broker, request)]).await.pop() else {
             return;
         };
         self.cluster.knows_moves = self.accepts(response.error_code, MOVES, None);

@@ -15,12 +15,14 @@ mod offsets;
 mod quorum;
 mod records;
 mod transactions;
+mod zookeeper;
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use minikafka_explain::observed::{OpenQuestion, answer, open_question};
+use minikafka_explain::observed::{OpenQuestion, answer, is_about_to_settle, open_question};
 use minikafka_explain::{Query, Watch};
+use minikafka_model::ErrorCode;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -34,8 +36,10 @@ const EVIDENCE_VARIABLE: &str = "MINIKAFKA_EXPLAIN_EVIDENCE";
 const MIN_WAIT: Duration = Duration::from_secs(2);
 /// Long enough to miss a broker or the controllers.
 const CAUSE_WAIT: Duration = Duration::from_secs(6);
-/// No request begins later than this after the end of the watch.
-const OVERTIME: Duration = Duration::from_secs(30);
+/// For a failure that has begun just before the end of a watch.
+const OVERTIME: Duration = Duration::from_secs(4);
+/// The most time for one sample. A quota can delay each request by a second.
+const SAMPLE_BUDGET: Duration = Duration::from_secs(60);
 
 /// Whether the nodes' own evidence is switched off.
 pub fn uses_only_the_protocol() -> Outcome<bool> {
@@ -80,7 +84,7 @@ impl Brokers {
     ) -> BoxFuture<'a, Outcome<Observation>> {
         Box::pin(async move {
             let limit = watch.unwrap_or(Duration::from_millis(Watch::DEFAULT_MS));
-            let mut collector = Collector::start(self, query, limit + OVERTIME).await?;
+            let mut collector = Collector::start(self, query, SAMPLE_BUDGET).await?;
             collector.read_permissions().await;
             collector.sample().await?;
             collector.read_configs().await;
@@ -90,6 +94,11 @@ impl Brokers {
             loop {
                 let question = open_question(&collector.cluster);
                 let limit = match question {
+                    Some(_)
+                        if elapsed >= limit && !limit.is_zero() && is_about_to_settle(&collector.cluster) =>
+                    {
+                        limit + OVERTIME
+                    }
                     Some(question) if !question.is_trend() => limit.max(MIN_WAIT),
                     None if watch.is_none() => break,
                     _ => limit,
@@ -125,10 +134,13 @@ impl Brokers {
         &'a self,
         query: &'a Query,
         partitions: &'a [i32],
+        error: Option<ErrorCode>,
     ) -> BoxFuture<'a, Outcome<Value>> {
         Box::pin(async move {
             let mut collector = Collector::start(self, query, 2 * CAUSE_WAIT).await?;
             collector.cluster.only_partitions.extend(partitions);
+            collector.cluster.lacked_replicas = error == Some(ErrorCode::NotEnoughReplicas);
+            collector.is_after_failure = true;
             collector.samples_groups = matches!(query, Query::Group(_));
             collector.sample().await?;
             collector.read_configs().await;

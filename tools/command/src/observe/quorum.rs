@@ -113,7 +113,7 @@ impl QuorumPoller {
         let code = state.filter(|_| response.error_code == 0).map_or(response.error_code, |it| it.error_code);
         match (state, ErrorCode::from_code(code)) {
             (Some(state), _) if code == 0 => {
-                cluster.quorum.record_response(requested_at, sample(state, cluster))
+                cluster.quorum.record_response(requested_at, sample(state, cluster));
             }
             (
                 _,

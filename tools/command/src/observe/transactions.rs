@@ -18,9 +18,9 @@ use minikafka_wire::list_transactions::ListTransactionsRequest;
 
 use super::collector::{Collector, age_ms, batches, error, partition_batches};
 use super::link::metadata_request;
+use super::metadata::TRANSACTION_TOPIC;
 
 const MAX_PARTITIONS: usize = 100;
-const TRANSACTION_TOPIC: &str = "__transaction_state";
 /// In a filter of ACLs.
 const ANY: i8 = 1;
 

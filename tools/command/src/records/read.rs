@@ -24,6 +24,8 @@ pub struct Reading<'a> {
     pub exits_at_end: bool,
     /// For a read that should reach the end of the log: how long it may go without a record.
     pub stall_timeout: Option<Duration>,
+    /// Hears of each error that a member goes on after.
+    pub on_retry: &'a dyn Fn(Error),
 }
 
 /// Why a read of assigned partitions failed.
@@ -116,6 +118,7 @@ impl Reading<'_> {
                 Some(Ok(record)) => record,
                 Some(Err(error)) if is_skipped(&error) || (error.is_retriable() && !self.exits_at_end) => {
                     errln!("note: {error}; continuing");
+                    (self.on_retry)(error);
                     continue;
                 }
                 Some(Err(error)) => return Err(error.into()),

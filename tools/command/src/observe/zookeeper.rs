@@ -1,0 +1,125 @@
+//! Keeps requests for a topic's settings from exhausting a broker whose ZooKeeper is down.
+//!
+//! Such a broker reads those settings on a request thread, which waits until ZooKeeper returns, even after the client has
+//! gone. It has eight by default, and no other request shows the state of ZooKeeper. So one request goes first, and if it
+//! gets no answer, a file keeps later runs on this machine from sending another.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use minikafka_explain::EvidenceKind::Logs;
+use minikafka_explain::observed::ZooKeeperState;
+use minikafka_model::BrokerId;
+use minikafka_wire::describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
+use tokio::time::{Instant, sleep};
+
+use super::collector::Collector;
+use super::link::{Link, REQUEST_TIMEOUT, RequestError};
+use crate::advertised::api_versions_request;
+
+/// How long the file counts.
+const BACKOFF: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Exists while a request may be holding a thread, so also after an interrupted run.
+struct PendingRead(PathBuf);
+
+impl PendingRead {
+    fn of(cluster_id: &str) -> PendingRead {
+        let id = String::from_iter(cluster_id.chars().filter(char::is_ascii_alphanumeric).take(64));
+        PendingRead(std::env::temp_dir().join(format!("minikafka-explain-{id}.pending")))
+    }
+
+    /// Waits for a run that is reading right now.
+    async fn create(&self) -> io::Result<()> {
+        let end = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            let age = fs::symlink_metadata(&self.0).ok().and_then(|it| it.modified().ok()?.elapsed().ok());
+            if age > Some(BACKOFF) {
+                self.remove();
+            }
+            match File::create_new(&self.0) {
+                Err(error)
+                    if error.kind() == io::ErrorKind::AlreadyExists
+                        && age < Some(REQUEST_TIMEOUT)
+                        && Instant::now() < end =>
+                {
+                    sleep(POLL_INTERVAL).await;
+                }
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// A file that stays is named by the next run.
+    fn remove(&self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+impl Collector {
+    /// Sends requests for topics' settings, as far as that is safe.
+    pub(super) async fn read_from_zookeeper(
+        &mut self,
+        requests: Vec<(BrokerId, DescribeConfigsRequest)>,
+    ) -> Vec<(BrokerId, DescribeConfigsResponse)> {
+        // Commands may fail on many machines at once.
+        let Some((broker, first)) = requests.first().filter(|_| !self.is_after_failure) else {
+            return Vec::new();
+        };
+
+        let Some(link) = self.links.open_another(*broker).await else {
+            self.add_failure(Logs, *broker, &RequestError::NotConnected);
+            return Vec::new();
+        };
+
+        let pending = PendingRead::of(self.links.cluster_id.as_deref().unwrap_or_default());
+        let path = pending.0.display();
+        match pending.create().await {
+            Ok(()) => self.cluster.quorum.zookeeper = self.probe(link, *broker, first).await,
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                let reason = format!(
+                    "the topics' settings were not read, because {path} cannot be created (TMPDIR): {error}"
+                );
+                self.cluster.add_gap(Logs, reason);
+                return Vec::new();
+            }
+            Err(_) => {
+                self.cluster.quorum.zookeeper = self.cluster.quorum.zookeeper.max(ZooKeeperState::Suspected);
+            }
+        }
+        if self.cluster.quorum.zookeeper != ZooKeeperState::Unsuspected {
+            let reason = format!(
+                "a request for the topics' settings has had no answer, so ZooKeeper may be down. Each such request holds a \
+                 thread of the broker, so none is sent for an hour. Delete {path} once ZooKeeper works"
+            );
+            self.cluster.add_gap(Logs, reason);
+            return Vec::new();
+        }
+
+        let sent = requests.len();
+        let responses = self.send_each(Logs, requests).await;
+        if responses.len() == sent {
+            pending.remove();
+        }
+        responses
+    }
+
+    /// It has a connection of its own, so that the other shows whether the broker itself still answers.
+    async fn probe(
+        &mut self,
+        mut link: Link,
+        broker: BrokerId,
+        request: &DescribeConfigsRequest,
+    ) -> ZooKeeperState {
+        match link.send(request, REQUEST_TIMEOUT).await {
+            Ok(_) => ZooKeeperState::Unsuspected,
+            Err(RequestError::Late(_)) if self.links.send(broker, &api_versions_request()).await.is_ok() => {
+                ZooKeeperState::Silent { ms: REQUEST_TIMEOUT.as_millis() as u64 }
+            }
+            Err(_) => ZooKeeperState::Suspected,
+        }
+    }
+}
