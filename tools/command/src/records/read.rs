@@ -24,7 +24,7 @@ pub struct Reading<'a> {
     pub exits_at_end: bool,
     /// For a read that should reach the end of the log: how long it may go without a record.
     pub stall_timeout: Option<Duration>,
-    /// Hears of each error that a member goes on after.
+    /// Called with each error after which a member continues.
     pub on_retry: &'a dyn Fn(Error),
 }
 
