@@ -113,6 +113,9 @@ impl Assessment<'_> {
             explanation.text +=
                 &format!(" Broker {id} runs, but the log directory of its replica has failed.");
         }
+        if explanation.cause == Cause::IsrTooSmall && !partition.is_under_replicated() {
+            explanation.text += " No replica is missing: before Kafka 3.7, the minimum must not exceed the replication factor.";
+        }
         let is_presumed = |id: &BrokerId| self.state(*id) == BrokerState::PresumedDown;
         if explanation.cause == Cause::IsrFrozen && partition.metadata.isr.iter().any(is_presumed) {
             explanation.text += " A broker that is only out of this machine's reach would not hold it up.";

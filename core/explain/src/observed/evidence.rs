@@ -313,5 +313,11 @@ impl Assessment<'_> {
         evidence.add_gap(EvidenceKind::Segments, reason.to_owned());
         let reason = "only minikafka nodes report earlier ISR changes; a longer --watch shows whether a replica keeps leaving";
         evidence.add_gap(EvidenceKind::IsrHistory, reason.to_owned());
+
+        if self.cluster.watched().any(|(_, _, partition)| partition.metadata.isr.len() > 1) {
+            let reason = "a follower that runs but has stopped fetching shows only while records are written; \
+                          it would hold up the next write with acks=all";
+            evidence.add_gap(EvidenceKind::IsrHistory, reason.to_owned());
+        }
     }
 }

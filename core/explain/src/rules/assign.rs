@@ -215,7 +215,10 @@ fn left_while_watched(evidence: &Evidence, group: &GroupProgress, watch: &Watch)
     let changes = group.status.rebalances.iter();
     let departures = Vec::from_iter(changes.clone().filter(|it| is_departure(it)));
     let joins = Vec::from_iter(changes.filter(|it| it.cause == RebalanceCause::Joined));
-    let last = departures.last().filter(|_| !joins.is_empty())?;
+    let last = departures.last()?;
+    if joins.is_empty() {
+        return None;
+    }
 
     // In a deployment, the new members stay.
     let is_of_newcomer = |left: &&Rebalance| {

@@ -384,17 +384,20 @@ fn waiting_records(cursors: &[Cursor<'_>]) -> i64 {
 }
 
 fn without_members(evidence: &Evidence, group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> {
-    let has_offsets = group.topics.iter().flat_map(|it| &it.positions).any(|it| it.committed.is_some());
-    if !has_offsets {
+    let offsets =
+        group.topics.iter().flat_map(|it| &it.positions).filter(|it| it.committed.is_some()).count();
+    if offsets == 0 {
         let seen = format!("{} has no members, and no committed offset in any partition.", name(&group.id));
         return Some(Observation::note(Code::NeverCommitted, seen));
     }
 
+    // A partition whose leader has not reported its log has no cursor.
     let lag = waiting_records(all);
+    let at_least = if all.len() < offsets { "at least " } else { "" };
     if let Some(cursor) = all.iter().find(|cursor| cursor.is_self_assigned()) {
         let seen = format!(
             "{} has no members, but its offset in {} advanced {} ago, as with a consumer that uses assign(). Its lag \
-             is {lag}.",
+             is {at_least}{lag}.",
             name(&group.id),
             cursor.partition,
             Elapsed(cursor.position.history?.moved_ms_ago)
@@ -404,7 +407,11 @@ fn without_members(evidence: &Evidence, group: &GroupProgress, all: &[Cursor<'_>
 
     let has_valid_offsets = all.iter().all(|cursor| cursor.committed <= cursor.log.log_end);
     let is_about_group = matches!(evidence.subject, Subject::Group(_)) && has_valid_offsets;
-    let mut seen = format!("{} has no members, and a lag of {lag} where it has offsets.", name(&group.id));
+    let mut seen = if lag == 0 && all.len() < offsets {
+        format!("{} has no members, and an unknown lag where it has offsets.", name(&group.id))
+    } else {
+        format!("{} has no members, and a lag of {at_least}{lag} where it has offsets.", name(&group.id))
+    };
     if group.offsets_retention_ms > 0 {
         seen += &format!(" They are kept for {} without members.", Elapsed(group.offsets_retention_ms));
     }

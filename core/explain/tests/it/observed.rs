@@ -209,6 +209,31 @@ fn only_an_older_kafka_demands_more_replicas_than_there_are() {
     assert_finds(&cluster, "nothing", &[]);
     cluster.brokers.values_mut().for_each(|broker| broker.limits_min_isr = false);
     assert_finds(&cluster, "isr_too_small", &["isr_too_small"]);
+    assert!(explain(&cluster).to_string().contains("No replica is missing"));
+}
+
+#[test]
+fn an_idle_partition_does_not_show_whether_its_follower_fetches() {
+    let mentions_fetching = |isr| {
+        let cluster = watch(|_| Sample { isr, min_isr: Some(1), ..healthy() });
+        explain(&cluster).to_string().contains("has stopped fetching shows only")
+    };
+    assert!(mentions_fetching(2));
+    assert!(!mentions_fetching(1));
+}
+
+#[test]
+fn the_lag_of_an_empty_group_is_unknown_without_its_logs() {
+    let explain_group = |high_watermark| {
+        let group = read_by("gone", 1, 5).group;
+        let group = group.map(|it| GroupSample { state: GroupState::Empty, members: [].into(), ..it });
+        let mut cluster = watch(|_| Sample { high_watermark, group: group.clone(), ..healthy() });
+        cluster.subject = Subject::Group("g".to_owned());
+        serde_json::to_string(&answer(&Query::Group("g".to_owned()), &cluster)).expect("it is JSON")
+    };
+    assert!(explain_group(Ok(20)).contains("a lag of 15"));
+    let response = explain_group(Err(ErrorCode::NotLeaderOrFollower));
+    assert!(response.contains("an unknown lag"), "{response}");
 }
 
 #[test]

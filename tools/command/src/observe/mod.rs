@@ -2,8 +2,8 @@
 //!
 //! It samples the metadata, the offsets and the groups until the answer is clear, and then looks up the rest once.
 //! `minikafka_explain::observed` draws all conclusions. It is meant for production clusters: only a
-//! `ReadRequest` can be sent, each broker has one request at a time beside DescribeQuorum, and a denied request
-//! is not repeated.
+//! `ReadRequest` can be sent. Except for DescribeQuorum, each broker has one request at a time, and a denied
+//! request is not repeated.
 
 mod collector;
 mod configs;

@@ -110,7 +110,10 @@ impl QuorumPoller {
         }
 
         let state = response.topics.first().and_then(|topic| topic.partitions.first());
-        let code = state.filter(|_| response.error_code == 0).map_or(response.error_code, |it| it.error_code);
+        let code = match state {
+            Some(state) if response.error_code == 0 => state.error_code,
+            _ => response.error_code,
+        };
         match (state, ErrorCode::from_code(code)) {
             (Some(state), _) if code == 0 => {
                 cluster.quorum.record_response(requested_at, sample(state, cluster));

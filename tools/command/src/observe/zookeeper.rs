@@ -66,9 +66,10 @@ impl Collector {
         requests: Vec<(BrokerId, DescribeConfigsRequest)>,
     ) -> Vec<(BrokerId, DescribeConfigsResponse)> {
         // Commands may fail on many machines at once.
-        let Some((broker, first)) = requests.first().filter(|_| !self.is_after_failure) else {
+        if self.is_after_failure {
             return Vec::new();
-        };
+        }
+        let Some((broker, first)) = requests.first() else { return Vec::new() };
 
         let Some(link) = self.links.open_another(*broker).await else {
             self.add_failure(Logs, *broker, &RequestError::NotConnected);
