@@ -5,16 +5,17 @@
 //! The last argument is the transactional id. Instances with different ids share the partitions.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 
 use futures::{FutureExt, StreamExt};
 use minikafka_client::{
-    Client, ConsumerRecord, GroupMetadata, Record, TransactionError, TransactionalProducer,
+    Client, ConsumerRecord, GroupConsumer, GroupMetadata, Record, TransactionError, TransactionalProducer,
 };
 
 const MAX_RECORDS: usize = 100;
 
 #[tokio::main(flavor = "current_thread")]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
+async fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let [input, output, servers, id] = ["input", "output", "127.0.0.1:9092", "transform-1"]
         .map(|default| arguments.next().unwrap_or_else(|| default.to_owned()));
@@ -26,12 +27,23 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .set("group.instance.id", &id)?
         .set("isolation.level", "read_committed")?
         .set("enable.auto.commit", "false")?
+        // With `latest`, a crash before a partition's first commit would skip its records.
         .set("auto.offset.reset", "earliest")?
         .build()?;
 
     // This fences the previous instance and aborts its open transaction.
     let mut producer = client.transactional_producer().await?;
     let mut consumer = client.group_consumer().subscribe([input])?;
+    let result = transform(&mut consumer, &mut producer, &output).await;
+    let closed = consumer.close().await;
+    result.and(closed.map_err(Into::into))
+}
+
+async fn transform(
+    consumer: &mut GroupConsumer,
+    producer: &mut TransactionalProducer,
+    output: &str,
+) -> Result<(), Box<dyn Error>> {
     while let Some(first) = consumer.next().await {
         // Taken before the next poll, so that any later rebalance makes the transaction fail.
         let member = consumer.group().metadata();
@@ -45,7 +57,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 Err(error) => return Err(error.into()),
             }
         }
-        match copy(&mut producer, &records, &output, &member).await {
+        match copy(producer, &records, output, &member).await {
             Ok(()) => println!("committed {} records", records.len()),
             Err(TransactionError::Abortable(cause)) => {
                 eprintln!("aborting: {cause}");

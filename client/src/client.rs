@@ -4,6 +4,9 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::TryFutureExt;
+use minikafka_security::oauth::TokenProvider;
+
 use crate::admin::Admin;
 use crate::config::{ClientConfig, ConfigError, Settings};
 use crate::connection::Connector;
@@ -12,6 +15,7 @@ use crate::custom_partitioner::CustomPartitioner;
 use crate::error::Error;
 use crate::group::GroupConsumerBuilder;
 use crate::metadata::{ClusterView, TopicView};
+use crate::oauth::OAuthToken;
 use crate::producer::{Producer, Record};
 use crate::share::ShareConsumerBuilder;
 use crate::shared::Shared;
@@ -74,6 +78,36 @@ impl ClientBuilder {
         choose: impl Fn(&Record, &TopicView) -> Option<i32> + Send + Sync + 'static,
     ) -> ClientBuilder {
         self.partitioner = Some(CustomPartitioner::new(choose));
+        self
+    }
+
+    /// Sets the source of tokens for `sasl.mechanism=OAUTHBEARER`, such as a cloud's SDK.
+    ///
+    /// All connections share a token. The function is called again after half of its lifetime, or after a broker
+    /// has refused it, but at most once a second. If a call fails or exceeds `sasl.login.read.timeout.ms`, the
+    /// old token serves until it expires. Then connections fail with the function's error, and are retried.
+    ///
+    /// ```
+    /// # async fn sign_in() -> std::io::Result<String> { Ok(String::new()) }
+    /// use std::time::Duration;
+    ///
+    /// use minikafka_client::{Client, OAuthToken};
+    ///
+    /// let builder = Client::builder().oauth_token_provider(|| async {
+    ///     sign_in().await.map(|token| OAuthToken::new(token, Duration::from_secs(900)))
+    /// });
+    /// ```
+    pub fn oauth_token_provider<F, E>(
+        mut self,
+        provide: impl Fn() -> F + Send + Sync + 'static,
+    ) -> ClientBuilder
+    where
+        F: Future<Output = Result<OAuthToken, E>> + Send + 'static,
+        E: std::fmt::Display + 'static,
+    {
+        self.settings.set_token_provider(TokenProvider::new(move || {
+            provide().map_ok(|token| (token.value, token.lifetime)).map_err(|error| error.to_string())
+        }));
         self
     }
 

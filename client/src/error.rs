@@ -136,7 +136,7 @@ pub enum Error {
         /// The end offset of that epoch. Records consumed from this offset on no longer exist.
         end_offset: i64,
     },
-    /// A batch that is damaged or cannot be read.
+    /// A damaged batch. By default, the consumer resumes after it.
     #[error("{topic}-{partition}: the batch at offset {offset} is damaged: {reason}")]
     Corrupt {
         /// The topic.
@@ -148,7 +148,7 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
-    /// Records in a message format from before Kafka 0.11. The consumer resumes after them.
+    /// Records in a message format from before Kafka 0.11. By default, the consumer resumes after them.
     #[error("{topic}-{partition}: offsets {first} to {last} use a message format from before Kafka 0.11")]
     UnsupportedFormat {
         /// The topic.
@@ -180,7 +180,7 @@ pub enum Error {
         /// The broker's error code, if SASL failed.
         code: Option<ErrorCode>,
     },
-    /// The client was closed.
+    /// The client was closed, or the runtime that ran its tasks has shut down.
     #[error("the client is closed")]
     Closed,
     /// A record's offset was neither stored nor committed, because its partition was revoked or moved back
@@ -197,6 +197,34 @@ pub enum Error {
         partition: i32,
         /// The record's offset.
         offset: i64,
+    },
+    /// An intact batch that this program cannot decompress, usually because it was built without the codec. The
+    /// partition waits there for [`Positions::skip_batch`](crate::Positions::skip_batch) or a seek.
+    #[error("{topic}-{partition}: stopped at offset {offset}, whose batch cannot be decompressed: {reason}")]
+    #[non_exhaustive]
+    UnsupportedBatch {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The base offset of the batch.
+        offset: i64,
+        /// What the program lacks.
+        reason: String,
+    },
+    /// A member has lost its partitions, because its heartbeats could not run. It joins again.
+    #[error(
+        "group {group}: the session expired after the tokio runtime was blocked, or the process suspended, for \
+         {} ms; uncommitted records will be repeated. Move blocking work to spawn_blocking, or raise the \
+         session timeout",
+        blocked.as_millis()
+    )]
+    #[non_exhaustive]
+    RuntimeBlocked {
+        /// The group.
+        group: String,
+        /// The longest time in which no heartbeat could be sent.
+        blocked: Duration,
     },
 }
 
@@ -261,10 +289,38 @@ impl Error {
     /// Whether a retry may succeed.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Error::Unreachable { .. } | Error::Disconnected { .. } | Error::TimedOut { .. } => true,
+            Error::Unreachable { .. }
+            | Error::Disconnected { .. }
+            | Error::TimedOut { .. }
+            | Error::RuntimeBlocked { .. } => true,
             Error::Broker { subject, error } => subject == CONNECTING || is_retriable(error.code),
             _ => false,
         }
+    }
+
+    /// Whether repeating a lookup soon is useless. UNKNOWN_SERVER_ERROR, which also stands for unknown codes, may
+    /// not recur.
+    pub(crate) fn is_permanent(&self) -> bool {
+        !self.is_retriable() && self.kafka_code() != Some(ErrorCode::UnknownServerError)
+    }
+
+    /// Whether a member of a group gives up after this error: another instance has its id, or its settings
+    /// cannot work. `docs/reference/client.md` has the same list.
+    pub(crate) fn ends_membership(&self) -> bool {
+        matches!(self, Error::Unsupported { .. } | Error::Closed)
+            || matches!(
+                self.kafka_code(),
+                Some(
+                    ErrorCode::FencedInstanceId
+                        | ErrorCode::UnreleasedInstanceId
+                        | ErrorCode::InvalidGroupId
+                        | ErrorCode::InvalidSessionTimeout
+                        | ErrorCode::InvalidTopicException
+                        | ErrorCode::InconsistentGroupProtocol
+                        | ErrorCode::UnsupportedAssignor
+                        | ErrorCode::UnsupportedVersion
+                )
+            )
     }
 
     /// Whether the client is unusable after this error.

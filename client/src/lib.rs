@@ -62,9 +62,12 @@ mod connection;
 mod consumer;
 mod coordinator;
 mod custom_partitioner;
+mod deadline;
 mod error;
 mod group;
 mod metadata;
+mod metrics;
+mod oauth;
 mod producer;
 mod record;
 mod share;
@@ -93,17 +96,22 @@ pub use connection::{Connector, OfferedVersions};
 pub use consumer::{Consumer, ConsumerBuilder, ConsumerRecord, Positions, Start};
 pub use coordinator::{CommittedOffset, GroupMetadata, TopicPartition};
 pub use error::{BrokerError, Error};
-pub use group::{Group, GroupConsumer, GroupConsumerBuilder, OffsetStore, Rebalance, RebalanceKind};
+pub use group::{
+    Group, GroupConsumer, GroupConsumerBuilder, OffsetStore, PartitionStream, PartitionStreams, Rebalance,
+    RebalanceKind,
+};
 pub use metadata::{Broker, ClusterView, PartitionView, TopicView};
+pub use metrics::{Metrics, PartitionMetrics};
 pub use minikafka_model::acl;
 pub use minikafka_model::batch::{Header, TimestampType};
 pub use minikafka_model::scram::ScramMechanism;
 pub use minikafka_model::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, WallMs,
 };
+pub use oauth::OAuthToken;
 pub use producer::{
     Attempt, AttemptOutcome, CloseReport, Delivery, EnqueueError, GaveUp, PartitionState, Persisted,
-    ProduceError, Producer, Record, Stored, murmur2, partition_of_key,
+    ProduceError, Producer, Record, SendError, SendFailure, Stored, murmur2, partition_of_key,
 };
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerBuilder, ShareRecord};
 pub use transaction::{AbortCause, TransactionError, TransactionalProducer};

@@ -351,7 +351,7 @@ impl Model {
             }
             ApiKey::DescribeConfigs => {
                 let request: DescribeConfigsRequest = request.decode().expect("a request");
-                encode_response(id, version, &self.configs(&request))
+                encode_response(id, version, &self.configs(&request, code))
             }
             ApiKey::CreateTopics => {
                 let topics =
@@ -505,8 +505,9 @@ impl Model {
         OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }
     }
 
-    fn configs(&self, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
+    fn configs(&self, request: &DescribeConfigsRequest, code: Option<i16>) -> DescribeConfigsResponse {
         let results = request.resources.iter().map(|resource| ConfigResult {
+            error_code: code.unwrap_or(0),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
             configs: vec![ConfigEntry {

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, PartitionIndex};
+use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::{ClientConfig, Extras};
@@ -62,6 +63,7 @@ impl Shared {
             .metadata_cache
             .find(
                 || format!("finding broker {id}"),
+                Instant::now(),
                 BROKER_LOOKUP_TIMEOUT,
                 |view| view.brokers.get(&id).cloned().ok_or_else(|| Some(Error::unknown_broker(id))),
             )
@@ -79,7 +81,7 @@ impl Shared {
         self.metadata_cache.track(topic, Interest::Lookup);
         let what = || format!("finding the leader of {topic}-{partition}");
         self.metadata_cache
-            .find(what, within, |view| {
+            .find(what, Instant::now(), within, |view| {
                 known_topic(view, topic)?;
                 let found = view.partition(topic, partition).ok_or_else(|| {
                     let error = BrokerError::from_wire(3, None);

@@ -147,3 +147,22 @@ async fn a_broker_with_stale_metadata_is_not_the_only_one_queried() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_handshake_gets_the_whole_setup_timeout() {
+    let broker = Scripted::start(1).await;
+    broker.script(ApiKey::ApiVersions, 1..100, Action::ServeLate(3500));
+    broker.client(&[]).connect().await.expect("connected");
+    assert_eq!(broker.calls(ApiKey::ApiVersions), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_steps_of_an_admin_call_share_one_deadline() {
+    let broker = Scripted::start(1).await;
+    broker.script(ApiKey::Metadata, [1], Action::ServeLate(200));
+    broker.script(ApiKey::OffsetForLeaderEpoch, [1], Action::ServeWithoutResponse);
+    let admin = broker.client(&[("default.api.timeout.ms", "300")]).admin();
+    let begun = tokio::time::Instant::now();
+    admin.epoch_end(TOPIC, 0, crate::LeaderEpoch(3)).await.expect_err("no response");
+    assert_eq!(begun.elapsed().as_millis(), 300);
+}

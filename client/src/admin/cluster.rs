@@ -10,6 +10,7 @@ use minikafka_wire::unregister_broker::UnregisterBrokerRequest;
 
 use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Lane, OfferedVersions};
+use crate::deadline::{one_call, within};
 use crate::error::{BrokerError, Error};
 use crate::metadata::{Broker, ClusterView, broker_from_wire, node};
 
@@ -95,22 +96,27 @@ impl Admin {
     /// # Errors
     /// The list of brokers cannot be fetched.
     pub async fn api_versions(&self) -> Result<Vec<(Broker, Result<OfferedVersions, Error>)>, Error> {
-        let metadata_cache = self.shared.metadata_cache.clone();
-        let view = self
-            .any_broker("fetching metadata", RetryPolicy::ReadOnly, |_, _| {
-                let metadata_cache = metadata_cache.clone();
-                async move {
-                    let response = metadata_cache.metadata(Some(Vec::new()), false).await?;
-                    Ok(ClusterView::from_wire(&response))
-                }
-            })
-            .await?;
-        let offers = view.brokers.into_values().map(|broker| async move {
-            let offered = self.shared.pool.broker(broker.id, &broker.address, Lane::Control).await;
-            let offered = offered.map(|connection| connection.offered().clone());
-            (broker, offered)
-        });
-        Ok(join_all(offers).await)
+        one_call(async {
+            let metadata_cache = self.shared.metadata_cache.clone();
+            let view = self
+                .any_broker("fetching metadata", RetryPolicy::ReadOnly, |_, _| {
+                    let metadata_cache = metadata_cache.clone();
+                    async move {
+                        let response = metadata_cache.metadata(Some(Vec::new()), false).await?;
+                        Ok(ClusterView::from_wire(&response))
+                    }
+                })
+                .await?;
+            let offers = view.brokers.into_values().map(|broker| async move {
+                let connecting = self.shared.pool.broker(broker.id, &broker.address, Lane::Control);
+                let connected =
+                    within("connecting", self.shared.config.default_api_timeout, connecting).await;
+                let offered = connected.and_then(|connection| Ok(connection?.offered().clone()));
+                (broker, offered)
+            });
+            Ok(join_all(offers).await)
+        })
+        .await
     }
 }
 

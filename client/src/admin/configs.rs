@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::{BrokerId, ErrorCode};
-use minikafka_wire::describe_configs::{self, DescribeConfigsRequest};
+use minikafka_wire::describe_configs::{self, DescribeConfigsRequest, DescribeConfigsResponse};
 use minikafka_wire::incremental_alter_configs::{self, IncrementalAlterConfigsRequest};
 use minikafka_wire::list_config_resources::ListConfigResourcesRequest;
 
 use super::handle::{Admin, RetryPolicy};
 use crate::connection::{Connection, Lane};
+use crate::deadline::one_call;
 use crate::error::{BrokerError, Error};
 use crate::shared::Shared;
 
@@ -225,15 +226,18 @@ impl Admin {
     }
 
     async fn change_cordon(&self, id: BrokerId, change: ConfigChange) -> Result<(), Error> {
-        let resource = ConfigResource::Broker(id);
-        let changes = [("cordoned.log.dirs".to_owned(), change)];
-        match self.alter(&Target { owner: None, ..Target::of(&resource) }, &changes, false).await {
-            // In Apache Kafka, only the broker itself accepts the change.
-            Err(error) if error.kafka_code() == Some(ErrorCode::InvalidRequest) => {
-                self.alter_configs(&resource, &changes, false).await
+        one_call(async {
+            let resource = ConfigResource::Broker(id);
+            let changes = [("cordoned.log.dirs".to_owned(), change)];
+            match self.alter(&Target { owner: None, ..Target::of(&resource) }, &changes, false).await {
+                // In Apache Kafka, only the broker itself accepts the change.
+                Err(error) if error.kafka_code() == Some(ErrorCode::InvalidRequest) => {
+                    self.alter_configs(&resource, &changes, false).await
+                }
+                result => result,
             }
-            result => result,
-        }
+        })
+        .await
     }
 
     async fn alter(
@@ -309,36 +313,50 @@ async fn request_configs(
     keys: Option<Vec<String>>,
     wait: Duration,
 ) -> Result<Vec<ConfigEntry>, Error> {
+    entries_of(connection, target, connection.call(&describe_request(target, keys), wait).await?)
+}
+
+fn describe_request(target: &Target, keys: Option<Vec<String>>) -> DescribeConfigsRequest {
     let (resource_type, resource_name) = (target.resource_type, target.name.clone());
     let requested =
         describe_configs::ConfigResource { resource_type, resource_name, configuration_keys: keys };
-    let request = DescribeConfigsRequest {
+    DescribeConfigsRequest {
         resources: vec![requested],
         include_synonyms: true,
         include_documentation: false,
-    };
-    let response = connection.call(&request, wait).await?;
+    }
+}
+
+fn entries_of(
+    connection: &Connection,
+    target: &Target,
+    response: DescribeConfigsResponse,
+) -> Result<Vec<ConfigEntry>, Error> {
     let result = response.results.into_iter().next().ok_or_else(|| target.omitted(connection))?;
     BrokerError::check(result.error_code, result.error_message)
         .map_err(|error| Error::broker(&target.subject, error))?;
     Ok(result.configs.into_iter().map(ConfigEntry::from_wire).collect())
 }
 
-/// The `min.insync.replicas` of a topic.
-pub(crate) async fn min_insync_replicas(shared: &Shared, topic: &str) -> Result<u16, Error> {
-    const KEY: &str = "min.insync.replicas";
-    let connection = shared.metadata_cache.any().await?;
+const MIN_ISR: &str = "min.insync.replicas";
+
+pub(crate) fn min_isr_request(topic: &str) -> DescribeConfigsRequest {
+    describe_request(&Target::of(&ConfigResource::Topic(topic.to_owned())), Some(vec![MIN_ISR.to_owned()]))
+}
+
+pub(crate) fn min_isr_of_response(
+    connection: &Connection,
+    topic: &str,
+    response: DescribeConfigsResponse,
+) -> Result<u16, Error> {
     let resource = ConfigResource::Topic(topic.to_owned());
-    let entries = request_configs(
-        &connection,
-        &Target::of(&resource),
-        Some(vec![KEY.to_owned()]),
-        shared.config.request_timeout,
-    )
-    .await?;
-    let value = entries.into_iter().find(|entry| entry.name == KEY).and_then(|entry| entry.value);
+    let mut target = Target::of(&resource);
+    // A producer's user may not expect this request, or the ACL that it needs.
+    target.subject = format!("DescribeConfigs of {resource}");
+    let entries = entries_of(connection, &target, response)?;
+    let value = entries.into_iter().find(|entry| entry.name == MIN_ISR).and_then(|entry| entry.value);
     value.and_then(|text| text.parse().ok()).ok_or_else(|| {
-        let message = Some(format!("the response omits {KEY}"));
+        let message = Some(format!("the response omits {MIN_ISR}"));
         let error = BrokerError::from_wire(ErrorCode::InvalidConfig.code(), message).expect("not zero");
         Error::broker(resource, error)
     })

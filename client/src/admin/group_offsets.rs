@@ -13,6 +13,7 @@ use super::share_groups::ShareGroupOffset;
 use crate::coordinator::{
     CommittedOffset, Coordinator, Identity, Partitions, TopicPartition, by_topic, flatten,
 };
+use crate::deadline::one_call;
 use crate::error::{BrokerError, Error};
 use crate::metadata::ClusterView;
 
@@ -91,12 +92,15 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
-        let committed = self.group_offsets(group).await?;
-        if committed.is_empty() {
-            Ok(start_offsets(&self.share_group_offsets(group).await?))
-        } else {
-            Ok(committed)
-        }
+        one_call(async {
+            let committed = self.group_offsets(group).await?;
+            if committed.is_empty() {
+                Ok(start_offsets(&self.share_group_offsets(group).await?))
+            } else {
+                Ok(committed)
+            }
+        })
+        .await
     }
 
     /// Returns the lag of every partition that is assigned or has a committed offset, in sorted order.
@@ -114,6 +118,13 @@ impl Admin {
     /// # Errors
     /// The group's offsets or the metadata cannot be fetched.
     pub async fn group_lag_and_timeout(
+        &self,
+        group: &GroupDescription,
+    ) -> Result<(Vec<PartitionLag>, Option<Error>), Error> {
+        one_call(self.look_up_lag(group)).await
+    }
+
+    async fn look_up_lag(
         &self,
         group: &GroupDescription,
     ) -> Result<(Vec<PartitionLag>, Option<Error>), Error> {
@@ -159,6 +170,14 @@ impl Admin {
     /// # Errors
     /// A partition is missing or unavailable, or has no committed offset to shift.
     pub async fn plan_offset_reset(
+        &self,
+        group: &str,
+        targets: &BTreeMap<TopicPartition, ResetTo>,
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        one_call(self.resolve_targets(group, targets)).await
+    }
+
+    async fn resolve_targets(
         &self,
         group: &str,
         targets: &BTreeMap<TopicPartition, ResetTo>,
@@ -224,14 +243,17 @@ impl Admin {
         group: &str,
         plan: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
-        match self.alter_group_offsets(group, plan).await {
-            // A commit creates a missing group, so this one is of another kind.
-            Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
-                let offsets = plan.iter().map(|(key, new)| (key.clone(), new.offset)).collect();
-                self.alter_share_group_offsets(group, &offsets).await
+        one_call(async {
+            match self.alter_group_offsets(group, plan).await {
+                // A commit creates a missing group, so this one is of another kind.
+                Err(error) if error.kafka_code() == Some(ErrorCode::GroupIdNotFound) => {
+                    let offsets = plan.iter().map(|(key, new)| (key.clone(), new.offset)).collect();
+                    self.alter_share_group_offsets(group, &offsets).await
+                }
+                result => result,
             }
-            result => result,
-        }
+        })
+        .await
     }
 
     /// Deletes committed offsets. A partition fails with `GROUP_SUBSCRIBED_TO_TOPIC` if its topic is in use.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
-use tokio::time::Instant;
 
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Lane, Request};
+use crate::deadline::call_started;
 use crate::error::Error;
 use crate::metadata::{ClusterView, METADATA_PROPAGATION};
 use crate::shared::Shared;
@@ -78,7 +78,8 @@ impl Admin {
         F: Future<Output = Result<T, Error>>,
     {
         let config = &self.shared.config;
-        let (limit, begun) = (config.default_api_timeout, Instant::now());
+        let limit = config.default_api_timeout;
+        let begun = call_started();
         let backoff = Backoff::new(config.retry_backoff, config.retry_backoff_max);
         let mut failures = 0;
         let mut last: Option<Error> = None;

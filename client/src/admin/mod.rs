@@ -22,8 +22,8 @@ mod topics;
 mod transactions;
 
 pub use cluster::{ClusterDescription, ClusterNode};
-pub(crate) use configs::min_insync_replicas;
 pub use configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource, ConfigSynonym};
+pub(crate) use configs::{min_isr_of_response, min_isr_request};
 pub use features::{FeatureChange, FeatureUpdate};
 pub use group_description::{GroupDescription, GroupMember};
 pub use group_offsets::{PartitionLag, ResetTo};

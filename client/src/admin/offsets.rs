@@ -12,6 +12,7 @@ use super::handle::Admin;
 use crate::backoff::Backoff;
 use crate::config::IsolationLevel;
 use crate::connection::{Connection, Lane};
+use crate::deadline::{call_started, one_call, remaining, within};
 use crate::error::{BrokerError, Error};
 use crate::shared::Shared;
 
@@ -177,7 +178,7 @@ impl Admin {
         requested: &[(String, i32, OffsetSpec)],
     ) -> Vec<((String, i32), Result<FoundOffset, Error>)> {
         let limit = self.shared.config.default_api_timeout;
-        let deadline = Instant::now() + limit;
+        let deadline = call_started() + limit;
         let lookups = requested.iter().map(|(topic, partition, spec)| async move {
             let place = (topic.clone(), PartitionIndex(*partition));
             let result = find_offset(&self.shared, &place, *spec, deadline, limit).await;
@@ -196,15 +197,26 @@ impl Admin {
         partition: i32,
         epoch: LeaderEpoch,
     ) -> Result<EpochEnd, Error> {
-        let place = (topic.to_owned(), PartitionIndex(partition));
-        let limit = self.shared.config.default_api_timeout;
-        let (leader, _) = self.shared.leader(topic, place.1, limit).await?;
-        let connection = self.shared.broker(leader.id, Lane::Control).await?;
-        let requested = [(place.clone(), None, epoch)];
-        let responses =
-            request_epoch_ends(&connection, &requested, self.shared.config.request_timeout.min(limit))
-                .await?;
-        responses.into_iter().next().map_or_else(|| Err(left_out(&place, leader.id)), |(_, result)| result)
+        one_call(async {
+            let place = (topic.to_owned(), PartitionIndex(partition));
+            let limit = self.shared.config.default_api_timeout;
+            let (leader, _) = self.shared.leader(topic, place.1, limit).await?;
+            let connection =
+                within("connecting to the leader", limit, self.shared.broker(leader.id, Lane::Control))
+                    .await??;
+            let requested = [(place.clone(), None, epoch)];
+            let responses = request_epoch_ends(
+                &connection,
+                &requested,
+                self.shared.config.request_timeout.min(remaining(limit)),
+            )
+            .await?;
+            responses
+                .into_iter()
+                .next()
+                .map_or_else(|| Err(left_out(&place, leader.id)), |(_, result)| result)
+        })
+        .await
     }
 }
 

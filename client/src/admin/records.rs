@@ -10,6 +10,7 @@ use minikafka_wire::delete_records::{DeleteRecordsPartition, DeleteRecordsReques
 use super::handle::{Admin, millis};
 use super::offsets::{left_out, partition_result};
 use crate::connection::Lane;
+use crate::deadline::{one_call, remaining, within};
 use crate::error::Error;
 
 impl Admin {
@@ -32,27 +33,31 @@ impl Admin {
         topic: &str,
         before: &BTreeMap<i32, Offset>,
     ) -> Result<BTreeMap<i32, Result<Offset, Error>>, Error> {
-        let config = &self.shared.config;
-        let limit = config.default_api_timeout.min(config.request_timeout);
-        let refresh = |error: &Error| {
-            if error.refreshes_metadata() {
-                self.shared.metadata_cache.refresh();
+        one_call(async {
+            let config = &self.shared.config;
+            let limit = || remaining(config.default_api_timeout).min(config.request_timeout);
+            let refresh = |error: &Error| {
+                if error.refreshes_metadata() {
+                    self.shared.metadata_cache.refresh();
+                }
+            };
+            let mut by_leader: BTreeMap<BrokerId, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+            for (&partition_index, offset) in before {
+                let found = self.shared.leader(topic, PartitionIndex(partition_index), limit()).await;
+                let (leader, _) = found.inspect_err(refresh)?;
+                by_leader
+                    .entry(leader.id)
+                    .or_default()
+                    .push(DeleteRecordsPartition { partition_index, offset: offset.0 });
             }
-        };
-        let mut by_leader: BTreeMap<BrokerId, Vec<DeleteRecordsPartition>> = BTreeMap::new();
-        for (&partition_index, offset) in before {
-            let found = self.shared.leader(topic, PartitionIndex(partition_index), limit).await;
-            let (leader, _) = found.inspect_err(refresh)?;
-            by_leader
-                .entry(leader.id)
-                .or_default()
-                .push(DeleteRecordsPartition { partition_index, offset: offset.0 });
-        }
-        let requests =
-            by_leader.iter().map(|(leader, partitions)| self.delete_at(*leader, topic, partitions, limit));
-        let results: BTreeMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
-        results.values().filter_map(|it| it.as_ref().err()).for_each(refresh);
-        Ok(results)
+            let requests = by_leader
+                .iter()
+                .map(|(leader, partitions)| self.delete_at(*leader, topic, partitions, limit()));
+            let results: BTreeMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
+            results.values().filter_map(|it| it.as_ref().err()).for_each(refresh);
+            Ok(results)
+        })
+        .await
     }
 
     async fn delete_at(
@@ -73,7 +78,8 @@ impl Admin {
             let found = response.topics.into_iter().flat_map(|topic| topic.partitions);
             Ok::<BTreeMap<_, _>, Error>(found.map(|it| (it.partition_index, it)).collect())
         };
-        let response = call.await;
+        let response = within("deleting records", self.shared.config.default_api_timeout, call).await;
+        let response = response.unwrap_or_else(Err);
         let result = |index: i32| {
             let place = (topic.to_owned(), PartitionIndex(index));
             let found = response.as_ref().map_err(Error::clone)?.get(&index);

@@ -107,7 +107,7 @@ pub(super) const UNSUPPORTED: &[(&str, Option<&str>, &str)] = &[
     ("socket.receive.buffer.bytes", Some("0"), "the kernel sizes its buffers"),
     ("socket.send.buffer.bytes", Some("0"), "the kernel sizes its buffers"),
     ("socket.timeout.ms", None, "use request.timeout.ms and default.api.timeout.ms"),
-    ("statistics.interval.ms", Some("0"), "there are no statistics"),
+    ("statistics.interval.ms", Some("0"), "call metrics() on the producer or consumer"),
     (
         "sticky.partitioning.linger.ms",
         None,

@@ -13,6 +13,7 @@ use minikafka_model::config::{check_pem_value, is_key_like, misspelled_key};
 use minikafka_model::properties;
 use minikafka_security::Secret;
 use minikafka_security::config_provider::ConfigProviders;
+use minikafka_security::oauth::TokenProvider;
 
 pub use address::Address;
 pub use keys::{ClientConfig, ConfigKey, KEYS};
@@ -99,6 +100,10 @@ impl Settings {
         } else {
             self.apply(key, value)
         }
+    }
+
+    pub(crate) fn set_token_provider(&mut self, provider: TokenProvider) {
+        self.security.token_provider = Some(provider);
     }
 
     fn replace_placeholders(&mut self) -> Result<(), ConfigError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use minikafka_model::config::{Resolved, SecurityProtocol, misspelled_key};
 use minikafka_model::scram::ScramMechanism;
-use minikafka_security::oauth::TokenRetriever;
+use minikafka_security::oauth::{TokenProvider, TokenRetriever};
 use minikafka_security::rustls;
 use minikafka_security::sasl::{JaasFile, LoginModule, Mechanism};
 use minikafka_security::tls::TlsSettings;
@@ -139,6 +139,7 @@ pub(super) struct SecuritySettings {
     unsupported: Vec<String>,
     /// The protocols that `bootstrap.servers` names, as in `SSL://host:9093`.
     schemes: Vec<SecurityProtocol>,
+    pub(super) token_provider: Option<TokenProvider>,
 }
 
 impl SecuritySettings {
@@ -197,6 +198,11 @@ impl SecuritySettings {
         let lookup = |key: &str| self.values.get(key).map(|value| value.expose().to_owned());
         let tls = protocol.uses_tls().then(|| TlsSettings::load(&lookup)?.client_config()).transpose()?;
         let login = protocol.uses_sasl().then(|| self.login()).transpose()?;
+        if self.token_provider.is_some() && !matches!(login, Some(Login::OAuthBearer(_))) {
+            let problem =
+                "the token provider needs OAUTHBEARER, with security.protocol=SASL_SSL or SASL_PLAINTEXT";
+            return Err(SetupError::invalid(MECHANISM, problem));
+        }
         Ok(Security { tls: tls.map(Arc::new), login: login.map(Arc::new) })
     }
 
@@ -257,7 +263,12 @@ impl SecuritySettings {
             Mechanism::Plain => Login::Plain { user: user?, password: password? },
             Mechanism::Scram(mechanism) => Login::Scram { mechanism, user: user?, password: password? },
             Mechanism::OAuthBearer => {
-                Login::OAuthBearer(Box::new(TokenRetriever::load(&|key| self.text(key), module.as_ref())?))
+                let setting = |key: &str| self.text(key);
+                let retriever = match self.token_provider.clone() {
+                    Some(provider) => TokenRetriever::with_provider(provider, &setting, module.as_ref())?,
+                    None => TokenRetriever::load(&setting, module.as_ref())?,
+                };
+                Login::OAuthBearer(Box::new(retriever))
             }
         })
     }

@@ -182,7 +182,8 @@ impl Connection {
 
     /// Whether the connection is closed.
     pub(crate) fn is_closed(&self) -> bool {
-        self.shared.ended.get().is_some()
+        // The tasks record no reason when their runtime drops them.
+        self.shared.ended.get().is_some() || self.requests.is_closed()
     }
 
     /// Closes the connection, failing the requests in flight.

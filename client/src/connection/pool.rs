@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use minikafka_model::BrokerId;
 use tokio::time::Instant;
@@ -55,13 +54,14 @@ struct Slot {
     connection: Option<Arc<Connection>>,
     failures: u32,
     not_before: Option<Instant>,
+    /// The last failure to authenticate, and its time. The caller of that attempt may have stopped waiting.
+    rejection: Option<(Error, Instant)>,
 }
 
 /// All connections of one client.
 pub(crate) struct Pool {
     config: Arc<ClientConfig>,
     connector: Connector,
-    backoff: Backoff,
     slots: Mutex<BTreeMap<(Peer, Lane), SharedSlot>>,
     next_lane: AtomicU32,
 }
@@ -71,8 +71,7 @@ type SharedSlot = Arc<tokio::sync::Mutex<Slot>>;
 
 impl Pool {
     pub(crate) fn new(config: Arc<ClientConfig>, connector: Connector) -> Pool {
-        let backoff = Backoff::new(config.reconnect_backoff, config.reconnect_backoff_max);
-        Pool { config, connector, backoff, slots: Mutex::default(), next_lane: AtomicU32::new(0) }
+        Pool { config, connector, slots: Mutex::default(), next_lane: AtomicU32::new(0) }
     }
 
     /// See [`Connector::await_token`].
@@ -126,39 +125,55 @@ impl Pool {
             let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
             slots.entry((peer, lane)).or_default().clone()
         };
-        let mut slot = slot.lock().await;
+        let called = Instant::now();
+        let mut slot = slot.lock_owned().await;
         if let Some(connection) = &slot.connection
             && !connection.is_closed()
             && connection.address() == address
         {
             return Ok(connection.clone());
         }
+        if let Some((error, _)) = slot.rejection.take_if(|(_, at)| *at > called) {
+            return Err(error);
+        }
+
         slot.connection = None;
         if let Some(moment) = slot.not_before {
             tokio::time::sleep_until(moment).await;
         }
-        match Connection::open(address, &self.config, &self.connector).await {
+
+        // The attempt outlives a caller with a shorter timeout. Otherwise a slow broker would never be reached.
+        let address = address.clone();
+        let config = self.config.clone();
+        let connector = self.connector.clone();
+        let attempt = tokio::spawn(async move {
+            let result = Connection::open(&address, &config, &connector).await.map(Arc::new);
+            match &result {
+                Ok(_) => tracing::debug!("connected to {address} for {lane:?}"),
+                Err(error) => tracing::debug!("no connection to {address} for {lane:?}: {error}"),
+            }
+            slot.record(&result, &config);
+            result
+        });
+        attempt.await.unwrap_or(Err(Error::Closed))
+    }
+}
+
+impl Slot {
+    fn record(&mut self, result: &Result<Arc<Connection>, Error>, config: &ClientConfig) {
+        let now = Instant::now();
+        match result {
             Ok(connection) => {
-                tracing::debug!("connected to {address} for {lane:?}");
-                let connection = Arc::new(connection);
                 // The backoff also applies if the broker accepts the connection and drops it immediately.
-                *slot = Slot {
-                    connection: Some(connection.clone()),
-                    failures: 0,
-                    not_before: Some(Instant::now() + self.config.reconnect_backoff),
-                };
-                Ok(connection)
+                let not_before = Some(now + config.reconnect_backoff);
+                *self = Slot { connection: Some(connection.clone()), not_before, ..Slot::default() };
             }
             Err(error) => {
-                tracing::debug!("no connection to {address} for {lane:?}: {error}");
-                slot.not_before = Some(Instant::now() + self.pause(slot.failures));
-                slot.failures = slot.failures.saturating_add(1);
-                Err(error)
+                let backoff = Backoff::new(config.reconnect_backoff, config.reconnect_backoff_max);
+                self.not_before = Some(now + backoff.pause(self.failures));
+                self.failures = self.failures.saturating_add(1);
+                self.rejection = matches!(error, Error::Authentication { .. }).then(|| (error.clone(), now));
             }
         }
-    }
-
-    fn pause(&self, failures: u32) -> Duration {
-        self.backoff.pause(failures)
     }
 }

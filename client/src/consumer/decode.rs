@@ -4,13 +4,20 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use minikafka_model::batch::{BatchHeader, Header, Records, TimestampType, split_batches};
+use minikafka_model::batch::{
+    BatchHeader, DecompressError, Header, RecordFormatError, Records, TimestampType, split_batches,
+};
 use minikafka_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMs};
 
-use super::positions::PartitionKey;
 use crate::error::Error;
 
+/// A topic name and partition index.
+pub(crate) type PartitionKey = (Arc<str>, PartitionIndex);
+
 /// A record that was read.
+///
+/// Its key, value and headers share the memory of a whole fetch response. To keep one for long, copy it with
+/// [`Bytes::copy_from_slice`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerRecord {
     /// The topic.
@@ -41,8 +48,9 @@ pub(super) struct Aborted {
 /// The records of one partition in a fetch response.
 #[derive(Debug)]
 pub(super) struct Fetched {
-    pub(super) place: PartitionKey,
-    pub(super) generation: u64,
+    place: PartitionKey,
+    /// The bytes of all its batches.
+    pub(super) size: usize,
     batches: VecDeque<Bytes>,
     from: Offset,
     check_crcs: bool,
@@ -67,6 +75,17 @@ impl Reach {
     fn after(header: &BatchHeader) -> Reach {
         Reach { next: header.last_offset().next(), epoch: header.leader_epoch }
     }
+
+    /// Like [`Reach::after`], for a batch that may be corrupt. If the damage is in its last offset, that may lie
+    /// beyond intact batches, so the record count must agree with it.
+    fn after_unverified(header: &BatchHeader, batch: &Bytes) -> Reach {
+        let offsets = i64::from(header.last_offset_delta) + 1;
+        let count = i64::from(header.count);
+        if offsets == count || header.verify(batch).is_ok() {
+            return Reach::after(header);
+        }
+        Reach { next: header.base_offset.plus(offsets.min(count).max(1)), epoch: header.leader_epoch }
+    }
 }
 
 /// The result of advancing through the fetched data.
@@ -84,7 +103,6 @@ impl Fetched {
     /// Splits the bytes into batches. Yields `None` if there is no complete batch.
     pub(super) fn new(
         place: PartitionKey,
-        generation: u64,
         bytes: &Bytes,
         from: Offset,
         aborted: Vec<Aborted>,
@@ -94,6 +112,7 @@ impl Fetched {
         let mut batches = VecDeque::new();
         let (legacy_end, legacy_bytes) = legacy_prefix(bytes, from).unzip();
         let mut reach = legacy_end.map(|last| Reach { next: last.next(), epoch: None });
+        let mut last_passed = None;
         for batch in split_batches(bytes.slice(legacy_bytes.unwrap_or(0)..)) {
             let (header, batch) = match batch.and_then(|batch| Ok((BatchHeader::parse(&batch)?, batch))) {
                 Ok(parsed) => parsed,
@@ -102,18 +121,25 @@ impl Fetched {
                 Err(error) => return Err(damaged(error.to_string())),
             };
             // After compaction, a broker may return a batch that ends before the position.
-            if header.last_offset() < from {
+            let after = Reach::after_unverified(&header, &batch);
+            if after.next <= from {
+                last_passed = Some((header, batch));
                 continue;
             }
-            reach = Some(Reach::after(&header));
+            reach = Some(after);
             batches.push_back(batch);
         }
+        if let (None, Some((header, batch))) = (reach, last_passed) {
+            // The broker will keep returning a corrupt batch that it takes to be longer.
+            header.verify(&batch).map_err(|error| damaged(error.to_string()))?;
+        }
+
         let mut aborted: Vec<Aborted> = aborted;
         aborted.sort_by_key(|transaction| transaction.first);
         Ok(reach.map(|reach| {
             let fetched = Fetched {
                 place,
-                generation,
+                size: batches.iter().map(Bytes::len).sum(),
                 batches,
                 from,
                 check_crcs,
@@ -167,7 +193,8 @@ impl Fetched {
             }
             let Some(batch) = self.batches.pop_front() else { return Ok(Step::End) };
             let (header, records) = self.open(&batch).inspect_err(|_| {
-                self.skipped = BatchHeader::parse(&batch).ok().map(|header| Reach::after(&header));
+                self.skipped =
+                    BatchHeader::parse(&batch).ok().map(|header| Reach::after_unverified(&header, &batch));
             })?;
             match records {
                 Some(records) => self.current = Some((records, header)),
@@ -186,14 +213,35 @@ impl Fetched {
         let header =
             BatchHeader::parse(batch).map_err(|error| damaged(&self.place, self.from, error.to_string()))?;
         let at = header.base_offset;
-        if self.check_crcs {
-            header.verify(batch).map_err(|error| damaged(&self.place, at, error.to_string()))?;
+        let is_hidden = self.is_hidden(&header, batch);
+        if self.check_crcs
+            && let Err(error) = header.verify(batch)
+        {
+            // A damaged marker must not hide the producer's later transactions.
+            if header.is_control()
+                && let Some(producer) = header.producer_id
+            {
+                self.aborting.remove(&producer);
+            }
+            return Err(damaged(&self.place, at, error.to_string()));
         }
+
         // Compaction leaves empty batches, which may name a codec although they have no payload.
-        if self.is_hidden(&header, batch) || header.count == 0 {
+        if is_hidden || header.count == 0 {
             return Ok((header, None));
         }
-        let records = Records::of(batch).map_err(|error| damaged(&self.place, at, error.to_string()))?;
+        let records = Records::of(batch).map_err(|error| match error {
+            RecordFormatError::UnknownCodec(_)
+            | RecordFormatError::Decompress(DecompressError::LeftOut(_) | DecompressError::TooLarge(_)) => {
+                Error::UnsupportedBatch {
+                    topic: self.place.0.to_string(),
+                    partition: self.place.1.0,
+                    offset: at.0,
+                    reason: error.to_string(),
+                }
+            }
+            _ => damaged(&self.place, at, error.to_string()),
+        })?;
         Ok((header, Some(records)))
     }
 
@@ -222,7 +270,7 @@ pub(crate) fn decode_all(
     check_crcs: bool,
 ) -> Result<Vec<(ConsumerRecord, TimestampType)>, Error> {
     let mut records = Vec::new();
-    if let Some((mut fetched, _)) = Fetched::new(place, 0, bytes, Offset::ZERO, Vec::new(), check_crcs)? {
+    if let Some((mut fetched, _)) = Fetched::new(place, bytes, Offset::ZERO, Vec::new(), check_crcs)? {
         loop {
             match fetched.step()? {
                 Step::Record(record, _) => {
@@ -284,8 +332,7 @@ mod tests {
     }
 
     fn decode(bytes: impl Into<Bytes>, from: i64) -> (Vec<(i64, String)>, Option<Reach>) {
-        let fetched =
-            Fetched::new(place(), 1, &bytes.into(), Offset(from), Vec::new(), true).expect("batches");
+        let fetched = Fetched::new(place(), &bytes.into(), Offset(from), Vec::new(), true).expect("batches");
         let Some((mut fetched, reach)) = fetched else { return (Vec::new(), None) };
         let mut seen = Vec::new();
         loop {
@@ -326,7 +373,7 @@ mod tests {
         let mut bytes = batch(7, 0, &["abc"]);
         let last = bytes.len() - 2;
         bytes[last] ^= 1;
-        let fetched = Fetched::new(place(), 1, &bytes.freeze(), Offset(7), Vec::new(), true);
+        let fetched = Fetched::new(place(), &bytes.freeze(), Offset(7), Vec::new(), true);
         let (mut fetched, _) = fetched.expect("whole").expect("one batch");
         let error = fetched.step().expect_err("damaged");
         assert!(matches!(error, Error::Corrupt { offset: 7, partition: 0, .. }), "{error}");
@@ -336,7 +383,7 @@ mod tests {
     fn old_message_formats_are_reported_once_and_skipped() {
         let message = |offset: i64| [&offset.to_be_bytes()[..], &14_i32.to_be_bytes(), &[0; 14]].concat();
         let bytes = [message(3), message(4), batch(5, 0, &["a"]).to_vec(), message(6)].concat();
-        let fetched = Fetched::new(place(), 1, &bytes.into(), Offset(3), Vec::new(), true);
+        let fetched = Fetched::new(place(), &bytes.into(), Offset(3), Vec::new(), true);
         let (mut fetched, reach) = fetched.expect("readable").expect("not empty");
         assert_eq!(reach.next, Offset(6));
         assert!(matches!(fetched.step(), Err(Error::UnsupportedFormat { first: 3, last: 4, .. })));

@@ -2,6 +2,7 @@
 //! validates positions after leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +12,13 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::handler::{FetchEvent, ResponseHandler};
-use super::positions::{MAX_BUFFERED, PartitionKey, Position, Positions};
+use super::decode::PartitionKey;
+use super::handler::ResponseHandler;
+use super::lag;
+use super::position::{FetchEvent, Position};
+use super::positions::Positions;
 use super::response::{FetchResult, FetchTarget};
+use super::table::Table;
 use super::validate::{self, Checked};
 use crate::backoff::Backoff;
 use crate::connection::OwnLane;
@@ -25,6 +30,8 @@ use crate::shared::{Shared, known_topic};
 const FIRST_WITH_IDS: i16 = 13;
 /// A response this long after `fetch.max.wait.ms` suggests that the broker is stalled.
 const STALL_MARGIN: Duration = Duration::from_secs(2);
+/// The shortest wait that a fetch gets in place of `fetch.max.wait.ms`.
+const MIN_WAIT: Duration = Duration::from_millis(5);
 /// The capacity of the queue of completed requests.
 const MAX_ENDED: usize = 256;
 
@@ -36,7 +43,6 @@ pub(super) enum Ended {
 
 pub(super) struct Fetcher {
     shared: Arc<Shared>,
-    out: mpsc::Sender<FetchEvent>,
     ended: mpsc::Receiver<Ended>,
     ended_to: mpsc::Sender<Ended>,
     /// Brokers with a fetch in flight.
@@ -46,100 +52,103 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(super) fn new(shared: Arc<Shared>, positions: Positions, out: mpsc::Sender<FetchEvent>) -> Fetcher {
+    pub(super) fn new(shared: Arc<Shared>, positions: Positions) -> Fetcher {
         let (ended_to, ended) = mpsc::channel(MAX_ENDED);
         let backoff = Backoff::new(shared.config.retry_backoff, shared.config.retry_backoff_max);
         let lane = shared.pool.own_lane();
         let handler = ResponseHandler { shared: shared.clone(), positions, backoff, responses: 0 };
-        Fetcher { shared, out, ended, ended_to, requested: BTreeSet::new(), lane, handler }
+        Fetcher { shared, ended, ended_to, requested: BTreeSet::new(), lane, handler }
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut known = self.shared.metadata_cache.subscribe();
+        let shared = self.shared.clone();
         let positions = self.handler.positions.clone();
+        tokio::select! {
+            () = stop.cancelled() => {}
+            _ = self.fetch_loop(&positions) => {}
+            _ = lag::refresh_periodically(&shared, &positions) => {}
+        }
+    }
+
+    async fn fetch_loop(&mut self, positions: &Positions) -> Infallible {
+        let mut metadata = self.shared.metadata_cache.subscribe();
         loop {
-            let wake_at = self.send_request();
+            let wake_at = self.send_requests(&mut positions.table());
             let timer = async {
                 match wake_at {
                     Some(moment) => sleep_until(moment).await,
                     None => std::future::pending().await,
                 }
             };
-            let mut events = tokio::select! {
-                () = stop.cancelled() => return,
+            tokio::select! {
                 Some(ended) = self.ended.recv() => self.take(ended),
-                () = positions.shared.wake.notified() => Vec::new(),
-                _ = known.changed() => Vec::new(),
-                () = timer => Vec::new(),
-            };
+                () = positions.signals.wake.notified() => {}
+                _ = metadata.changed() => {}
+                () = timer => {}
+            }
+
             // Each round scans all partitions, so it handles every request that has completed.
             while let Ok(ended) = self.ended.try_recv() {
-                events.extend(self.take(ended));
+                self.take(ended);
             }
-            for item in events {
-                // Wait for a slow application, and exit if it dropped the consumer.
-                tokio::select! {
-                    () = stop.cancelled() => return,
-                    sent = self.out.send(item) => if sent.is_err() { return },
-                }
-            }
-            positions.shared.progress.notify_waiters();
+            positions.signals.progress.notify_waiters();
         }
     }
 
     /// Sends all requests that are ready and returns the next wake-up time.
-    fn send_request(&mut self) -> Option<Instant> {
+    fn send_requests(&mut self, table: &mut Table) -> Option<Instant> {
         let view = self.shared.metadata_cache.view();
         let now = Instant::now();
+        let draining = draining_brokers(table, &view, now);
+        // With a jitter each, an idle partition could be fetched first and alone, and hold up the others.
+        let retry_at = now + self.handler.backoff.pause(0);
+
         let mut wake_at: Option<Instant> = None;
         let mut fetches: BTreeMap<BrokerId, Vec<FetchTarget>> = BTreeMap::new();
-        let positions = self.handler.positions.clone();
-        let mut table = positions.table();
-        let mut refresh = false;
-        // A fetch without a partition whose buffer is full could wait for `fetch.max.wait.ms` and hold it up.
-        let draining: BTreeSet<BrokerId> = (table.partitions.iter())
-            .filter(|(_, position)| position.buffered >= MAX_BUFFERED && !position.paused)
-            .filter_map(|(place, it)| Some(source(it, view.leader(&place.0, place.1)?.id, &view, now)))
-            .collect();
+        let mut errors = Vec::new();
         let mut tracked = None;
         for (place, position) in &mut table.partitions {
             if tracked.replace(&place.0) != Some(&place.0) {
                 self.shared.metadata_cache.track(&place.0, Interest::Read);
             }
+            let topic_id = view.topic(&place.0).and_then(|topic| topic.id);
             let leader = view.leader(&place.0, place.1);
             let leader_epoch = view.partition(&place.0, place.1).and_then(|known| known.leader_epoch);
-            // Validate even when fetching is paused, because buffered records may have been truncated.
-            let unsure = position.start.is_some() || validate::is_due(position, leader_epoch);
-            let full = position.paused || position.lost || position.buffered >= MAX_BUFFERED;
             if position.is_request_stale(leader.map(|leader| leader.id)) {
                 position.requested = None;
             }
-            if position.requested.is_some() || (full && !unsure) {
+
+            // Validate even when fetching is paused, because buffered records may have been truncated.
+            let needs_validation =
+                validate::is_due(position, leader_epoch) && !position.is_of_another_topic(topic_id);
+            let needs_lookup = position.start.is_some() || needs_validation;
+            if position.requested.is_some() || !(needs_lookup || position.is_fetchable()) {
                 continue;
             }
-            if let Some(moment) = position.not_before.filter(|moment| *moment > now) {
-                wake_at = Some(wake_at.map_or(moment, |known| known.min(moment)));
+            if position.not_before > Some(now) {
+                wake_at = wake_at.into_iter().chain(position.not_before).min();
                 continue;
             }
             let Some(leader) = leader else {
-                self.without_leader(place, position, &view, now);
+                position.not_before = Some(retry_at);
+                errors.extend(
+                    self.without_leader(place, position, &view, now).map(|error| (place.clone(), error)),
+                );
                 wake_at = wake_at.into_iter().chain(position.not_before).min();
-                refresh = true;
                 continue;
             };
             position.missing_since = None;
-            if unsure {
+
+            if needs_lookup {
                 position.send_request(leader.id);
-                let job = validate::Job::new(place.clone(), position, leader.id, leader_epoch);
-                let (shared, ended) = (self.shared.clone(), self.ended_to.clone());
-                tokio::spawn(async move {
-                    // Fails only if the consumer was dropped.
-                    let _ = ended.send(Ended::Check(job.run(&shared).await)).await;
-                });
+                self.spawn_lookup(validate::Job::new(place.clone(), position, leader.id, leader_epoch));
                 continue;
             }
+
+            // A single stream reads the full buffer before anything newer, so nothing is lost by waiting for it.
             let broker = source(position, leader.id, &view, now);
-            if self.requested.contains(&broker) || draining.contains(&broker) {
+            let waits_for_stream = !table.is_partitioned && draining.contains_key(&broker);
+            if self.requested.contains(&broker) || waits_for_stream {
                 continue;
             }
             fetches.entry(broker).or_default().push(FetchTarget {
@@ -148,27 +157,45 @@ impl Fetcher {
                 request: position.send_request(broker),
                 at: position.fetch_at,
                 leader_epoch,
-                topic_id: view.topic(&place.0).and_then(|topic| topic.id),
+                topic_id,
                 near: broker != leader.id,
                 last_served: position.last_served,
             });
         }
-        drop(table);
-        if refresh {
-            self.shared.metadata_cache.refresh();
+
+        for (place, error) in errors {
+            table.push(&place, error);
         }
-        for (broker, mut wanted) in fetches {
-            // The broker fills `fetch.max.bytes` in request order, so the longest wait goes first (KIP-74).
-            wanted.sort_by_key(|target| target.last_served);
-            self.requested.insert(broker);
-            let (shared, ended, lane) = (self.shared.clone(), self.ended_to.clone(), self.lane.clone());
-            tokio::spawn(async move {
-                let response = watched(&shared, fetch(&shared, broker, &lane, &wanted)).await;
-                // Fails only if the consumer was dropped.
-                let _ = ended.send(Ended::Fetch(broker, wanted, response)).await;
-            });
+        for (broker, wanted) in fetches {
+            // A buffer that has just become full may be read soon, and one that has been full for long will not.
+            let full_for = draining.get(&broker).map_or(Duration::MAX, |since| now - *since);
+            self.spawn_fetch(broker, wanted, full_for.max(MIN_WAIT).min(self.shared.config.fetch_max_wait));
         }
         wake_at
+    }
+
+    fn spawn_lookup(&self, job: validate::Job) {
+        let shared = self.shared.clone();
+        let ended = self.ended_to.clone();
+        tokio::spawn(async move {
+            // Fails only if the consumer was dropped.
+            let _ = ended.send(Ended::Check(job.run(&shared).await)).await;
+        });
+    }
+
+    fn spawn_fetch(&mut self, broker: BrokerId, mut wanted: Vec<FetchTarget>, max_wait: Duration) {
+        // The broker fills `fetch.max.bytes` in request order, so the longest wait goes first (KIP-74).
+        wanted.sort_by_key(|target| target.last_served);
+        self.requested.insert(broker);
+
+        let shared = self.shared.clone();
+        let ended = self.ended_to.clone();
+        let lane = self.lane.clone();
+        tokio::spawn(async move {
+            let response = watched(&shared, fetch(&shared, broker, &lane, &wanted, max_wait)).await;
+            // Fails only if the consumer was dropped.
+            let _ = ended.send(Ended::Fetch(broker, wanted, response)).await;
+        });
     }
 
     /// Reports a missing topic or partition. A missing leader is retried silently.
@@ -178,8 +205,8 @@ impl Fetcher {
         position: &mut Position,
         view: &ClusterView,
         now: Instant,
-    ) {
-        position.not_before = Some(now + self.handler.backoff.pause(0));
+    ) -> Option<FetchEvent> {
+        self.shared.metadata_cache.refresh();
         let missing = match known_topic(view, &place.0) {
             Ok(topic) if topic.partitions.contains_key(&place.1) => None,
             Ok(_) => crate::error::BrokerError::from_wire(
@@ -187,7 +214,7 @@ impl Fetcher {
                 None,
             )
             .map(|error| Error::broker(format!("partition {}-{}", place.0, place.1), error)),
-            Err(why) => self.shared.metadata_cache.authentication_failure().or(why),
+            Err(why) => self.shared.metadata_cache.lasting_failure().or(why),
         };
         // The cache may be older than the partition.
         if let Some(error) = missing
@@ -195,20 +222,42 @@ impl Fetcher {
                 || now >= *position.missing_since.get_or_insert(now) + METADATA_PROPAGATION)
         {
             position.not_before = Some(now + self.handler.backoff.pause(u32::MAX));
-            // The error recurs, so it can be dropped if the queue is full.
-            let _ = self.out.try_send(FetchEvent::Error(error));
+            return position.recurring(error);
         }
+        None
     }
 
-    fn take(&mut self, ended: Ended) -> Vec<FetchEvent> {
+    fn take(&mut self, ended: Ended) {
         match ended {
             Ended::Fetch(broker, wanted, response) => {
                 self.requested.remove(&broker);
-                self.handler.fetched(broker, wanted, response)
+                self.handler.fetched(broker, wanted, response);
             }
             Ended::Check(checked) => self.handler.checked(checked),
         }
     }
+}
+
+impl Drop for Fetcher {
+    /// Ends the stream, also when the task is dropped with its runtime.
+    fn drop(&mut self) {
+        self.handler.positions.table().close();
+    }
+}
+
+/// The brokers of partitions with a full buffer, and when the latest became full. A fetch without such a
+/// partition could wait for `fetch.max.wait.ms`, and hold up that partition's next fetch.
+fn draining_brokers(table: &Table, view: &ClusterView, now: Instant) -> BTreeMap<BrokerId, Instant> {
+    let mut brokers = BTreeMap::new();
+    for ((topic, partition), position) in &table.partitions {
+        if let Some(since) = position.draining_since()
+            && let Some(leader) = view.leader(topic, *partition)
+        {
+            let latest = brokers.entry(source(position, leader.id, view, now)).or_insert(since);
+            *latest = since.max(*latest);
+        }
+    }
+    brokers
 }
 
 /// The broker to fetch from: the preferred read replica, or else the leader.
@@ -235,6 +284,7 @@ async fn fetch(
     broker: BrokerId,
     lane: &OwnLane,
     wanted: &[FetchTarget],
+    max_wait: Duration,
 ) -> Result<FetchResult, Error> {
     let config = &shared.config;
     let connection = shared.broker(broker, lane.lane()).await?;
@@ -254,7 +304,7 @@ async fn fetch(
         partitions: run.iter().map(partition).collect(),
     });
     let request = FetchRequest {
-        max_wait_ms: i32::try_from(config.fetch_max_wait.as_millis()).unwrap_or(i32::MAX),
+        max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: limited(config.fetch_min_bytes),
         max_bytes: limited(config.fetch_max_bytes),
         isolation_level: config.isolation_level.code(),
@@ -262,7 +312,7 @@ async fn fetch(
         rack_id: config.client_rack.clone(),
         ..FetchRequest::default()
     };
-    let wait = config.request_timeout + config.fetch_max_wait;
+    let wait = config.request_timeout + max_wait;
     let response = connection.exchange(version, &request, wait).await?;
     Ok(FetchResult::from_wire(response, wanted))
 }

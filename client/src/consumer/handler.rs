@@ -2,18 +2,10 @@
 
 use std::sync::Arc;
 
-use super::decode::Fetched;
-use super::positions::{Positions, Start};
+use super::position::Start;
+use super::positions::Positions;
 use crate::backoff::Backoff;
-use crate::error::Error;
 use crate::shared::Shared;
-
-/// An item passed from the fetcher to the application.
-#[derive(Debug)]
-pub(super) enum FetchEvent {
-    Records(Box<Fetched>),
-    Error(Error),
-}
 
 /// Applies fetch responses and offset lookups.
 pub(super) struct ResponseHandler {

@@ -1,13 +1,21 @@
 //! The consumer: a stream of records from manually assigned partitions.
+//!
+//! The `fetcher` task appends each `response` to the buffer of its partition's `position`. The stream takes the
+//! oldest response from the `table`, and decodes one record per poll.
 
 mod decode;
 mod fetcher;
 mod handler;
+mod lag;
+mod position;
 mod positions;
 mod progress;
 mod response;
+mod table;
 mod validate;
 
+#[cfg(test)]
+mod delivery_tests;
 #[cfg(test)]
 mod tests;
 
@@ -17,21 +25,18 @@ use std::task::{Context, Poll};
 
 use futures::Stream;
 use minikafka_model::batch::TimestampType;
-use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use decode::ConsumerRecord;
-pub(crate) use decode::decode_all;
-pub use positions::{Positions, Start};
+pub(crate) use decode::{PartitionKey, decode_all};
+pub use position::Start;
+pub use positions::Positions;
+pub(crate) use table::{NextRecord, key_of};
 
 use crate::error::Error;
+use crate::metrics::Metrics;
 use crate::shared::Shared;
-use decode::{Fetched, Step};
 use fetcher::Fetcher;
-use handler::FetchEvent;
-
-/// The maximum number of buffered responses in total. Each partition also has its own limit.
-const MAX_WAITING: usize = 1024;
 
 /// Configures a [`Consumer`].
 ///
@@ -65,25 +70,28 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Stops a partition at a corrupt or old-format batch, which is otherwise reported and skipped. The partition
+    /// then waits for [`Positions::skip_batch`] or a seek.
+    pub fn stop_at_unreadable_batches(self) -> ConsumerBuilder {
+        self.positions.table().stops_at_damage = true;
+        self
+    }
+
     /// Starts fetching. Must be called inside a tokio runtime.
     pub fn start(self) -> Consumer {
-        let (sender, receiver) = mpsc::channel(MAX_WAITING);
         let stop = CancellationToken::new();
-        let fetcher = Fetcher::new(self.shared, self.positions.clone(), sender);
-        tokio::spawn(fetcher.run(stop.clone()));
-        Consumer { positions: self.positions, waiting: receiver, current: None, _stop: stop.drop_guard() }
+        tokio::spawn(Fetcher::new(self.shared, self.positions.clone()).run(stop.clone()));
+        Consumer { positions: self.positions, _stop: stop.drop_guard() }
     }
 }
 
 /// A stream of records, in offset order within each partition. Partitions are interleaved by fetch response.
 ///
 /// An error does not end the stream. The consumer resumes at the truncation point after
-/// [`Error::LogTruncation`], and at the next batch after [`Error::Corrupt`]. A partition whose position is
-/// reported out of range waits for [`Positions::seek`].
+/// [`Error::LogTruncation`], and at the next batch after [`Error::Corrupt`]. A partition waits for the
+/// application after [`Error::OffsetOutOfRange`] and [`Error::UnsupportedBatch`].
 pub struct Consumer {
     positions: Positions,
-    waiting: mpsc::Receiver<FetchEvent>,
-    current: Option<Box<Fetched>>,
     _stop: DropGuard,
 }
 
@@ -95,60 +103,20 @@ impl Consumer {
 
     /// Whether the producer or the broker set the timestamp of the record that the last poll returned.
     pub fn timestamp_type(&self) -> Option<TimestampType> {
-        self.current.as_ref()?.timestamp_type()
+        self.positions.table().timestamp_type
     }
 
-    /// Returns the next record of the current response.
-    fn decode(&mut self) -> Option<Result<ConsumerRecord, Error>> {
-        loop {
-            let fetched = self.current.as_mut()?;
-            let mut table = self.positions.table();
-            let Some(position) = table.current(&fetched.place, fetched.generation) else {
-                // A seek has invalidated this response.
-                self.current = None;
-                return None;
-            };
-            let step = fetched.step();
-            match step {
-                Ok(Step::Record(record, behind)) => {
-                    position.next = Some(behind);
-                    position.last_epoch = record.leader_epoch;
-                    position.progress.returned(record.offset, record.leader_epoch);
-                    return Some(Ok(record));
-                }
-                Ok(Step::Passed(reach)) => {
-                    (position.next, position.last_epoch) = (Some(reach.next), reach.epoch);
-                }
-                // Later batches can still be read.
-                Err(error) => return Some(Err(error)),
-                Ok(Step::End) => {
-                    position.buffered = position.buffered.saturating_sub(1);
-                    drop(table);
-                    self.current = None;
-                    self.positions.shared.wake.notify_one();
-                    self.positions.shared.progress.notify_waiters();
-                    return None;
-                }
-            }
-        }
+    /// Returns a snapshot of the metrics. Other tasks can take one from [`Consumer::positions`].
+    pub fn metrics(&self) -> Metrics {
+        self.positions.metrics()
     }
 }
 
 impl Stream for Consumer {
     type Item = Result<ConsumerRecord, Error>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(item) = self.decode() {
-                return Poll::Ready(Some(item));
-            }
-            match self.waiting.poll_recv(context) {
-                Poll::Ready(Some(FetchEvent::Records(fetched))) => self.current = Some(fetched),
-                Poll::Ready(Some(FetchEvent::Error(error))) => return Poll::Ready(Some(Err(error))),
-                Poll::Ready(None) => return Poll::Ready(None),
-                Poll::Pending => return Poll::Pending,
-            }
-        }
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.positions.table().poll_any(&self.positions.signals, context)
     }
 }
 

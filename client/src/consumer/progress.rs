@@ -53,6 +53,12 @@ impl Progress {
         self.stored.as_ref()
     }
 
+    pub(super) fn has_unstored(&self) -> bool {
+        self.returned
+            .zip(self.stored.as_ref())
+            .is_some_and(|(returned, stored)| returned.last >= stored.offset)
+    }
+
     /// Returns the offset to commit. Once the last returned record is stored, that is the position, so that
     /// transaction markers and aborted records leave no lag.
     pub(super) fn to_commit(&self, position: Option<CommittedOffset>) -> Option<CommittedOffset> {

@@ -8,9 +8,10 @@ use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, 
 use minikafka_wire::fetch::{FetchResponse, PartitionResponse};
 use tokio::time::Instant;
 
-use super::decode::{Aborted, Fetched};
-use super::handler::{FetchEvent, ResponseHandler};
-use super::positions::{PartitionKey, Position};
+use super::decode::{Aborted, Fetched, PartitionKey};
+use super::handler::ResponseHandler;
+use super::position::{FetchEvent, Position, Start};
+use super::table::Table;
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
 use crate::metadata::{LeaderHint, broker_from_wire, node};
 
@@ -106,56 +107,83 @@ impl FetchResult {
 }
 
 impl ResponseHandler {
-    /// Handles a completed fetch and returns the items for the application.
+    /// Applies a completed fetch.
     pub(super) fn fetched(
         &mut self,
         broker: BrokerId,
         wanted: Vec<FetchTarget>,
         response: Result<FetchResult, Error>,
-    ) -> Vec<FetchEvent> {
-        let now = Instant::now();
-        let pause = now + self.backoff.pause(0);
-        let positions = self.positions.clone();
-        let mut table = positions.table();
-        let mut responded = match response {
+    ) {
+        let pause = Instant::now() + self.backoff.pause(0);
+        let mut table = self.positions.table();
+        let mut parts = match response {
             Ok(FetchResult { error: None, parts, hints }) => {
                 self.shared.metadata_cache.hint(&hints);
                 parts
             }
-            other => {
-                let error = match other {
-                    Ok(FetchResult { error: Some(error), .. }) => {
-                        Error::broker(format!("fetching from {broker}"), error)
-                    }
-                    Ok(_) => return Vec::new(),
-                    Err(error) => error,
-                };
-                tracing::debug!("{error}");
-                for wanted in &wanted {
-                    let responded = table.responded(&wanted.place, wanted.generation, wanted.request);
-                    if let Some(position) = responded {
-                        position.near = None;
-                        position.not_before = Some(pause);
-                    }
-                }
-                self.shared.metadata_cache.refresh();
-                let reported = !error.is_retriable();
-                return if reported { vec![FetchEvent::Error(error)] } else { Vec::new() };
+            Ok(FetchResult { error: Some(error), .. }) => {
+                let error = Error::broker(format!("fetching from {broker}"), error);
+                return self.fetch_failed(&mut table, &wanted, error, pause);
             }
+            Err(error) => return self.fetch_failed(&mut table, &wanted, error, pause),
         };
+
+        if table.is_partitioned && parts.values().filter(|part| !part.bytes.is_empty()).count() > 1 {
+            // A slow partition would otherwise keep the whole response in memory.
+            parts.values_mut().for_each(|part| part.bytes = Bytes::copy_from_slice(&part.bytes));
+        }
+
         self.responses += 1;
-        let mut events = Vec::new();
         for wanted in wanted {
-            let part = responded.remove(&wanted.place);
-            let responded = table.responded(&wanted.place, wanted.generation, wanted.request);
-            let Some(position) = responded else { continue };
-            match part {
-                Some(part) => events.extend(self.take_part(&wanted, position, part, pause)),
+            let Some(position) = table.responded(&wanted.place, wanted.generation, wanted.request) else {
+                continue;
+            };
+            let Some(part) = parts.remove(&wanted.place) else {
                 // The partition did not fit into the response.
-                None => position.not_before = Some(pause),
+                position.not_before = Some(pause);
+                continue;
+            };
+
+            // The id in the metadata is not enough, because a lagging broker may still name an older topic.
+            let topic_exists =
+                part.error.as_ref().is_none_or(|error| error.code == ErrorCode::OffsetOutOfRange);
+            if topic_exists && position.is_of_another_topic(wanted.topic_id) {
+                position.forget_topic();
+                self.restart_in_new_topic(&mut table, &wanted, part.log_start);
+            } else if let Some(event) = self.take_part(&wanted, position, part, pause) {
+                table.push(&wanted.place, event);
             }
         }
-        events
+    }
+
+    fn fetch_failed(&self, table: &mut Table, wanted: &[FetchTarget], error: Error, pause: Instant) {
+        tracing::debug!("{error}");
+        for wanted in wanted {
+            if let Some(position) = table.responded(&wanted.place, wanted.generation, wanted.request) {
+                position.near = None;
+                position.retry_at(pause);
+            }
+        }
+
+        self.shared.metadata_cache.refresh();
+        if !error.is_retriable() {
+            table.push_error(error);
+        }
+    }
+
+    /// All records of a recreated topic are newer than the consumer, so even `latest` must not skip them.
+    fn restart_in_new_topic(&self, table: &mut Table, wanted: &FetchTarget, log_start: Option<Offset>) {
+        let (topic, partition) = &wanted.place;
+        tracing::warn!(
+            "{topic}-{partition}: the topic was recreated, so offset {} no longer applies",
+            wanted.at
+        );
+        if self.reset().is_some() {
+            table.restart(wanted.place.clone(), Some(Start::Earliest));
+        } else {
+            table.restart(wanted.place.clone(), None);
+            table.push(&wanted.place, out_of_range(wanted, log_start));
+        }
     }
 
     fn take_part(
@@ -171,9 +199,9 @@ impl ResponseHandler {
         }
         let config = &self.shared.config;
         let committed = config.isolation_level == crate::config::IsolationLevel::ReadCommitted;
-        position.high_watermark = high_watermark;
+        position.topic_id = wanted.topic_id.or(position.topic_id);
         position.end = if committed { last_stable } else { high_watermark };
-        position.log_start = log_start;
+        position.listed_end = None;
         if let Some(near) = near {
             position.near = Some((near, Instant::now() + config.metadata_max_age));
         } else if !wanted.near {
@@ -182,18 +210,18 @@ impl ResponseHandler {
         }
         let aborted = if committed { aborted } else { Vec::new() };
         let place = wanted.place.clone();
-        match Fetched::new(place, position.generation, &bytes, wanted.at, aborted, config.check_crcs) {
+        match Fetched::new(place, &bytes, wanted.at, aborted, config.check_crcs) {
             Ok(Some((fetched, reach))) => {
                 position.fetch_at = reach.next;
                 position.fetch_epoch = reach.epoch;
-                position.buffered += 1;
+                position.meter.counters.bytes += fetched.size as u64;
                 position.last_served = self.responses;
                 Some(FetchEvent::Records(Box::new(fetched)))
             }
             Ok(None) => None,
             Err(error) => {
-                position.not_before = Some(pause);
-                Some(FetchEvent::Error(error))
+                position.retry_at(pause);
+                position.recurring(error)
             }
         }
     }
@@ -211,30 +239,23 @@ impl ResponseHandler {
             // A follower may lag, so only the leader can declare an offset out of range (KIP-392).
             return None;
         }
-        position.not_before = Some(pause);
-        let (topic, partition) = (wanted.place.0.to_string(), wanted.place.1.0);
+        position.retry_at(pause);
+
+        let (topic, partition) = &wanted.place;
         if error.code == ErrorCode::OffsetOutOfRange {
-            return match self.reset() {
-                Some(start) => {
-                    tracing::info!(
-                        "{topic}-{partition}: offset {} is out of range, resetting to {start:?}",
-                        wanted.at
-                    );
-                    position.start = Some(start);
-                    None
-                }
-                None => {
-                    // Stop fetching until the application seeks.
-                    position.lost = true;
-                    Some(FetchEvent::Error(Error::OffsetOutOfRange {
-                        topic,
-                        partition,
-                        offset: wanted.at.0,
-                        log_start: log_start.map(|offset| offset.0),
-                    }))
-                }
-            };
+            // The buffered records come first, or a commit of the new position would pass them.
+            if !position.buffer.is_empty() {
+                return None;
+            }
+            position.reset(self.reset());
+            let Some(start) = position.start else { return Some(out_of_range(wanted, log_start)) };
+            tracing::info!(
+                "{topic}-{partition}: offset {} is out of range, resetting to {start:?}",
+                wanted.at
+            );
+            return None;
         }
+
         if refreshes_metadata(error.code) || error.code == ErrorCode::UnknownLeaderEpoch {
             self.shared.metadata_cache.refresh();
         }
@@ -243,6 +264,15 @@ impl ResponseHandler {
             tracing::debug!("{topic}-{partition}: {error}");
             return None;
         }
-        Some(FetchEvent::Error(Error::broker(format!("partition {topic}-{partition}"), error)))
+        position.recurring(Error::broker(format!("partition {topic}-{partition}"), error))
     }
+}
+
+fn out_of_range(wanted: &FetchTarget, log_start: Option<Offset>) -> FetchEvent {
+    FetchEvent::Error(Error::OffsetOutOfRange {
+        topic: wanted.place.0.to_string(),
+        partition: wanted.place.1.0,
+        offset: wanted.at.0,
+        log_start: log_start.map(|offset| offset.0),
+    })
 }

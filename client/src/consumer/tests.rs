@@ -236,7 +236,7 @@ async fn an_idle_partition_is_not_polled_while_a_busy_one_is_drained() {
     let busy = (TOPIC.into(), minikafka_model::PartitionIndex(0));
     for count in 1..=2 {
         broker.append(0, &["busy"]);
-        eventually("it is buffered", || positions.table().partitions[&busy].buffered == count).await;
+        eventually("it is buffered", || positions.table().partitions[&busy].buffer.len() == count).await;
     }
     eventually("no fetch", || positions.table().partitions.values().all(|it| it.requested.is_none())).await;
     broker.append(1, &["idle"]);

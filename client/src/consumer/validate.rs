@@ -3,8 +3,9 @@
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-use super::handler::{FetchEvent, ResponseHandler};
-use super::positions::{PartitionKey, Position, Start};
+use super::decode::PartitionKey;
+use super::handler::ResponseHandler;
+use super::position::{FetchEvent, Position, Start};
 use crate::admin::{EpochEnd, FoundOffset, OffsetSpec, request_epoch_ends, request_offsets};
 use crate::connection::Lane;
 use crate::error::Error;
@@ -101,14 +102,13 @@ impl Job {
 }
 
 impl ResponseHandler {
-    /// Handles a completed lookup or validation and returns the items for the application.
-    pub(super) fn checked(&mut self, checked: Checked) -> Vec<FetchEvent> {
+    /// Applies a completed lookup or validation.
+    pub(super) fn checked(&self, checked: Checked) {
         let Checked { place, generation, request, leader_epoch, found } = checked;
-        let positions = self.positions.clone();
-        let mut table = positions.table();
-        let renewed = table.next_generation();
-        let Some(position) = table.responded(&place, generation, request) else { return Vec::new() };
-        match found {
+        let mut table = self.positions.table();
+        let Some(position) = table.responded(&place, generation, request) else { return };
+
+        let event = match found {
             Ok(Found::Start(found)) => {
                 match found.offset {
                     Some(offset) => position.move_to(offset, None),
@@ -117,55 +117,56 @@ impl ResponseHandler {
                 }
                 // What this leader serves needs no check against its own log.
                 position.validated = leader_epoch;
-                Vec::new()
-            }
-            // The leader does not know the epoch, so the logs diverge at an unknown offset.
-            Ok(Found::End(EpochEnd { epoch: None, .. } | EpochEnd { end_offset: None, .. })) => {
-                let offset = position.next.unwrap_or(position.fetch_at);
-                position.move_to(offset, None);
-                (position.generation, position.buffered) = (renewed, 0);
-                position.start = self.reset();
-                position.lost = position.start.is_none();
-                let (topic, partition) = (place.0.to_string(), place.1.0);
-                vec![FetchEvent::Error(Error::LogTruncation {
-                    topic,
-                    partition,
-                    offset: offset.0,
-                    epoch: -1,
-                    end_offset: -1,
-                })]
+                None
             }
             Ok(Found::End(end)) => {
                 position.validated = leader_epoch;
-                truncated(position, end).map_or_else(Vec::new, |to| {
-                    // Buffered records may come from the truncated log.
-                    position.generation = renewed;
-                    position.buffered = 0;
-                    let read = position.next;
-                    let back = read.map_or(to, |next| next.min(to));
-                    position.move_to(back, end.epoch);
-                    position.validated = leader_epoch;
-                    let error = Error::LogTruncation {
-                        topic: place.0.to_string(),
-                        partition: place.1.0,
-                        offset: read.unwrap_or(to).0,
-                        epoch: end.epoch.map_or(-1, |epoch| epoch.0),
-                        end_offset: to.0,
-                    };
-                    // Report the truncation only if it affects consumed records.
-                    if read > Some(to) { vec![FetchEvent::Error(error)] } else { Vec::new() }
-                })
+                self.follow_truncation(&place, position, end).map(FetchEvent::Error)
             }
             Err(error) => {
                 tracing::debug!("{}-{}: {error}", place.0, place.1);
-                position.not_before = Some(Instant::now() + self.backoff.pause(0));
+                position.retry_at(Instant::now() + self.backoff.pause(0));
                 if error.refreshes_metadata() {
                     self.shared.metadata_cache.refresh();
                 }
-                let reported = !error.is_retriable();
-                if reported { vec![FetchEvent::Error(error)] } else { Vec::new() }
+                if error.is_retriable() { None } else { position.recurring(error) }
             }
+        };
+
+        match event {
+            Some(event) => table.push(&place, event),
+            // A move may have ended a stop, behind which an error waits.
+            None => table.schedule(&place),
         }
+    }
+
+    /// Discards what the leader's log lacks. Returns an error if that includes consumed records.
+    fn follow_truncation(
+        &self,
+        place: &PartitionKey,
+        position: &mut Position,
+        end: EpochEnd,
+    ) -> Option<Error> {
+        let consumed = position.next.unwrap_or(position.fetch_at);
+        let error = |epoch, end_offset| Error::LogTruncation {
+            topic: place.0.to_string(),
+            partition: place.1.0,
+            offset: consumed.0,
+            epoch,
+            end_offset,
+        };
+
+        let (Some(epoch), Some(_)) = (end.epoch, end.end_offset) else {
+            // The leader does not know the epoch, so the logs diverge at an unknown offset.
+            position.move_to(consumed, None);
+            position.reset(self.reset());
+            return Some(error(-1, -1));
+        };
+
+        let divergence = truncated(position, end)?;
+        position.move_to(consumed.min(divergence), Some(epoch));
+        position.first_returned = position.first_returned.map(|first| first.min(divergence));
+        (consumed > divergence).then(|| error(epoch.0, divergence.0))
     }
 }
 
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     fn position(fetch_at: i64, epoch: Option<i32>) -> Position {
-        let mut position = Position::new(1, Start::At(Offset(0)));
+        let mut position = Position::default();
         position.move_to(Offset(fetch_at), epoch.map(LeaderEpoch));
         position
     }

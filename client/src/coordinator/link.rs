@@ -1,7 +1,7 @@
 //! Finds the coordinator of a group or transactional id and follows it when it moves.
 
 use std::collections::HashMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Lane, OwnLane};
+use crate::deadline::remaining;
 use crate::error::{BrokerError, Error};
 use crate::metadata::{Broker, METADATA_PROPAGATION, broker_from_wire};
 use crate::shared::Shared;
@@ -34,12 +35,23 @@ pub(crate) struct Coordinator {
     pub(crate) key: String,
     key_type: KeyType,
     lane: Option<Arc<OwnLane>>,
+    /// Each attempt in progress holds a clone.
+    busy: Arc<()>,
+    /// The error of the last attempt, if it has failed.
+    last_error: Mutex<Option<Error>>,
 }
 
 impl Coordinator {
     /// Uses the client's control connections.
     pub(crate) fn new(shared: &Arc<Shared>, group: &str) -> Coordinator {
-        Coordinator { shared: shared.clone(), key: group.to_owned(), key_type: KeyType::Group, lane: None }
+        Coordinator {
+            shared: shared.clone(),
+            key: group.to_owned(),
+            key_type: KeyType::Group,
+            lane: None,
+            busy: Arc::default(),
+            last_error: Mutex::default(),
+        }
     }
 
     /// Uses a dedicated connection to the coordinator of `group.id`.
@@ -75,6 +87,21 @@ impl Coordinator {
         Backoff::new(self.shared.config.retry_backoff, self.shared.config.retry_backoff_max).pause(failures)
     }
 
+    /// Counts as an attempt in progress until the result is dropped.
+    pub(crate) fn mark_busy(&self) -> impl Sized {
+        self.busy.clone()
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        Arc::strong_count(&self.busy) > 1
+    }
+
+    /// A timeout that names the failure of the last attempt.
+    pub(crate) fn timed_out(&self, what: &str, after: Duration) -> Error {
+        let last = self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        Error::TimedOut { what: format!("{what} {}", self.subject()), after, last: last.map(Box::new) }
+    }
+
     /// Converts the error code of a response about this key.
     pub(crate) fn check(&self, code: i16, message: Option<String>) -> Result<(), Error> {
         BrokerError::check(code, message).map_err(|error| Error::broker(self.subject(), error))
@@ -102,6 +129,16 @@ impl Coordinator {
 
     /// Runs `call` once. After an error that suggests a move, the next attempt starts with a lookup.
     pub(crate) async fn attempt<T, F>(&self, call: impl FnOnce(Arc<Connection>) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let _busy = self.mark_busy();
+        let result = self.find_and_call(call).await;
+        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = result.as_ref().err().cloned();
+        result
+    }
+
+    async fn find_and_call<T, F>(&self, call: impl FnOnce(Arc<Connection>) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -165,9 +202,10 @@ impl Coordinator {
                 failures += 1;
             }
         };
-        let result = timeout(after, attempts).await;
+        let result = timeout(remaining(after), attempts).await;
         result.unwrap_or_else(|_| {
             self.cache().remove(&self.key);
+
             Err(Error::TimedOut { what: format!("{what} {}", self.subject()), after, last })
         })
     }

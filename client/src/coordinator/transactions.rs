@@ -12,6 +12,7 @@ use minikafka_wire::txn_offset_commit::{CommitPartition, CommitTopic, TxnOffsetC
 use super::link::Coordinator;
 use super::offsets::{Identity, Offsets};
 use super::partitions::{TopicPartition, by_topic};
+use super::revocations::Revocations;
 use crate::error::Error;
 
 /// Later versions of AddPartitionsToTxn are for brokers.
@@ -61,12 +62,14 @@ pub(crate) struct Session {
 pub struct GroupMetadata {
     pub(crate) group: String,
     pub(crate) member: Option<Identity>,
+    /// The member's revocations, and their count when this was taken.
+    pub(crate) revocations: Option<(Revocations, u64)>,
 }
 
 impl GroupMetadata {
     /// Identifies a consumer with manually assigned partitions that stores its offsets in `group`.
     pub fn new(group: impl Into<String>) -> GroupMetadata {
-        GroupMetadata { group: group.into(), member: None }
+        GroupMetadata { group: group.into(), member: None, revocations: None }
     }
 }
 
@@ -159,7 +162,17 @@ impl Coordinator {
                 }
                 Ok(())
             })
-            .await
+            .await?;
+
+        // Checked last: a revocation after this is harmless, since the next owner waits for the pending offsets.
+        if let Some((revocations, count)) = &metadata.revocations
+            && let Some((topic, partition)) =
+                offsets.keys().find(|key| revocations.is_revoked_since(*count, key))
+        {
+            let message = format!("{topic}-{partition} was revoked during the transaction");
+            return Err(Error::local(group.subject(), ErrorCode::IllegalGeneration, message));
+        }
+        Ok(())
     }
 
     /// Commits or aborts, and returns the session of the next transaction.

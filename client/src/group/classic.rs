@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_model::ErrorCode;
 use minikafka_wire::consumer_protocol::{Assignment, LATEST_VERSION, PROTOCOL_TYPE, Subscription};
@@ -10,7 +11,7 @@ use minikafka_wire::heartbeat::HeartbeatRequest;
 use minikafka_wire::join_group::{self, JoinGroupRequest, JoinGroupResponse};
 use minikafka_wire::leave_group::{LeaveGroupRequest, LeavingMember};
 use minikafka_wire::sync_group::{MemberAssignment, SyncGroupRequest};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::assignor::{Assignor, PartitionCounts, Subscriber};
 use super::handle::non_empty;
@@ -80,6 +81,10 @@ impl Protocol for Classic {
         }
     }
 
+    fn tolerated_block(&self, member: &Member) -> Duration {
+        member.group.config().session_timeout / 3
+    }
+
     async fn leave(member: &Member, identity: &Identity, connection: Arc<Connection>) -> Result<(), Error> {
         // A static member keeps its partitions until its session expires.
         if identity.instance_id.is_some() {
@@ -117,6 +122,9 @@ impl Classic {
             self.join_request(member, topics, owned).map_err(|error| malformed(&connection, error))?;
         let least = if request.group_instance_id.is_some() { FIRST_WITH_INSTANCE_ID } else { 0 };
         let version = connection.version_in::<JoinGroupRequest>(least, i16::MAX)?;
+
+        let session = &member.group.0.session;
+        let suspension = session.suspend();
         let joined = connection.exchange(version, &request, wait).await?;
         if joined.error_code == 0 || joined.error_code == ErrorCode::MemberIdRequired.code() {
             member.group.identity().member_id.clone_from(&joined.member_id);
@@ -140,6 +148,9 @@ impl Classic {
         };
         let synced = connection.call(&request, wait).await?;
         member.coordinator.check(synced.error_code, None)?;
+        drop(suspension);
+        session.renew(Instant::now(), config.session_timeout);
+
         let partitions =
             decode_assignment(&synced.assignment).map_err(|error| malformed(&connection, error))?;
         // A static member that restarts with other topics receives its old assignment and must rejoin.
@@ -248,6 +259,7 @@ async fn metadata_changed(member: &Member, counts: &PartitionCounts) {
 
 async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
     let (config, identity) = (member.group.config(), member.group.identity().clone());
+    let session = &member.group.0.session;
     let request = &HeartbeatRequest {
         group_id: config.group_id.clone(),
         generation_id: identity.generation.unwrap_or(-1),
@@ -255,13 +267,21 @@ async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
         group_instance_id: identity.instance_id,
     };
     let send = |connection: Arc<Connection>| async move {
-        member.coordinator.check(connection.call(request, config.request_timeout).await?.error_code, None)
+        let sent = Instant::now();
+        let response = connection.call(request, config.request_timeout).await?;
+        let result = member.coordinator.check(response.error_code, None);
+        if result.as_ref().err().is_none_or(requires_rejoin) {
+            session.renew(sent, config.session_timeout);
+        }
+        result
     };
-    sleep(config.heartbeat_interval).await;
+
+    // A record may delay a heartbeat by another third of the session.
+    let interval = config.heartbeat_interval.min(config.session_timeout / 2);
     loop {
+        sleep_until(session.next_heartbeat(interval)).await;
         match member.attempt(send).await {
-            Ok(Some(())) => sleep(config.heartbeat_interval).await,
-            Ok(None) => {}
+            Ok(_) => {}
             Err(error) if requires_rejoin(&error) => return Ok(()),
             Err(error) => return Err(error),
         }

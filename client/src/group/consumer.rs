@@ -3,12 +3,12 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::Stream;
 use minikafka_model::batch::TimestampType;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 
 use super::assignor::Assignor;
 use super::classic::Classic;
@@ -17,10 +17,12 @@ use super::handle::Group;
 use super::membership::Member;
 use super::offset_store::OffsetStore;
 use super::rebalancer::{Callback, Rebalance, Rebalancer};
-use super::subscription::{Subscription, Topics};
+use super::subscription::Subscription;
 use crate::config::{ClientConfig, ConfigError, GroupProtocol};
 use crate::consumer::{Consumer, ConsumerBuilder, ConsumerRecord};
+use crate::deadline::CLOSE_TIMEOUT;
 use crate::error::Error;
+use crate::metrics::Metrics;
 use crate::shared::Shared;
 
 const MAX_QUEUED_ERRORS: usize = 16;
@@ -35,24 +37,34 @@ const MAX_QUEUED_ERRORS: usize = 16;
 /// let client = Client::builder().bootstrap("127.0.0.1:9092").set("group.id", "billing")?.build()?;
 /// let mut consumer = client.group_consumer().subscribe(["orders"])?;
 /// while let Some(record) = consumer.next().await {
-///     println!("{:?}", record?.value);
+///     match record {
+///         Ok(record) => println!("{:?}", record.value),
+///         Err(error) => eprintln!("{error}"),
+///     }
 /// }
-/// # Ok(())
+/// consumer.close().await
 /// # }
 /// ```
 #[must_use]
 pub struct GroupConsumerBuilder {
     shared: Arc<Shared>,
+    consumer: ConsumerBuilder,
     callback: Option<Callback>,
 }
 
 impl GroupConsumerBuilder {
     pub(crate) fn new(shared: Arc<Shared>) -> GroupConsumerBuilder {
-        GroupConsumerBuilder { shared, callback: None }
+        GroupConsumerBuilder { consumer: ConsumerBuilder::new(shared.clone()), shared, callback: None }
+    }
+
+    /// See [`ConsumerBuilder::stop_at_unreadable_batches`].
+    pub fn stop_at_unreadable_batches(self) -> GroupConsumerBuilder {
+        GroupConsumerBuilder { consumer: self.consumer.stop_at_unreadable_batches(), ..self }
     }
 
     /// Sets a callback for changes of the assignment. It runs on a background task after the application
-    /// has polled for another record, and no record is delivered until it completes.
+    /// has polled for another record, and no record is delivered until it completes. With
+    /// [`PartitionStreams`](crate::PartitionStreams), that holds only for the partitions that change.
     pub fn on_rebalance<F>(
         mut self,
         mut callback: impl FnMut(Rebalance, Group) -> F + Send + 'static,
@@ -72,9 +84,7 @@ impl GroupConsumerBuilder {
         self,
         topics: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<GroupConsumer, Error> {
-        let topics: Topics = topics.into_iter().map(Into::into).collect();
-        require(!topics.is_empty(), "a subscription needs at least one topic")?;
-        self.start(Subscription::Names(topics))
+        self.start(Subscription::named(topics)?)
     }
 
     /// Subscribes to the topics whose names pass `filter`, except internal topics. New topics are found
@@ -86,7 +96,7 @@ impl GroupConsumerBuilder {
         self,
         filter: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Result<GroupConsumer, Error> {
-        self.start(Subscription::Filter(Box::new(filter)))
+        self.start(Subscription::Filter(Arc::new(filter)))
     }
 
     fn start(self, subscription: Subscription) -> Result<GroupConsumer, Error> {
@@ -96,18 +106,18 @@ impl GroupConsumerBuilder {
         let classic =
             (config.group_protocol == GroupProtocol::Classic).then(|| classic(config)).transpose()?;
 
-        let consumer = ConsumerBuilder::new(self.shared.clone()).start();
-        let group = Group::new(&self.shared, consumer.positions());
+        let consumer = self.consumer.start();
+        let group = Group::new(&self.shared, consumer.positions(), subscription);
         let (error_sender, errors) = mpsc::channel(MAX_QUEUED_ERRORS);
-        let (command_sender, commands) = mpsc::unbounded_channel();
-        tokio::spawn(Rebalancer::new(group.clone(), self.callback, error_sender.clone()).run(commands));
-        let (member, stop) =
-            (Member::new(group.clone(), command_sender, error_sender), CancellationToken::new());
+        let rebalancer = Rebalancer::new(group.clone(), self.callback, error_sender.clone());
+        let member = Member::new(group.clone(), rebalancer, error_sender);
+
+        let (stop, stopped) = oneshot::channel();
         let task = match classic {
-            Some(classic) => tokio::spawn(member.run(classic, subscription, stop.clone())),
-            None => tokio::spawn(member.run(ConsumerProtocol::default(), subscription, stop.clone())),
+            Some(classic) => tokio::spawn(member.run(classic, stopped)),
+            None => tokio::spawn(member.run(ConsumerProtocol::default(), stopped)),
         };
-        Ok(GroupConsumer { consumer, group, errors, stop, task, was_polled: false })
+        Ok(GroupConsumer { consumer, group, errors, stop: Some(stop), task, was_polled: false })
     }
 }
 
@@ -136,14 +146,16 @@ fn classic(config: &ClientConfig) -> Result<Classic, ConfigError> {
 /// and `chunks`, need an [`OffsetStore`] or manual commits.
 ///
 /// Most errors do not end the stream, as with [`Consumer`]. It ends after an error that rules out membership,
-/// such as `FENCED_INSTANCE_ID`. Dropping the consumer leaves the group in the background.
+/// such as `FENCED_INSTANCE_ID`. Dropping the consumer commits the processed records and leaves the group in the
+/// background. That needs a running runtime, so call [`GroupConsumer::close`] before `main` returns.
 pub struct GroupConsumer {
     consumer: Consumer,
     group: Group,
     errors: mpsc::Receiver<Error>,
-    stop: CancellationToken,
+    /// Sends the time limit of `close`. Dropping it closes with the default.
+    stop: Option<oneshot::Sender<Duration>>,
     task: JoinHandle<Result<(), Error>>,
-    was_polled: bool,
+    pub(super) was_polled: bool,
 }
 
 impl GroupConsumer {
@@ -152,7 +164,12 @@ impl GroupConsumer {
         self.consumer.timestamp_type()
     }
 
-    /// Returns a handle to commit offsets and to reach the positions.
+    /// Returns a snapshot of the metrics. Other tasks can take one from [`GroupConsumer::group`].
+    pub fn metrics(&self) -> Metrics {
+        self.consumer.metrics()
+    }
+
+    /// Returns a handle to commit offsets, change the subscription and reach the positions.
     pub fn group(&self) -> Group {
         self.group.clone()
     }
@@ -186,16 +203,33 @@ impl GroupConsumer {
         }
     }
 
-    /// Revokes all partitions and leaves the group. Without an [`OffsetStore`], the last record counts as
-    /// processed.
+    /// Revokes all partitions and leaves the group, within 30 s. Without an [`OffsetStore`], the last record
+    /// counts as processed, so use a store if its processing can fail or be cancelled.
     ///
     /// # Errors
-    /// The final automatic commit failed, or an error had already ended the membership.
-    pub async fn close(mut self) -> Result<(), Error> {
+    /// The final automatic commit failed, the time ran out, or an error had already ended the membership.
+    pub async fn close(self) -> Result<(), Error> {
+        self.close_within(CLOSE_TIMEOUT).await
+    }
+
+    /// Like [`GroupConsumer::close`], with another time limit. A callback that is still running shortly before
+    /// it is cancelled.
+    ///
+    /// # Errors
+    /// As [`GroupConsumer::close`].
+    pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
         self.group.0.gate.mark_processed();
         self.errors.close();
-        self.stop.cancel();
-        (&mut self.task).await.unwrap_or(Err(Error::Closed))
+        if let Some(stop) = self.stop.take() {
+            // Fails if the membership has ended already.
+            let _ = stop.send(limit);
+        }
+
+        let Ok(result) = tokio::time::timeout(limit, &mut self.task).await else {
+            self.task.abort();
+            return Err(self.group.0.coordinator.timed_out("closing the consumer of", limit));
+        };
+        result.unwrap_or(Err(Error::Closed))
     }
 }
 
@@ -207,11 +241,12 @@ impl Stream for GroupConsumer {
             self.warn_of_unused_store();
         }
         let GroupConsumer { consumer, group, errors, .. } = self.get_mut();
-        // Yield periodically, or buffered records would starve the heartbeats on a single-threaded runtime.
-        std::task::ready!(tokio::task::coop::poll_proceed(context)).made_progress();
         match errors.poll_recv(context) {
-            Poll::Ready(error) => Poll::Ready(error.map(Err)),
-            Poll::Pending => group.0.gate.poll(consumer, context),
+            Poll::Ready(error) => {
+                group.0.gate.mark_processed();
+                Poll::Ready(error.map(Err))
+            }
+            Poll::Pending => group.0.gate.poll(consumer, group.poll_turn(context).is_ready(), context),
         }
     }
 }
@@ -219,7 +254,6 @@ impl Stream for GroupConsumer {
 impl Drop for GroupConsumer {
     fn drop(&mut self) {
         self.group.0.gate.mark_dropped();
-        self.stop.cancel();
     }
 }
 

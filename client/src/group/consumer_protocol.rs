@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use minikafka_model::Uuid;
 use minikafka_wire::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::handle::non_empty;
 use super::membership::{Member, Protocol};
@@ -67,7 +67,7 @@ impl Protocol for ConsumerProtocol {
             // A new assignment is acknowledged immediately.
             if !grown {
                 tokio::select! {
-                    () = sleep(self.interval) => {}
+                    () = sleep_until(member.group.0.session.next_heartbeat(self.interval)) => {}
                     _ = subscription.changed() => {}
                     _ = metadata.changed(), if unresolved => {}
                 }
@@ -80,8 +80,13 @@ impl Protocol for ConsumerProtocol {
         sleep(member.coordinator.backoff(0)).await;
         loop {
             self.heartbeat(member).await?;
-            sleep(self.interval).await;
+            sleep_until(member.group.0.session.next_heartbeat(self.interval)).await;
         }
+    }
+
+    /// The broker does not report its session timeout, but that spans several heartbeats.
+    fn tolerated_block(&self, _: &Member) -> Duration {
+        self.interval.max(Duration::from_secs(1))
     }
 
     async fn leave(member: &Member, identity: &Identity, connection: Arc<Connection>) -> Result<(), Error> {
@@ -109,13 +114,17 @@ impl ConsumerProtocol {
                 connection.call(&state.full_request(member), member.coordinator.request_timeout()).await?;
             member.coordinator.check(response.error_code, response.error_message.take()).map(|()| response)
         };
-        let response = loop {
+        let (sent, response) = loop {
+            let sent = Instant::now();
             if let Some(response) = member.attempt(send).await? {
-                break response;
+                break (sent, response);
             }
         };
         self.epoch = response.member_epoch;
         self.interval = Duration::from_millis(response.heartbeat_interval_ms.max(1).unsigned_abs().into());
+        // `session.timeout.ms` stands in for the broker's setting, which has the same default.
+        member.group.0.session.renew(sent, member.group.config().session_timeout.max(self.interval * 3));
+
         if let Some(assignment) = response.assignment {
             self.target = flatten(
                 assignment.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)),

@@ -10,7 +10,8 @@ use futures::task::AtomicWaker;
 use minikafka_model::Offset;
 use tokio::sync::Notify;
 
-use crate::consumer::{Consumer, ConsumerRecord, Positions};
+use super::workers::Workers;
+use crate::consumer::{Consumer, ConsumerRecord};
 use crate::coordinator::Offsets;
 use crate::error::Error;
 
@@ -42,18 +43,22 @@ impl Gate {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Marks the previous record as processed and returns the next, unless the gate is closed.
+    /// Marks the previous record as processed and returns the next, if `may_deliver` and the gate is open.
     pub(super) fn poll(
         &self,
         consumer: &mut Consumer,
+        may_deliver: bool,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<ConsumerRecord, Error>>> {
         let mut state = self.state();
         if state.closed || !state.polled {
             self.changed.notify_waiters();
         }
-        (state.processing, state.polled) = (None, true);
-        let item = if state.closed { Poll::Pending } else { consumer.poll_next_unpin(context) };
+        state.processing = None;
+        state.polled = true;
+
+        let item =
+            if state.closed || !may_deliver { Poll::Pending } else { consumer.poll_next_unpin(context) };
         match &item {
             Poll::Ready(Some(Ok(record))) => {
                 state.processing = Some((record.topic.clone(), record.partition.0, record.offset));
@@ -65,7 +70,9 @@ impl Gate {
     }
 
     pub(super) fn mark_processed(&self) {
-        self.state().processing = None;
+        let mut state = self.state();
+        state.processing = None;
+        state.polled = true;
         self.changed.notify_waiters();
     }
 
@@ -102,20 +109,14 @@ impl Gate {
         self.application.wake();
     }
 
-    /// Returns the positions after all delivered records. If the stream was dropped, the application may have
-    /// failed on the last record, so that one is left out. Stored offsets have precedence.
-    pub(super) fn delivered(&self, positions: &Positions) -> Offsets {
-        let dropped = self.state().dropped;
-        if dropped || self.stores_offsets() { self.processed(positions) } else { positions.to_offsets() }
+    pub(super) fn is_dropped(&self) -> bool {
+        self.state().dropped
     }
 
-    /// Returns the stored offsets if they are in use, or else the positions without the record that is being processed.
-    pub(super) fn processed(&self, positions: &Positions) -> Offsets {
+    /// Returns the positions without the records that are being processed.
+    pub(super) fn processed(&self, workers: &Workers) -> Offsets {
         let state = self.state();
-        if state.stores_offsets {
-            return positions.stored();
-        }
-        let mut offsets = positions.to_offsets();
+        let mut offsets = workers.processed();
         if let Some((topic, partition, offset)) = &state.processing
             && let Some(position) = offsets.get_mut(&(topic.to_string(), *partition))
         {

@@ -1,17 +1,25 @@
 //! The state that the application and the tasks of a member share, and offset commits.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 
 use minikafka_model::ErrorCode;
+use tokio::sync::watch;
 
 use super::gate::Gate;
+use super::session::Session;
+use super::subscription::{Subscription, Topics};
+use super::workers::Workers;
 use crate::config::ClientConfig;
 use crate::consumer::{ConsumerRecord, Positions};
 use crate::coordinator::{
-    CommittedOffset, Coordinator, GroupMetadata, Identity, Offsets, Partitions, TopicPartition,
+    CommittedOffset, Coordinator, GroupMetadata, Identity, Offsets, Partitions, Revocations, TopicPartition,
 };
+use crate::deadline::{one_call, remaining};
 use crate::error::Error;
+use crate::metrics::Metrics;
 use crate::shared::Shared;
 
 /// A handle to a group membership. It is cheap to clone and can be used while the stream is read.
@@ -23,6 +31,12 @@ pub(super) struct GroupState {
     pub(super) coordinator: Coordinator,
     pub(super) positions: Positions,
     pub(super) gate: Gate,
+    pub(super) workers: Workers,
+    pub(super) session: Session,
+    pub(super) revocations: Revocations,
+    pub(super) subscription: watch::Sender<Subscription>,
+    /// Whether the application has taken the metadata for a transaction.
+    uses_transactions: AtomicBool,
     /// Held during a commit and while partitions are removed. This keeps commits in order, and prevents a
     /// retry in a later generation from overwriting the offset of the next owner.
     pub(super) commit_lock: tokio::sync::Mutex<()>,
@@ -35,12 +49,17 @@ pub(super) fn non_empty(text: &str) -> Option<String> {
 }
 
 impl Group {
-    pub(super) fn new(shared: &Arc<Shared>, positions: Positions) -> Group {
+    pub(super) fn new(shared: &Arc<Shared>, positions: Positions, subscription: Subscription) -> Group {
         let identity =
             Identity { instance_id: non_empty(&shared.config.group_instance_id), ..Identity::default() };
         Group(Arc::new(GroupState {
             coordinator: Coordinator::dedicated(shared),
+            workers: Workers::new(positions.clone()),
             positions,
+            session: Session::default(),
+            revocations: Revocations::default(),
+            subscription: watch::Sender::new(subscription),
+            uses_transactions: AtomicBool::new(false),
             gate: Gate::default(),
             commit_lock: tokio::sync::Mutex::new(()),
             identity: Mutex::new(identity),
@@ -58,6 +77,31 @@ impl Group {
         self.0.positions.clone()
     }
 
+    /// Returns a snapshot of the consumer's metrics.
+    pub fn metrics(&self) -> Metrics {
+        self.0.positions.metrics()
+    }
+
+    /// Replaces the subscription. The rebalance that follows commits and revokes the partitions of other topics,
+    /// whose records can arrive until then.
+    ///
+    /// # Errors
+    /// There is no topic.
+    pub fn subscribe(&self, topics: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
+        self.0.subscription.send_replace(Subscription::named(topics)?);
+        Ok(())
+    }
+
+    /// Like [`Group::subscribe`], with the topics whose names pass `filter`, except internal topics.
+    pub fn subscribe_matching(&self, filter: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        self.0.subscription.send_replace(Subscription::Filter(Arc::new(filter)));
+    }
+
+    /// Like [`Group::subscribe`], with no topics. The consumer stays a member, and must still be polled.
+    pub fn unsubscribe(&self) {
+        self.0.subscription.send_replace(Subscription::Names(Topics::new()));
+    }
+
     /// Waits until this member has partitions and has read them all to the end.
     pub async fn caught_up(&self) {
         self.0.positions.caught_up_with(1).await;
@@ -65,15 +109,20 @@ impl Group {
 
     /// Commits the positions after all records that the stream has returned, and returns those offsets.
     /// That includes a record that is still being processed, unless the consumer has been dropped.
-    /// With an [`OffsetStore`](crate::OffsetStore), it commits the stored offsets instead.
+    /// With an [`OffsetStore`](crate::OffsetStore), it commits the stored offsets instead, and with
+    /// [`PartitionStreams`](crate::PartitionStreams) only finished records.
     ///
     /// # Errors
     /// The commit times out or is rejected. `UNKNOWN_MEMBER_ID` and `ILLEGAL_GENERATION` mean that the
     /// partitions were lost, and that their next owner repeats the records.
     pub async fn commit(&self) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
-        let _lock = self.0.commit_lock.lock().await;
-        let offsets = self.0.gate.delivered(&self.0.positions);
-        self.send_commit(&offsets).await.map(|()| offsets)
+        self.after_other_commits(async {
+            // If the stream was dropped, the application may have failed on its last record.
+            let includes_current = !self.0.gate.is_dropped() && !self.0.gate.stores_offsets();
+            let offsets = if includes_current { self.0.workers.processed() } else { self.processed() };
+            self.send_commit(&offsets).await.map(|()| offsets)
+        })
+        .await
     }
 
     /// Commits a record and all before it in its partition. If a later record was stored or committed this way,
@@ -82,15 +131,21 @@ impl Group {
     /// # Errors
     /// [`Error::StaleRecord`], or as [`Group::commit`].
     pub async fn commit_record(&self, record: &ConsumerRecord) -> Result<(), Error> {
-        let _lock = self.0.commit_lock.lock().await;
-        let offsets = Offsets::from([((record.topic.to_string(), record.partition.0), self.store(record)?)]);
-        self.0.gate.mark_committed(record);
-        self.send_commit(&offsets).await
+        self.after_other_commits(async {
+            let offsets =
+                Offsets::from([((record.topic.to_string(), record.partition.0), self.store(record)?)]);
+            self.0.gate.mark_committed(record);
+            self.0.workers.mark_committed(&(record.topic.clone(), record.partition), record.offset);
+            self.send_commit(&offsets).await
+        })
+        .await
     }
 
     pub(super) fn store(&self, record: &ConsumerRecord) -> Result<CommittedOffset, Error> {
         let place = (record.topic.clone(), record.partition);
-        self.0.positions.store(&place, record.offset, record.leader_epoch).ok_or_else(|| Error::StaleRecord {
+        let stored = self.0.positions.store(&place, record.offset, record.leader_epoch);
+        self.0.workers.finished.notify_waiters();
+        stored.ok_or_else(|| Error::StaleRecord {
             topic: record.topic.to_string(),
             partition: record.partition.0,
             offset: record.offset.0,
@@ -105,15 +160,21 @@ impl Group {
         &self,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
-        let _lock = self.0.commit_lock.lock().await;
-        let assigned = self.assigned();
-        if let Some((topic, partition)) = offsets.keys().find(|key| !assigned.contains(*key)) {
-            let message = format!("{topic}-{partition} is not assigned to this member");
-            return Err(Error::local(self.0.coordinator.subject(), ErrorCode::IllegalGeneration, message));
-        }
-        // Otherwise the next commit of the stored offsets would undo this one.
-        self.0.positions.set_stored(offsets);
-        self.send_commit(offsets).await
+        self.after_other_commits(async {
+            let assigned = self.assigned();
+            if let Some((topic, partition)) = offsets.keys().find(|key| !assigned.contains(*key)) {
+                let message = format!("{topic}-{partition} is not assigned to this member");
+                return Err(Error::local(
+                    self.0.coordinator.subject(),
+                    ErrorCode::IllegalGeneration,
+                    message,
+                ));
+            }
+            // Otherwise the next commit of the stored offsets would undo this one.
+            self.0.positions.set_stored(offsets);
+            self.send_commit(offsets).await
+        })
+        .await
     }
 
     /// Fetches the committed offsets of the whole group, after pending commits have completed.
@@ -129,31 +190,64 @@ impl Group {
     /// Take it when the stream has returned the transaction's first record, before the next poll. If one of
     /// the partitions then moves to another member, the offsets are rejected.
     pub fn metadata(&self) -> GroupMetadata {
-        GroupMetadata { group: self.0.coordinator.key.clone(), member: Some(self.identity().clone()) }
+        self.0.uses_transactions.store(true, Ordering::Relaxed);
+        GroupMetadata {
+            group: self.0.coordinator.key.clone(),
+            member: Some(self.identity().clone()),
+            revocations: Some((self.0.revocations.clone(), self.0.revocations.count())),
+        }
     }
 
     /// Moves all assigned partitions back to their committed offsets, to repeat an aborted transaction.
-    /// `auto.offset.reset` applies to a partition without one.
+    /// A partition without one returns to the first record that this member has read from it.
     ///
     /// # Errors
     /// The request times out or is rejected. No position has changed.
     pub async fn rewind(&self) -> Result<(), Error> {
-        let _lock = self.0.commit_lock.lock().await;
-        let assigned = self.assigned();
-        let offsets = self.0.coordinator.fetch_offsets(Some(&assigned), true).await?;
-        for key in &assigned {
-            self.0.positions.assign_committed(key, offsets.get(key), self.config().auto_offset_reset);
-        }
-        Ok(())
+        self.after_other_commits(async {
+            let assigned = self.assigned();
+            let offsets = self.0.coordinator.fetch_offsets(Some(&assigned), true).await?;
+            for key in &assigned {
+                self.0.positions.rewind(key, offsets.get(key));
+            }
+            Ok(())
+        })
+        .await
     }
 
-    /// Commits the processed records if `enable.auto.commit` is set.
+    /// Runs `call` under the commit lock. The wait for the lock counts towards `default.api.timeout.ms`.
+    async fn after_other_commits<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        one_call(async {
+            let limit = self.config().default_api_timeout;
+            match tokio::time::timeout(remaining(limit), self.0.commit_lock.lock()).await {
+                Ok(_lock) => call.await,
+                Err(_) => Err(self.0.coordinator.timed_out("waiting for an earlier commit of", limit)),
+            }
+        })
+        .await
+    }
+
+    /// Commits the processed records if `enable.auto.commit` is set. The caller holds the commit lock.
     pub(super) async fn auto_commit(&self) -> Result<(), Error> {
-        if !self.config().enable_auto_commit {
-            return Ok(());
-        }
-        let _lock = self.0.commit_lock.lock().await;
-        self.send_commit(&self.0.gate.processed(&self.0.positions)).await
+        if self.config().enable_auto_commit { self.send_commit(&self.processed()).await } else { Ok(()) }
+    }
+
+    fn processed(&self) -> Offsets {
+        let GroupState { gate, positions, workers, .. } = &*self.0;
+        if gate.stores_offsets() { positions.stored() } else { gate.processed(workers) }
+    }
+
+    /// Whether the application is known to commit. One that only follows the end of a topic never does.
+    pub(super) fn commits_offsets(&self) -> bool {
+        self.config().enable_auto_commit
+            || self.0.gate.stores_offsets()
+            || self.0.uses_transactions.load(Ordering::Relaxed)
+    }
+
+    /// Is ready unless other tasks must run before the next record, which is buffered and would never wait.
+    pub(super) fn poll_turn(&self, context: &mut Context<'_>) -> Poll<()> {
+        ready!(tokio::task::coop::poll_proceed(context)).made_progress();
+        self.0.session.poll_grant(context)
     }
 
     pub(super) fn config(&self) -> &ClientConfig {
@@ -176,7 +270,8 @@ impl Group {
         let attempt = || async {
             let identity = self.identity().clone();
             if identity.generation.is_none() {
-                let message = "this consumer is no longer a member";
+                let reason = self.0.session.expiry().map(|expiry| format!(" ({expiry})")).unwrap_or_default();
+                let message = format!("this consumer is no longer a member{reason}");
                 return (
                     Err(Error::local(coordinator.subject(), ErrorCode::UnknownMemberId, message)),
                     false,
@@ -196,7 +291,10 @@ impl Group {
             });
             (result, again)
         };
-        coordinator.repeat("committing the offsets of", attempt).await
+        coordinator
+            .repeat("committing the offsets of", attempt)
+            .await
+            .inspect_err(|_| self.0.positions.count_error())
     }
 }
 

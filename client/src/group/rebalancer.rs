@@ -1,14 +1,16 @@
 //! The task that applies assignment changes, runs the rebalance callback and commits periodically.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::handle::Group;
-use crate::coordinator::{Offsets, Partitions, TopicPartition};
+use crate::config::OffsetReset;
+use crate::coordinator::{CommittedOffset, Offsets, Partitions, TopicPartition};
 use crate::error::Error;
 
 /// A change of a member's partitions.
@@ -51,16 +53,32 @@ pub(super) struct Rebalancer {
     /// New partitions whose offsets are being fetched.
     starting: Option<Partitions>,
     generation: i32,
+    /// The partitions that were last assigned without a committed offset and, once they have been removed, where
+    /// this member began. If it gets one back, `auto.offset.reset=latest` would skip all records since.
+    uncommitted: BTreeMap<TopicPartition, Option<CommittedOffset>>,
+    /// Cancels the periodic commit in progress.
+    superseded: Arc<Notify>,
 }
 
 impl Rebalancer {
     pub(super) fn new(group: Group, callback: Option<Callback>, errors: mpsc::Sender<Error>) -> Rebalancer {
-        Rebalancer { group, callback, errors, starting: None, generation: -1 }
+        Rebalancer {
+            group,
+            callback,
+            errors,
+            starting: None,
+            generation: -1,
+            uncommitted: BTreeMap::new(),
+            superseded: Arc::default(),
+        }
     }
 
     /// Runs until the membership task exits.
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
-        let (group, errors) = (self.group.clone(), self.errors.clone());
+        let group = self.group.clone();
+        let errors = self.errors.clone();
+        let superseded = self.superseded.clone();
+
         let apply = async {
             loop {
                 tokio::select! {
@@ -77,7 +95,7 @@ impl Rebalancer {
         };
         tokio::select! {
             () = Box::pin(apply) => {}
-            () = commit_periodically(&group), if group.config().enable_auto_commit => {}
+            () = commit_periodically(&group, &superseded), if group.config().enable_auto_commit => {}
         }
     }
 
@@ -98,14 +116,16 @@ impl Rebalancer {
     }
 
     async fn start(&mut self, offsets: &Offsets) {
-        let (group, partitions) = (self.group.clone(), self.starting.take().unwrap_or_default());
+        let group = self.group.clone();
+        let partitions = self.starting.take().unwrap_or_default();
         group.0.gate.close().await;
         // The membership may have ended while a record was being processed.
         if group.member_id().is_some() {
             for key in &partitions {
-                group.0.positions.assign_committed(key, offsets.get(key), group.config().auto_offset_reset);
+                self.assign(key, offsets.get(key));
             }
             self.notify(RebalanceKind::Assigned, &partitions).await;
+            group.0.workers.add(&partitions);
         }
         for (topic, partition) in partitions.into_iter().filter(|key| group.0.positions.is_unset(key)) {
             // Fails only if the application has stopped reading.
@@ -114,21 +134,52 @@ impl Rebalancer {
         group.0.gate.open();
     }
 
+    fn assign(&mut self, key: &TopicPartition, committed: Option<&CommittedOffset>) {
+        let policy = self.group.config().auto_offset_reset;
+        let first_position = self.uncommitted.remove(key).flatten();
+        if committed.is_none() && policy == OffsetReset::Latest {
+            self.uncommitted.insert(key.clone(), None);
+        }
+        self.group.0.positions.assign_committed(key, committed.or(first_position.as_ref()), policy);
+    }
+
     async fn remove(&mut self, partitions: &Partitions) -> Result<(), Error> {
         if partitions.is_empty() {
             return Ok(());
         }
         let group = self.group.clone();
         group.0.gate.close().await;
+        self.finish_workers(partitions).await;
+
         let kind = if group.member_id().is_some() { RebalanceKind::Revoked } else { RebalanceKind::Lost };
         self.notify(kind, partitions).await;
-        let committed = group.auto_commit().await.inspect_err(log_failed_commit);
+
+        self.superseded.notify_waiters();
         let _lock = group.0.commit_lock.lock().await;
-        for (topic, partition) in partitions {
-            group.0.positions.unassign(topic, *partition);
+        let committed = group.auto_commit().await.inspect_err(log_failed_commit);
+
+        let is_committed = group.config().enable_auto_commit && committed.is_ok();
+        for key in partitions {
+            if self.uncommitted.remove(key).is_some() && !is_committed && group.commits_offsets() {
+                self.uncommitted.insert(key.clone(), group.0.positions.first_position(key));
+            }
         }
+        group.0.revocations.add(partitions);
+        group.0.workers.remove(partitions);
         group.0.gate.open();
         committed
+    }
+
+    /// Gives up on a stuck worker before the coordinator gives up on the member, so that the others can commit.
+    async fn finish_workers(&mut self, partitions: &Partitions) {
+        let state = &self.group.0;
+        let limit = self.group.config().max_poll_interval / 3 * 2;
+        if timeout(limit, state.workers.finish(partitions, state.gate.stores_offsets())).await.is_err() {
+            tracing::warn!(
+                "{}: a record is unfinished after two thirds of max.poll.interval.ms, and will be repeated",
+                state.coordinator.subject()
+            );
+        }
     }
 
     async fn notify(&mut self, kind: RebalanceKind, partitions: &Partitions) {
@@ -137,6 +188,14 @@ impl Rebalancer {
         if let Some(callback) = &mut self.callback {
             callback(event, self.group.clone()).await;
         }
+    }
+}
+
+impl Drop for Rebalancer {
+    /// Ends delivery if the callback has panicked, `close` has timed out or the runtime has shut down.
+    fn drop(&mut self) {
+        self.group.0.workers.abandon();
+        self.group.0.workers.remove(&self.group.assigned());
     }
 }
 
@@ -160,14 +219,19 @@ async fn start_offsets(
     }
 }
 
-async fn commit_periodically(group: &Group) {
+async fn commit_periodically(group: &Group, superseded: &Notify) {
     let period = group.config().auto_commit_interval.max(Duration::from_millis(1));
     let mut timer = interval_at(Instant::now() + period, period);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         timer.tick().await;
-        if let Err(error) = group.auto_commit().await {
-            log_failed_commit(&error);
+        let commit = async {
+            let _lock = group.0.commit_lock.lock().await;
+            group.auto_commit().await.inspect_err(log_failed_commit)
+        };
+        tokio::select! {
+            _ = commit => {}
+            () = superseded.notified() => {}
         }
     }
 }

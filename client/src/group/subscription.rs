@@ -1,72 +1,112 @@
 //! Resolves a subscription to topic names and keeps them current.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use minikafka_model::ErrorCode;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use crate::config::ConfigError;
 use crate::error::Error;
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION};
 use crate::shared::{Shared, known_topic};
 
 pub(super) type Topics = BTreeSet<String>;
+type Filter = dyn Fn(&str) -> bool + Send + Sync;
 
+#[derive(Clone)]
 pub(super) enum Subscription {
     Names(Topics),
-    Filter(Box<dyn Fn(&str) -> bool + Send + Sync>),
+    Filter(Arc<Filter>),
 }
 
 impl Subscription {
+    pub(super) fn named(topics: impl IntoIterator<Item = impl Into<String>>) -> Result<Subscription, Error> {
+        let topics: Topics = topics.into_iter().map(Into::into).collect();
+        if topics.is_empty() {
+            return Err(ConfigError::Conflict("a subscription needs at least one topic".to_owned()).into());
+        }
+        Ok(Subscription::Names(topics))
+    }
+}
+
+pub(super) struct Resolver<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) topics: &'a watch::Sender<Topics>,
+    /// Passes an error to the application.
+    pub(super) report: &'a (dyn Fn(Error) + Sync),
+}
+
+impl Resolver<'_> {
     /// Publishes the topic names whenever they change. Returns only if a topic can never be read.
-    pub(super) async fn resolve(&self, shared: &Shared, topics: &watch::Sender<Topics>) -> Error {
-        let (cache, config) = (&shared.metadata_cache, &shared.config);
-        let publish = |names: &Topics, interest| {
-            names.iter().for_each(|name| cache.track(name, interest));
-            topics.send_if_modified(|current| std::mem::replace(current, names.clone()) != *names);
-        };
-        match self {
-            Subscription::Names(names) => {
-                names.iter().for_each(|name| cache.track(name, Interest::Read));
-                let mut updates = cache.subscribe();
-                // Joining after the first response avoids a second rebalance for an auto-created topic.
-                let _ = tokio::time::timeout(
-                    METADATA_PROPAGATION,
-                    updates.wait_for(|state| names.iter().all(|name| state.view.topics.contains_key(name))),
-                )
-                .await;
-                loop {
-                    let view = cache.view();
-                    for name in names {
-                        match known_topic(&view, name) {
-                            Ok(_) => {}
-                            Err(Some(error)) if is_permanent(&error) => return error,
-                            Err(_) => cache.refresh(),
-                        }
+    pub(super) async fn run(&self, subscription: &watch::Sender<Subscription>) -> Error {
+        let mut changes = subscription.subscribe();
+        loop {
+            let current = changes.borrow_and_update().clone();
+            let follow = async {
+                match &current {
+                    Subscription::Names(names) => self.follow_names(names).await,
+                    Subscription::Filter(filter) => self.follow_filter(&**filter).await,
+                }
+            };
+            tokio::select! {
+                error = follow => return error,
+                _ = changes.changed() => {}
+            }
+        }
+    }
+
+    async fn follow_names(&self, names: &Topics) -> Error {
+        let cache = &self.shared.metadata_cache;
+        names.iter().for_each(|name| cache.track(name, Interest::Read));
+
+        // Joining after the first response avoids a second rebalance for an auto-created topic.
+        let mut updates = cache.subscribe();
+        let described =
+            updates.wait_for(|state| names.iter().all(|name| state.view.topics.contains_key(name)));
+        let _ = timeout(METADATA_PROPAGATION, described).await;
+
+        loop {
+            let view = cache.view();
+            for problem in names.iter().filter_map(|name| known_topic(&view, name).err()) {
+                cache.refresh();
+                match problem {
+                    Some(error) if error.ends_membership() => return error,
+                    Some(error) if error.kafka_code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                        (self.report)(error);
                     }
-                    publish(names, Interest::Read);
-                    sleep(METADATA_PROPAGATION).await;
+                    _ => {}
                 }
             }
-            Subscription::Filter(filter) => loop {
-                let mut pause = METADATA_PROPAGATION;
-                if let Ok(response) = cache.metadata(None, false).await {
+            self.publish(names, Interest::Read);
+            sleep(METADATA_PROPAGATION).await;
+        }
+    }
+
+    async fn follow_filter(&self, filter: &Filter) -> ! {
+        let config = &self.shared.config;
+        loop {
+            let mut pause = METADATA_PROPAGATION;
+            match self.shared.metadata_cache.metadata(None, false).await {
+                Ok(response) => {
                     let all = ClusterView::from_wire(&response).topics.into_values();
-                    let names: Topics = all
-                        .filter(|topic| !topic.is_internal && filter(&topic.name))
-                        .map(|topic| topic.name)
-                        .collect();
-                    publish(&names, Interest::Lookup);
+                    let matching = all.filter(|topic| !topic.is_internal && filter(&topic.name));
+                    let names: Topics = matching.map(|topic| topic.name).collect();
+                    self.publish(&names, Interest::Lookup);
                     if !names.is_empty() {
                         pause = config.metadata_max_age.max(config.retry_backoff);
                     }
                 }
-                sleep(pause).await;
-            },
+                Err(error) if error.is_retriable() => {}
+                Err(error) => (self.report)(error),
+            }
+            sleep(pause).await;
         }
     }
-}
 
-fn is_permanent(error: &Error) -> bool {
-    matches!(error.kafka_code(), Some(ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed))
+    fn publish(&self, names: &Topics, interest: Interest) {
+        names.iter().for_each(|name| self.shared.metadata_cache.track(name, interest));
+        self.topics.send_if_modified(|current| std::mem::replace(current, names.clone()) != *names);
+    }
 }

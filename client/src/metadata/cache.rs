@@ -84,9 +84,13 @@ impl MetadataCache {
         self.known.borrow().view.clone()
     }
 
-    /// The error of the last refresh, if the brokers rejected this client.
-    pub(crate) fn authentication_failure(&self) -> Option<Error> {
-        self.known.borrow().error.clone().filter(|error| matches!(error, Error::Authentication { .. }))
+    /// The error of the last refresh, if the brokers rejected this client or no refresh will follow.
+    pub(crate) fn lasting_failure(&self) -> Option<Error> {
+        self.known
+            .borrow()
+            .error
+            .clone()
+            .filter(|error| matches!(error, Error::Authentication { .. } | Error::Closed))
     }
 
     /// Subscribes to metadata updates and failed refreshes.
@@ -143,15 +147,16 @@ impl MetadataCache {
         });
     }
 
-    /// Refreshes the metadata until `found` succeeds, fails permanently or times out.
+    /// Refreshes the metadata until `found` succeeds, fails permanently, or `within` has passed since `begun`.
     pub(crate) async fn find<T>(
         &self,
         what: impl Fn() -> String,
+        begun: Instant,
         within: Duration,
         mut found: impl FnMut(&ClusterView) -> Result<T, Option<Error>>,
     ) -> Result<T, Error> {
         let mut known = self.subscribe();
-        let deadline = Instant::now() + within;
+        let deadline = begun + within;
         let tries = known.borrow().tries;
         let mut last: Option<Error>;
         loop {
@@ -163,6 +168,9 @@ impl MetadataCache {
                         return Err(why);
                     }
                     Err(why) => last = known.error.clone().or(why),
+                }
+                if let Some(Error::Closed) = last {
+                    return Err(Error::Closed);
                 }
                 if let (Some(error @ Error::Authentication { .. }), true) = (&last, known.tries > tries) {
                     return Err(error.clone());
@@ -180,10 +188,10 @@ impl MetadataCache {
     }
 
     /// Runs the refresh loop until the client is closed.
-    pub(crate) async fn run(self: Arc<MetadataCache>, stop: CancellationToken) {
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = self.refresh_loop() => {}
+    pub(crate) fn run(self: Arc<MetadataCache>, stop: CancellationToken) -> impl Future<Output = ()> {
+        let refreshing = Refreshing(self);
+        async move {
+            stop.run_until_cancelled(refreshing.0.refresh_loop()).await;
         }
     }
 
@@ -363,6 +371,15 @@ impl MetadataCache {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((broker.address.clone(), reason)),
             }
+
+            // An attempt that was only slow has gone on meanwhile.
+            let has_connected = |slow: &&Broker| is_new(&slow.address) && self.pool.has_broker(slow.id);
+            if let Some(slow) = view.brokers.values().find(has_connected)
+                && let Ok(connection) =
+                    with_attempt_timeout(self.pool.broker(slow.id, &slow.address, Lane::Control)).await
+            {
+                return Ok(connection);
+            }
         }
         let (connected, others): (Vec<&Address>, Vec<&Address>) =
             self.config.bootstrap_servers.iter().partition(|address| self.pool.has_bootstrap(address));
@@ -378,8 +395,24 @@ impl MetadataCache {
                 Ok(connection) => return Ok(connection),
                 Err(reason) => attempts.push((address.clone(), reason)),
             }
+
+            let has_connected = |slow: &&Address| is_new(slow) && self.pool.has_bootstrap(slow);
+            if let Some(slow) = self.config.bootstrap_servers.iter().find(has_connected)
+                && let Ok(connection) = with_attempt_timeout(self.pool.bootstrap(slow)).await
+            {
+                return Ok(connection);
+            }
         }
         Err(no_connection(attempts))
+    }
+}
+
+/// Fails all later lookups when the refresh task ends, as it does when its runtime shuts down.
+struct Refreshing(Arc<MetadataCache>);
+
+impl Drop for Refreshing {
+    fn drop(&mut self) {
+        self.0.known.send_modify(|known| known.error = Some(Error::Closed));
     }
 }
 
@@ -393,7 +426,7 @@ fn is_final(why: &Error, is_fresh: bool) -> bool {
     }
 }
 
-/// Applies the per-broker timeout. The error is `None` if it expires.
+/// Applies the per-broker timeout. The error is `None` if it expires, and the pool then goes on connecting.
 async fn with_attempt_timeout(
     connecting: impl Future<Output = Result<Arc<Connection>, Error>>,
 ) -> Result<Arc<Connection>, Option<Error>> {

@@ -22,10 +22,12 @@ use tokio::time::Instant;
 use super::batch::{Batch, Order};
 use super::delivery::{BatchResult, Delivery, Outcome};
 use super::failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
+use super::meters::Meters;
 use super::partitioner::{Backlog, Sticky};
 use super::rules::Rules;
 use crate::error::Error;
 use crate::metadata::{ClusterView, TopicView};
+use crate::metrics::Metrics;
 use crate::record::Record;
 
 /// A leader recognizes the retry of only this many of a producer's latest batches.
@@ -93,6 +95,8 @@ pub(super) struct InFlight {
     pub(super) order: Order,
     /// The number of records.
     pub(super) count: u32,
+    /// Bytes of `buffer.memory` that it holds.
+    reserved: usize,
     pub(super) created: Instant,
     pub(super) outcome: Arc<Outcome>,
 }
@@ -180,6 +184,7 @@ pub(crate) struct Accumulator {
     pub(super) unresolved: BTreeSet<Order>,
     /// The record counts since the producer was started.
     pub(super) report: CloseReport,
+    pub(super) meters: Meters,
     /// The first failed delivery, which rules out the commit of a transaction.
     pub(super) first_failure: Option<ProduceError>,
     /// The effective `min.insync.replicas` by topic, which only errors report.
@@ -200,6 +205,7 @@ impl Accumulator {
             in_flight: BTreeMap::new(),
             unresolved: BTreeSet::new(),
             report: CloseReport::default(),
+            meters: Meters::default(),
             first_failure: None,
             min_isr: BTreeMap::new(),
         }
@@ -293,6 +299,14 @@ impl Accumulator {
     /// Returns the delivery counts.
     pub(crate) fn report(&self) -> CloseReport {
         self.report
+    }
+
+    pub(crate) fn metrics(&mut self, now: Instant) -> Metrics {
+        let queued = self
+            .queues
+            .iter()
+            .map(|(key, queue)| ((key.partition, key.topic.clone()), queue.reserved_bytes()));
+        self.meters.snapshot(&queued.collect(), now)
     }
 
     /// Stores a topic's effective min ISR for error messages.
@@ -498,6 +512,7 @@ impl Accumulator {
         if is_first_result {
             let counter = if is_closing { &mut self.report.given_up } else { &mut self.report.failed };
             *counter += u64::from(*count);
+            self.meters.of(topic, *partition).errors += u64::from(*count);
         }
         self.unresolved.remove(order);
     }
@@ -596,6 +611,7 @@ impl Queue {
         self.in_flight.push(InFlight {
             order: batch.order,
             count: batch.count(),
+            reserved: batch.reserved,
             created: batch.created,
             outcome: batch.outcome.clone(),
         });
@@ -736,6 +752,11 @@ impl Queue {
         let in_flight = self.in_flight.iter().filter(|flight| !flight.outcome.is_settled());
         let in_flight_records: u64 = in_flight.map(|flight| u64::from(flight.count)).sum();
         queued_records + in_flight_records
+    }
+
+    fn reserved_bytes(&self) -> u64 {
+        let queued = self.to_retry.iter().chain(&self.full).chain(&self.open).map(|batch| batch.reserved);
+        queued.chain(self.in_flight.iter().map(|flight| flight.reserved)).sum::<usize>() as u64
     }
 
     /// Whether one more batch would push one that is still in flight out of the five that the leader

@@ -151,10 +151,12 @@ impl Batch {
         }
         let bytes = self.encode(compression).ok()?;
 
-        // The halves keep the creation time, and with it the delivery deadline.
+        // The halves keep the attempts and the creation time, and with it the delivery deadline.
         let half_from = |index: u32| {
             let order = Order { first_record: self.order.first_record + index, ..self.order };
-            Batch::new(self.topic.clone(), self.partition, order, self.created, 0)
+            let half = Batch::new(self.topic.clone(), self.partition, order, self.created, 0);
+            half.outcome.set_history(self.outcome.history());
+            half
         };
         let mut first = half_from(0);
         let mut second = half_from(middle);

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::accumulator::{Accumulator, Identity, QueueKey};
 use super::batch::Batch;
 use super::delivery::BatchResult;
-use super::failure::{Attempt, AttemptOutcome, GaveUp};
+use super::failure::{Attempt, AttemptOutcome, GaveUp, Persisted};
 use crate::config::Acks;
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
 use crate::metadata::ClusterView;
@@ -154,6 +154,9 @@ impl Accumulator {
             return;
         }
 
+        if !matches!(decision, RetryDecision::GiveUp(_)) {
+            self.meters.of(&batch.topic, batch.partition).retries += 1;
+        }
         match decision {
             RetryDecision::RetryAfterBackoff => self.reenqueue(batch, Some(now + backoff)),
             RetryDecision::RetryWithoutBackoff => self.reenqueue(batch, None),
@@ -202,6 +205,9 @@ impl Accumulator {
         let is_first_result = batch.outcome.complete(result);
         if is_first_result {
             self.report.delivered += u64::from(batch.count());
+            let counters = self.meters.of(&batch.topic, batch.partition);
+            counters.records += u64::from(batch.count());
+            counters.bytes += batch.size() as u64;
         }
         self.unresolved.remove(&batch.order);
 
@@ -222,7 +228,12 @@ impl Accumulator {
                 if matches!(error.code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
                     && batch.count() > 1 =>
             {
-                return RetryDecision::Split;
+                // A leader checks the size before it looks for a duplicate. If the limit was lowered after an
+                // attempt that stored the batch, it would not recognize the halves, and store them again.
+                return match batch.outcome.history().persisted() {
+                    Persisted::No => RetryDecision::Split,
+                    Persisted::Maybe => RetryDecision::GiveUp(GaveUp::Refused),
+                };
             }
             AttemptOutcome::NotSent(error) if error.is_retriable() && self.rules.retries > 0 => {
                 batch.attempts -= 1;
@@ -239,19 +250,19 @@ impl Accumulator {
             return RetryDecision::GiveUp(GaveUp::Retries);
         }
         if batch.attempts > self.rules.retries {
-            let why = if self.rules.retries == 0 { GaveUp::Refused } else { GaveUp::Retries };
-            return RetryDecision::GiveUp(why);
+            let is_refusal = match outcome {
+                AttemptOutcome::Refused { error, .. } => {
+                    self.rules.retries == 0 || !(is_retriable(error.code) || is_sequence_error(error.code))
+                }
+                AttemptOutcome::NoAnswer(error) | AttemptOutcome::NotSent(error) => error.is_permanent(),
+                AttemptOutcome::NoLeader => false,
+            };
+            return RetryDecision::GiveUp(if is_refusal { GaveUp::Refused } else { GaveUp::Retries });
         }
 
         let AttemptOutcome::Refused { error, .. } = outcome else { return RetryDecision::RetryAfterBackoff };
         match error.code {
-            ErrorCode::OutOfOrderSequenceNumber
-            | ErrorCode::InvalidProducerEpoch
-            | ErrorCode::UnknownProducerId
-                if batch.stamp.is_some() =>
-            {
-                self.handle_sequence_gap(batch)
-            }
+            code if is_sequence_error(code) && batch.stamp.is_some() => self.handle_sequence_gap(batch),
             code if is_retriable(code) => RetryDecision::RetryAfterBackoff,
             _ => RetryDecision::GiveUp(GaveUp::Refused),
         }
@@ -318,6 +329,13 @@ impl Accumulator {
         // This redirects each record's delivery to the half that holds the record.
         batch.outcome.complete(BatchResult::Split { at: batch.count() / 2, halves: outcomes });
     }
+}
+
+fn is_sequence_error(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::OutOfOrderSequenceNumber | ErrorCode::InvalidProducerEpoch | ErrorCode::UnknownProducerId
+    )
 }
 
 /// Whether a leader can return this code after appending the batch.

@@ -113,6 +113,11 @@ impl Outcome {
         self.state().history.add(attempt);
     }
 
+    /// Takes over the attempts of the batch from which this one was split.
+    pub(crate) fn set_history(&self, history: History) {
+        self.state().history = history;
+    }
+
     /// The attempts so far.
     pub(crate) fn history(&self) -> History {
         self.state().history.clone()

@@ -1,22 +1,39 @@
-//! Caches the effective `min.insync.replicas` of topics, which determines what `acks=all` guarantees.
+//! Keeps the effective `min.insync.replicas` of topics, which determines what `acks=all` guarantees.
+//!
+//! Each topic has one lookup task. With `require.min.insync.replicas`, it renews the value after half of
+//! `metadata.max.age.ms`, so that writes rarely wait. Without the key, the value serves only a warning and error
+//! messages, and the task ends after one answer.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use minikafka_model::PartitionIndex;
-use tokio::time::Instant;
+use minikafka_model::{BrokerId, ErrorCode, TopicId};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::admin::{min_isr_of_response, min_isr_request};
+use crate::backoff::Backoff;
+use crate::connection::OwnLane;
 use crate::error::Error;
+use crate::metadata::TopicView;
 use crate::shared::Shared;
+
+/// The longest wait between failed lookups that no write waits for.
+const MAX_IDLE_BACKOFF: Duration = Duration::from_secs(300);
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
+/// While ZooKeeper is down, each request for a topic's settings holds one of the broker's few threads. So a
+/// producer has one such request at a time, and waits this long before it tries another.
+const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The durability settings of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Durability {
     /// `min.insync.replicas` as configured.
     pub(crate) configured: u16,
-    /// The number of replicas of the first partition.
+    /// The fewest replicas that a partition has.
     pub(crate) replicas: u16,
+    topic_id: Option<TopicId>,
 }
 
 impl Durability {
@@ -26,66 +43,128 @@ impl Durability {
     }
 }
 
-#[derive(Debug)]
-struct Entry {
-    durability: Durability,
-    /// When the settings were fetched, or a refresh was last claimed.
-    refreshed_at: Instant,
+/// The last results of a topic's lookups, each with the time at which it was requested.
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    value: Option<(Durability, Instant)>,
+    pub(super) failure: Option<(Error, Instant)>,
 }
 
-/// The cached settings by topic.
+impl Lookups {
+    /// The value, if it was at most `max_age` old at `moment` and the topic has not been recreated.
+    pub(super) fn value_at(
+        &self,
+        moment: Instant,
+        max_age: Duration,
+        topic: &TopicView,
+    ) -> Option<Durability> {
+        let (durability, requested) = self.value?;
+        (requested + max_age >= moment && durability.topic_id == topic.id).then_some(durability)
+    }
+}
+
 #[derive(Debug, Default)]
-pub(crate) struct DurabilityCache {
-    known: Mutex<BTreeMap<String, Entry>>,
-    /// Topics whose settings a background task is fetching or has fetched.
-    claimed: Mutex<BTreeSet<String>>,
+pub(super) struct TopicEntry {
+    pub(super) lookups: watch::Sender<Lookups>,
+    /// Signals that a write needs a newer value.
+    pub(super) wanted: Notify,
+}
+
+pub(super) struct DurabilityCache {
+    shared: Arc<Shared>,
+    topics: Mutex<BTreeMap<String, Arc<TopicEntry>>>,
+    /// Locked during a request to a broker with ZooKeeper.
+    zookeeper_lane: tokio::sync::Mutex<Arc<OwnLane>>,
 }
 
 impl DurabilityCache {
-    /// Returns the cached settings.
-    pub(crate) fn get(&self, topic: &str) -> Option<Durability> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(topic).map(|entry| entry.durability)
+    pub(super) fn new(shared: Arc<Shared>) -> DurabilityCache {
+        DurabilityCache { zookeeper_lane: shared.pool.own_lane().into(), shared, topics: Mutex::default() }
     }
 
-    /// Whether the entry is missing or older than `max_age`. The caller must then refresh it; other callers
-    /// see an existing entry as fresh for another `max_age`.
-    pub(crate) fn claim_refresh(&self, topic: &str, max_age: Duration) -> bool {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(entry) = known.get_mut(topic) else { return true };
-
-        let is_stale = entry.refreshed_at.elapsed() >= max_age;
-        if is_stale {
-            entry.refreshed_at = Instant::now();
+    /// Returns a topic's entry, and whether it is new. A new one needs a task that calls [`Self::maintain`].
+    pub(super) fn entry(&self, topic: &str) -> (Arc<TopicEntry>, bool) {
+        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        match topics.get(topic) {
+            Some(entry) => (entry.clone(), false),
+            None => (topics.entry(topic.to_owned()).or_default().clone(), true),
         }
-        is_stale
     }
 
-    /// Returns `true` for the first caller only, which must then fetch the topic's settings.
-    pub(crate) fn claim_check(&self, topic: &str) -> bool {
-        let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
-        // Looking first avoids copying the name for every batch.
-        if claimed.contains(topic) {
-            return false;
+    /// Looks a topic's settings up for as long as they are needed, and passes each value to `on_value`.
+    pub(super) async fn maintain(&self, topic: &str, entry: &TopicEntry, on_value: impl Fn(Durability)) {
+        let config = &self.shared.config;
+        let is_required = config.require_min_insync_replicas.is_some();
+        let mut failures = 0;
+        loop {
+            let requested = Instant::now();
+            let connected = self.shared.metadata_cache.any().await;
+            let uses_zookeeper =
+                connected.as_ref().is_ok_and(|connection| connection.offered().uses_zookeeper());
+            if uses_zookeeper && !is_required {
+                return;
+            }
+            let result = match connected {
+                Ok(_) => self.look_up(topic, uses_zookeeper).await,
+                Err(error) => Err(error),
+            };
+
+            // Created before the result is published: a write that is not content with it signals again.
+            let wanted = entry.wanted.notified();
+            let is_settled = result.as_ref().err().is_none_or(Error::is_permanent);
+            let idle_time = match result {
+                Ok(durability) => {
+                    failures = 0;
+                    on_value(durability);
+                    entry
+                        .lookups
+                        .send_replace(Lookups { value: Some((durability, requested)), failure: None });
+                    (config.metadata_max_age / 2).max(MIN_RENEWAL_INTERVAL)
+                }
+                Err(error) => {
+                    tracing::debug!("min.insync.replicas of {topic} is not known: {error}");
+                    entry.lookups.send_modify(|lookups| lookups.failure = Some((error, requested)));
+                    sleep(Backoff::new(config.retry_backoff, config.retry_backoff_max).pause(failures)).await;
+                    failures = failures.saturating_add(1);
+                    let first = if is_settled { MAX_IDLE_BACKOFF } else { config.retry_backoff_max };
+                    Backoff::new(first, MAX_IDLE_BACKOFF).pause(failures - 1)
+                }
+            };
+
+            if is_settled && !is_required {
+                return;
+            }
+            let _ = timeout(if uses_zookeeper { Duration::MAX } else { idle_time }, wanted).await;
         }
-        claimed.insert(topic.to_owned())
     }
 
-    /// Releases the claim after a failed check, so that it is retried.
-    pub(crate) fn release_check(&self, topic: &str) {
-        self.claimed.lock().unwrap_or_else(PoisonError::into_inner).remove(topic);
-    }
+    async fn look_up(&self, topic: &str, uses_zookeeper: bool) -> Result<Durability, Error> {
+        let view = self.shared.metadata_cache.view();
+        let Some(metadata) = view.topic(topic) else {
+            return Err(Error::local(
+                format!("topic {topic}"),
+                ErrorCode::UnknownTopicOrPartition,
+                "it has no metadata",
+            ));
+        };
 
-    /// Fetches and caches the settings. The topic must be in the metadata.
-    pub(crate) async fn fetch(&self, shared: &Shared, topic: &str) -> Result<Durability, Error> {
-        let configured = crate::admin::min_insync_replicas(shared, topic).await?;
-        let view = shared.metadata_cache.view();
-        let replicas = view.partition(topic, PartitionIndex::ZERO).map_or(1, |known| known.replicas.len());
-        let durability = Durability { configured, replicas: u16::try_from(replicas).unwrap_or(u16::MAX) };
+        let request = min_isr_request(topic);
+        let (connection, response) = if uses_zookeeper {
+            let lane = self.zookeeper_lane.lock().await;
+            let broker = fastrand::choice(view.brokers.keys()).copied().unwrap_or(BrokerId(-1));
+            let connection = self.shared.broker(broker, lane.lane()).await?;
+            let response = connection.call(&request, ZOOKEEPER_TIMEOUT).await?;
+            (connection, response)
+        } else {
+            self.shared.metadata_cache.first_response(&request).await?
+        };
 
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.insert(topic.to_owned(), Entry { durability, refreshed_at: Instant::now() });
-        Ok(durability)
+        let replicas = metadata.partitions.values().map(|partition| partition.replicas.len()).min();
+        Ok(Durability {
+            configured: min_isr_of_response(&connection, topic, response)?,
+            replicas: u16::try_from(replicas.unwrap_or(1)).unwrap_or(u16::MAX),
+            topic_id: metadata.id,
+        })
     }
 }
 
@@ -95,7 +174,7 @@ mod tests {
 
     #[test]
     fn min_isr_is_capped_at_the_replication_factor() {
-        assert_eq!(Durability { configured: 2, replicas: 1 }.effective(), 1);
-        assert_eq!(Durability { configured: 2, replicas: 3 }.effective(), 2);
+        assert_eq!(Durability { configured: 2, replicas: 1, topic_id: None }.effective(), 1);
+        assert_eq!(Durability { configured: 2, replicas: 3, topic_id: None }.effective(), 2);
     }
 }

@@ -8,9 +8,13 @@ mod batch;
 mod completion;
 mod delivery;
 mod durability;
+mod enqueue_error;
 mod failure;
+mod meters;
+mod min_isr;
 mod partitioner;
 mod rules;
+mod send_error;
 mod sender;
 mod session;
 mod state;
@@ -18,136 +22,36 @@ mod worker;
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verdict_tests;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use minikafka_model::{PartitionIndex, WallMs};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use accumulator::CloseReport;
 pub use delivery::{Delivery, Stored};
+pub use enqueue_error::EnqueueError;
 pub use failure::{Attempt, AttemptOutcome, GaveUp, PartitionState, Persisted, ProduceError};
 pub use partitioner::{murmur2, partition_of_key};
+pub use send_error::{SendError, SendFailure};
 
 use crate::config::Acks;
-use crate::error::Error;
-use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION, TopicView};
+use crate::deadline::{call_started, one_call};
+use crate::metadata::{Interest, METADATA_PROPAGATION, TopicView};
+use crate::metrics::Metrics;
 pub use crate::record::Record;
 use crate::shared::{Shared, known_topic};
 use accumulator::Accumulator;
-use durability::{Durability, DurabilityCache};
+use durability::DurabilityCache;
 use rules::Rules;
 use sender::Sender;
 use state::ProducerState;
-
-/// Why a record could not be queued. Nothing was sent.
-#[derive(Debug, Clone, thiserror::Error)]
-#[non_exhaustive]
-pub enum EnqueueError {
-    /// Larger than `max.request.size` or `buffer.memory`.
-    #[error("the record takes up to {size} bytes, more than {key}={limit}")]
-    TooLarge {
-        /// An upper bound on the record's size in bytes.
-        size: usize,
-        /// The config key whose limit was exceeded.
-        key: &'static str,
-        /// The limit in bytes.
-        limit: usize,
-    },
-    /// `buffer.memory` was full for `max.block.ms` (or is full now, for [`Producer::try_send`]).
-    #[error("buffer.memory ({limit} bytes) is full of records that are not delivered yet{}", waited(*after))]
-    BufferFull {
-        /// `buffer.memory`.
-        limit: usize,
-        /// How long the call waited.
-        after: Duration,
-    },
-    /// The topic's metadata was not available within `max.block.ms`.
-    #[error("{error}")]
-    Metadata {
-        /// The topic.
-        topic: String,
-        /// The cause of the failure.
-        error: Error,
-    },
-    /// [`Producer::try_send`] has no metadata for the topic. Use [`Producer::send`] for the first record.
-    #[error("no metadata for topic {topic} yet")]
-    NotKnownYet {
-        /// The topic.
-        topic: String,
-    },
-    /// The topic has no such partition.
-    #[error("topic {topic} has no partition {partition}, only 0 to {}", count - 1)]
-    NoSuchPartition {
-        /// The topic.
-        topic: String,
-        /// The requested partition.
-        partition: PartitionIndex,
-        /// The number of partitions in the topic.
-        count: usize,
-    },
-    /// The topic's effective min ISR is below `require.min.insync.replicas`.
-    #[error(
-        "topic {topic} promises {effective} in-sync replica(s) for acks=all \
-         (min.insync.replicas={configured}, {replicas} replica(s)), but \
-         require.min.insync.replicas={required}"
-    )]
-    PromiseTooWeak {
-        /// The topic.
-        topic: String,
-        /// The minimum number of replicas that have an acknowledged record.
-        effective: u16,
-        /// Its `min.insync.replicas`.
-        configured: u16,
-        /// The replication factor.
-        replicas: u16,
-        /// The value of `require.min.insync.replicas`.
-        required: u16,
-    },
-    /// The producer was closed.
-    #[error("the producer is closed")]
-    Closed,
-    /// A plain producer would write outside of any transaction.
-    #[error("transactional.id is set, but this producer does not use transactions")]
-    NotTransactional,
-    /// The custom partitioner panicked, or chose a partition that does not exist.
-    #[error("topic {topic}: the custom partitioner {problem}")]
-    #[non_exhaustive]
-    Partitioner {
-        /// The topic.
-        topic: String,
-        /// What the partitioner did.
-        problem: String,
-    },
-}
-
-/// The end of the `BufferFull` message, which is empty if the call did not wait.
-fn waited(after: Duration) -> String {
-    if after.is_zero() { String::new() } else { format!(", for {} ms", after.as_millis()) }
-}
-
-impl EnqueueError {
-    /// Whether sending the record again may succeed.
-    pub fn is_retriable(&self) -> bool {
-        match self {
-            EnqueueError::BufferFull { .. } | EnqueueError::NotKnownYet { .. } => true,
-            EnqueueError::Metadata { error, .. } => error.is_retriable(),
-            _ => false,
-        }
-    }
-
-    /// Returns the broker's error code, if any.
-    pub fn kafka_code(&self) -> Option<minikafka_model::ErrorCode> {
-        match self {
-            EnqueueError::Metadata { error, .. } => error.kafka_code(),
-            _ => None,
-        }
-    }
-}
 
 /// Writes records to topics. Clones share the same buffer and connections.
 ///
@@ -178,7 +82,9 @@ impl Producer {
             wake: Notify::new(),
             resolved: Notify::new(),
             memory_waiters: AtomicUsize::new(0),
-            durability_cache: DurabilityCache::default(),
+            durability_cache: DurabilityCache::new(shared.clone()),
+            runtime: tokio::runtime::Handle::current(),
+            stopped: CancellationToken::new(),
             closing: AtomicBool::new(false),
             shared,
         });
@@ -188,45 +94,72 @@ impl Producer {
         Producer { core, _stop: Arc::new(stop.drop_guard()) }
     }
 
-    /// Buffers a record and returns a future for its delivery. Waits up to `max.block.ms` for topic metadata
-    /// and for space in `buffer.memory`.
+    /// Buffers a record and returns a future for its delivery. Waits up to `max.block.ms` in all, for topic
+    /// metadata and for space in `buffer.memory`.
     ///
     /// # Errors
     /// The record cannot be queued; see [`EnqueueError`]. Nothing was sent.
     pub async fn send(&self, record: Record) -> Result<Delivery, EnqueueError> {
+        self.enqueue(&record).await
+    }
+
+    /// Sends a record and waits until it is delivered. If that fails, the error returns the record.
+    ///
+    /// Concurrent calls share batches, as those of a web server's handlers do. Once the record is buffered,
+    /// cancelling the call does not cancel the write.
+    ///
+    /// # Errors
+    /// The record cannot be queued within `max.block.ms`, or then not delivered within `delivery.timeout.ms`.
+    pub async fn send_and_wait(&self, record: Record) -> Result<Stored, SendError> {
+        let result = async { Ok(self.enqueue(&record).await?.await?) }.await;
+        result.map_err(|cause| SendError { record: Box::new(record), cause })
+    }
+
+    async fn enqueue(&self, record: &Record) -> Result<Delivery, EnqueueError> {
         // Yield periodically. Otherwise a send loop on a single-threaded runtime starves the sender until the
         // buffer is full.
         tokio::task::coop::consume_budget().await;
-        let size = self.validate(&record)?;
+        match self.try_send(record) {
+            // Time or newer metadata may cure these.
+            Err(
+                EnqueueError::NotKnownYet { .. }
+                | EnqueueError::NoSuchPartition { .. }
+                | EnqueueError::BufferFull { .. }
+                | EnqueueError::Metadata { .. }
+                | EnqueueError::PromiseTooWeak { .. },
+            ) => {}
+            result => return result,
+        }
 
-        // The view is a snapshot, so it is taken again after each wait. The first wait sets the deadline.
-        let mut view = self.core.shared.metadata_cache.view();
-        let mut deadline = None;
-        if self.writable_topic(&view, &record.topic).is_none() {
-            deadline = Some(Instant::now() + self.core.shared.config.max_block);
+        let waiting = one_call(self.wait_and_enqueue(record));
+        self.core.stopped.run_until_cancelled(waiting).await.unwrap_or(Err(EnqueueError::Closed))
+    }
+
+    async fn wait_and_enqueue(&self, record: &Record) -> Result<Delivery, EnqueueError> {
+        let Shared { config, metadata_cache, .. } = &*self.core.shared;
+        let deadline = call_started() + config.max_block;
+        let size = self.validate(record)?;
+
+        if metadata_cache.view().topic(&record.topic).is_none() {
             self.await_metadata(&record.topic).await?;
-            view = self.core.shared.metadata_cache.view();
         }
         if let Some(partition) = record.partition
-            && view.partition(&record.topic, partition).is_none()
+            && metadata_cache.view().partition(&record.topic, partition).is_none()
         {
-            let deadline =
-                *deadline.get_or_insert_with(|| Instant::now() + self.core.shared.config.max_block);
             self.await_partition(&record.topic, partition, deadline).await;
-            view = self.core.shared.metadata_cache.view();
         }
-        self.check_durability(&record.topic)?;
+        let memory = match self.try_reserve(size) {
+            Some(memory) => memory,
+            None => self.reserve(size, deadline).await?,
+        };
 
-        if !self.try_reserve(size) {
-            self.reserve(size, deadline).await?;
-            view = self.core.shared.metadata_cache.view();
-        }
-
+        // The min ISR comes last, because it could expire during another wait.
+        let view = metadata_cache.view();
         let Some(topic) = view.topic(&record.topic) else {
-            self.core.release(size);
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
         };
-        self.append(topic, &record, size)
+        self.core.await_min_isr(topic, deadline).await?;
+        self.append(topic, record, memory)
     }
 
     /// As [`Producer::send`], without waiting.
@@ -237,21 +170,19 @@ impl Producer {
         let size = self.validate(record)?;
 
         let view = self.core.shared.metadata_cache.view();
-        let Some(topic) = self.writable_topic(&view, &record.topic) else {
-            // Fetch what is missing in the background, so that a later call can succeed.
+        let Some(topic) = view.topic(&record.topic) else {
+            // Fetch it in the background, so that a later call can succeed.
             self.core.shared.metadata_cache.track(&record.topic, Interest::Write);
-            if view.topic(&record.topic).is_some() {
-                self.fetch_durability_once(&record.topic);
-            }
+            self.core.shared.metadata_cache.refresh();
             return Err(EnqueueError::NotKnownYet { topic: record.topic.to_string() });
         };
-        self.check_durability(&record.topic)?;
+        self.core.check_min_isr(topic)?;
 
-        if !self.try_reserve(size) {
+        let Some(memory) = self.try_reserve(size) else {
             let limit = self.core.shared.config.buffer_memory;
             return Err(EnqueueError::BufferFull { limit, after: Duration::ZERO });
-        }
-        self.append(topic, record, size)
+        };
+        self.append(topic, record, memory)
     }
 
     /// Sends all buffered records, ignoring `linger.ms`, and waits until each is delivered or has failed.
@@ -277,16 +208,13 @@ impl Producer {
         // After a timeout, the remaining records are counted as given up.
         let _ = tokio::time::timeout(within, self.flush()).await;
 
-        let view = self.core.shared.metadata_cache.view();
-        let mut accumulator = self.core.accumulator();
-        accumulator.close(&view);
-        let report = accumulator.report();
-        drop(accumulator);
+        self.core.shut_down();
+        self.core.accumulator().report()
+    }
 
-        // Wake the clones that are waiting.
-        self.core.memory.close();
-        self.core.resolved.notify_waiters();
-        report
+    /// Returns a snapshot of the metrics of this producer and its clones.
+    pub fn metrics(&self) -> Metrics {
+        self.core.accumulator().metrics(Instant::now())
     }
 
     /// Returns the number of records that have neither been delivered nor failed.
@@ -316,83 +244,20 @@ impl Producer {
         Ok(size)
     }
 
-    /// Returns a topic's metadata if everything that a write needs is known.
-    fn writable_topic<'a>(&self, view: &'a ClusterView, topic: &str) -> Option<&'a TopicView> {
-        let metadata = view.topic(topic)?;
-        if self.must_fetch_min_isr(topic) { None } else { Some(metadata) }
-    }
-
-    /// Whether `require.min.insync.replicas` applies, and the topic's own setting is not known yet.
-    fn must_fetch_min_isr(&self, topic: &str) -> bool {
-        let config = &self.core.shared.config;
-        config.acks == Acks::All
-            && config.require_min_insync_replicas.is_some()
-            && self.core.durability_cache.get(topic).is_none()
-    }
-
-    /// Waits for a topic's metadata and, if required, its min ISR. Each may take up to `max.block.ms`.
+    /// Waits for a topic's metadata, for what the call has left of `max.block.ms`.
     async fn await_metadata(&self, topic: &str) -> Result<(), EnqueueError> {
-        let ProducerState { shared, durability_cache, .. } = &*self.core;
-        let max_block = shared.config.max_block;
-        let metadata_error = |error: Error| EnqueueError::Metadata { topic: topic.to_owned(), error };
+        let Shared { config, metadata_cache, .. } = &*self.core.shared;
+        metadata_cache.track(topic, Interest::Write);
 
-        shared.metadata_cache.track(topic, Interest::Write);
         let what = || format!("finding topic {topic}");
-        let found = shared.metadata_cache.find(what, max_block, |view| known_topic(view, topic).map(|_| ()));
-        found.await.map_err(metadata_error)?;
-
-        if self.must_fetch_min_isr(topic) {
-            let Ok(fetched) = tokio::time::timeout(max_block, durability_cache.fetch(shared, topic)).await
-            else {
-                let what = format!("fetching min.insync.replicas of topic {topic}");
-                return Err(metadata_error(Error::TimedOut { what, after: max_block, last: None }));
-            };
-            let durability = fetched.map_err(metadata_error)?;
-            self.core.accumulator().set_min_isr(topic, durability.effective());
-        }
-        Ok(())
+        let found = metadata_cache
+            .find(what, call_started(), config.max_block, |view| known_topic(view, topic).map(drop));
+        found.await.map_err(|error| EnqueueError::Metadata { topic: topic.to_owned(), error })
     }
 
-    /// Fetches a topic's min ISR in the background, unless an earlier call has done so.
-    fn fetch_durability_once(&self, topic: &str) {
-        if self.core.durability_cache.claim_check(topic) {
-            tokio::spawn(refresh_durability(self.core.clone(), topic.to_owned()));
-        }
-    }
-
-    /// Refuses a topic whose effective min ISR is below `require.min.insync.replicas`. It decides by the
-    /// cached value, and refreshes a stale one in the background.
-    fn check_durability(&self, topic: &str) -> Result<(), EnqueueError> {
-        let config = &self.core.shared.config;
-        let Some(required) = config.require_min_insync_replicas else { return Ok(()) };
-        let Some(durability) = self.core.durability_cache.get(topic) else {
-            return Err(EnqueueError::NotKnownYet { topic: topic.to_owned() });
-        };
-        if self.core.durability_cache.claim_refresh(topic, config.metadata_max_age) {
-            tokio::spawn(refresh_durability(self.core.clone(), topic.to_owned()));
-        }
-
-        let Durability { configured, replicas } = durability;
-        let effective = durability.effective();
-        if effective >= required {
-            return Ok(());
-        }
-        Err(EnqueueError::PromiseTooWeak {
-            topic: topic.to_owned(),
-            effective,
-            configured,
-            replicas,
-            required,
-        })
-    }
-
-    /// Reserves buffer memory without waiting. Returns whether it succeeded.
-    fn try_reserve(&self, size: usize) -> bool {
-        let permits = u32::try_from(size).unwrap_or(u32::MAX);
-        let Ok(permit) = self.core.memory.try_acquire_many(permits) else { return false };
-        // The sender adds the permits back when the record's batch completes.
-        permit.forget();
-        true
+    /// Reserves buffer memory without waiting.
+    fn try_reserve(&self, size: usize) -> Option<SemaphorePermit<'_>> {
+        self.core.memory.try_acquire_many(u32::try_from(size).unwrap_or(u32::MAX)).ok()
     }
 
     /// Refreshes the metadata until a partition appears or it is clear that it was not just added.
@@ -413,10 +278,9 @@ impl Producer {
         let _ = tokio::time::timeout_at(deadline, settled).await;
     }
 
-    /// Waits for buffer memory, until `deadline` or for `max.block.ms` from now.
-    async fn reserve(&self, size: usize, deadline: Option<Instant>) -> Result<(), EnqueueError> {
+    /// Waits for buffer memory, until `deadline`.
+    async fn reserve(&self, size: usize, deadline: Instant) -> Result<SemaphorePermit<'_>, EnqueueError> {
         let ProducerState { memory, memory_waiters, wake, shared, .. } = &*self.core;
-        let deadline = deadline.unwrap_or_else(|| Instant::now() + shared.config.max_block);
         let permits = u32::try_from(size).unwrap_or(u32::MAX);
 
         // While a caller waits, the sender ignores `linger.ms`, which frees memory sooner.
@@ -424,10 +288,7 @@ impl Producer {
         wake.notify_one();
 
         match tokio::time::timeout_at(deadline, memory.acquire_many(permits)).await {
-            Ok(Ok(permit)) => {
-                permit.forget();
-                Ok(())
-            }
+            Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_closed)) => Err(EnqueueError::Closed),
             Err(_elapsed) => Err(EnqueueError::BufferFull {
                 limit: shared.config.buffer_memory,
@@ -436,13 +297,25 @@ impl Producer {
         }
     }
 
-    /// Chooses the partition and adds the record to its batch. The caller has reserved `size` bytes of
-    /// buffer memory, which are released on an error.
-    fn append(&self, topic: &TopicView, record: &Record, size: usize) -> Result<Delivery, EnqueueError> {
-        let partition = self.fixed_partition(record, topic).inspect_err(|_| self.core.release(size))?;
+    /// Chooses the partition and adds the record to its batch.
+    fn append(
+        &self,
+        topic: &TopicView,
+        record: &Record,
+        memory: SemaphorePermit<'_>,
+    ) -> Result<Delivery, EnqueueError> {
+        let partition = self.fixed_partition(record, topic)?;
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
 
         let mut accumulator = self.core.accumulator();
+        // Checked under the lock, because nothing would complete a record that is appended after the shutdown.
+        if self.core.closing.load(Ordering::Acquire) {
+            return Err(EnqueueError::Closed);
+        }
+        // The sender adds the permits back when the record's batch completes.
+        let size = memory.num_permits();
+        memory.forget();
+
         let partition = partition.unwrap_or_else(|| accumulator.sticky_partition(record, topic, size));
         let (delivery, wake_sender) = accumulator.append(record, partition, timestamp, size, Instant::now);
         drop(accumulator);
@@ -451,7 +324,7 @@ impl Producer {
             self.core.wake.notify_one();
             // Errors and a warning report the min ISR. Checking here takes a lock per batch, not per record.
             if self.core.rules.acks == Acks::All {
-                self.fetch_durability_once(&record.topic);
+                self.core.track_min_isr(&record.topic);
             }
         }
         Ok(delivery)
@@ -502,37 +375,6 @@ impl<'a> MemoryWaiter<'a> {
 impl Drop for MemoryWaiter<'_> {
     fn drop(&mut self) {
         self.waiters.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Fetches a topic's min ISR, and warns if acks=all guarantees no more than acks=1.
-async fn refresh_durability(core: Arc<ProducerState>, topic: String) {
-    // While ZooKeeper is down, each such request holds one of the broker's few threads. A warning is not worth that.
-    let has_own_minimum = core.shared.config.require_min_insync_replicas.is_some();
-    if !has_own_minimum
-        && core.shared.metadata_cache.any().await.is_ok_and(|it| it.offered().uses_zookeeper())
-    {
-        return;
-    }
-
-    match core.durability_cache.fetch(&core.shared, &topic).await {
-        Ok(durability) => {
-            core.accumulator().set_min_isr(&topic, durability.effective());
-
-            let followers_are_optional = durability.effective() == 1 && durability.replicas > 1;
-            if followers_are_optional && !has_own_minimum {
-                tracing::warn!(
-                    "topic {topic} has min.insync.replicas=1: acks=all may succeed with the leader as the \
-                     only copy"
-                );
-            }
-        }
-        Err(error) => {
-            tracing::debug!("min.insync.replicas of {topic} is not known: {error}");
-            // Keep the claim during the backoff, or the very next batch would repeat the request.
-            tokio::time::sleep(core.shared.config.retry_backoff_max).await;
-            core.durability_cache.release_check(&topic);
-        }
     }
 }
 

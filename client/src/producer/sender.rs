@@ -7,9 +7,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, ErrorCode, ProducerEpoch, ProducerId};
+use minikafka_model::{BrokerId, ProducerEpoch, ProducerId};
 use minikafka_wire::init_producer_id::InitProducerIdRequest;
 use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -148,8 +149,11 @@ impl Sender {
             jobs_tx
         });
 
-        if worker.try_send(job).is_err() {
-            unreachable!("the worker is running and has capacity for every in-flight request");
+        match worker.try_send(job) {
+            Ok(()) => {}
+            // The runtime is shutting down, and has dropped the worker first.
+            Err(TrySendError::Closed(_)) => self.core.shut_down(),
+            Err(TrySendError::Full(_)) => unreachable!("the worker has capacity for every request in flight"),
         }
     }
 
@@ -187,10 +191,7 @@ impl Sender {
         if let Err(error) = &result {
             tracing::debug!("no producer id yet: {error}");
             // A producer that lacks permission, say, should not wait silently for its delivery timeout.
-            // UNKNOWN_SERVER_ERROR, which also stands for unknown codes, may not recur on a retry.
-            let is_permanent =
-                !error.is_retriable() && error.kafka_code() != Some(ErrorCode::UnknownServerError);
-            if is_permanent {
+            if error.is_permanent() {
                 let view = self.core.shared.metadata_cache.view();
                 let released = self.core.accumulator().fail_queued(error, &view);
                 self.core.release(released);
@@ -200,6 +201,13 @@ impl Sender {
 
         // An error is kept too, to explain the batches that time out while there is no id.
         self.core.accumulator().identify(result);
+    }
+}
+
+impl Drop for Sender {
+    /// If the task is dropped with its runtime, nothing else would complete the deliveries.
+    fn drop(&mut self) {
+        self.core.shut_down();
     }
 }
 

@@ -19,6 +19,13 @@ impl Producer {
         producer
     }
 
+    /// Starts another producer, which continues this one's metrics.
+    pub(crate) fn successor(&self, session: Session) -> Producer {
+        let successor = Producer::for_session(self.core.shared.clone(), session);
+        successor.core.accumulator().meters = self.core.accumulator().meters.clone();
+        successor
+    }
+
     /// Restarts the sequences if the producer id or epoch has changed. Every record must have been delivered.
     pub(crate) fn continue_in(&self, session: Session) {
         let identity = Some(Identity { id: session.id, epoch: session.epoch });

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
+use tokio_util::sync::CancellationToken;
 
 use super::accumulator::Accumulator;
 use super::durability::DurabilityCache;
@@ -27,11 +29,26 @@ pub(crate) struct ProducerState {
     pub(super) durability_cache: DurabilityCache,
     /// Whether `close` was called, after which records are refused.
     pub(super) closing: AtomicBool,
+    /// Cancelled when nothing more will be sent.
+    pub(super) stopped: CancellationToken,
+    /// The runtime of the sender. A caller's own may end sooner.
+    pub(super) runtime: Handle,
 }
 
 impl ProducerState {
     pub(super) fn accumulator(&self) -> MutexGuard<'_, Accumulator> {
         self.accumulator.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Refuses new records, fails the incomplete ones, and wakes all callers that wait.
+    pub(super) fn shut_down(&self) {
+        self.closing.store(true, Ordering::Release);
+        let view = self.shared.metadata_cache.view();
+        self.accumulator().close(&view);
+
+        self.memory.close();
+        self.stopped.cancel();
+        self.resolved.notify_waiters();
     }
 
     /// Returns bytes to `buffer.memory`, which lets waiting `send` calls continue.

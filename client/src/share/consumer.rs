@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, Uuid};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::heartbeat::{Assignment, Member};
 use super::session::{AcknowledgeType, Acquired, Key, Link, Session, ShareRecord};
-use crate::coordinator::Coordinator;
+use crate::coordinator::{Coordinator, Partitions};
+use crate::deadline::{CLOSE_TIMEOUT, within};
 use crate::error::Error;
 use crate::group::random_id;
 use crate::metadata::Interest;
@@ -55,12 +57,16 @@ impl ShareConsumerBuilder {
             Arc::new(Member { coordinator: Coordinator::dedicated(&shared), id: id.clone(), topics });
         let (sender, assignment) = watch::channel(Ok(BTreeSet::new()));
         let mut heartbeats = JoinSet::new();
-        heartbeats.spawn(Arc::clone(&member).run(sender));
+        let (error_sender, errors) = mpsc::channel(1);
+        heartbeats.spawn(Arc::clone(&member).run(sender, error_sender));
         ShareConsumer {
             link: Arc::new(Link { lane: shared.pool.own_lane(), shared, member_id: id, max_records }),
             member,
             heartbeats,
             assignment,
+            errors,
+            stopped: Partitions::new(),
+            unreported: None,
             idle: BTreeMap::new(),
             fetches: Fetches::default(),
             not_before: BTreeMap::new(),
@@ -89,6 +95,13 @@ pub struct ShareConsumer {
     member: Arc<Member>,
     heartbeats: JoinSet<()>,
     assignment: watch::Receiver<Assignment>,
+    /// Errors of heartbeats after which the membership goes on.
+    errors: mpsc::Receiver<Error>,
+    /// Partitions with a batch that this program cannot decompress. Each fetch would use up a delivery of its
+    /// records, until the broker archives them.
+    stopped: Partitions,
+    /// Why a partition has just stopped.
+    unreported: Option<Error>,
     idle: BTreeMap<BrokerId, Session>,
     fetches: Fetches,
     /// The end of the backoff of each broker whose last fetch failed.
@@ -111,7 +124,12 @@ type Fetch = (Session, Result<Acquired, Error>);
 impl Fetches {
     /// Waits for the next response. Returns `None` if no fetch is in flight.
     async fn finish_one(&mut self) -> Option<()> {
-        let (fetch, acknowledged) = self.running.join_next().await?.expect("a fetch does not panic");
+        let Ok((fetch, acknowledged)) = self.running.join_next().await? else {
+            // Its runtime has shut down.
+            self.failure = Some(Error::Closed);
+            self.busy.clear();
+            return Some(());
+        };
         self.failure = self.failure.take().or(acknowledged.err());
         self.busy.insert(fetch.0.broker, false);
         self.finished.push_back(fetch);
@@ -135,6 +153,9 @@ impl ShareConsumer {
         let mut metadata = self.link.shared.metadata_cache.subscribe();
         loop {
             let is_complete = self.start_fetches()?;
+            if let Some(error) = self.unreported.take() {
+                return Err(error);
+            }
             if let Some((session, result)) = self.fetches.finished.pop_front() {
                 match self.receive(session, result)? {
                     records if records.is_empty() => continue,
@@ -143,7 +164,8 @@ impl ShareConsumer {
             }
             tokio::select! {
                 Some(()) = self.fetches.finish_one() => {}
-                _ = self.assignment.changed() => {}
+                Some(error) = self.errors.recv() => return Err(error),
+                changed = self.assignment.changed() => changed.map_err(|_| Error::Closed)?,
                 _ = metadata.changed() => {}
                 () = sleep(self.link.shared.config.retry_backoff), if !is_complete => {
                     self.link.shared.metadata_cache.refresh();
@@ -176,18 +198,27 @@ impl ShareConsumer {
     /// The first failure since the last commit. Such records may be delivered again. `INVALID_RECORD_STATE`
     /// means that a lock had ended.
     pub async fn commit(&mut self) -> Result<(), Error> {
-        self.flush(false).await
+        let limit = self.link.shared.config.default_api_timeout;
+        within("sending the acknowledgements", limit, self.flush(false)).await?
     }
 
-    /// Commits the explicit acknowledgements, releases all other records and leaves the group.
+    /// Commits the explicit acknowledgements, releases all other records and leaves the group, within 30 s.
     ///
     /// # Errors
     /// As for [`ShareConsumer::commit`].
-    pub async fn close(mut self) -> Result<(), Error> {
-        let result = self.flush(true).await;
+    pub async fn close(self) -> Result<(), Error> {
+        self.close_within(CLOSE_TIMEOUT).await
+    }
+
+    /// Like [`ShareConsumer::close`], with another time limit.
+    ///
+    /// # Errors
+    /// As for [`ShareConsumer::commit`].
+    pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
+        let result = within("sending the last acknowledgements", limit / 5 * 4, self.flush(true)).await;
         self.heartbeats.shutdown().await;
-        self.member.leave().await;
-        result
+        self.member.leave(limit / 6).await;
+        result?
     }
 
     async fn flush(&mut self, is_last: bool) -> Result<(), Error> {
@@ -201,10 +232,17 @@ impl ShareConsumer {
 
     /// Starts a fetch on every session that has none. Returns whether all partitions have a known leader.
     fn start_fetches(&mut self) -> Result<bool, Error> {
-        let (view, assignment) =
+        let (view, mut assignment) =
             (self.link.shared.metadata_cache.view(), self.assignment.borrow_and_update().clone()?);
         let names: BTreeMap<Uuid, &str> =
             view.topics.values().filter_map(|it| Some((it.id?.0, &*it.name))).collect();
+        assignment.retain(|(id, index)| {
+            !self
+                .stopped
+                .iter()
+                .any(|(topic, stopped)| stopped == index && names.get(id) == Some(&topic.as_str()))
+        });
+
         let mut wanted: BTreeMap<BrokerId, BTreeSet<Key>> = BTreeMap::new();
         for key in &assignment {
             if let Some(leader) = names.get(&key.0).and_then(|name| view.leader(name, PartitionIndex(key.1)))
@@ -244,6 +282,12 @@ impl ShareConsumer {
         self.fetches.busy.remove(&broker);
         self.idle.insert(broker, session);
         let Err(error) = result else { return Ok(records) };
+        if let Error::UnsupportedBatch { topic, partition, .. } = &error {
+            self.stopped.insert((topic.clone(), *partition));
+            self.unreported = Some(error);
+            return Ok(records);
+        }
+
         self.link.shared.metadata_cache.refresh();
         if records.is_empty() {
             self.not_before.insert(broker, Instant::now() + self.link.shared.config.retry_backoff);

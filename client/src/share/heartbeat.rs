@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use minikafka_model::{ErrorCode, Uuid};
 use minikafka_wire::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use crate::connection::Connection;
@@ -26,8 +26,12 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Sends heartbeats until an error that no retry resolves.
-    pub(super) async fn run(self: Arc<Self>, assignment: watch::Sender<Assignment>) {
+    /// Sends heartbeats until an error ends the membership. Other unexpected errors go to `errors`.
+    pub(super) async fn run(
+        self: Arc<Self>,
+        assignment: watch::Sender<Assignment>,
+        errors: mpsc::Sender<Error>,
+    ) {
         let (mut epoch, mut failures) = (JOIN_EPOCH, 0);
         loop {
             let error = match self.heartbeat(epoch).await {
@@ -50,7 +54,8 @@ impl Member {
                     epoch = JOIN_EPOCH;
                 }
                 _ if error.is_retriable() => {}
-                _ => return assignment.send_modify(|old| *old = Err(error)),
+                _ if error.ends_membership() => return assignment.send_modify(|old| *old = Err(error)),
+                _ => drop(errors.try_send(error)),
             }
             sleep(self.coordinator.backoff(failures)).await;
             failures = failures.saturating_add(1);
@@ -58,8 +63,8 @@ impl Member {
     }
 
     /// Makes one attempt to leave. If it fails, the session expires.
-    pub(super) async fn leave(&self) {
-        drop(tokio::time::timeout(self.coordinator.request_timeout(), self.heartbeat(LEAVE_EPOCH)).await);
+    pub(super) async fn leave(&self, limit: Duration) {
+        drop(tokio::time::timeout(limit, self.heartbeat(LEAVE_EPOCH)).await);
     }
 
     /// Every heartbeat has the subscription, so a lost response needs no special handling.

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_model::ErrorCode;
+use tokio::time::{Instant, timeout_at};
 
 use super::error::{AbortCause, TransactionError};
 use crate::config::ConfigError;
 use crate::coordinator::{
     CommittedOffset, Coordinator, GroupMetadata, Partitions, Session, TopicPartition, TransactionProtocol,
 };
+use crate::deadline::{one_call, within};
+use crate::metrics::Metrics;
 use crate::producer::{Delivery, Producer, Record};
 use crate::shared::Shared;
 
@@ -54,6 +57,8 @@ pub struct TransactionalProducer {
     unclean: bool,
     /// The partitions that were added with AddPartitionsToTxn.
     partitions: Partitions,
+    /// When an abort stops waiting for the records in flight. That may take several calls.
+    abort_due: Option<Instant>,
 }
 
 impl TransactionalProducer {
@@ -76,6 +81,7 @@ impl TransactionalProducer {
             started: false,
             unclean: false,
             partitions: Partitions::new(),
+            abort_due: None,
         })
     }
 
@@ -86,6 +92,7 @@ impl TransactionalProducer {
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         let State::Ready = self.state else { return Err(self.state_error()) };
         self.partitions.clear();
+        self.abort_due = None;
         (self.state, self.started, self.unclean) = (State::Open, false, false);
         Ok(())
     }
@@ -102,22 +109,26 @@ impl TransactionalProducer {
     ///
     /// # Errors
     /// As [`send`](Self::send).
-    pub async fn send_with_delivery(&mut self, mut record: Record) -> Result<Delivery, TransactionError> {
+    pub async fn send_with_delivery(&mut self, record: Record) -> Result<Delivery, TransactionError> {
         self.start_call()?;
-        let send = async {
-            if self.session.protocol == TransactionProtocol::V1 {
-                let partition = self.producer.choose_partition(&record).await?;
-                record.partition = Some(partition);
-                let key = (record.topic.to_string(), partition.0);
-                if !self.partitions.contains(&key) {
-                    Box::pin(self.coordinator.add_partition(self.session, &key)).await?;
-                    self.partitions.insert(key);
-                }
-            }
-            Ok(self.producer.send(record).await?)
+        let result = if self.session.protocol == TransactionProtocol::V1 {
+            one_call(self.add_partition_and_send(record)).await
+        } else {
+            self.producer.send(record).await.map_err(AbortCause::from)
         };
-        let result = send.await;
         self.finish_call(result)
+    }
+
+    async fn add_partition_and_send(&mut self, mut record: Record) -> Result<Delivery, AbortCause> {
+        let partition = self.producer.choose_partition(&record).await?;
+        record.partition = Some(partition);
+
+        let key = (record.topic.to_string(), partition.0);
+        if !self.partitions.contains(&key) {
+            Box::pin(self.coordinator.add_partition(self.session, &key)).await?;
+            self.partitions.insert(key);
+        }
+        Ok(self.producer.send(record).await?)
     }
 
     /// Adds a group's offsets to the transaction. Each is the offset of the next record to process.
@@ -133,7 +144,7 @@ impl TransactionalProducer {
             return self.check_open();
         }
         self.start_call()?;
-        let result = Box::pin(self.coordinator.add_offsets(self.session, group, offsets)).await;
+        let result = one_call(self.coordinator.add_offsets(self.session, group, offsets)).await;
         self.finish_call(result.map_err(AbortCause::from))
     }
 
@@ -152,8 +163,14 @@ impl TransactionalProducer {
     /// # Errors
     /// See [`TransactionError`]. After a retriable error or a cancellation, call `commit` again.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
+        one_call(self.flush_and_commit()).await
+    }
+
+    async fn flush_and_commit(&mut self) -> Result<(), TransactionError> {
         if !matches!(self.state, State::Committing) {
-            self.flush().await?;
+            let limit = self.coordinator.shared.config.default_api_timeout;
+            let flushed = within("delivering the transaction's records", limit, self.flush()).await;
+            flushed.map_err(TransactionError::Retriable)??;
             self.state = State::Committing;
         }
         if self.started {
@@ -178,6 +195,15 @@ impl TransactionalProducer {
     /// # Errors
     /// See [`TransactionError`]. After a retriable error or a cancellation, call `abort` again.
     pub async fn abort(&mut self) -> Result<(), TransactionError> {
+        one_call(self.abort_and_reset()).await
+    }
+
+    /// Returns a snapshot of the metrics. Delivered records count even if their transaction is aborted.
+    pub fn metrics(&self) -> Metrics {
+        self.producer.metrics()
+    }
+
+    async fn abort_and_reset(&mut self) -> Result<(), TransactionError> {
         match self.state {
             State::Open | State::Aborting => {}
             State::MustAbort(_) => self.unclean = true,
@@ -187,7 +213,11 @@ impl TransactionalProducer {
         let is_v1 = self.session.protocol == TransactionProtocol::V1;
         if is_v1 {
             // The marker keeps the epoch, so a write that arrived after it could open a hanging transaction.
-            let _ = tokio::time::timeout(self.coordinator.request_timeout(), self.producer.flush()).await;
+            let config = &self.coordinator.shared.config;
+            let due = *self.abort_due.get_or_insert_with(|| Instant::now() + config.request_timeout);
+            let flushed = timeout_at(due, self.producer.flush());
+            let waited = within("waiting for the transaction's records", config.default_api_timeout, flushed);
+            let _ = waited.await.map_err(TransactionError::Retriable)?;
         }
         self.unclean |= self.producer.waiting() > 0 || self.producer.first_failure().is_some();
         if self.unclean {
@@ -209,7 +239,7 @@ impl TransactionalProducer {
                 self.session = bumped.map_err(|error| self.fail(TransactionError::of_coordinator(error)))?;
             }
             // A new producer cannot mistake a late response for one of the next transaction.
-            self.producer = Producer::for_session(self.coordinator.shared.clone(), self.session);
+            self.producer = self.producer.successor(self.session);
         }
         self.producer.continue_in(self.session);
         self.state = State::Ready;

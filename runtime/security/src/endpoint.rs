@@ -23,7 +23,7 @@ use crate::tls::{self, HandshakeError, TlsSettings};
 
 const MAX_BYTES: usize = 1 << 20;
 const TOO_LARGE: &str = "the content is larger than 1 MiB";
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 

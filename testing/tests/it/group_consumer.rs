@@ -1,175 +1,57 @@
 //! The group consumer against a real coordinator. Every test runs under each rebalance protocol.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
-use minikafka_client::RebalanceKind::{self, Assigned, Lost, Revoked};
-use minikafka_client::{
-    Client, ClientBuilder, ConsumerRecord, Error, GroupConsumer, MorePartitions, NewTopic, Offset, Record,
-    Start,
-};
+use minikafka_client::RebalanceKind::{Assigned, Lost, Revoked};
+use minikafka_client::{Error, MorePartitions, Offset, Start};
 use minikafka_testing::{ApiKey, ErrorCode, TestCluster, Then};
-use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::harness::{create_topic, long_timers};
-
-const MANUAL: (&str, &str) = ("enable.auto.commit", "false");
-const STORE: (&str, &str) = ("enable.auto.offset.store", "false");
-
-/// A group and a topic of the same name. The first of its two partitions has three records.
-struct Fixture {
-    name: &'static str,
-    builder: ClientBuilder,
-    client: Client,
-    /// The callbacks of all members that changed something, with the number of partitions.
-    events: Arc<Mutex<Vec<(RebalanceKind, usize)>>>,
-}
-
-async fn each_protocol(script: impl FnOnce(&TestCluster), test: impl AsyncFn(Fixture)) {
-    let cluster = long_timers()
-        .nodes(1)
-        .set("offsets.topic.num.partitions", "1")
-        .set("group.initial.rebalance.delay.ms", "0")
-        .set("group.consumer.assignment.interval.ms", "0")
-        .set("group.consumer.min.heartbeat.interval.ms", "50")
-        .set("group.consumer.heartbeat.interval.ms", "50")
-        .start()
-        .await
-        .expect("started");
-    script(&cluster);
-    let protocols = [
-        ("range", "partition.assignment.strategy"),
-        ("cooperative-sticky", "partition.assignment.strategy"),
-        ("consumer", "group.protocol"),
-    ];
-    join_all(protocols.map(async |(name, key)| {
-        let builder = with(
-            cluster.client(),
-            &[
-                (key, name),
-                ("group.id", name),
-                ("auto.offset.reset", "earliest"),
-                ("heartbeat.interval.ms", "50"),
-                ("metadata.max.age.ms", "200"),
-            ],
-        );
-        let fixture = Fixture {
-            name,
-            client: builder.clone().build().expect("valid"),
-            builder,
-            events: Arc::default(),
-        };
-        create_topic(&cluster, NewTopic::new(name).partitions(2)).await;
-        for _ in 0..3 {
-            fixture.write(name, 0).await;
-        }
-        let events = fixture.events.clone();
-        // Shorter than the session timeout, so that no test passes by waiting for an expiry.
-        let finished = timeout(Duration::from_secs(40), Box::pin(test(fixture))).await;
-        assert!(finished.is_ok(), "{name} timed out after {:?}", events.lock());
-    }))
-    .await;
-}
-
-fn with(builder: ClientBuilder, settings: &[(&str, &str)]) -> ClientBuilder {
-    settings.iter().fold(builder, |builder, (key, value)| builder.set(key, value).expect("valid"))
-}
-
-impl Fixture {
-    fn join(&self, settings: &[(&str, &str)]) -> GroupConsumer {
-        let (client, events) =
-            (with(self.builder.clone(), settings).build().expect("valid"), self.events.clone());
-        let builder = client.group_consumer().on_rebalance(move |event, _| {
-            if !event.partitions.is_empty() {
-                events.lock().push((event.kind, event.partitions.len()));
-            }
-            async {}
-        });
-        builder.subscribe([self.name]).expect("subscribed")
-    }
-
-    async fn write(&self, topic: &str, partition: i32) {
-        let record = Record::to(topic).partition(partition).value("v");
-        self.client.producer().send(record).await.expect("queued").await.expect("stored");
-    }
-
-    async fn committed(&self) -> Option<i64> {
-        let offsets = self.client.admin().group_offsets(self.name).await.expect("fetched");
-        offsets.get(&(self.name.to_owned(), 0)).map(|committed| committed.offset.0)
-    }
-
-    async fn members(&self) -> usize {
-        self.client.admin().describe_group(self.name).await.expect("described").members.len()
-    }
-}
-
-async fn next(consumer: &mut GroupConsumer) -> i64 {
-    next_record(consumer).await.offset.0
-}
-
-async fn next_record(consumer: &mut GroupConsumer) -> ConsumerRecord {
-    consumer.next().await.expect("not ended").expect("a record")
-}
-
-async fn all_records(consumer: &mut GroupConsumer) -> [ConsumerRecord; 3] {
-    [next_record(consumer).await, next_record(consumer).await, next_record(consumer).await]
-}
-
-async fn until(condition: impl AsyncFn() -> bool) {
-    while !condition().await {
-        sleep(Duration::from_millis(20)).await;
-    }
-}
+use crate::group_fixture::{
+    MANUAL, STORE, all_records, each_protocol, next, next_record, on_any_broker, until, with,
+};
 
 #[tokio::test]
 async fn automatic_commits_exclude_the_record_being_processed() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let mut consumer = f.join(&[("auto.commit.interval.ms", "20")]);
-            assert_eq!([next(&mut consumer).await, next(&mut consumer).await], [0, 1]);
-            until(async || f.committed().await > Some(0)).await;
-            drop(consumer);
-            until(async || f.members().await == 0).await;
-            assert_eq!(f.committed().await, Some(1));
-            let mut consumer = f.join(&[]);
-            assert_eq!(next(&mut consumer).await, 1);
-            consumer.close().await.expect("closed");
-            assert_eq!((f.committed().await, f.members().await), (Some(2), 0));
-        },
-    )
+    on_any_broker(async |f| {
+        let mut consumer = f.join(&[("auto.commit.interval.ms", "20")]);
+        assert_eq!([next(&mut consumer).await, next(&mut consumer).await], [0, 1]);
+        until(async || f.committed().await > Some(0)).await;
+        drop(consumer);
+        until(async || f.members().await == 0).await;
+        assert_eq!(f.committed().await, Some(1));
+        let mut consumer = f.join(&[]);
+        assert_eq!(next(&mut consumer).await, 1);
+        consumer.close().await.expect("closed");
+        assert_eq!((f.committed().await, f.members().await), (Some(2), 0));
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_rebalance_waits_for_the_current_record_and_repeats_none() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let mut first = f.join(&[]);
-            for offset in 0..3 {
-                assert_eq!(next(&mut first).await, offset);
-            }
-            let mut second = f.join(&[]);
-            until(async || f.members().await == 2).await;
-            assert!(timeout(Duration::from_millis(500), second.next()).await.is_err());
-            assert_eq!(*f.events.lock(), [(Assigned, 2)]);
-            let expected: &[_] = match f.name {
-                "range" => &[(Assigned, 2), (Revoked, 2), (Assigned, 1), (Assigned, 1)],
-                _ => &[(Assigned, 2), (Revoked, 1), (Assigned, 1)],
-            };
-            let write = async {
-                until(async || *f.events.lock() == expected).await;
-                f.write(f.name, 0).await;
-            };
-            let mut both = futures::stream::select(first, second);
-            let (record, ()) = tokio::join!(both.next(), write);
-            assert_eq!(record.expect("not ended").expect("a record").offset, Offset(3));
-        },
-    )
+    on_any_broker(async |f| {
+        let mut first = f.join(&[]);
+        for offset in 0..3 {
+            assert_eq!(next(&mut first).await, offset);
+        }
+        let mut second = f.join(&[]);
+        until(async || f.members().await == 2).await;
+        assert!(timeout(Duration::from_millis(500), second.next()).await.is_err());
+        assert_eq!(*f.events.lock(), [(Assigned, 2)]);
+        let expected: &[_] = match f.protocol {
+            "range" => &[(Assigned, 2), (Revoked, 2), (Assigned, 1), (Assigned, 1)],
+            _ => &[(Assigned, 2), (Revoked, 1), (Assigned, 1)],
+        };
+        let write = async {
+            until(async || *f.events.lock() == expected).await;
+            f.write(f.name, 0).await;
+        };
+        let mut both = futures::stream::select(first, second);
+        let (record, ()) = tokio::join!(both.next(), write);
+        assert_eq!(record.expect("not ended").expect("a record").offset, Offset(3));
+    })
     .await;
 }
 
@@ -227,186 +109,162 @@ async fn callbacks_can_seek_and_commit_although_responses_are_lost() {
 
 #[tokio::test]
 async fn new_topics_and_partitions_are_assigned() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let prefix = format!("{}-", f.name);
-            let topics = ["a", "b"].map(|suffix| format!("{prefix}{suffix}"));
-            let mut consumer = f
-                .client
-                .group_consumer()
-                .subscribe_matching(move |name| name.starts_with(&prefix))
-                .expect("subscribed");
-            for (topic, partition) in [(&topics[0], 0), (&topics[1], 0), (&topics[1], 1)] {
-                if partition > 0 {
-                    let more = MorePartitions { topic: topic.clone(), total: 2, assignment: None };
-                    f.client.admin().create_partitions(&[more], false).await.expect("added");
-                    until(async || {
-                        let described = f.client.admin().describe_topics(&topics[1..]).await;
-                        described.expect("described")[0].partitions.len() == 2
-                    })
-                    .await;
-                }
-                f.write(topic, partition).await;
-                let record = consumer.next().await.expect("not ended").expect("a record");
-                assert_eq!((&*record.topic, record.partition.0), (topic.as_str(), partition));
+    on_any_broker(async |f| {
+        let prefix = format!("{}-", f.name);
+        let topics = ["a", "b"].map(|suffix| format!("{prefix}{suffix}"));
+        let mut consumer = f
+            .client
+            .group_consumer()
+            .subscribe_matching(move |name| name.starts_with(&prefix))
+            .expect("subscribed");
+        for (topic, partition) in [(&topics[0], 0), (&topics[1], 0), (&topics[1], 1)] {
+            if partition > 0 {
+                let more = MorePartitions { topic: topic.clone(), total: 2, assignment: None };
+                f.client.admin().create_partitions(&[more], false).await.expect("added");
+                until(async || {
+                    let described = f.client.admin().describe_topics(&topics[1..]).await;
+                    described.expect("described")[0].partitions.len() == 2
+                })
+                .await;
             }
-        },
-    )
+            f.write(topic, partition).await;
+            let record = consumer.next().await.expect("not ended").expect("a record");
+            assert_eq!((&*record.topic, record.partition.0), (topic.as_str(), partition));
+        }
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_static_member_resumes_and_a_duplicate_ends_one_stream() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let join = || f.join(&[("group.instance.id", "one")]);
-            let mut consumer = join();
-            assert_eq!(next(&mut consumer).await, 0);
-            consumer.close().await.expect("closed");
-            assert_eq!(f.members().await, 1);
-            let mut old = join();
-            assert_eq!(next(&mut old).await, 1);
-            let mut new = join();
-            let (rejected, code) = match f.name {
-                "consumer" => (&mut new, ErrorCode::UnreleasedInstanceId),
-                _ => (&mut old, ErrorCode::FencedInstanceId),
-            };
-            let last = rejected.collect::<Vec<_>>().await.pop().expect("an item");
-            assert_eq!(last.expect_err("rejected").kafka_code(), Some(code));
-        },
-    )
+    on_any_broker(async |f| {
+        let join = || f.join(&[("group.instance.id", "one")]);
+        let mut consumer = join();
+        assert_eq!(next(&mut consumer).await, 0);
+        consumer.close().await.expect("closed");
+        assert_eq!(f.members().await, 1);
+        let mut old = join();
+        assert_eq!(next(&mut old).await, 1);
+        let mut new = join();
+        let (rejected, code) = match f.protocol {
+            "consumer" => (&mut new, ErrorCode::UnreleasedInstanceId),
+            _ => (&mut old, ErrorCode::FencedInstanceId),
+        };
+        let last = rejected.collect::<Vec<_>>().await.pop().expect("an item");
+        assert_eq!(last.expect_err("rejected").kafka_code(), Some(code));
+    })
     .await;
 }
 
 #[tokio::test]
 async fn without_a_reset_policy_a_new_partition_waits_for_a_seek() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let mut consumer = f.join(&[("auto.offset.reset", "none")]);
-            for _ in 0..2 {
-                assert!(matches!(consumer.next().await, Some(Err(Error::NoCommittedOffset { .. }))));
-            }
-            consumer.group().positions().seek(f.name, 0, Start::At(Offset(2)));
-            assert_eq!(next(&mut consumer).await, 2);
-        },
-    )
+    on_any_broker(async |f| {
+        let mut consumer = f.join(&[("auto.offset.reset", "none")]);
+        for _ in 0..2 {
+            assert!(matches!(consumer.next().await, Some(Err(Error::NoCommittedOffset { .. }))));
+        }
+        consumer.group().positions().seek(f.name, 0, Start::At(Offset(2)));
+        assert_eq!(next(&mut consumer).await, 2);
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_callback_does_not_commit_the_record_on_which_the_consumer_was_dropped() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let client = with(f.builder.clone(), &[MANUAL]).build().expect("valid");
-            let builder = client.group_consumer().on_rebalance(|_, group| async move {
-                group.commit().await.expect("committed");
-            });
-            let mut consumer = builder.subscribe([f.name]).expect("subscribed");
-            assert_eq!([next(&mut consumer).await, next(&mut consumer).await], [0, 1]);
-            drop(consumer);
-            until(async || f.members().await == 0).await;
-            assert_eq!(f.committed().await, Some(1));
-        },
-    )
+    on_any_broker(async |f| {
+        let client = with(f.builder.clone(), &[MANUAL]).build().expect("valid");
+        let builder = client.group_consumer().on_rebalance(|_, group| async move {
+            group.commit().await.expect("committed");
+        });
+        let mut consumer = builder.subscribe([f.name]).expect("subscribed");
+        assert_eq!([next(&mut consumer).await, next(&mut consumer).await], [0, 1]);
+        drop(consumer);
+        until(async || f.members().await == 0).await;
+        assert_eq!(f.committed().await, Some(1));
+    })
     .await;
 }
 
 #[tokio::test]
 async fn only_stored_offsets_are_committed_across_seeks_and_close() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let mut consumer = f.join(&[STORE, ("auto.commit.interval.ms", "20")]);
-            let offsets = consumer.offset_store().expect("enabled");
-            let group = consumer.group();
-            let records = all_records(&mut consumer).await;
-            group.commit().await.expect("committed");
-            assert_eq!(f.committed().await, Some(0));
-            offsets.store(&records[2]).expect("stored");
-            until(async || f.committed().await == Some(3)).await;
+    on_any_broker(async |f| {
+        let mut consumer = f.join(&[STORE, ("auto.commit.interval.ms", "20")]);
+        let offsets = consumer.offset_store().expect("enabled");
+        let group = consumer.group();
+        let records = all_records(&mut consumer).await;
+        group.commit().await.expect("committed");
+        assert_eq!(f.committed().await, Some(0));
+        offsets.store(&records[2]).expect("stored");
+        until(async || f.committed().await == Some(3)).await;
 
-            group.positions().seek(f.name, 0, Start::At(Offset(1)));
-            assert!(matches!(offsets.store(&records[2]), Err(Error::StaleRecord { offset: 2, .. })));
-            until(async || f.committed().await == Some(1)).await;
-            offsets.store(&next_record(&mut consumer).await).expect("read again");
-            assert_eq!(next(&mut consumer).await, 2);
-            consumer.close().await.expect("closed");
-            assert_eq!(f.committed().await, Some(2));
-            offsets.store(&records[2]).expect_err("closed");
-        },
-    )
+        group.positions().seek(f.name, 0, Start::At(Offset(1)));
+        assert!(matches!(offsets.store(&records[2]), Err(Error::StaleRecord { offset: 2, .. })));
+        until(async || f.committed().await == Some(1)).await;
+        offsets.store(&next_record(&mut consumer).await).expect("read again");
+        assert_eq!(next(&mut consumer).await, 2);
+        consumer.close().await.expect("closed");
+        assert_eq!(f.committed().await, Some(2));
+        offsets.store(&records[2]).expect_err("closed");
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_revocation_commits_the_stored_offset_and_refuses_later_ones() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            for _ in 0..3 {
-                f.write(f.name, 1).await;
-            }
-            let mut first = f.join(&[STORE, ("auto.commit.interval.ms", "1h")]);
-            let offsets = first.offset_store().expect("enabled");
-            let group = first.group();
-            let records = [all_records(&mut first).await, all_records(&mut first).await].concat();
-            for record in records.iter().filter(|record| record.offset == Offset(0)) {
-                offsets.store(record).expect("stored");
-            }
-            let mut second = f.join(&[]);
-            let repeated = tokio::select! {
-                record = next_record(&mut second) => record,
-                _ = first.by_ref().count() => panic!("the stream ended"),
-            };
-            assert_eq!(repeated.offset, Offset(1));
-            let late = records.iter().rfind(|it| it.partition == repeated.partition).expect("read");
-            assert!(matches!(offsets.store(late), Err(Error::StaleRecord { .. })));
-            assert!(matches!(group.commit_record(late).await, Err(Error::StaleRecord { .. })));
-        },
-    )
+    on_any_broker(async |f| {
+        for _ in 0..3 {
+            f.write(f.name, 1).await;
+        }
+        let mut first = f.join(&[STORE, ("auto.commit.interval.ms", "1h")]);
+        let offsets = first.offset_store().expect("enabled");
+        let group = first.group();
+        let records = [all_records(&mut first).await, all_records(&mut first).await].concat();
+        for record in records.iter().filter(|record| record.offset == Offset(0)) {
+            offsets.store(record).expect("stored");
+        }
+        let mut second = f.join(&[]);
+        let repeated = tokio::select! {
+            record = next_record(&mut second) => record,
+            _ = first.by_ref().count() => panic!("the stream ended"),
+        };
+        assert_eq!(repeated.offset, Offset(1));
+        let late = records.iter().rfind(|it| it.partition == repeated.partition).expect("read");
+        assert!(matches!(offsets.store(late), Err(Error::StaleRecord { .. })));
+        assert!(matches!(group.commit_record(late).await, Err(Error::StaleRecord { .. })));
+    })
     .await;
 }
 
 #[tokio::test]
 async fn automatic_commits_do_not_undo_explicit_ones() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let mut consumer = f.join(&[]);
-            consumer.offset_store().expect_err("not enabled");
-            let record = next_record(&mut consumer).await;
-            consumer.group().commit_record(&record).await.expect("committed");
-            drop(consumer);
-            until(async || f.members().await == 0).await;
-            assert_eq!(f.committed().await, Some(1));
+    on_any_broker(async |f| {
+        let mut consumer = f.join(&[]);
+        consumer.offset_store().expect_err("not enabled");
+        let record = next_record(&mut consumer).await;
+        consumer.group().commit_record(&record).await.expect("committed");
+        drop(consumer);
+        until(async || f.members().await == 0).await;
+        assert_eq!(f.committed().await, Some(1));
 
-            let mut consumer = f.join(&[STORE]);
-            consumer.offset_store().expect("enabled");
-            assert_eq!(next(&mut consumer).await, 1);
-            let offsets = [((f.name.to_owned(), 0), Offset(2).into())].into();
-            consumer.group().commit_offsets(&offsets).await.expect("committed");
-            consumer.close().await.expect("closed");
-            assert_eq!(f.committed().await, Some(2));
-        },
-    )
+        let mut consumer = f.join(&[STORE]);
+        consumer.offset_store().expect("enabled");
+        assert_eq!(next(&mut consumer).await, 1);
+        let offsets = [((f.name.to_owned(), 0), Offset(2).into())].into();
+        consumer.group().commit_offsets(&offsets).await.expect("committed");
+        consumer.close().await.expect("closed");
+        assert_eq!(f.committed().await, Some(2));
+    })
     .await;
 }
 
 #[tokio::test]
 async fn a_program_with_the_setting_but_no_offset_store_still_commits() {
-    each_protocol(
-        |_| (),
-        async |f| {
-            let mut consumer = f.join(&[STORE]);
-            all_records(&mut consumer).await;
-            consumer.offset_store().expect_err("too late");
-            consumer.close().await.expect("closed");
-            assert_eq!(f.committed().await, Some(3));
-        },
-    )
+    on_any_broker(async |f| {
+        let mut consumer = f.join(&[STORE]);
+        all_records(&mut consumer).await;
+        consumer.offset_store().expect_err("too late");
+        consumer.close().await.expect("closed");
+        assert_eq!(f.committed().await, Some(3));
+    })
     .await;
 }

@@ -8,6 +8,7 @@ mod error;
 mod jwks;
 mod jwt;
 mod key_cache;
+mod provider;
 mod retriever;
 mod signer;
 mod unsecured;
@@ -15,6 +16,7 @@ mod validator;
 
 pub use crate::error::EndpointError;
 pub use error::TokenError;
+pub use provider::TokenProvider;
 pub use retriever::TokenRetriever;
 pub use signer::TokenSigner;
 pub use validator::{Grant, TokenValidator};

@@ -1,4 +1,5 @@
-//! Gets a client's token: with the client credentials grant (RFC 6749), from a file, or unsigned.
+//! Gets a client's token: with the client credentials grant (RFC 6749), from the application, from a file,
+//! or unsigned.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +13,15 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Settings;
 use super::jwt::{self, Jwt};
+use super::provider::TokenProvider;
 use super::unsecured::UnsecuredLogin;
-use crate::endpoint::{Endpoint, Form};
+use crate::endpoint::{DEFAULT_TIMEOUT, Endpoint, Form};
 use crate::error::{EndpointError, SetupError};
 use crate::sasl::{LoginModule, oauthbearer};
 use crate::secret::Secret;
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const READ_TIMEOUT: &str = "sasl.login.read.timeout.ms";
 /// The least time between two requests to the endpoint. It also paces the connections of a refused client.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long after its start logins wait for a renewal, if the old token is valid and the endpoint was healthy.
@@ -44,10 +47,38 @@ pub struct TokenRetriever {
 
 #[derive(Debug)]
 enum Source {
-    ClientCredentials(Arc<(Endpoint, Form)>),
+    Issued(Arc<Issuer>),
     /// Another program renews the file, so it is read for each login.
     File(Endpoint),
     Unsecured(UnsecuredLogin),
+}
+
+/// A source whose tokens are cached.
+#[derive(Debug)]
+enum Issuer {
+    ClientCredentials(Box<Endpoint>, Form),
+    /// With the time that a call may take.
+    Application(TokenProvider, Duration),
+}
+
+impl Issuer {
+    async fn request(&self) -> Result<(Secret, Duration), EndpointError> {
+        match self {
+            Issuer::ClientCredentials(endpoint, form) => request(endpoint, form).await,
+            Issuer::Application(provider, limit) => {
+                let (token, stated) = provider.request(*limit).await?;
+                let lifetime = lifetime(token.expose(), Some(stated));
+                Ok((checked(token.expose()).map_err(|problem| self.error(problem, false))?, lifetime))
+            }
+        }
+    }
+
+    fn error(&self, problem: String, is_retriable: bool) -> EndpointError {
+        match self {
+            Issuer::ClientCredentials(endpoint, _) => endpoint.error(problem, is_retriable),
+            Issuer::Application(..) => TokenProvider::error(problem, is_retriable),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -118,6 +149,30 @@ impl TokenRetriever {
             (None, Some(login)) => Source::Unsecured(login),
             (None, None) => return Err(SetupError::missing(URL, "set it to the provider's token endpoint")),
         };
+        TokenRetriever::with_source(source, get, module)
+    }
+
+    /// Like [`TokenRetriever::load`], with tokens from the application.
+    ///
+    /// # Errors
+    /// A setting is invalid, or names another source.
+    pub fn with_provider(
+        provider: TokenProvider,
+        get: Settings<'_>,
+        module: Option<&LoginModule>,
+    ) -> Result<TokenRetriever, SetupError> {
+        if get(URL).is_some() {
+            return Err(SetupError::invalid(URL, "this program has its own token provider; remove the key"));
+        }
+        let issuer = Issuer::Application(provider, timeout_setting(get, READ_TIMEOUT)?);
+        TokenRetriever::with_source(Source::Issued(Arc::new(issuer)), get, module)
+    }
+
+    fn with_source(
+        source: Source,
+        get: Settings<'_>,
+        module: Option<&LoginModule>,
+    ) -> Result<TokenRetriever, SetupError> {
         let prefix =
             if let Source::Unsecured(_) = source { "unsecuredLoginExtension_" } else { "extension_" };
         let listed = get("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(','));
@@ -143,13 +198,14 @@ impl TokenRetriever {
     /// The endpoint has failed, and there is no earlier token that is still valid.
     pub async fn initial_response(&self) -> Result<Secret, EndpointError> {
         let token = match &self.source {
-            Source::ClientCredentials(source) => {
+            Source::Issued(source) => {
                 let token = self.cached(source).await?;
                 self.schedule_renewal(source);
                 token
             }
             Source::File(endpoint) => {
-                checked(endpoint, properties::decode(&endpoint.read(None).await?).trim())?
+                let text = endpoint.read(None).await?;
+                checked(properties::decode(&text).trim()).map_err(|problem| endpoint.error(problem, false))?
             }
             Source::Unsecured(login) => Secret::new(login.token()),
         };
@@ -163,7 +219,7 @@ impl TokenRetriever {
         self.cache.send_modify(|cache| cache.next_request = cache.next_request.min(Some(soon)));
     }
 
-    async fn cached(&self, source: &Arc<(Endpoint, Form)>) -> Result<Secret, EndpointError> {
+    async fn cached(&self, source: &Arc<Issuer>) -> Result<Secret, EndpointError> {
         renew_if_due(&self.cache, source);
         let mut cache = self.cache.subscribe();
         let is_done = |cache: &Cache| cache.renewing_since.is_none();
@@ -180,12 +236,12 @@ impl TokenRetriever {
         match (&cache.token, &cache.failure) {
             (_, Some(failure)) => Err(failure.clone()),
             (Some((token, _)), None) => Ok(token.clone()),
-            (None, None) => Err(source.0.error("the request was cancelled", true)),
+            (None, None) => Err(source.error("the request was cancelled".to_owned(), true)),
         }
     }
 
     /// Gets the next token before a login needs it. A client that stops logging in stops asking.
-    fn schedule_renewal(&self, source: &Arc<(Endpoint, Form)>) {
+    fn schedule_renewal(&self, source: &Arc<Issuer>) {
         let Some(due) = self.cache.borrow().renewal_before_expiry() else { return };
         let cache = self.cache.clone();
         let source = Arc::clone(source);
@@ -198,7 +254,7 @@ impl TokenRetriever {
     }
 }
 
-fn renew_if_due(cache: &watch::Sender<Cache>, source: &Arc<(Endpoint, Form)>) {
+fn renew_if_due(cache: &watch::Sender<Cache>, source: &Arc<Issuer>) {
     let now = Instant::now();
     let starts = cache.send_if_modified(|cache| {
         let is_due = cache.renewing_since.is_none() && cache.next_request.is_none_or(|due| due <= now);
@@ -211,7 +267,7 @@ fn renew_if_due(cache: &watch::Sender<Cache>, source: &Arc<(Endpoint, Form)>) {
         let renewal = Renewal(cache.clone());
         let source = Arc::clone(source);
         tokio::spawn(async move {
-            let response = request(&source.0, &source.1).await;
+            let response = source.request().await;
             renewal.0.send_modify(|cache| cache.store(now, response));
             drop(renewal);
         });
@@ -229,14 +285,9 @@ fn endpoint_source(url: &str, get: Settings<'_>, module: Option<&LoginModule>) -
         return Ok(Source::File(endpoint));
     }
     endpoint.trust_setting = "https.ca.location";
-    for (key, timeout) in [
-        ("sasl.login.connect.timeout.ms", &mut endpoint.connect_timeout),
-        ("sasl.login.read.timeout.ms", &mut endpoint.read_timeout),
-    ] {
-        let millis = get(key).map(|it| it.trim().parse::<u32>()).transpose();
-        let millis = millis.map_err(|_| SetupError::invalid(key, "expected a number of milliseconds"))?;
-        *timeout = millis.filter(|it| *it > 0).map_or(*timeout, |it| Duration::from_millis(it.into()));
-    }
+    endpoint.connect_timeout = timeout_setting(get, "sasl.login.connect.timeout.ms")?;
+    endpoint.read_timeout = timeout_setting(get, READ_TIMEOUT)?;
+
     let is_encoded =
         get("sasl.oauthbearer.header.urlencode").is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let credential = |part: &str, name: &str| {
@@ -255,7 +306,10 @@ fn endpoint_source(url: &str, get: Settings<'_>, module: Option<&LoginModule>) -
         .extend_pairs(scope.map(|scope| ("scope", scope)))
         .finish();
     let (user, password) = (credential("id", "clientId")?, credential("secret", "clientSecret")?);
-    Ok(Source::ClientCredentials(Arc::new((endpoint, Form { user, password: Secret::new(password), body }))))
+    Ok(Source::Issued(Arc::new(Issuer::ClientCredentials(
+        Box::new(endpoint),
+        Form { user, password: Secret::new(password), body },
+    ))))
 }
 
 /// Returns a new token and its lifetime, which is zero if neither the response nor the token states it.
@@ -265,20 +319,31 @@ async fn request(endpoint: &Endpoint, form: &Form) -> Result<(Secret, Duration),
         serde_json::from_slice(&endpoint.read(Some(form)).await?).map_err(|_| malformed())?;
     let access_token = access_token.filter(|it| !it.is_empty()).or(id_token).ok_or_else(malformed)?;
     let stated = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok()).map(Duration::from_secs);
-    let claimed = || Some(Jwt::parse(&access_token).ok()?.time("exp").ok()??.saturating_sub(jwt::now()));
-    // Brokers go by the claim, whatever the response states.
-    let lifetime = stated.into_iter().chain(claimed()).min().unwrap_or_default().min(MAX_LIFETIME);
-    Ok((checked(endpoint, &access_token)?, lifetime))
+    let token = checked(&access_token).map_err(|problem| endpoint.error(problem, false))?;
+    Ok((token, lifetime(&access_token, stated)))
 }
 
-fn checked(endpoint: &Endpoint, token: &str) -> Result<Secret, EndpointError> {
+/// Brokers go by a JWT's claim, whatever its source states.
+fn lifetime(token: &str, stated: Option<Duration>) -> Duration {
+    let claimed = || Some(Jwt::parse(token).ok()?.time("exp").ok()??.saturating_sub(jwt::now()));
+    stated.into_iter().chain(claimed()).min().unwrap_or_default().min(MAX_LIFETIME)
+}
+
+fn checked(token: &str) -> Result<Secret, String> {
     if token.len() > MAX_TOKEN_BYTES {
-        Err(endpoint
-            .error(format!("the token has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len()), false))
+        Err(format!("the token has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len()))
     } else if !oauthbearer::is_token(token) {
-        Err(endpoint.error("the token is empty, or has characters that a bearer token cannot have", false))
+        Err("the token is empty, or has characters that a bearer token cannot have".to_owned())
     } else {
         Ok(Secret::new(token))
+    }
+}
+
+fn timeout_setting(get: Settings<'_>, key: &str) -> Result<Duration, SetupError> {
+    match get(key).map(|text| text.trim().parse::<u32>()) {
+        None | Some(Ok(0)) => Ok(DEFAULT_TIMEOUT),
+        Some(Ok(millis)) => Ok(Duration::from_millis(millis.into())),
+        Some(Err(_)) => Err(SetupError::invalid(key, "expected a number of milliseconds")),
     }
 }
 

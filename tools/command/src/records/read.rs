@@ -59,13 +59,14 @@ impl Reading<'_> {
 
     async fn assigned(&self, consumer: &mut Consumer, ends: &BTreeMap<i32, Offset>) -> Result<(), ReadError> {
         let positions = consumer.positions();
+        let mut unreached = ends.clone();
         let mut out = io::BufWriter::new(io::stdout());
         let mut left = self.max_records;
         while left > 0 {
             let next = tokio::select! {
                 biased;
                 next = consumer.next() => next,
-                () = positions.reached(self.topic, ends), if !ends.is_empty() => break,
+                () = positions.reached(self.topic, &unreached), if !ends.is_empty() => break,
                 () = positions.caught_up(), if self.exits_at_end => break,
                 // No record is ready, so flush the output before waiting.
                 () = std::future::ready(()), if !out.buffer().is_empty() => {
@@ -91,7 +92,8 @@ impl Reading<'_> {
             };
             if ends.get(&record.partition.0).is_some_and(|end| record.offset >= *end) {
                 // Its later records would hide that another partition has stalled.
-                positions.pause(&record.topic, record.partition.0);
+                positions.unassign(&record.topic, record.partition.0);
+                unreached.remove(&record.partition.0);
                 continue;
             }
             if written(out.write_all(&self.printer.line(&record).await))? == Written::Closed {

@@ -1,0 +1,331 @@
+//! The state of one assigned partition. The fetcher appends responses to its buffer, and the application reads
+//! them:
+//!
+//! ```text
+//!   returned to the application │ buffer │ not fetched yet │
+//!                              next   fetch_at            end
+//! ```
+
+use std::collections::VecDeque;
+use std::task::Waker;
+
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId, WallMs};
+use tokio::time::Instant;
+
+use super::decode::{ConsumerRecord, Fetched, Step};
+use super::progress::Progress;
+use crate::config::OffsetReset;
+use crate::coordinator::CommittedOffset;
+use crate::error::Error;
+use crate::metrics::{Meter, PartitionMetrics};
+
+/// Fetching of a partition pauses while this many of its responses are buffered.
+const MAX_BUFFERED: usize = 2;
+
+/// Where reading begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// At the log start offset.
+    Earliest,
+    /// At the end of the committed records.
+    Latest,
+    /// At this offset.
+    At(Offset),
+    /// At the first record with this timestamp or a later one.
+    Time(WallMs),
+}
+
+impl Start {
+    /// Where `auto.offset.reset` starts. `None` leaves it to the application.
+    pub(crate) fn of_policy(policy: OffsetReset) -> Option<Start> {
+        match policy {
+            OffsetReset::Earliest => Some(Start::Earliest),
+            OffsetReset::Latest => Some(Start::Latest),
+            OffsetReset::None => None,
+        }
+    }
+}
+
+/// What the fetcher passes to the application.
+#[derive(Debug)]
+pub(super) enum FetchEvent {
+    Records(Box<Fetched>),
+    Error(Error),
+}
+
+#[derive(Debug)]
+pub(super) struct Buffered {
+    /// Its place in the order of arrival, among all partitions.
+    pub(super) number: u64,
+    pub(super) arrived: Instant,
+    pub(super) event: FetchEvent,
+}
+
+/// A move by `auto.offset.reset`, away from an invalid offset.
+#[derive(Debug, Clone, Copy)]
+struct Reset {
+    from: Offset,
+    /// `None` until it is looked up.
+    to: Option<Offset>,
+}
+
+#[derive(Debug)]
+pub(super) struct Position {
+    /// Changes with each assignment and seek, which invalidates the request in flight.
+    pub(super) generation: u64,
+    /// Offset of the next record that the application gets, once known.
+    pub(super) next: Option<Offset>,
+    /// Epoch of the last record that the application got.
+    last_epoch: Option<LeaderEpoch>,
+    pub(super) progress: Progress,
+    /// The offset of the first record that the application got.
+    pub(super) first_returned: Option<Offset>,
+    last_reset: Option<Reset>,
+    /// A start position that has not been resolved to an offset yet.
+    pub(super) start: Option<Start>,
+    /// The topic to which the offsets belong, once a fetch has confirmed it.
+    pub(super) topic_id: Option<TopicId>,
+
+    pub(super) buffer: VecDeque<Buffered>,
+    /// Wakes the partition's own stream.
+    pub(super) reader: Option<Waker>,
+    pub(super) paused: bool,
+    /// The next batch is unreadable, and the application must skip it or seek.
+    pub(super) stopped: bool,
+    /// There is no valid offset, and the application must seek.
+    pub(super) lost: bool,
+
+    /// The next offset to fetch, after the buffered records.
+    pub(super) fetch_at: Offset,
+    /// Epoch of the last batch before `fetch_at`.
+    pub(super) fetch_epoch: Option<LeaderEpoch>,
+    /// The latest leader epoch against which `fetch_at` was validated.
+    pub(super) validated: Option<LeaderEpoch>,
+    /// The broker with a request in flight for this partition.
+    pub(super) requested: Option<BrokerId>,
+    /// The id of that request. Responses to earlier requests are ignored.
+    pub(super) request: u64,
+    /// The number of the last response that had records for this partition, or 0.
+    pub(super) last_served: u64,
+    /// The end of the retry backoff.
+    pub(super) not_before: Option<Instant>,
+    /// When the partition was first found missing from the metadata.
+    pub(super) missing_since: Option<Instant>,
+    /// The preferred read replica and when that preference expires.
+    pub(super) near: Option<(BrokerId, Instant)>,
+
+    /// The visible end of the log, from the last fetch.
+    pub(super) end: Option<Offset>,
+    /// A later end, which was looked up while the partition was not fetched.
+    pub(super) listed_end: Option<Offset>,
+    pub(super) meter: Meter,
+}
+
+impl Default for Position {
+    fn default() -> Position {
+        Position {
+            generation: 0,
+            next: None,
+            last_epoch: None,
+            progress: Progress::default(),
+            first_returned: None,
+            last_reset: None,
+            start: None,
+            topic_id: None,
+            buffer: VecDeque::new(),
+            reader: None,
+            paused: false,
+            stopped: false,
+            lost: false,
+            fetch_at: Offset::ZERO,
+            fetch_epoch: None,
+            validated: None,
+            requested: None,
+            request: 0,
+            last_served: 0,
+            not_before: None,
+            missing_since: None,
+            near: None,
+            end: None,
+            listed_end: None,
+            meter: Meter::default(),
+        }
+    }
+}
+
+impl Position {
+    /// Forgets all that was fetched, and reads on from `start`. With `None`, it waits for a seek.
+    pub(super) fn restart(&mut self, generation: u64, start: Option<Start>) {
+        let Position { paused, progress, first_returned, last_reset, topic_id, reader, meter, .. } =
+            std::mem::take(self);
+        *self = Position {
+            generation,
+            start,
+            lost: start.is_none(),
+            paused,
+            progress,
+            first_returned,
+            last_reset: last_reset.filter(|reset| reset.to.is_some()),
+            topic_id,
+            reader,
+            meter,
+            ..Position::default()
+        };
+        if let Some(Start::At(offset)) = start {
+            self.move_to(offset, None);
+        }
+    }
+
+    /// Moves to an offset and discards the buffered records. No request may be in flight.
+    pub(super) fn move_to(&mut self, offset: Offset, epoch: Option<LeaderEpoch>) {
+        self.buffer.retain(|buffered| matches!(buffered.event, FetchEvent::Error(_)));
+        self.stopped = false;
+        self.start = None;
+        self.next = Some(offset);
+        self.last_epoch = epoch;
+        self.fetch_at = offset;
+        self.fetch_epoch = epoch;
+        self.end = None;
+        self.listed_end = None;
+
+        self.progress.moved_to(offset, epoch);
+        if let Some(reset) = &mut self.last_reset {
+            reset.to.get_or_insert(offset);
+        }
+    }
+
+    /// Leaves an invalid offset for `start`. With `None`, it waits for a seek.
+    pub(super) fn reset(&mut self, start: Option<Start>) {
+        self.last_reset = Some(Reset { from: self.fetch_at, to: None });
+        self.start = start;
+        self.lost = start.is_none();
+    }
+
+    /// Forgets the offsets of a topic that was deleted and created again.
+    pub(super) fn forget_topic(&mut self) {
+        self.progress = Progress::default();
+        self.first_returned = None;
+        self.last_reset = None;
+        self.topic_id = None;
+    }
+
+    pub(super) fn is_of_another_topic(&self, current: Option<TopicId>) -> bool {
+        self.topic_id.zip(current).is_some_and(|(ours, current)| ours != current)
+    }
+
+    /// Where the uncommitted records begin, or `None` if there is neither a commit nor a returned record.
+    ///
+    /// `auto.offset.reset=latest` must not apply twice: the second time, it would skip all records in between.
+    pub(super) fn rewind_target(&self, committed: Option<&CommittedOffset>) -> Option<CommittedOffset> {
+        let target = committed.cloned().or(self.first_returned.map(CommittedOffset::from))?;
+        let Some(Reset { from, to: Some(to) }) = self.last_reset else { return Some(target) };
+
+        let is_deleted = from < to && target.offset <= from;
+        let is_beyond_log =
+            target.offset > to && self.next.is_some_and(|next| next < target.offset) && target.offset <= from;
+        Some(if is_deleted || is_beyond_log { to.into() } else { target })
+    }
+
+    /// Records a request to `broker` and returns its id.
+    pub(super) fn send_request(&mut self, broker: BrokerId) -> u64 {
+        self.requested = Some(broker);
+        self.request += 1;
+        self.request
+    }
+
+    /// Whether the request in flight went to a broker that no longer serves the partition and may be stalled.
+    pub(super) fn is_request_stale(&self, leader: Option<BrokerId>) -> bool {
+        let is_near = |broker| self.near.is_some_and(|(near, _)| near == broker);
+        self.requested
+            .is_some_and(|requested| leader.is_some_and(|leader| leader != requested) && !is_near(requested))
+    }
+
+    pub(super) fn retry_at(&mut self, moment: Instant) {
+        self.not_before = Some(moment);
+        self.meter.counters.retries += 1;
+    }
+
+    /// Reports an error that the next attempt will repeat, unless the last one is still unread.
+    pub(super) fn recurring(&self, error: Error) -> Option<FetchEvent> {
+        match self.buffer.back() {
+            Some(Buffered { event: FetchEvent::Error(_), .. }) => None,
+            _ => Some(FetchEvent::Error(error)),
+        }
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        !self.paused && !self.stopped
+    }
+
+    pub(super) fn is_fetchable(&self) -> bool {
+        self.is_readable() && !self.lost && self.buffer.len() < MAX_BUFFERED
+    }
+
+    /// Since when only a full buffer keeps the partition from being fetched.
+    pub(super) fn draining_since(&self) -> Option<Instant> {
+        if self.is_readable() { Some(self.buffer.get(MAX_BUFFERED - 1)?.arrived) } else { None }
+    }
+
+    /// Returns the next item of the oldest response. At that response's end, it removes it and returns `None`.
+    pub(super) fn read(&mut self, stops_at_damage: bool) -> Option<Result<ConsumerRecord, Error>> {
+        let fetched = match &mut self.buffer.front_mut()?.event {
+            FetchEvent::Records(fetched) => fetched,
+            FetchEvent::Error(error) => {
+                let error = error.clone();
+                self.buffer.pop_front();
+                self.meter.counters.errors += 1;
+                return Some(Err(error));
+            }
+        };
+
+        loop {
+            match fetched.step() {
+                Ok(Step::Record(record, next)) => {
+                    self.next = Some(next);
+                    self.last_epoch = record.leader_epoch;
+                    self.first_returned.get_or_insert(record.offset);
+                    self.progress.returned(record.offset, record.leader_epoch);
+                    self.meter.counters.records += 1;
+                    return Some(Ok(record));
+                }
+                Ok(Step::Passed(reach)) => {
+                    self.next = Some(reach.next);
+                    self.last_epoch = reach.epoch;
+                }
+                Ok(Step::End) => {
+                    self.buffer.pop_front();
+                    return None;
+                }
+                Err(error) => {
+                    // The next step would pass the batch, and a commit would then cover it.
+                    self.stopped = stops_at_damage || matches!(error, Error::UnsupportedBatch { .. });
+                    self.meter.counters.errors += 1;
+                    return Some(Err(error));
+                }
+            }
+        }
+    }
+
+    /// Returns the position in the form of a commit, if it is known.
+    pub(super) fn to_commit(&self) -> Option<CommittedOffset> {
+        Some(CommittedOffset { leader_epoch: self.last_epoch, ..self.next?.into() })
+    }
+
+    /// Whether the position has reached the end offset of the last response.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.buffer.is_empty() && self.next.zip(self.end).is_some_and(|(next, end)| next >= end)
+    }
+
+    pub(super) fn lag(&self) -> Option<u64> {
+        let lag = self.listed_end.max(self.end)?.since(self.next?);
+        Some(u64::try_from(lag).unwrap_or(0))
+    }
+
+    pub(super) fn metrics(&mut self, now: Instant) -> PartitionMetrics {
+        let sizes = self.buffer.iter().map(|buffered| match &buffered.event {
+            FetchEvent::Records(fetched) => fetched.size as u64,
+            FetchEvent::Error(_) => 0,
+        });
+        PartitionMetrics { queued_bytes: sizes.sum(), lag: self.lag(), ..self.meter.snapshot(now) }
+    }
+}

@@ -1,0 +1,217 @@
+//! All partitions of a consumer, and the order in which the application reads their buffers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use minikafka_model::batch::TimestampType;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::decode::{ConsumerRecord, PartitionKey};
+use super::position::{Buffered, FetchEvent, Position, Start};
+use crate::coordinator::CommittedOffset;
+use crate::error::Error;
+use crate::metrics::{Counters, Meter, Metrics};
+
+/// Errors of no partition recur, so more than these are dropped.
+const MAX_QUEUED_ERRORS: usize = 16;
+
+pub(crate) type NextRecord = Poll<Option<Result<ConsumerRecord, Error>>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Signals {
+    /// Wakes the fetcher.
+    pub(super) wake: Notify,
+    /// Signals that records were consumed or a response arrived.
+    pub(super) progress: Notify,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    pub(super) partitions: BTreeMap<PartitionKey, Position>,
+    /// Whether each partition has its own stream. The consumer's stream then has only errors.
+    pub(super) is_partitioned: bool,
+    /// Whether a corrupt or old-format batch stops its partition.
+    pub(super) stops_at_damage: bool,
+    /// The timestamp type of the last record of the consumer's stream.
+    pub(super) timestamp_type: Option<TimestampType>,
+
+    /// The partition of each buffered response, by its number. The stream drops the entries that it cannot read.
+    arrivals: BTreeMap<u64, PartitionKey>,
+    /// Errors that concern no single partition.
+    errors: VecDeque<Error>,
+    /// Wakes the consumer's stream.
+    reader: Option<Waker>,
+    /// Whether the fetcher has exited.
+    is_closed: bool,
+    /// The last number that a generation or a response got.
+    last_number: u64,
+
+    /// What no assigned partition counts.
+    pub(super) other_counters: Counters,
+    total: Meter,
+}
+
+impl Table {
+    /// Completes the request in flight and returns the partition's state, unless the response is stale.
+    pub(super) fn responded(
+        &mut self,
+        place: &PartitionKey,
+        generation: u64,
+        request: u64,
+    ) -> Option<&mut Position> {
+        let position = self.partitions.get_mut(place)?;
+        if (position.generation, position.request) != (generation, request) {
+            return None;
+        }
+        position.requested = None;
+        Some(position)
+    }
+
+    /// Adds a partition or moves it; see [`Position::restart`].
+    pub(super) fn restart(&mut self, place: PartitionKey, start: Option<Start>) -> &mut Position {
+        self.last_number += 1;
+        let position = self.partitions.entry(place).or_default();
+        for buffered in &position.buffer {
+            self.arrivals.remove(&buffered.number);
+        }
+        position.restart(self.last_number, start);
+        position
+    }
+
+    /// Adds a partition or moves it, so that exactly the records before `offset` count as processed.
+    pub(super) fn restart_at(&mut self, place: PartitionKey, offset: &CommittedOffset) {
+        let position = self.restart(place, Some(Start::At(offset.offset)));
+        position.move_to(offset.offset, offset.leader_epoch);
+        position.progress.stored = Some(offset.clone());
+    }
+
+    pub(super) fn remove(&mut self, place: &PartitionKey) -> bool {
+        let Some(position) = self.partitions.remove(place) else { return false };
+        for buffered in &position.buffer {
+            self.arrivals.remove(&buffered.number);
+        }
+        self.other_counters = self.other_counters.plus(position.meter.counters);
+        true
+    }
+
+    /// Appends to the buffer of a partition.
+    pub(super) fn push(&mut self, place: &PartitionKey, event: FetchEvent) {
+        self.last_number += 1;
+        if let Some(position) = self.partitions.get_mut(place) {
+            position.buffer.push_back(Buffered { number: self.last_number, arrived: Instant::now(), event });
+        }
+        self.schedule(place);
+    }
+
+    pub(super) fn push_error(&mut self, error: Error) {
+        self.other_counters.errors += 1;
+        if self.errors.len() < MAX_QUEUED_ERRORS {
+            self.errors.push_back(error);
+        }
+        wake(&mut self.reader);
+    }
+
+    /// Offers the buffer of a partition to the stream that reads it.
+    pub(super) fn schedule(&mut self, place: &PartitionKey) {
+        let Some(position) = self.partitions.get_mut(place) else { return };
+        if self.is_partitioned {
+            wake(&mut position.reader);
+        } else if !position.buffer.is_empty() {
+            self.arrivals.extend(position.buffer.iter().map(|buffered| (buffered.number, place.clone())));
+            wake(&mut self.reader);
+        }
+    }
+
+    pub(super) fn split_into_partitions(&mut self) {
+        self.is_partitioned = true;
+        self.arrivals.clear();
+    }
+
+    pub(super) fn close(&mut self) {
+        self.is_closed = true;
+        // A handle to the positions may outlive the consumer.
+        self.partitions.values_mut().for_each(|position| position.buffer.clear());
+        wake(&mut self.reader);
+    }
+
+    /// Returns the next item of the oldest response whose partition is readable.
+    pub(super) fn poll_any(&mut self, signals: &Signals, context: &mut Context<'_>) -> NextRecord {
+        self.timestamp_type = None;
+        if let Some(error) = self.errors.pop_front() {
+            return Poll::Ready(Some(Err(error)));
+        }
+
+        while let Some(oldest) = self.arrivals.first_entry() {
+            if let Some(position) = self.partitions.get_mut(oldest.get())
+                && position.is_readable()
+                && position.buffer.front().is_some_and(|buffered| buffered.number == *oldest.key())
+                && let Some(item) = read(position, self.stops_at_damage, signals)
+            {
+                if let Some(Buffered { event: FetchEvent::Records(fetched), .. }) = position.buffer.front() {
+                    self.timestamp_type = fetched.timestamp_type();
+                }
+                return Poll::Ready(Some(item));
+            }
+            oldest.remove();
+        }
+
+        self.reader = Some(context.waker().clone());
+        if self.is_closed { Poll::Ready(None) } else { Poll::Pending }
+    }
+
+    /// Returns the next item of one partition.
+    pub(super) fn poll_partition(
+        &mut self,
+        place: &PartitionKey,
+        signals: &Signals,
+        context: &mut Context<'_>,
+    ) -> NextRecord {
+        let Some(position) = self.partitions.get_mut(place) else { return Poll::Ready(None) };
+        while position.is_readable() && !position.buffer.is_empty() {
+            if let Some(item) = read(position, self.stops_at_damage, signals) {
+                return Poll::Ready(Some(item));
+            }
+        }
+
+        position.reader = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    pub(super) fn metrics(&mut self) -> Metrics {
+        let now = Instant::now();
+        let counters = self.partitions.values().map(|position| position.meter.counters);
+        self.total.counters = counters.fold(self.other_counters, Counters::plus);
+
+        let mut metrics = Metrics { total: self.total.snapshot(now), ..Metrics::default() };
+        for ((topic, partition), position) in &mut self.partitions {
+            metrics.insert(topic, partition.0, position.metrics(now));
+        }
+        metrics
+    }
+}
+
+fn read(
+    position: &mut Position,
+    stops_at_damage: bool,
+    signals: &Signals,
+) -> Option<Result<ConsumerRecord, Error>> {
+    let item = position.read(stops_at_damage);
+    // After anything but a record, the buffer may have shrunk or the partition stopped.
+    if !matches!(item, Some(Ok(_))) {
+        signals.wake.notify_one();
+        signals.progress.notify_waiters();
+    }
+    item
+}
+
+fn wake(reader: &mut Option<Waker>) {
+    if let Some(waker) = reader.take() {
+        waker.wake();
+    }
+}
+
+pub(crate) fn key_of(topic: &str, partition: i32) -> PartitionKey {
+    (Arc::from(topic), minikafka_model::PartitionIndex(partition))
+}

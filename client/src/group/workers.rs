@@ -1,0 +1,233 @@
+//! Tracks which partitions have their own stream, and the record that each stream's worker is processing.
+//!
+//! ```text
+//! assigned ──► offered ──► reading ──► ending ──► removed
+//!                 ▲           │      (revoked; waits for the current record)
+//!                 └─ dropped ─┘
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use futures::task::AtomicWaker;
+use minikafka_model::Offset;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::consumer::{NextRecord, PartitionKey, Positions, key_of};
+use crate::coordinator::{Offsets, Partitions};
+
+/// Identifies a stream among all that its partition has had.
+#[derive(Debug)]
+pub(super) struct StreamId {
+    pub(super) place: PartitionKey,
+    number: u64,
+}
+
+#[derive(Default)]
+struct Worker {
+    /// The number of the partition's stream, while it has one.
+    stream: Option<u64>,
+    /// The offset of the record that is being processed.
+    processing: Option<Offset>,
+    is_ending: bool,
+    waker: Option<Waker>,
+}
+
+impl Worker {
+    fn end(&mut self) {
+        self.is_ending = true;
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    workers: BTreeMap<PartitionKey, Worker>,
+    /// The partitions without a stream, and when each may get one.
+    offers: BTreeSet<(Instant, PartitionKey)>,
+    last_number: u64,
+}
+
+impl State {
+    fn worker(&mut self, id: &StreamId) -> Option<&mut Worker> {
+        self.workers.get_mut(&id.place).filter(|worker| worker.stream == Some(id.number))
+    }
+}
+
+pub(super) enum Offer {
+    Now(StreamId),
+    At(Instant),
+    None,
+}
+
+pub(super) struct Workers {
+    /// Locked before the positions.
+    state: Mutex<State>,
+    positions: Positions,
+    /// Wakes the stream of partitions.
+    application: AtomicWaker,
+    /// Signals that a worker may have finished.
+    pub(super) finished: Notify,
+}
+
+impl Workers {
+    pub(super) fn new(positions: Positions) -> Workers {
+        Workers {
+            state: Mutex::default(),
+            positions,
+            application: AtomicWaker::new(),
+            finished: Notify::new(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add(&self, partitions: &Partitions) {
+        let now = Instant::now();
+        let mut state = self.state();
+        for place in keys(partitions) {
+            state.workers.insert(place.clone(), Worker::default());
+            state.offers.insert((now, place));
+        }
+        self.application.wake();
+    }
+
+    /// Takes the next partition that needs a stream.
+    pub(super) fn next_offer(&self, context: &Context<'_>) -> Offer {
+        self.application.register(context.waker());
+        let state = &mut *self.state();
+        if let Some((due, _)) = state.offers.first()
+            && *due > Instant::now()
+        {
+            return Offer::At(*due);
+        }
+
+        let Some((_, place)) = state.offers.pop_first() else { return Offer::None };
+        state.last_number += 1;
+        state.workers.insert(place.clone(), Worker { stream: Some(state.last_number), ..Worker::default() });
+        Offer::Now(StreamId { place, number: state.last_number })
+    }
+
+    /// Marks a stream's previous record as processed and, if `may_deliver`, returns the next.
+    pub(super) fn poll(&self, id: &StreamId, may_deliver: bool, context: &mut Context<'_>) -> NextRecord {
+        let mut state = self.state();
+        let Some(worker) = state.worker(id) else { return Poll::Ready(None) };
+        worker.processing = None;
+        if worker.is_ending {
+            self.finished.notify_waiters();
+            return Poll::Ready(None);
+        }
+
+        let item =
+            if may_deliver { self.positions.poll_partition(&id.place, context) } else { Poll::Pending };
+        match &item {
+            Poll::Ready(Some(Ok(record))) => worker.processing = Some(record.offset),
+            Poll::Ready(_) => {}
+            Poll::Pending => worker.waker = Some(context.waker().clone()),
+        }
+        item
+    }
+
+    /// Offers the partition of a dropped stream again, from its first unfinished record.
+    pub(super) fn release(&self, id: &StreamId, stores_offsets: bool, backoff: Duration) {
+        let mut state = self.state();
+        let Some(worker) = state.worker(id) else { return };
+        worker.stream = None;
+        if worker.is_ending {
+            self.finished.notify_waiters();
+            return;
+        }
+
+        let (topic, partition) = &id.place;
+        tracing::warn!(
+            "{topic}-{partition}: its stream was dropped; the next repeats the unfinished records"
+        );
+        let unfinished = worker.processing.take();
+        if stores_offsets {
+            self.positions.repeat_unstored(&id.place);
+        } else {
+            self.positions.repeat_from(&id.place, unfinished);
+        }
+        state.offers.insert((Instant::now() + backoff, id.place.clone()));
+        self.application.wake();
+    }
+
+    /// Ends the streams of these partitions, and waits until their records are processed.
+    pub(super) async fn finish(&self, partitions: &Partitions, stores_offsets: bool) {
+        let places = BTreeSet::from_iter(keys(partitions));
+        self.end(|place| places.contains(place));
+
+        let is_busy = |place| {
+            let state = self.state();
+            let Some(Worker { stream: Some(_), processing, .. }) = state.workers.get(place) else {
+                return false;
+            };
+            if stores_offsets { self.positions.has_unstored(place) } else { processing.is_some() }
+        };
+        for place in &places {
+            loop {
+                let finished = self.finished.notified();
+                if !is_busy(place) {
+                    break;
+                }
+                finished.await;
+            }
+        }
+    }
+
+    fn end(&self, is_selected: impl Fn(&PartitionKey) -> bool) {
+        let mut state = self.state();
+        state.offers.retain(|(_, place)| !is_selected(place));
+        state.workers.iter_mut().filter(|(place, _)| is_selected(place)).for_each(|(_, worker)| worker.end());
+    }
+
+    /// Ends all streams, and stops waiting for them. Their current records stay unfinished.
+    pub(super) fn abandon(&self) {
+        self.end(|_| true);
+        self.state().workers.values_mut().for_each(|worker| worker.stream = None);
+        self.finished.notify_waiters();
+    }
+
+    /// Unassigns partitions whose streams have ended.
+    pub(super) fn remove(&self, partitions: &Partitions) {
+        let mut state = self.state();
+        for (topic, partition) in partitions {
+            self.positions.unassign(topic, *partition);
+            state.workers.remove(&key_of(topic, *partition));
+        }
+    }
+
+    /// Keeps automatic commits from undoing the commit of the current record. A rebalance still waits.
+    pub(super) fn mark_committed(&self, place: &PartitionKey, offset: Offset) {
+        if let Some(worker) = self.state().workers.get_mut(place)
+            && worker.processing == Some(offset)
+        {
+            worker.processing = Some(offset.next());
+        }
+    }
+
+    /// Returns the positions, without the records that workers are processing.
+    pub(super) fn processed(&self) -> Offsets {
+        let state = self.state();
+        let mut offsets = self.positions.to_offsets();
+        for ((topic, partition), worker) in &state.workers {
+            if let Some(unfinished) = worker.processing
+                && let Some(position) = offsets.get_mut(&(topic.to_string(), partition.0))
+            {
+                position.offset = position.offset.min(unfinished);
+            }
+        }
+        offsets
+    }
+}
+
+fn keys(partitions: &Partitions) -> impl Iterator<Item = PartitionKey> {
+    partitions.iter().map(|(topic, partition)| key_of(topic, *partition))
+}

@@ -1,0 +1,41 @@
+//! The producer's counters. They outlive the queues, which each transaction may replace.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minikafka_model::PartitionIndex;
+use tokio::time::Instant;
+
+use crate::metrics::{Counters, Meter, Metrics, PartitionMetrics};
+
+type PartitionKey = (PartitionIndex, Arc<str>);
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Meters {
+    partitions: BTreeMap<PartitionKey, Meter>,
+    total: Meter,
+    /// The template for a new partition, so that all rates count from the producer's start.
+    unused: Meter,
+}
+
+impl Meters {
+    pub(super) fn of(&mut self, topic: &Arc<str>, partition: PartitionIndex) -> &mut Counters {
+        &mut self.partitions.entry((partition, topic.clone())).or_insert_with(|| self.unused.clone()).counters
+    }
+
+    pub(super) fn snapshot(&mut self, queued_bytes: &BTreeMap<PartitionKey, u64>, now: Instant) -> Metrics {
+        for (partition, topic) in queued_bytes.keys() {
+            self.of(topic, *partition);
+        }
+        self.unused.snapshot(now);
+        let counters = self.partitions.values().map(|meter| meter.counters);
+        self.total.counters = counters.fold(Counters::default(), Counters::plus);
+
+        let mut metrics = Metrics { total: self.total.snapshot(now), ..Metrics::default() };
+        for (key @ (partition, topic), meter) in &mut self.partitions {
+            let queued_bytes = queued_bytes.get(key).copied().unwrap_or(0);
+            metrics.insert(topic, partition.0, PartitionMetrics { queued_bytes, ..meter.snapshot(now) });
+        }
+        metrics
+    }
+}

@@ -1,0 +1,147 @@
+//! Enforces `require.min.insync.replicas`. No write is accepted by a value older than `metadata.max.age.ms`.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::durability::{Durability, Lookups, TopicEntry};
+use super::enqueue_error::EnqueueError;
+use super::state::ProducerState;
+use crate::error::Error;
+use crate::metadata::TopicView;
+
+enum Verdict {
+    Accepted,
+    Refused(EnqueueError),
+    /// A new lookup must decide. The last one has refused the write, or has expired.
+    Outdated {
+        refusal: Option<EnqueueError>,
+    },
+}
+
+impl ProducerState {
+    /// Returns a topic's lookups, and starts them on first use.
+    pub(super) fn track_min_isr(self: &Arc<Self>, topic: &str) -> Arc<TopicEntry> {
+        let (entry, is_new) = self.durability_cache.entry(topic);
+        if is_new {
+            let state = self.clone();
+            let topic = topic.to_owned();
+            let entry = entry.clone();
+            self.runtime.spawn(self.stopped.clone().run_until_cancelled_owned(async move {
+                state
+                    .durability_cache
+                    .maintain(&topic, &entry, |value| state.note_min_isr(&topic, value))
+                    .await;
+            }));
+        }
+        entry
+    }
+
+    /// Keeps the value for error messages, and warns if acks=all guarantees no more than acks=1.
+    fn note_min_isr(&self, topic: &str, durability: Durability) {
+        self.accumulator().set_min_isr(topic, durability.effective());
+
+        let followers_are_optional = durability.effective() == 1 && durability.replicas > 1;
+        if followers_are_optional && self.shared.config.require_min_insync_replicas.is_none() {
+            tracing::warn!(
+                "topic {topic} has min.insync.replicas=1: acks=all may succeed with the leader as the only copy"
+            );
+        }
+    }
+
+    /// Decides without waiting, and starts the lookup that a later call needs.
+    pub(super) fn check_min_isr(self: &Arc<Self>, topic: &TopicView) -> Result<(), EnqueueError> {
+        let Some(required) = self.shared.config.require_min_insync_replicas else { return Ok(()) };
+        let entry = self.track_min_isr(&topic.name);
+        match self.judge(&entry, &entry.lookups.borrow(), topic, required, Instant::now()) {
+            Verdict::Accepted => Ok(()),
+            Verdict::Refused(error) | Verdict::Outdated { refusal: Some(error) } => Err(error),
+            Verdict::Outdated { refusal: None } => {
+                Err(EnqueueError::NotKnownYet { topic: topic.name.clone() })
+            }
+        }
+    }
+
+    /// Waits for a lookup that is recent enough to decide.
+    pub(super) async fn await_min_isr(
+        self: &Arc<Self>,
+        topic: &TopicView,
+        deadline: Instant,
+    ) -> Result<(), EnqueueError> {
+        let Some(required) = self.shared.config.require_min_insync_replicas else { return Ok(()) };
+        let called = Instant::now();
+        let entry = self.track_min_isr(&topic.name);
+        let mut lookups = entry.lookups.subscribe();
+        loop {
+            // The topic may be recreated meanwhile.
+            let view = self.shared.metadata_cache.view();
+            let topic = view.topic(&topic.name).unwrap_or(topic);
+            let refusal = match self.judge(&entry, &lookups.borrow_and_update(), topic, required, called) {
+                Verdict::Accepted => return Ok(()),
+                Verdict::Refused(error) => return Err(error),
+                Verdict::Outdated { refusal } => refusal,
+            };
+
+            if timeout_at(deadline, lookups.changed()).await.is_err() {
+                let error = Error::TimedOut {
+                    what: format!("fetching min.insync.replicas of topic {}", topic.name),
+                    after: self.shared.config.max_block,
+                    last: lookups.borrow().failure.clone().map(|(error, _)| Box::new(error)),
+                };
+                return Err(refusal.unwrap_or(EnqueueError::Metadata { topic: topic.name.clone(), error }));
+            }
+        }
+    }
+
+    /// Judges a write that was made at `called`, and requests a lookup if one is due.
+    fn judge(
+        &self,
+        entry: &TopicEntry,
+        lookups: &Lookups,
+        topic: &TopicView,
+        required: u16,
+        called: Instant,
+    ) -> Verdict {
+        let config = &self.shared.config;
+        let value_within = |max_age| lookups.value_at(called, max_age, topic);
+
+        let verdict = match (value_within(config.metadata_max_age), &lookups.failure) {
+            (Some(durability), failure) if durability.effective() >= required => {
+                if failure.is_none() && value_within(config.metadata_max_age / 2).is_none() {
+                    entry.wanted.notify_waiters();
+                }
+                Verdict::Accepted
+            }
+            (_, Some((error, requested))) if error.is_permanent() => {
+                let refusal = EnqueueError::Metadata { topic: topic.name.clone(), error: error.clone() };
+                Verdict::of_refusal(refusal, *requested + config.retry_backoff_max >= called)
+            }
+            (Some(durability @ Durability { configured, replicas, .. }), _) => {
+                let effective = durability.effective();
+                let refusal = EnqueueError::PromiseTooWeak {
+                    topic: topic.name.clone(),
+                    effective,
+                    configured,
+                    replicas,
+                    required,
+                };
+                // The repair may have added replicas.
+                self.shared.metadata_cache.refresh();
+                Verdict::of_refusal(refusal, value_within(config.retry_backoff).is_some())
+            }
+            (None, _) => Verdict::Outdated { refusal: None },
+        };
+
+        if let Verdict::Outdated { .. } = verdict {
+            entry.wanted.notify_waiters();
+        }
+        verdict
+    }
+}
+
+impl Verdict {
+    /// A refusal stands only for one backoff, because someone may be repairing its cause.
+    fn of_refusal(refusal: EnqueueError, is_recent: bool) -> Verdict {
+        if is_recent { Verdict::Refused(refusal) } else { Verdict::Outdated { refusal: Some(refusal) } }
+    }
+}
