@@ -43,6 +43,7 @@ OPTIONAL = {
         "the tests of the Helm chart",
     ),
     "kafka-suite": dict.fromkeys(["java", "javac", "mvn"], "Apache Kafka's own tests"),
+    "kafka-client": dict.fromkeys(["java", "mvn"], "the Rust client on Apache Kafka"),
     "kafka-explain": dict.fromkeys(["java", "mvn", "openssl"], "`explain` on Apache Kafka"),
     "platforms": dict.fromkeys(
         ["rustup", "aarch64-linux-gnu-gcc", "qemu-aarch64-static", "binfmt_misc"], "ARM64 and Apple silicon"

@@ -1,0 +1,110 @@
+"""The services that the Rust client's manual shows."""
+
+import contextlib
+import json
+import re
+import signal
+import subprocess
+import urllib.error
+import urllib.request
+
+import check_apps
+import pytest
+from cluster import BINARY, ROOT
+from confluent_kafka import ConsumerGroupTopicPartitions
+from confluent_kafka.admin import AdminClient
+from findings import producer, send
+from ports import free_base
+from waiting import eventually
+
+EXAMPLES = ROOT / "target/debug/examples"
+
+
+@contextlib.contextmanager
+def running(name, *words, stdout=subprocess.PIPE):
+    with subprocess.Popen([EXAMPLES / name, *words], stdout=stdout, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def stop(process):
+    process.send_signal(signal.SIGTERM)
+    assert process.wait(60) == 0
+
+
+def offsets_and_members(c, group):
+    admin = AdminClient({"bootstrap.servers": c.bootstrap})
+    offsets = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(60)
+    members = admin.describe_consumer_groups([group])[group].result(60).members
+    return [it.offset for it in offsets.topic_partitions], len(members)
+
+
+def test_the_manual_quotes_the_examples():
+    quotes = re.findall(
+        r"```rust\n// (\w+\.rs)\n(.*?)```", (ROOT / "docs/using/client.md").read_text(), re.DOTALL
+    )
+    assert {name for name, _ in quotes} == {"web.rs", "group.rs", "workers.rs"}
+    for name, code in quotes:
+        source = " ".join((ROOT / "client/examples" / name).read_text().split())
+        for paragraph in code.split("\n\n"):
+            assert " ".join(paragraph.split()) in source
+
+
+def test_the_loop_leaves_after_an_error_and_a_signal_and_commits_what_it_has_printed(c):
+    c.create("t", [[1]], min_insync_replicas=1)
+    assert not send(producer(c.bootstrap), "t", count=3)
+    with open("/dev/full", "w") as full, running("group", "t", c.bootstrap, stdout=full) as process:
+        assert process.wait(60) == 1
+    assert offsets_and_members(c, "example") == ([0], 0)
+
+    with running("group", "t", c.bootstrap) as process:
+        assert [process.stdout.readline()[:3] for _ in range(3)] == ["0:0", "0:1", "0:2"]
+        stop(process)
+    assert offsets_and_members(c, "example") == ([3], 0)
+
+
+def test_the_workers_copy_what_the_web_handler_has_stored(c):
+    c.create("orders", [[1], [2]], min_insync_replicas=1)
+    c.create("copies", [[3]], min_insync_replicas=1)
+    address = f"127.0.0.1:{free_base()}"
+
+    def call(path, body=None):
+        try:
+            with urllib.request.urlopen(f"http://{address}/{path}", body, timeout=60) as response:
+                return response.status, response.read().decode()
+        except urllib.error.HTTPError as error:
+            return error.code, error.read().decode()
+
+    with running("web", address, c.bootstrap) as web:
+        eventually("it listens", lambda: call("metrics"))
+        assert [call("orders", b"order")[0] for _ in range(5)] == [201] * 5
+        status, text = call("orders", bytes(1_500_000))
+        assert status == 500 and "max.request.size" in text
+        assert json.loads(call("metrics")[1])["total"]["records"] == 5
+        stop(web)
+
+    with running("workers", "orders", "copies", c.bootstrap) as workers:
+        words = [BINARY, "consume", "copies", "-b", c.bootstrap, "--from", "beginning", "-n", "5"]
+        assert subprocess.check_output(words, timeout=60) == b"order\n" * 5
+        stop(workers)
+    offsets, members = offsets_and_members(c, "workers-orders-copies")
+    assert (sum(offsets), members) == (5, 0)
+
+
+CHECKS = {
+    "workers": [*check_apps.TOPICS, "--ordered", "--", EXAMPLES / "workers", "in", "out"],
+    "web": [
+        *("--feed", "http://127.0.0.1:{free-port}/orders", "--output", "orders"),
+        *("--", EXAMPLES / "web", "127.0.0.1:{free-port}"),
+    ],
+}
+
+
+@pytest.mark.slow
+@pytest.mark.cpu_bound
+@pytest.mark.parametrize("name", CHECKS)
+def test_a_service_passes_every_scenario_of_check(tmp_path, name):
+    code, report = check_apps.check(tmp_path, *CHECKS[name], "{bootstrap}")
+    assert (code, report["verdict"]) == (0, "held"), report

@@ -1,0 +1,27 @@
+"""Runs the Rust client's group tests with a broker of Apache Kafka, which those without request rules use."""
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+os.environ["MINIKAFKA_TEST_SERVER"] = "kraft"
+sys.path.append(str(Path(__file__).parents[1] / "e2e"))
+from any_cluster import AnyCluster
+from cluster import ROOT
+
+MODULES = ["group_consumer::", "group_delivery::", "group_partitions::", "group_session::"]
+
+
+def main() -> int:
+    lines = (ROOT / "testing/tests/it/group_fixture.properties").read_text().splitlines()
+    config = dict(line.split("=") for line in lines)
+    with tempfile.TemporaryDirectory() as directory, AnyCluster(Path(directory), config=config) as kafka:
+        command = ["cargo", "test", "-q", "--workspace", "--test", "it", "--", *MODULES]
+        environment = os.environ | {"MINIKAFKA_TEST_BOOTSTRAP": kafka.bootstrap, "RUST_TEST_THREADS": "4"}
+        return subprocess.call(command, cwd=ROOT, env=environment)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
