@@ -18,6 +18,8 @@ async fn main() -> Result<(), Error> {
         .set("group.id", format!("workers-{input}-{output}"))?
         .set("auto.offset.reset", "earliest")?
         .set("isolation.level", "read_committed")?
+        // A rebalance then stops only the partitions that move.
+        .set("partition.assignment.strategy", "cooperative-sticky")?
         // Each worker waits for its record, so no other would join its batch.
         .set("linger.ms", "0")?
         .build()?;

@@ -226,9 +226,10 @@ impl Admin {
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), Error> {
         let (coordinator, identity) = (Coordinator::new(&self.shared, group), Identity::default());
+        let by_name = BTreeMap::new();
         coordinator
             .retry("committing the offsets of", |connection| {
-                coordinator.commit(connection, &identity, offsets)
+                coordinator.commit(connection, &identity, offsets, &by_name)
             })
             .await
     }

@@ -203,6 +203,11 @@ impl Fetched {
         }
     }
 
+    /// After an error, leaves its batch and returns the offset after it.
+    pub(super) fn skip_batch(&mut self) -> Option<Reach> {
+        self.skipped.take().or_else(|| Some(Reach::after(&self.current.take()?.1)))
+    }
+
     /// The timestamp type of the batch that is being read.
     pub(super) fn timestamp_type(&self) -> Option<TimestampType> {
         self.current.as_ref().map(|(_, header)| header.timestamp_type())

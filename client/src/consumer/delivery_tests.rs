@@ -201,6 +201,7 @@ async fn a_missing_codec_stops_its_partition_until_the_batch_is_skipped() {
     assert!(broker.calls(ApiKey::Fetch) <= 2);
     assert_eq!(positions.position(TOPIC, 0), Some(Offset(2)));
     assert!(positions.skip_batch(TOPIC, 0));
+    assert_eq!(positions.position(TOPIC, 0), Some(Offset(4)));
     assert_eq!(drain(&mut consumer).await, "0:4 0:5");
 }
 

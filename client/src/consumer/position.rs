@@ -116,7 +116,7 @@ pub(super) struct Position {
 
     /// The visible end of the log, from the last fetch.
     pub(super) end: Option<Offset>,
-    /// A later end, which was looked up while the partition was not fetched.
+    /// The end for the lag until the next fetch: one that was looked up, or is from before a seek.
     pub(super) listed_end: Option<Offset>,
     pub(super) meter: Meter,
 }
@@ -156,6 +156,7 @@ impl Default for Position {
 impl Position {
     /// Forgets all that was fetched, and reads on from `start`. With `None`, it waits for a seek.
     pub(super) fn restart(&mut self, generation: u64, start: Option<Start>) {
+        let listed_end = self.listed_end.max(self.end);
         let Position { paused, progress, first_returned, last_reset, topic_id, reader, meter, .. } =
             std::mem::take(self);
         *self = Position {
@@ -168,6 +169,7 @@ impl Position {
             last_reset: last_reset.filter(|reset| reset.to.is_some()),
             topic_id,
             reader,
+            listed_end,
             meter,
             ..Position::default()
         };
@@ -186,7 +188,6 @@ impl Position {
         self.fetch_at = offset;
         self.fetch_epoch = epoch;
         self.end = None;
-        self.listed_end = None;
 
         self.progress.moved_to(offset, epoch);
         if let Some(reset) = &mut self.last_reset {
@@ -199,6 +200,11 @@ impl Position {
         self.last_reset = Some(Reset { from: self.fetch_at, to: None });
         self.start = start;
         self.lost = start.is_none();
+    }
+
+    /// Notes that the position replaces an invalid committed offset.
+    pub(super) fn replaces(&mut self, invalid: Offset) {
+        self.last_reset = Some(Reset { from: invalid, to: self.next });
     }
 
     /// Forgets the offsets of a topic that was deleted and created again.
@@ -297,12 +303,25 @@ impl Position {
                     return None;
                 }
                 Err(error) => {
-                    // The next step would pass the batch, and a commit would then cover it.
                     self.stopped = stops_at_damage || matches!(error, Error::UnsupportedBatch { .. });
+                    if !self.stopped {
+                        self.skip_batch();
+                    }
                     self.meter.counters.errors += 1;
                     return Some(Err(error));
                 }
             }
+        }
+    }
+
+    /// Moves past the batch whose error was just returned. A commit then covers it.
+    pub(super) fn skip_batch(&mut self) {
+        self.stopped = false;
+        if let Some(Buffered { event: FetchEvent::Records(fetched), .. }) = self.buffer.front_mut()
+            && let Some(reach) = fetched.skip_batch()
+        {
+            self.next = Some(reach.next);
+            self.last_epoch = reach.epoch;
         }
     }
 

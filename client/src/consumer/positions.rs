@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Context;
 
-use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::time::Instant;
 
 use super::decode::PartitionKey;
@@ -30,22 +30,21 @@ impl Positions {
         get(self.table().partitions.get(&key_of(topic, partition))?)
     }
 
-    /// Sets a flag that decides whether a partition is read. Returns its former value.
-    fn set_flag(
-        &self,
-        topic: &str,
-        partition: i32,
-        flag: fn(&mut Position) -> &mut bool,
-        value: bool,
-    ) -> Option<bool> {
+    /// Changes whether a partition is read. Returns `false` if it is not assigned, or else the result of `change`.
+    fn change(&self, topic: &str, partition: i32, change: impl FnOnce(&mut Position) -> bool) -> bool {
         let place = key_of(topic, partition);
         let mut table = self.table();
-        let before = std::mem::replace(flag(table.partitions.get_mut(&place)?), value);
-        if before != value {
-            table.schedule(&place);
-            self.signals.wake.notify_one();
-        }
-        Some(before)
+        let result = table.partitions.get_mut(&place).is_some_and(change);
+        table.schedule(&place);
+        self.signals.wake.notify_one();
+        result
+    }
+
+    fn set_paused(&self, topic: &str, partition: i32, paused: bool) -> bool {
+        self.change(topic, partition, |position| {
+            position.paused = paused;
+            true
+        })
     }
 
     /// Assigns a partition, or seeks if it is already assigned.
@@ -80,18 +79,15 @@ impl Positions {
         self.move_back(&key_of(topic, *partition), |position| position.rewind_target(committed));
     }
 
-    /// Moves back to the stored offset.
-    pub(crate) fn repeat_unstored(&self, place: &PartitionKey) {
-        self.move_back(place, |position| position.progress.to_commit(Some(position.to_commit()?)));
-    }
-
-    /// Moves back to an unfinished record. Without one, it repeats the error at which the partition has stopped.
-    pub(crate) fn repeat_from(&self, place: &PartitionKey, unfinished: Option<Offset>) {
+    /// Moves back to an unfinished record, unless a seek has gone further back, and counts an error.
+    pub(crate) fn repeat_from(&self, place: &PartitionKey, unfinished: Offset) {
         self.move_back(place, |position| {
-            let mut target = position.to_commit()?;
-            target.offset = unfinished.map_or(target.offset, |offset| offset.min(target.offset));
-            Some(target)
+            let current = position.to_commit()?;
+            (unfinished < current.offset).then_some(CommittedOffset { offset: unfinished, ..current })
         });
+        if let Some(position) = self.table().partitions.get_mut(place) {
+            position.meter.counters.errors += 1;
+        }
     }
 
     fn move_back(&self, place: &PartitionKey, target: impl FnOnce(&Position) -> Option<CommittedOffset>) {
@@ -102,9 +98,38 @@ impl Positions {
         }
     }
 
-    /// Where this consumer has begun to read a partition.
-    pub(crate) fn first_position(&self, (topic, partition): &TopicPartition) -> Option<CommittedOffset> {
-        self.inspect(topic, *partition, |position| position.rewind_target(None).or(position.to_commit()))
+    /// Where this consumer has begun to read a partition that was assigned with this commit.
+    pub(crate) fn first_position(
+        &self,
+        (topic, partition): &TopicPartition,
+        committed: Option<Offset>,
+    ) -> Option<Offset> {
+        self.inspect(topic, *partition, |position| {
+            position
+                .rewind_target(committed.map(Into::into).as_ref())
+                .map(|target| target.offset)
+                .or(position.next)
+        })
+    }
+
+    /// Assigns a partition at `offset`, because its commit is missing or invalid.
+    pub(crate) fn assign_instead(
+        &self,
+        (topic, partition): &TopicPartition,
+        committed: Option<Offset>,
+        offset: Offset,
+    ) {
+        let mut table = self.table();
+        let position = table.restart(key_of(topic, *partition), Some(Start::At(offset)));
+        if let Some(invalid) = committed {
+            position.replaces(invalid);
+        }
+        self.signals.wake.notify_one();
+    }
+
+    /// The topic to which a partition's offsets belong, once a fetch has confirmed it.
+    pub(crate) fn topic_id(&self, (topic, partition): &TopicPartition) -> Option<TopicId> {
+        self.inspect(topic, *partition, |position| position.topic_id)
     }
 
     /// From now on, records are read only with [`Positions::poll_partition`].
@@ -117,9 +142,8 @@ impl Positions {
         self.table().poll_partition(place, &self.signals, context)
     }
 
-    /// Whether a record was returned, but its offset not stored.
-    pub(crate) fn has_unstored(&self, place: &PartitionKey) -> bool {
-        self.table().partitions.get(place).is_some_and(|position| position.progress.has_unstored())
+    pub(crate) fn first_unstored(&self, place: &PartitionKey) -> Option<Offset> {
+        self.table().partitions.get(place)?.progress.first_unstored()
     }
 
     /// Counts an error of the group in the metrics.
@@ -195,18 +219,24 @@ impl Positions {
     /// Stops delivering and fetching at once. Buffered records wait for [`Positions::resume`]. A pause outlasts a
     /// seek, but not a revocation. Returns `false` if the partition is not assigned.
     pub fn pause(&self, topic: &str, partition: i32) -> bool {
-        self.set_flag(topic, partition, |position| &mut position.paused, true).is_some()
+        self.set_paused(topic, partition, true)
     }
 
     /// Ends a pause. Returns `false` if the partition is not assigned.
     pub fn resume(&self, topic: &str, partition: i32) -> bool {
-        self.set_flag(topic, partition, |position| &mut position.paused, false).is_some()
+        self.set_paused(topic, partition, false)
     }
 
     /// Gives up the unreadable batch at which a partition has stopped, so that commits can pass its records.
     /// Returns `false` if the partition has not stopped at one.
     pub fn skip_batch(&self, topic: &str, partition: i32) -> bool {
-        self.set_flag(topic, partition, |position| &mut position.stopped, false) == Some(true)
+        self.change(topic, partition, |position| {
+            let was_stopped = position.stopped;
+            if was_stopped {
+                position.skip_batch();
+            }
+            was_stopped
+        })
     }
 
     /// Returns the offset of the next record, if it is known yet.

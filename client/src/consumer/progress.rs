@@ -53,10 +53,11 @@ impl Progress {
         self.stored.as_ref()
     }
 
-    pub(super) fn has_unstored(&self) -> bool {
-        self.returned
-            .zip(self.stored.as_ref())
-            .is_some_and(|(returned, stored)| returned.last >= stored.offset)
+    /// The first record since the last seek that was returned, but not stored.
+    pub(super) fn first_unstored(&self) -> Option<Offset> {
+        let returned = self.returned?;
+        let stored = self.stored.as_ref()?.offset;
+        (returned.last >= stored).then(|| stored.max(returned.first))
     }
 
     /// Returns the offset to commit. Once the last returned record is stored, that is the position, so that

@@ -116,6 +116,10 @@ impl Table {
     /// Offers the buffer of a partition to the stream that reads it.
     pub(super) fn schedule(&mut self, place: &PartitionKey) {
         let Some(position) = self.partitions.get_mut(place) else { return };
+        if !position.is_readable() {
+            return;
+        }
+
         if self.is_partitioned {
             wake(&mut position.reader);
         } else if !position.buffer.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use minikafka_model::{LeaderEpoch, Offset};
+use minikafka_model::{LeaderEpoch, Offset, TopicId, Uuid};
 use minikafka_wire::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
 use minikafka_wire::offset_fetch::{OffsetFetchRequest, RequestGroup, RequestGroupTopic, RequestTopic};
 
@@ -50,25 +50,28 @@ pub(crate) struct Identity {
 
 impl Coordinator {
     /// Sends one commit and returns the first error. Other partitions may have been committed.
+    ///
+    /// If all `topic_ids` are given, a broker with version 10 refuses the offsets of a topic that was recreated.
     pub(crate) async fn commit(
         &self,
         connection: Arc<Connection>,
         identity: &Identity,
         offsets: &Offsets,
+        topic_ids: &BTreeMap<&TopicPartition, TopicId>,
     ) -> Result<(), Error> {
-        let partitions = offsets.iter().map(|((topic, index), committed)| {
+        let partitions = offsets.iter().map(|(key @ (topic, index), committed)| {
             let partition = CommitPartition {
                 partition_index: *index,
                 committed_offset: committed.offset.0,
                 committed_leader_epoch: committed.leader_epoch.map_or(-1, |epoch| epoch.0),
                 committed_metadata: Some(committed.metadata.clone()),
             };
-            (topic, partition)
+            ((topic, topic_ids.get(key)), partition)
         });
-        let topics = by_topic(partitions).map(|(name, partitions)| CommitTopic {
+        let topics = by_topic(partitions).map(|((name, id), partitions)| CommitTopic {
             name: name.clone(),
+            topic_id: id.map_or(Uuid::ZERO, |id| id.0),
             partitions,
-            ..Default::default()
         });
         let request = OffsetCommitRequest {
             group_id: self.key.clone(),
@@ -78,10 +81,15 @@ impl Coordinator {
             topics: topics.collect(),
             ..Default::default()
         };
-        let version = connection.version_of::<OffsetCommitRequest>(LAST_WITH_NAMES)?;
+
+        let max_version = if topic_ids.len() == offsets.len() { i16::MAX } else { LAST_WITH_NAMES };
+        let version = connection.version_of::<OffsetCommitRequest>(max_version)?;
         for topic in connection.exchange(version, &request, self.request_timeout()).await?.topics {
+            let by_id =
+                request.topics.iter().find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
+            let name = by_id.map_or(&topic.name, |sent| &sent.name);
             for partition in topic.partitions {
-                self.check_partition(&topic.name, partition.partition_index, partition.error_code)?;
+                self.check_partition(name, partition.partition_index, partition.error_code)?;
             }
         }
         Ok(())

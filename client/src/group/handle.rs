@@ -267,6 +267,11 @@ impl Group {
             return Ok(());
         }
         let coordinator = &self.0.coordinator;
+        let view = coordinator.shared.metadata_cache.view();
+        let topic_id =
+            |key: &TopicPartition| self.0.positions.topic_id(key).or_else(|| view.topic(&key.0)?.id);
+        let topic_ids = offsets.keys().filter_map(|key| Some((key, topic_id(key)?))).collect();
+
         let attempt = || async {
             let identity = self.identity().clone();
             if identity.generation.is_none() {
@@ -277,8 +282,9 @@ impl Group {
                     false,
                 );
             }
-            let result =
-                coordinator.attempt(|connection| coordinator.commit(connection, &identity, offsets)).await;
+            let result = coordinator
+                .attempt(|connection| coordinator.commit(connection, &identity, offsets, &topic_ids))
+                .await;
             let again = result.as_ref().is_err_and(|error| match error.kafka_code() {
                 // The next heartbeat returns the new epoch or ends the membership.
                 Some(ErrorCode::StaleMemberEpoch) => true,
@@ -286,7 +292,7 @@ impl Group {
                     identity.rejoining || *self.identity() != identity
                 }
                 // The topic was deleted. Retries would delay the rebalance that removes it.
-                Some(ErrorCode::UnknownTopicOrPartition) => false,
+                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => false,
                 _ => error.is_retriable(),
             });
             (result, again)

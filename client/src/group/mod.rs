@@ -17,6 +17,7 @@ mod membership;
 mod offset_store;
 mod partition_streams;
 mod rebalancer;
+mod resets;
 mod session;
 mod subscription;
 mod workers;

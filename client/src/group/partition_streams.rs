@@ -107,6 +107,8 @@ impl Stream for PartitionStreams {
 /// is stored. Only finished records are committed, and a revocation waits for the current one. A stream that is
 /// not polled holds two fetch responses at most, and does not delay the other partitions.
 ///
+/// Adapters that read ahead, such as `chunks` and `buffered`, need the store.
+///
 /// If it is dropped before its end, as when its worker fails, [`PartitionStreams`] yields another after
 /// `retry.backoff.max.ms`. That one begins with the unfinished record.
 #[derive(Debug)]
@@ -132,7 +134,11 @@ impl Stream for PartitionStream {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let may_deliver = self.group.poll_turn(context).is_ready();
-        self.group.0.workers.poll(&self.id, may_deliver, context)
+        let item = self.group.0.workers.poll(&self.id, may_deliver, context);
+        if let Poll::Ready(Some(Ok(_))) = item {
+            self.group.0.session.take_record();
+        }
+        item
     }
 }
 

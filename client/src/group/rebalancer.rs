@@ -1,6 +1,6 @@
 //! The task that applies assignment changes, runs the rebalance callback and commits periodically.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::handle::Group;
-use crate::config::OffsetReset;
-use crate::coordinator::{CommittedOffset, Offsets, Partitions, TopicPartition};
+use super::resets::Resets;
+use crate::coordinator::{Offsets, Partitions, TopicPartition};
 use crate::error::Error;
 
 /// A change of a member's partitions.
@@ -53,9 +53,7 @@ pub(super) struct Rebalancer {
     /// New partitions whose offsets are being fetched.
     starting: Option<Partitions>,
     generation: i32,
-    /// The partitions that were last assigned without a committed offset and, once they have been removed, where
-    /// this member began. If it gets one back, `auto.offset.reset=latest` would skip all records since.
-    uncommitted: BTreeMap<TopicPartition, Option<CommittedOffset>>,
+    resets: Resets,
     /// Cancels the periodic commit in progress.
     superseded: Arc<Notify>,
 }
@@ -68,7 +66,7 @@ impl Rebalancer {
             errors,
             starting: None,
             generation: -1,
-            uncommitted: BTreeMap::new(),
+            resets: Resets::default(),
             superseded: Arc::default(),
         }
     }
@@ -121,9 +119,7 @@ impl Rebalancer {
         group.0.gate.close().await;
         // The membership may have ended while a record was being processed.
         if group.member_id().is_some() {
-            for key in &partitions {
-                self.assign(key, offsets.get(key));
-            }
+            self.resets.assign(&group, &partitions, offsets);
             self.notify(RebalanceKind::Assigned, &partitions).await;
             group.0.workers.add(&partitions);
         }
@@ -132,15 +128,6 @@ impl Rebalancer {
             let _ = self.errors.send(Error::NoCommittedOffset { topic, partition }).await;
         }
         group.0.gate.open();
-    }
-
-    fn assign(&mut self, key: &TopicPartition, committed: Option<&CommittedOffset>) {
-        let policy = self.group.config().auto_offset_reset;
-        let first_position = self.uncommitted.remove(key).flatten();
-        if committed.is_none() && policy == OffsetReset::Latest {
-            self.uncommitted.insert(key.clone(), None);
-        }
-        self.group.0.positions.assign_committed(key, committed.or(first_position.as_ref()), policy);
     }
 
     async fn remove(&mut self, partitions: &Partitions) -> Result<(), Error> {
@@ -159,11 +146,7 @@ impl Rebalancer {
         let committed = group.auto_commit().await.inspect_err(log_failed_commit);
 
         let is_committed = group.config().enable_auto_commit && committed.is_ok();
-        for key in partitions {
-            if self.uncommitted.remove(key).is_some() && !is_committed && group.commits_offsets() {
-                self.uncommitted.insert(key.clone(), group.0.positions.first_position(key));
-            }
-        }
+        self.resets.remove(&group, partitions, is_committed);
         group.0.revocations.add(partitions);
         group.0.workers.remove(partitions);
         group.0.gate.open();

@@ -8,6 +8,8 @@
 //! application  ── record ───────────────┤ waits           ├── record ──
 //! membership         ▲ tick is due      ├ heartbeat, commit┤
 //! ```
+//!
+//! A session's time is divided: half for the heartbeat interval, a third for a record, and a sixth for other tasks.
 
 use std::convert::Infallible;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,11 +27,21 @@ const TOLERANCE: Duration = Duration::from_millis(20);
 /// A sleep this long lets every task that is ready run, and the sockets be polled.
 const TURN: Duration = Duration::from_millis(1);
 const MAX_CATCH_UP: Duration = Duration::from_secs(5);
+/// A larger quota is lifted.
+const MAX_QUOTA: u32 = 1024;
 
 #[derive(Default)]
 struct State {
     /// When the current grant ends. `None` while nothing ticks.
     deliver_until: Option<Instant>,
+    /// When the current grant was made, until it is first used.
+    unused_since: Option<Instant>,
+    /// How many records the partitions' streams may take in one grant, if that is limited.
+    quota: Option<u32>,
+    /// How many they have taken.
+    taken: u32,
+    /// The session timeout, once a session has begun.
+    timeout: Option<Duration>,
     /// The streams that wait for the next grant.
     waiting: Vec<Waker>,
     /// When the last accepted heartbeat was sent.
@@ -42,6 +54,23 @@ struct State {
     block: Option<(Instant, Duration)>,
     /// Why the last session has expired, until the next one begins.
     expiry: Option<Error>,
+}
+
+impl State {
+    fn is_quota_used(&self) -> bool {
+        self.quota.is_some_and(|quota| self.taken >= quota)
+    }
+
+    /// Workers that await something before they block all take a record in the same grant, and their blocks add
+    /// up. So after a dangerous block they get one record per tick, and twice as many while blocks stay short.
+    fn adjust_quota(&mut self, late: Duration) {
+        let Some(timeout) = self.timeout else { return };
+        if late > timeout / 3 {
+            self.quota = Some(1);
+        } else if late <= timeout / 12 && self.is_quota_used() {
+            self.quota = self.quota.map(|quota| quota * 2).filter(|quota| *quota <= MAX_QUOTA);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -58,7 +87,15 @@ impl Session {
     /// Is ready while a record may be delivered.
     pub(super) fn poll_grant(&self, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.state();
-        if state.deliver_until.is_none_or(|end| Instant::now() <= end) {
+        let now = Instant::now();
+        // Another busy task may always run first, so a grant counts from its first use.
+        if let Some(granted) = state.unused_since.take()
+            && state.timeout.is_none_or(|timeout| now - granted <= timeout / 6)
+        {
+            state.deliver_until = Some(now + TICK + TOLERANCE);
+        }
+
+        if state.deliver_until.is_none_or(|end| now <= end && !state.is_quota_used()) {
             return Poll::Ready(());
         }
         if !state.waiting.last().is_some_and(|last| last.will_wake(context.waker())) {
@@ -67,23 +104,22 @@ impl Session {
         Poll::Pending
     }
 
+    /// Counts a record of a partition's stream.
+    pub(super) fn take_record(&self) {
+        self.state().taken += 1;
+    }
+
     /// Grants delivery tick by tick. `is_busy` returns whether a request to the coordinator is in progress.
     pub(super) async fn tick(&self, is_busy: impl Fn() -> bool) -> Infallible {
         let _ticking = Ticking(self);
         loop {
             self.grant(Some(Instant::now() + TICK + TOLERANCE));
-            let late = self.measured_sleep(TICK).await;
+            let mut late = self.measured_sleep(TICK).await;
 
             if late > TOLERANCE {
-                // A JoinGroup can take minutes, so the application keeps two thirds of the time.
-                let deadline = Instant::now() + (late / 2).min(MAX_CATCH_UP);
-                // One idle turn may be the gap between two requests.
-                let mut idle_turns = 0;
-                while idle_turns < 2 && Instant::now() < deadline {
-                    self.measured_sleep(TURN).await;
-                    idle_turns = if is_busy() { 0 } else { idle_turns + 1 };
-                }
+                late = late.max(self.catch_up(late, &is_busy).await);
             }
+            self.state().adjust_quota(late);
 
             // This comes second: if the brokers were frozen too, a late heartbeat still saves the session.
             if self.is_expired() {
@@ -91,6 +127,27 @@ impl Session {
                 sleep(TURN).await;
             }
         }
+    }
+
+    /// Holds delivery while requests to the coordinator are in progress. Returns the longest block meanwhile.
+    async fn catch_up(&self, late: Duration, is_busy: &impl Fn() -> bool) -> Duration {
+        {
+            let mut state = self.state();
+            state.unused_since = None;
+            state.deliver_until = Some(Instant::now());
+        }
+
+        // A JoinGroup can take minutes, so the application keeps two thirds of the time.
+        let deadline = Instant::now() + (late / 2).min(MAX_CATCH_UP);
+        // One idle turn may be the gap between two requests. Chance decides which consumer of a thread goes first.
+        let needed_idle_turns = fastrand::u32(2..=4);
+        let mut idle_turns = 0;
+        let mut longest = Duration::ZERO;
+        while idle_turns < needed_idle_turns && Instant::now() < deadline {
+            longest = longest.max(self.measured_sleep(TURN).await);
+            idle_turns = if is_busy() { 0 } else { idle_turns + 1 };
+        }
+        longest
     }
 
     /// Returns by how much it has overslept.
@@ -109,6 +166,8 @@ impl Session {
     fn grant(&self, until: Option<Instant>) {
         let mut state = self.state();
         state.deliver_until = until;
+        state.unused_since = until.map(|_| Instant::now());
+        state.taken = 0;
         let mut waiting = std::mem::take(&mut state.waiting);
         drop(state);
 
@@ -120,6 +179,7 @@ impl Session {
     /// Records that the coordinator has accepted a request that was sent at `sent`.
     pub(super) fn renew(&self, sent: Instant, timeout: Duration) {
         let mut state = self.state();
+        state.timeout = Some(timeout);
         state.renewed_at = Some(sent);
         state.expires_at = Some(sent + timeout);
         state.block.take_if(|(end, _)| *end <= sent);
@@ -184,5 +244,27 @@ impl Drop for Suspension<'_> {
         let mut state = self.session.state();
         state.is_suspended = false;
         state.expires_at = state.expires_at.map(|end| end + self.since.elapsed());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_block_limits_the_workers_until_the_blocks_are_short() {
+        let mut state = State { timeout: Some(Duration::from_secs(6)), ..State::default() };
+        let mut quota_after = |taken, late_ms| {
+            state.taken = taken;
+            state.adjust_quota(Duration::from_millis(late_ms));
+            state.quota
+        };
+        assert_eq!(quota_after(12, 1900), None);
+        assert_eq!(quota_after(12, 8400), Some(1));
+        assert_eq!(quota_after(0, 0), Some(1), "an idle tick shows nothing");
+        assert_eq!(quota_after(1, 700), Some(1));
+
+        // After a laptop's sleep, eleven ticks lift it.
+        assert_eq!((0..11).position(|_| quota_after(MAX_QUOTA, 0).is_none()), Some(10));
     }
 }

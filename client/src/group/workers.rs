@@ -145,14 +145,11 @@ impl Workers {
             return;
         }
 
-        let (topic, partition) = &id.place;
-        tracing::warn!(
-            "{topic}-{partition}: its stream was dropped; the next repeats the unfinished records"
-        );
-        let unfinished = worker.processing.take();
-        if stores_offsets {
-            self.positions.repeat_unstored(&id.place);
-        } else {
+        let processing = worker.processing.take();
+        let unfinished = if stores_offsets { self.positions.first_unstored(&id.place) } else { processing };
+        if let Some(unfinished) = unfinished {
+            let (topic, partition) = &id.place;
+            tracing::warn!("{topic}-{partition}: its stream was dropped, so offset {unfinished} is repeated");
             self.positions.repeat_from(&id.place, unfinished);
         }
         state.offers.insert((Instant::now() + backoff, id.place.clone()));
@@ -169,7 +166,7 @@ impl Workers {
             let Some(Worker { stream: Some(_), processing, .. }) = state.workers.get(place) else {
                 return false;
             };
-            if stores_offsets { self.positions.has_unstored(place) } else { processing.is_some() }
+            if stores_offsets { self.positions.first_unstored(place).is_some() } else { processing.is_some() }
         };
         for place in &places {
             loop {

@@ -21,7 +21,8 @@ use crate::shared::Shared;
 
 /// The longest wait between failed lookups that no write waits for.
 const MAX_IDLE_BACKOFF: Duration = Duration::from_secs(300);
-const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
+/// A value lasts at least this long. With `metadata.max.age.ms=0`, `try_send` would never find one.
+pub(super) const MIN_LIFETIME: Duration = Duration::from_millis(200);
 /// While ZooKeeper is down, each request for a topic's settings holds one of the broker's few threads. So a
 /// producer has one such request at a time, and waits this long before it tries another.
 const ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -119,7 +120,7 @@ impl DurabilityCache {
                     entry
                         .lookups
                         .send_replace(Lookups { value: Some((durability, requested)), failure: None });
-                    (config.metadata_max_age / 2).max(MIN_RENEWAL_INTERVAL)
+                    config.metadata_max_age.max(MIN_LIFETIME) / 2
                 }
                 Err(error) => {
                     tracing::debug!("min.insync.replicas of {topic} is not known: {error}");

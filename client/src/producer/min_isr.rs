@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::durability::{Durability, Lookups, TopicEntry};
+use super::durability::{Durability, Lookups, MIN_LIFETIME, TopicEntry};
 use super::enqueue_error::EnqueueError;
 use super::state::ProducerState;
 use crate::error::Error;
@@ -103,11 +103,12 @@ impl ProducerState {
         called: Instant,
     ) -> Verdict {
         let config = &self.shared.config;
+        let lifetime = config.metadata_max_age.max(MIN_LIFETIME);
         let value_within = |max_age| lookups.value_at(called, max_age, topic);
 
-        let verdict = match (value_within(config.metadata_max_age), &lookups.failure) {
+        let verdict = match (value_within(lifetime), &lookups.failure) {
             (Some(durability), failure) if durability.effective() >= required => {
-                if failure.is_none() && value_within(config.metadata_max_age / 2).is_none() {
+                if failure.is_none() && value_within(lifetime / 2).is_none() {
                     entry.wanted.notify_waiters();
                 }
                 Verdict::Accepted

@@ -54,12 +54,14 @@ async fn an_expired_min_isr_accepts_no_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_lookup_is_retried_even_if_no_value_may_be_cached() {
+async fn a_lost_lookup_is_retried_and_serves_even_without_a_metadata_age() {
     let broker = Scripted::start(1).await;
     broker.script(ApiKey::DescribeConfigs, 1..3, Action::Close);
     let producer =
         broker.client(&[REQUIRE_TWO, ("metadata.max.age.ms", "0"), ("max.block.ms", "500")]).producer();
     producer.send_and_wait(record()).await.expect("stored");
+    sleep(Duration::from_millis(500)).await;
+    producer.try_send(&record()).expect("queued").await.expect("stored");
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,28 +37,52 @@ async fn a_rewind_without_a_valid_commit_does_not_apply_latest_again() {
 }
 
 #[tokio::test]
-async fn a_partition_that_returns_uncommitted_is_repeated_only_for_a_program_that_commits() {
+async fn a_partition_that_returns_without_a_valid_commit_does_not_apply_latest_again() {
     on_any_broker(async |f| {
-        let mut consumer = f.join(&[LATEST, MANUAL]);
-        let group = consumer.group();
-        silent_during(&mut consumer, group.caught_up()).await;
-
-        for (offset, uses_transactions) in [(3, false), (4, true)] {
-            f.write(f.name, 0).await;
-            assert_eq!(next(&mut consumer).await, offset);
+        f.client.admin().delete_records(f.name, 0, Offset(2)).await.expect("deleted");
+        for (end, has_commit, uses_transactions) in [(3, false, false), (5, false, true), (7, true, true)] {
+            if has_commit {
+                let offsets = [((f.name.to_owned(), 0), Offset(1).into())].into();
+                f.client.admin().alter_group_offsets(f.name, &offsets).await.expect("committed");
+            }
+            let mut consumer = f.join(&[LATEST, MANUAL]);
+            let group = consumer.group();
+            silent_during(&mut consumer, group.caught_up()).await;
+            f.fill(0, 2, 1).await;
+            assert_eq!(next(&mut consumer).await, end);
             if uses_transactions {
                 group.metadata();
             }
 
+            group.positions().pause(f.name, 0);
             group.unsubscribe();
             silent_during(&mut consumer, until(async || group.positions().assigned().is_empty())).await;
             group.subscribe([f.name]).expect("a topic");
-            if uses_transactions {
-                assert_eq!(next(&mut consumer).await, offset);
-            } else {
-                silent_during(&mut consumer, group.caught_up()).await;
+            for _ in 0..2 {
+                assert_eq!(next(&mut consumer).await, if uses_transactions { end } else { end + 1 });
+                group.rewind().await.expect("rewound");
             }
+            consumer.close().await.expect("closed");
         }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_offsets_of_a_deleted_topic_are_not_committed_for_its_successor() {
+    on_any_broker(async |f| {
+        // The current record keeps a rebalance from removing the partition.
+        let mut consumer = f.join(&[MANUAL]);
+        all_records(&mut consumer).await;
+        consumer.group().positions().pause(f.name, 0);
+
+        f.client.admin().delete_topics(&[f.name.to_owned()]).await.expect("deleted");
+        until(async || f.client.view().topic(f.name).is_none()).await;
+        f.create_topic().await;
+        f.fill(0, 5, 1).await;
+        let offsets = [((f.name.to_owned(), 0), Offset(3).into())].into();
+        let error = consumer.group().commit_offsets(&offsets).await.expect_err("of the old topic");
+        assert_eq!((error.kafka_code(), f.committed().await), (Some(ErrorCode::UnknownTopicId), None));
     })
     .await;
 }

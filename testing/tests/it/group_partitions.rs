@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use minikafka_client::{GroupConsumer, PartitionStream, PartitionStreams};
+use minikafka_client::{GroupConsumer, Offset, PartitionStream, PartitionStreams, Start};
 use tokio::time::timeout;
 
-use crate::group_fixture::{OFTEN, STORE, all_records, next, on_any_broker, silent_during, until};
+use crate::group_fixture::{
+    OFTEN, STORE, all_records, next, next_error, next_record, on_any_broker, silent_during, until,
+};
 
 pub(crate) async fn split(consumer: GroupConsumer) -> (PartitionStreams, [PartitionStream; 2]) {
     let mut partitions = consumer.into_partitions().expect("not polled");
@@ -71,6 +73,8 @@ async fn a_dropped_stream_is_followed_by_one_from_its_unfinished_record() {
         let (mut partitions, [mut first, _idle]) = split(f.join(&[OFTEN])).await;
         assert_eq!([next(&mut first).await, next(&mut first).await], [0, 1]);
         drop(first);
+        let metrics = partitions.group().metrics();
+        assert_eq!(metrics.partition(f.name, 0).map(|it| (it.lag, it.errors)), Some((Some(2), 1)));
 
         let mut second = next_stream(&mut partitions).await;
         assert_eq!((second.topic(), second.partition()), (f.name, 0));
@@ -111,6 +115,33 @@ async fn with_an_offset_store_a_record_is_finished_when_it_is_stored() {
         offsets.store(&records[2]).expect("still assigned");
         closing.await.expect("no panic").expect("closed");
         assert_eq!(f.committed().await, Some(3));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_dropped_stream_undoes_neither_a_seek_nor_a_stop() {
+    on_any_broker(async |f| {
+        f.make_last_batch_unsupported().await;
+        f.write(f.name, 0).await;
+        let consumer = f.join(&[STORE]);
+        let offsets = consumer.offset_store().expect("enabled");
+        let positions = consumer.group().positions();
+        let (mut partitions, [mut stream, _idle]) = split(consumer).await;
+        until(async || positions.position(f.name, 0).is_some()).await;
+        positions.seek(f.name, 0, Start::At(Offset(1)));
+        assert_eq!(next(&mut stream).await, 1);
+        drop(stream);
+
+        let mut stream = next_stream(&mut partitions).await;
+        let record = next_record(&mut stream).await;
+        assert_eq!(record.offset, Offset(1));
+        offsets.store(&record).expect("stored");
+        next_error(&mut stream).await;
+        drop(stream);
+
+        assert!(positions.skip_batch(f.name, 0));
+        assert_eq!(next(&mut next_stream(&mut partitions).await).await, 3);
     })
     .await;
 }

@@ -88,6 +88,28 @@ async fn blocking_workers_on_one_thread_take_turns() {
 }
 
 #[tokio::test]
+async fn another_busy_task_does_not_use_up_the_consumers_turn() {
+    on_any_broker(async |f| {
+        f.fill(0, 600, 1).await;
+        on_runtime(&f.clone(), Builder::new_current_thread(), async move {
+            let mut consumer = f.join(&[]);
+            next(&mut consumer).await;
+            tokio::spawn(async {
+                loop {
+                    std::thread::sleep(Duration::from_millis(250));
+                    tokio::task::yield_now().await;
+                }
+            });
+            for offset in 1..600 {
+                assert_eq!(next(&mut consumer).await, offset);
+            }
+        })
+        .await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_block_longer_than_the_session_is_named_as_the_cause() {
     on_any_broker(async |f| {
         let (expelled, is_expelled) = std::sync::mpsc::channel();

@@ -1,0 +1,69 @@
+//! Keeps `auto.offset.reset=latest` from applying twice to a partition that returns to the same member.
+//!
+//! 1. A partition has no valid commit, so the member starts at its end, offset 10.
+//! 2. Twenty records arrive. An eager rebalance revokes the partition before a commit, and assigns it again.
+//! 3. A second reset would start at 30.
+
+use std::collections::BTreeMap;
+
+use minikafka_model::Offset;
+
+use super::handle::Group;
+use crate::config::OffsetReset;
+use crate::coordinator::{Offsets, Partitions, TopicPartition};
+
+/// A removed partition that this member had reset.
+struct Removed {
+    committed: Option<Offset>,
+    /// Where to go on if the commit is still the same.
+    resume_at: Offset,
+}
+
+#[derive(Default)]
+pub(super) struct Resets {
+    /// The commit with which each partition was assigned.
+    assigned: BTreeMap<TopicPartition, Option<Offset>>,
+    removed: BTreeMap<TopicPartition, Removed>,
+}
+
+impl Resets {
+    pub(super) fn assign(&mut self, group: &Group, partitions: &Partitions, offsets: &Offsets) {
+        let policy = group.config().auto_offset_reset;
+        for key in partitions {
+            let committed = offsets.get(key).map(|committed| committed.offset);
+            match self.removed.remove(key) {
+                Some(removed) if removed.committed == committed => {
+                    group.0.positions.assign_instead(key, committed, removed.resume_at);
+                }
+                _ => group.0.positions.assign_committed(key, offsets.get(key), policy),
+            }
+            if policy == OffsetReset::Latest {
+                self.assigned.insert(key.clone(), committed);
+            }
+        }
+
+        // The others have a new owner. If nobody commits, nothing will show how far that one has read.
+        let is_settled = !partitions.is_empty() || !group.assigned().is_empty();
+        if is_settled && !group.commits_offsets() {
+            self.removed.clear();
+        }
+    }
+
+    /// Call it before the partitions are unassigned.
+    pub(super) fn remove(&mut self, group: &Group, partitions: &Partitions, is_committed: bool) {
+        let positions = &group.0.positions;
+        for key in partitions {
+            let Some(committed) = self.assigned.remove(key) else { continue };
+            let first = positions.first_position(key, committed);
+            if is_committed || first == committed {
+                continue;
+            }
+
+            // A program that only follows the end must not repeat all that it has read.
+            let resume_at = if group.commits_offsets() { first } else { positions.position(&key.0, key.1) };
+            if let Some(resume_at) = resume_at {
+                self.removed.insert(key.clone(), Removed { committed, resume_at });
+            }
+        }
+    }
+}
