@@ -157,6 +157,7 @@ export const en = {
   "transaction.replicating": "Replicating its marker",
   "transaction.coordinator_unavailable": "No report from its coordinator",
   "transaction.hanging": "Hanging: no coordinator knows it",
+  "transaction.not_checked": "Not checked: a coordinator has not answered",
   "legend.committed": "Committed",
   "legend.uncommitted": "Not committed",
   "legend.missing": "Missing",

@@ -154,6 +154,7 @@ export const zh = {
   "transaction.replicating": "正在复制事务标记",
   "transaction.coordinator_unavailable": "未收到其协调者的报告",
   "transaction.hanging": "悬挂：没有协调者知道该事务",
+  "transaction.not_checked": "未检查：有协调者没有响应",
   "legend.committed": "已提交",
   "legend.uncommitted": "未提交",
   "legend.missing": "尚未复制",
