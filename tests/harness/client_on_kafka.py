@@ -7,7 +7,10 @@ import tempfile
 from pathlib import Path
 
 os.environ["MINIKAFKA_TEST_SERVER"] = "kraft"
-sys.path.append(str(Path(__file__).parents[1] / "e2e"))
+sys.path[:0] = [
+    str(Path(__file__).parents[1] / it)
+    for it in ("harness", "e2e", "compatibility", "oracle/probe", "oracle/sequences")
+]
 from any_cluster import AnyCluster
 from cluster import ROOT
 

@@ -640,7 +640,7 @@ pub struct Transactions {
 #[command(after_help = "Example:
   minikafka bench report --plots docs/reference/performance docs/reference/performance/*.json > docs/reference/performance.md")]
 pub struct Report {
-    /// JSON result files, and Markdown files (.md) with which the page opens
+    /// JSON result files, and Markdown files (.md): sections if they begin with `## `, or else the introduction
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     /// Write the SVG plots and fetchers.html to this directory; the report links to them under performance/

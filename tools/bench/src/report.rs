@@ -51,6 +51,8 @@ struct Header {
 struct Page {
     summary: String,
     sections: Vec<String>,
+    /// Markdown files that begin with a section's heading. Each states its own build and machine.
+    given_sections: Vec<String>,
     /// These share one table.
     failover: Vec<failover::Results>,
     headers: Vec<Header>,
@@ -76,7 +78,11 @@ pub(crate) fn report(args: &Report) -> Outcome {
             return Err(named(format!("a result file has at most {} MiB", MAX_RESULT_BYTES >> 20)));
         }
         if path.extension().is_some_and(|it| it == "md") {
-            page.summary += &format!("{}\n\n", text.trim());
+            if text.starts_with("## ") {
+                page.given_sections.push(format!("{}\n", text.trim()));
+            } else {
+                page.summary += &format!("{}\n\n", text.trim());
+            }
             continue;
         }
         let header: Header = from_str(&text).map_err(|error| unreadable(path, &error))?;
@@ -160,6 +166,9 @@ impl Page {
         if !self.failover.is_empty() {
             self.sections.push(failover::markdown(&self.failover));
         }
+        let scope = if self.given_sections.is_empty() { "All" } else { "Unless a section says otherwise," };
+        self.sections.append(&mut self.given_sections);
+
         let shared = self.shared_setup();
         let row = |header: &Header| {
             let machine = header.machine.as_ref()?;
@@ -179,7 +188,9 @@ impl Page {
         format!(
             "# Performance\n\n{}{}{HEAD}\n{}\n{COMMANDS}\n{}",
             self.summary,
-            shared.map(|setup| format!("All figures were measured with\n{setup}.\n\n")).unwrap_or_default(),
+            shared
+                .map(|setup| format!("{scope} figures were measured with\n{setup}.\n\n"))
+                .unwrap_or_default(),
             self.sections.join("\n"),
             commands.markdown()
         )
