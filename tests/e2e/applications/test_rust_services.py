@@ -14,7 +14,7 @@ from cluster import BINARY, ROOT
 from confluent_kafka import ConsumerGroupTopicPartitions
 from confluent_kafka.admin import AdminClient
 from findings import producer, send
-from ports import free_base
+from ports import free_base, release
 from waiting import eventually
 
 EXAMPLES = ROOT / "target/debug/examples"
@@ -65,10 +65,12 @@ def test_the_loop_leaves_after_an_error_and_a_signal_and_commits_what_it_has_pri
     assert offsets_and_members(c, "example") == ([3], 0)
 
 
-def test_the_workers_copy_what_the_web_handler_has_stored(c):
+def test_the_workers_copy_what_the_web_handler_has_stored(c, request):
     c.create("orders", [[1], [2]], min_insync_replicas=1)
     c.create("copies", [[3]], min_insync_replicas=1)
-    address = f"127.0.0.1:{free_base()}"
+    port = free_base()
+    request.addfinalizer(lambda: release(port))
+    address = f"127.0.0.1:{port}"
 
     def call(path, body=None):
         try:
@@ -86,7 +88,7 @@ def test_the_workers_copy_what_the_web_handler_has_stored(c):
         stop(web)
 
     with running("workers", "orders", "copies", c.bootstrap) as workers:
-        words = [BINARY, "consume", "copies", "-b", c.bootstrap, "--from", "beginning", "-n", "5"]
+        words = [BINARY, "consume", "copies", "-b", c.bootstrap, "--from", "beginning", "--max", "5"]
         assert subprocess.check_output(words, timeout=60) == b"order\n" * 5
         stop(workers)
     offsets, members = offsets_and_members(c, "workers-orders-copies")
