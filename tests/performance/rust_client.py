@@ -109,7 +109,7 @@ Both are release builds on a `current_thread` runtime, with one broker and six p
 idempotent, with keys and 10,000 deliveries outstanding. The consumers read rdkafka's batches in a group, with
 checksums and `read_committed`. Other settings are each client's defaults. CPU time covers all threads.
 
-`tests/performance/run client` measured {repeat} pairs on {setup["at"][:10]}, with client {versions["minikafka-client"]},
+`tests/performance/rust_client.py` measured {repeat} pairs on {setup["at"][:10]}, with client {versions["minikafka-client"]},
 a {pathlib.Path(BINARY).parent.name} build of the broker, and {setup["cores"]} cores of {setup["processor"]}.""")
 
 
