@@ -7,7 +7,7 @@ use std::sync::Arc;
 use minikafka_model::config::keys;
 use minikafka_node::{
     LogFormat, environment, exit_on_panic, flush_log, init_telemetry, load_config, print_version_or_help,
-    raise_malloc_thresholds,
+    raise_malloc_thresholds, start_malloc_trimmer,
 };
 
 const USAGE: &str = "usage: minikafka-broker [--config FILE] [-X KEY=VALUE]...";
@@ -36,6 +36,7 @@ fn arguments(mut args: impl Iterator<Item = String>) -> Result<Arguments, String
 
 fn main() -> ExitCode {
     raise_malloc_thresholds();
+    start_malloc_trimmer();
     exit_on_panic();
     if print_version_or_help("minikafka-broker", option_env!("MINIKAFKA_COMMIT"), USAGE) {
         return ExitCode::SUCCESS;

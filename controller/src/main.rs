@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use minikafka_model::config::keys;
 use minikafka_node::{
     LogFormat, environment, exit_on_panic, flush_log, init_telemetry, load_config, print_version_or_help,
-    raise_malloc_thresholds,
+    raise_malloc_thresholds, start_malloc_trimmer,
 };
 
 const USAGE: &str = "usage: minikafka-controller --config FILE [-X key=value ...]";
@@ -63,6 +63,7 @@ fn run() -> Result<(), (u8, String)> {
 
 fn main() -> ExitCode {
     raise_malloc_thresholds();
+    start_malloc_trimmer();
     exit_on_panic();
     if print_version_or_help("minikafka-controller", option_env!("MINIKAFKA_COMMIT"), USAGE) {
         return ExitCode::SUCCESS;

@@ -285,6 +285,9 @@ async fn metrics(State(shared): State<Shared>) -> ([(HeaderName, &'static str); 
     let mut scrape = Scrape::default();
     scrape.put(&node::BUILD, &[&env!("CARGO_PKG_VERSION")], 1);
     scrape.seconds(&node::UPTIME, &[], shared.begun.elapsed());
+    if let Some(bytes) = crate::platform::live_heap_bytes() {
+        scrape.put(&node::HEAP_LIVE, &[], bytes);
+    }
     let mut active: BTreeMap<&str, usize> = BTreeMap::new();
     for fault in shared.faults.iter().flat_map(|faults| faults.list()) {
         *active.entry(fault.spec.kind.word()).or_default() += 1;

@@ -24,6 +24,7 @@ mod io_monitor;
 mod lazy_timer;
 mod load_config;
 mod log_output;
+mod log_rotation;
 mod metrics;
 pub mod net;
 mod os_disk;
@@ -62,12 +63,13 @@ pub use lazy_timer::LazyTimer;
 pub use load_config::{
     ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text, may_be_empty,
 };
-pub use log_output::flush_log;
+pub use log_output::{flush_log, rotate_log};
+pub use log_rotation::{ROTATED_LOG_VARIABLE, rotate_if_full, rotated_logs};
 pub use metrics::{Count, METRICS_TEXT, Scrape, Times};
 pub use minikafka_model::properties::parse as parse_properties;
 pub use os_disk::OsDisk;
 pub use panics::{PanicScope, PanicScopeGuard, exit_on_panic};
-pub use platform::{end_with_parent, raise_malloc_thresholds};
+pub use platform::{end_with_parent, raise_malloc_thresholds, start_malloc_trimmer};
 pub use proxy::Proxy;
 pub use ready_file::{ReadyFile, ReadyFileError};
 pub use security::{

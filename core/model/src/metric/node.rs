@@ -8,6 +8,8 @@ metrics! {
         "Always 1. The label is the running version.";
     UPTIME = Gauge, "minikafka_uptime_seconds" []
         "How long the process has served HTTP.";
+    HEAP_LIVE = Gauge, "minikafka_heap_live_bytes" []
+        "Memory that the process has allocated and not freed. Only on Linux with glibc.";
     FAULTS = Gauge, "minikafka_fault_active" ["kind"]
         "Active injected faults (`/v1/faults`).";
 }

@@ -94,6 +94,12 @@ pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
     })
 }
 
+/// The anonymous resident memory of this process. Kernels before 4.5 report it only together with mapped files.
+#[cfg(target_env = "gnu")]
+pub(super) fn anonymous_bytes() -> Option<u64> {
+    ["RssAnon", "VmRSS"].into_iter().find_map(|name| bytes_field("/proc/self/status", name))
+}
+
 /// Name and CPU time of each thread of a process.
 pub fn thread_cpu(pid: u32) -> Vec<(String, Duration)> {
     let thread = |task: PathBuf| Some((read(task.join("comm"))?, cpu_time(&task)?));

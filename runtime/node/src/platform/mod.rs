@@ -18,7 +18,8 @@ use linux as native;
 #[cfg(not(target_os = "linux"))]
 use portable as native;
 
-pub use allocator::raise_malloc_thresholds;
+pub(crate) use allocator::live_heap_bytes;
+pub use allocator::{raise_malloc_thresholds, start_malloc_trimmer};
 pub(crate) use native::{allocate_ahead, sync_file_system};
 pub use native::{
     cpu_ticks, end_with_parent, evict_from_page_cache, is_tmpfs, listening_process, machine, preallocate,
