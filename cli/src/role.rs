@@ -34,6 +34,9 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
     if let Some(supervisor) = args.supervisor {
         minikafka_node::end_with_parent(supervisor).map_err(Failure::error)?;
     }
+    if let Some(path) = std::env::var_os(minikafka_node::ROTATED_LOG_VARIABLE) {
+        minikafka_node::rotate_log(path.into());
+    }
     let loaded = load_config(Some(&args.config), minikafka_node::environment(), &args.set)
         .map_err(|problems| Failure::usage(problems.0.join("\n       ")))?;
     let config = loaded.resolved;

@@ -177,7 +177,8 @@ class Node:
 
     def log(self):
         self.await_log()
-        texts = [p.read_text(errors="replace") for p in (self.data / "server.log", self.data / "restarts.log") if p.exists()]
+        paths = [self.data / name for name in ("server.log.2", "server.log.1", "server.log", "restarts.log")]
+        texts = [p.read_text(errors="replace") for p in paths if p.exists()]
         return "\n".join(texts)
 
     def diagnostics(self):

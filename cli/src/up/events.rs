@@ -2,8 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
-use std::sync::OnceLock;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use minikafka_cluster::{Error, HOST, Node, OAUTH_CLIENT_FILES, Shape, ui_address_file};
@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::shell::quoted;
 
 /// Replaces standard output once the supervisor has detached.
-static LOG: OnceLock<File> = OnceLock::new();
+static LOG: Mutex<Option<(PathBuf, File)>> = Mutex::new(None);
 
 /// One process as `--json` lists it.
 #[derive(Debug, Clone, Serialize)]
@@ -100,7 +100,7 @@ impl Event<'_> {
     /// Sends all later events to a file.
     pub(crate) fn redirect(path: &Path) -> Result<(), Error> {
         let file = File::create(path).map_err(Error::at(path))?;
-        LOG.get_or_init(|| file);
+        *LOG.lock().unwrap_or_else(PoisonError::into_inner) = Some((path.to_owned(), file));
         Ok(())
     }
 
@@ -112,8 +112,14 @@ impl Event<'_> {
         } else {
             to_text(self)
         };
-        let mut out: Box<dyn Write> = match LOG.get() {
-            Some(file) => Box::new(file),
+        let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut out: Box<dyn Write> = match &mut *log {
+            Some((path, file)) => {
+                if let Ok(Some(next)) = minikafka_node::rotate_if_full(path, &*file) {
+                    *file = next;
+                }
+                Box::new(file)
+            }
             None => Box::new(io::stdout().lock()),
         };
         let _ = writeln!(out, "{}", minikafka_command::printable_lines(&text)).and_then(|()| out.flush());

@@ -51,6 +51,7 @@ pub(crate) fn run(args: &Up) -> Outcome {
         node_settings,
         external_host: args.advertise.clone(),
         environment: Environment::ClusterWide,
+        rotates_logs: true,
     };
     if args.secure || args.oauth.is_some() {
         minikafka_node::keep_files_private();

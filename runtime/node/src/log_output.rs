@@ -7,11 +7,15 @@
 //! controller that logs a hundred elections would miss its heartbeats.
 
 use std::io::{self, Write};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
+use crate::log_rotation::rotate_standard_streams;
 use crate::threads::spawn_named;
 
 const MAX_QUEUED_LINES: usize = 1000;
@@ -22,7 +26,14 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const RELAY_THREAD: &str = "log-output";
 
-static RELAY: LazyLock<io::Result<Relay>> = LazyLock::new(|| Relay::start(io::stdout()));
+static RELAY: LazyLock<io::Result<Relay>> = LazyLock::new(|| Relay::start(RotatedStdout));
+/// The file behind standard output, while this process rotates it. The lock is held during a rotation.
+static ROTATED_LOG: Mutex<Option<PathBuf>> = Mutex::new(None);
+
+/// Bounds the file at `path`, to which standard output and standard error have been redirected.
+pub fn rotate_log(path: PathBuf) {
+    *ROTATED_LOG.lock() = Some(path);
+}
 
 /// Waits until all log lines are written, or none has been for two seconds. A node calls it before its process exits.
 pub fn flush_log() {
@@ -37,6 +48,29 @@ pub(crate) fn flush_log_briefly() {
 fn flush_log_within(limit: Duration) {
     if let Some(Ok(relay)) = LazyLock::get(&RELAY) {
         relay.flush(limit);
+    }
+
+    // What the process says last, such as its panic, must stay in the current file.
+    if let Some(mut path) = ROTATED_LOG.try_lock_for(WRITE_TIMEOUT) {
+        *path = None;
+    }
+}
+
+/// Standard output, which moves to a new file before a line if [`rotate_log`] has asked for that.
+struct RotatedStdout;
+
+impl Write for RotatedStdout {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if let Some(path) = &*ROTATED_LOG.lock() {
+            // After a failure the line goes to the full file, and the next one tries again.
+            let _ = rotate_standard_streams(path);
+        }
+        io::stdout().write_all(line)?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stdout().flush()
     }
 }
 

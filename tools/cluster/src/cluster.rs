@@ -56,6 +56,8 @@ pub struct Spec {
     pub external_host: Option<ExternalHost>,
     /// Which configuration variables the nodes inherit.
     pub environment: Environment,
+    /// Whether the nodes bound their logs. A run that ends by itself keeps all lines as evidence.
+    pub rotates_logs: bool,
 }
 
 impl Spec {
@@ -273,7 +275,7 @@ impl Cluster {
     ///
     /// Call this on the main thread: the kernel terminates the node when the *thread* that started it exits.
     pub fn start(&self, node: &Node, overrides: &[(&str, String)]) -> Result<(), Error> {
-        let Spec { program, environment, .. } = &self.spec;
+        let program = &self.spec.program;
         let mut processes = self.processes.lock();
         let previous = processes.remove(&node.id).and_then(|mut process| process.exit(node));
         if let Some(crash) = previous.filter(Exit::is_crash) {
@@ -282,7 +284,7 @@ impl Cluster {
 
         // A wiped node has no directory for its log.
         let process = std::fs::create_dir_all(&node.data)
-            .and_then(|()| Process::spawn(program, node, *environment, overrides))
+            .and_then(|()| Process::spawn(&self.spec, node, overrides))
             .map_err(|source| Error::Spawn { node: node.to_string(), program: program.clone(), source })?;
         processes.insert(node.id, process);
         Ok(())

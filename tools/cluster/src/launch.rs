@@ -53,6 +53,7 @@ pub struct Launch {
     pub node_settings: NodeSettings,
     pub external_host: Option<ExternalHost>,
     pub environment: Environment,
+    pub rotates_logs: bool,
     pub ports: Ports,
     pub security: Security,
 }
@@ -69,6 +70,7 @@ impl Launch {
             node_settings: NodeSettings::new(),
             external_host: None,
             environment: Environment::Isolated,
+            rotates_logs: false,
             ports: Ports::Free,
             security: Security::AsRecorded,
         }
@@ -91,6 +93,7 @@ impl Launch {
             node_settings,
             external_host,
             environment,
+            rotates_logs,
             ports,
             security,
         } = self;
@@ -109,6 +112,7 @@ impl Launch {
             node_settings,
             external_host,
             environment,
+            rotates_logs,
         };
         let cluster = match security {
             Security::AsRecorded => Cluster::create(spec, warn),

@@ -4,12 +4,13 @@ use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use minikafka_node::{ROTATED_LOG_VARIABLE, rotated_logs};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::environment::Environment;
+use crate::cluster::Spec;
 use crate::layout::Node;
 
 /// Limits on the excerpt of the log that is reported with an exit.
@@ -24,37 +25,31 @@ const CRASH_SIGNALS: [Signal; 5] = [Signal::ABORT, Signal::BUS, Signal::FPE, Sig
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
-    /// The node's log, until its exit has been seen.
-    log: Option<File>,
+    /// The node's log, until its exit has been seen. A descriptor would keep a rotated file instead.
+    log: Option<PathBuf>,
     terminating: bool,
     killed: bool,
 }
 
 impl Process {
     /// Starts a node in its own process group, so that Ctrl-C reaches only the supervisor.
-    pub(crate) fn spawn(
-        program: &Path,
-        node: &Node,
-        environment: Environment,
-        overrides: &[(&str, String)],
-    ) -> io::Result<Self> {
-        let log = OpenOptions::new().create(true).append(true).open(node.log())?;
-        let mut command = Command::new(program);
-        for variable in environment.hidden_variables() {
+    pub(crate) fn spawn(spec: &Spec, node: &Node, overrides: &[(&str, String)]) -> io::Result<Self> {
+        let log = open_log(&node.log())?;
+        let mut command = Command::new(&spec.program);
+        for variable in spec.environment.hidden_variables() {
             command.env_remove(variable);
+        }
+        if spec.rotates_logs {
+            command.env(ROTATED_LOG_VARIABLE, node.log());
         }
         command.arg(node.role.name()).arg("--config").arg(&node.config);
         command.arg("--supervisor").arg(std::process::id().to_string());
         for (key, value) in overrides {
             command.arg("-X").arg(format!("{key}={value}"));
         }
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log.try_clone()?)
-            .process_group(0)
-            .spawn()?;
-        Ok(Self { child, log: Some(log), terminating: false, killed: false })
+        let child =
+            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()?;
+        Ok(Self { child, log: Some(node.log()), terminating: false, killed: false })
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -65,7 +60,9 @@ impl Process {
         let status = self.child.try_wait().ok()??;
 
         // Such a process has had no time to say why its log ends.
-        if let (Some(mut log), Some(signal)) = (self.log.take(), crash_signal(status)) {
+        if let (Some(path), Some(signal)) = (self.log.take(), crash_signal(status))
+            && let Ok(mut log) = open_log(&path)
+        {
             let _ = writeln!(log, "FATAL the node was ended by signal {signal}{}", signal_name(signal));
         }
         Some(status)
@@ -160,9 +157,13 @@ fn signal_name(signal: i32) -> &'static str {
     }
 }
 
-/// The last lines of a log, or none if it cannot be read.
+fn open_log(path: &Path) -> io::Result<File> {
+    OpenOptions::new().create(true).append(true).open(path)
+}
+
+/// The last lines of a log, or none if it cannot be read. Just after a rotation, they begin in the earlier file.
 fn last_lines(path: &Path) -> Vec<String> {
-    let tail = || -> io::Result<Vec<u8>> {
+    let tail = |path: &Path| -> io::Result<Vec<u8>> {
         let mut file = File::open(path)?;
         let len = file.metadata()?.len();
         file.seek(SeekFrom::Start(len.saturating_sub(TAIL_BYTES)))?;
@@ -170,7 +171,8 @@ fn last_lines(path: &Path) -> Vec<String> {
         file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    let text = tail().unwrap_or_default();
+    let [earlier, ..] = rotated_logs(path);
+    let text = [tail(&earlier).unwrap_or_default(), tail(path).unwrap_or_default()].concat();
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<String> = text.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].to_vec()
@@ -190,5 +192,14 @@ mod tests {
         let lines = last_lines(&path);
         assert_eq!(lines.len(), TAIL_LINES);
         assert_eq!(lines.last().map(String::as_str), Some("line 99"));
+    }
+
+    #[test]
+    fn the_last_lines_reach_back_across_a_rotation() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("server.log");
+        std::fs::write(directory.path().join("server.log.1"), "cause\n").expect("written");
+        std::fs::write(&path, "panic\n").expect("written");
+        assert_eq!(last_lines(&path), ["cause", "panic"]);
     }
 }

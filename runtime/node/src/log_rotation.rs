@@ -1,0 +1,117 @@
+//! Bounds a log file, such as the `server.log` of a node under `up`.
+//!
+//! The process that writes the file rotates it, between two lines. So no line is lost or split, and the log depends
+//! on no other process. A supervisor that renamed the file would leave the node writing to the renamed one.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+
+/// Names the file to which a supervisor has redirected a node's standard output and standard error, and asks the node
+/// to rotate it. Unlike a flag, it does not keep an earlier release from starting.
+pub const ROTATED_LOG_VARIABLE: &str = "MINIKAFKA_ROTATED_LOG";
+
+/// A file of this size is full.
+const MAX_BYTES: i64 = 20 << 20;
+
+/// The earlier files of a log, newest first: `server.log.1` and `server.log.2`.
+pub fn rotated_logs(path: &Path) -> [PathBuf; 2] {
+    ["1", "2"].map(|number| path.with_added_extension(number))
+}
+
+/// If `current` is full, makes it the newest earlier file of `path`, and returns the empty file that has taken its place.
+///
+/// # Errors
+/// The new file cannot be created, or a rename fails. The caller goes on with `current`, and may try again.
+pub fn rotate_if_full(path: &Path, current: impl AsFd) -> io::Result<Option<File>> {
+    if rustix::fs::fstat(current)?.st_size < MAX_BYTES {
+        return Ok(None);
+    }
+
+    // This comes first, because it fails without space or descriptors. A starting broker would remove a `*.tmp`.
+    let next_path = path.with_added_extension("next");
+    let next = OpenOptions::new().create(true).append(true).open(&next_path)?;
+
+    let [newer, older] = rotated_logs(path);
+    rename_if_present(&newer, &older)?;
+    rename_if_present(path, &newer)?;
+    fs::rename(next_path, path)?;
+    Ok(Some(next))
+}
+
+/// Rotates the file behind standard output and standard error, so that a panic reaches the new one too.
+pub(crate) fn rotate_standard_streams(path: &Path) -> io::Result<()> {
+    if let Some(next) = rotate_if_full(path, io::stdout())? {
+        rustix::stdio::dup2_stderr(&next)?;
+        rustix::stdio::dup2_stdout(&next)?;
+    }
+    Ok(())
+}
+
+fn rename_if_present(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+
+    use super::*;
+
+    fn fill(mut file: &File, mark: u8) {
+        file.write_all(&[mark]).unwrap();
+        file.set_len(MAX_BYTES as u64).unwrap();
+    }
+
+    fn mark_of(path: PathBuf) -> u8 {
+        let mut mark = [0];
+        File::open(path).unwrap().read_exact(&mut mark).unwrap();
+        mark[0]
+    }
+
+    #[test]
+    fn the_two_newest_full_files_are_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("server.log");
+        let mut current = File::create(&path).unwrap();
+
+        for mark in 1..=4 {
+            assert!(rotate_if_full(&path, &current).unwrap().is_none());
+            fill(&current, mark);
+            current = rotate_if_full(&path, &current).unwrap().expect("it is full");
+        }
+        current.write_all(b"newest").unwrap();
+
+        assert_eq!(fs::read(&path).unwrap(), b"newest");
+        assert_eq!(rotated_logs(&path).map(mark_of), [4, 3]);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 3);
+    }
+
+    #[test]
+    fn a_rotation_that_cannot_create_its_file_changes_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("server.log");
+        let current = File::create(&path).unwrap();
+        fill(&current, 1);
+        fs::create_dir(directory.path().join("server.log.next")).unwrap();
+
+        assert!(rotate_if_full(&path, &current).is_err());
+        assert_eq!(mark_of(path), 1);
+    }
+
+    #[test]
+    fn a_log_that_was_deleted_is_bounded_too() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("server.log");
+        let current = File::create(&path).unwrap();
+        fill(&current, 1);
+        fs::remove_file(&path).unwrap();
+
+        assert!(rotate_if_full(&path, &current).unwrap().is_some());
+        assert!(path.exists());
+    }
+}
