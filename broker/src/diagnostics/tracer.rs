@@ -34,8 +34,25 @@ pub(crate) struct Tracer {
 
 #[derive(Debug, Default)]
 struct Inner {
-    steps: VecDeque<(TraceId, Step)>,
+    steps: RecentSteps,
     batches: VecDeque<Batch>,
+}
+
+/// The last [`MAX_STEPS`] steps, oldest first.
+#[derive(Debug, Default)]
+struct RecentSteps(VecDeque<(TraceId, Step)>);
+
+impl RecentSteps {
+    fn push(&mut self, trace: TraceId, step: Step) {
+        if self.0.len() == MAX_STEPS {
+            self.0.pop_front();
+        }
+        self.0.push_back((trace, step));
+    }
+
+    fn of(&self, trace: TraceId) -> Vec<Step> {
+        self.0.iter().filter(|(id, _)| *id == trace).map(|(_, step)| step.clone()).collect()
+    }
 }
 
 /// A traced batch in the log of a local leader.
@@ -68,8 +85,7 @@ impl Tracer {
 
     /// Returns the recorded steps of a trace.
     pub(crate) fn steps(&self, trace: TraceId) -> Vec<Step> {
-        let inner = self.inner.lock();
-        inner.steps.iter().filter(|(of, _)| *of == trace).map(|(_, step)| step.clone()).collect()
+        self.inner.lock().steps.of(trace)
     }
 
     /// Calls `visit` on each traced batch of a partition, stores the resulting steps and drops finished
@@ -83,7 +99,7 @@ impl Tracer {
         let mut inner = self.inner.lock();
         let Inner { steps, batches } = &mut *inner;
         for batch in batches.iter_mut().filter(|batch| batch.at == at) {
-            steps.extend(visit(batch));
+            visit(batch).into_iter().for_each(|(trace, step)| steps.push(trace, step));
         }
         let over = |batch: &Batch| {
             let done =
@@ -92,8 +108,6 @@ impl Tracer {
         };
         batches.retain(|batch| !over(batch));
         self.watched.store(batches.len(), Ordering::Relaxed);
-        let surplus = steps.len().saturating_sub(MAX_STEPS);
-        steps.drain(..surplus);
     }
 
     fn step(&self, hosted: &Partition, what: StepKind) -> Step {
@@ -109,7 +123,7 @@ impl Tracer {
     /// Records a step, whether or not its batch is being tracked.
     pub(crate) fn record(&self, hosted: &Partition, trace: TraceId, what: StepKind) {
         let step = self.step(hosted, what);
-        self.inner.lock().steps.push_back((trace, step));
+        self.inner.lock().steps.push(trace, step);
     }
 
     /// Records the result of an append. Must be called before the append's effects are performed.
@@ -242,5 +256,26 @@ impl Tracer {
             let error = (code != ErrorCode::None).then(|| code.name().to_owned());
             vec![(batch.trace, self.step(hosted, StepKind::Answered { error }))]
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_step_beyond_the_limit_evicts_the_oldest() {
+        let step = Step {
+            time_us: 0,
+            node: "broker 2".to_owned(),
+            topic: "t".to_owned(),
+            partition: 0,
+            what: StepKind::Replicated { follower: BrokerId(2), log_end: Offset(1) },
+        };
+        let mut steps = RecentSteps::default();
+        (0..=MAX_STEPS as u128).for_each(|id| steps.push(TraceId(id), step.clone()));
+
+        assert_eq!([0, 1, MAX_STEPS as u128].map(|id| steps.of(TraceId(id)).len()), [0, 1, 1]);
+        assert_eq!(steps.0.capacity(), MAX_STEPS);
     }
 }
