@@ -6,6 +6,7 @@ use std::mem::Discriminant;
 use std::sync::Arc;
 
 use minikafka_log_manager::ReplicaUpdate;
+use minikafka_model::SpareCapacity;
 use parking_lot::Mutex;
 
 type Key = Discriminant<ReplicaUpdate>;
@@ -58,6 +59,7 @@ impl Iterator for Drain {
         let queue = self.0.take()?;
         let mut state = queue.0.lock();
         state.has_task = !state.jobs.is_empty();
+        state.jobs.release_spare_capacity();
         let (_, job) = state.jobs.pop_front()?;
         drop(state);
         self.0 = Some(queue);

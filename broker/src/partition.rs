@@ -444,6 +444,8 @@ impl Partitions {
         for at in gone {
             map.remove(at);
         }
+        // A clone has the capacity of its original.
+        map.shrink_to_fit();
         self.map.store(Arc::new(map));
     }
 }

@@ -563,7 +563,9 @@ impl Cluster for ClusterService {
             }
             Ok(caller) => {
                 let offset = MetadataOffset(request.offset);
+                let published = self.shared.published.load();
                 self.shared.confirmed.send_modify(|confirmed| {
+                    confirmed.retain(|id, _| published.image.broker(*id).is_some());
                     confirmed.insert(caller.broker, offset);
                 });
                 self.status(ErrorCode::None, "")

@@ -34,6 +34,8 @@ use crate::refusals::{OwnQuorum, Refusals, describe_mismatch};
 
 /// The capacity of the Raft thread's queue. When it is full, peer messages are dropped and commands rejected.
 pub(crate) const WORK_QUEUE_CAPACITY: usize = 8192;
+/// How long the last heartbeat of an unregistered broker is kept. This controller may have yet to apply its registration.
+const UNREGISTERED_CONTACT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The channel for the outcome of one command.
 pub(crate) type Reply = oneshot::Sender<Outcome>;
@@ -274,7 +276,10 @@ impl Shared {
     /// Records a heartbeat, and fills in its `caught_up`. One from an earlier broker epoch is ignored.
     pub(crate) fn record_contact(&self, broker: BrokerId, mut contact: Contact) {
         let mut contacts = self.contacts.lock();
-        let committed = self.published.load().quorum.committed;
+        let published = self.published.load();
+        forget_departed(&mut contacts, contact.at, |id| published.image.broker(id).is_some());
+
+        let committed = published.quorum.committed;
         let previous = contacts.get(&broker);
 
         contact.caught_up = match (contact.applied, previous) {
@@ -292,5 +297,41 @@ impl Shared {
     /// Whether shutdown has begun.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
+    }
+}
+
+/// Drops the brokers that are no longer registered, and have stopped sending heartbeats.
+fn forget_departed(
+    contacts: &mut BTreeMap<BrokerId, Contact>,
+    now: Mono,
+    is_registered: impl Fn(BrokerId) -> bool,
+) {
+    contacts
+        .retain(|id, contact| now.since(contact.at) < UNREGISTERED_CONTACT_LIFETIME || is_registered(*id));
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_model::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_a_silent_and_unregistered_broker_is_forgotten() {
+        let now = Mono(0).after(UNREGISTERED_CONTACT_LIFETIME);
+        let contact = |at| Contact {
+            epoch: BrokerEpoch(1),
+            at,
+            wall: WallMs(0),
+            directory: DirectoryId(Uuid(1)),
+            applied: None,
+            caught_up: None,
+        };
+        let mut contacts = BTreeMap::from(
+            [(1, Mono(0)), (2, Mono(0)), (3, now)].map(|(id, at)| (BrokerId(id), contact(at))),
+        );
+
+        forget_departed(&mut contacts, now, |id| id == BrokerId(1));
+        assert_eq!(Vec::from_iter(contacts.into_keys()), [BrokerId(1), BrokerId(3)]);
     }
 }

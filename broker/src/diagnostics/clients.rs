@@ -26,6 +26,8 @@ const MAX_CLIENTS: usize = 1000;
 const MAX_ITEMS: usize = 16;
 /// The longest topic name.
 const MAX_NAME_BYTES: usize = 249;
+/// The reason for a retry may quote a name of any length.
+const MAX_REASON_BYTES: usize = 1000;
 /// How long a client without a connection is listed.
 const RETENTION: Duration = Duration::from_secs(15 * 60);
 /// How long a client is listed as throttled after its last throttle time.
@@ -94,7 +96,8 @@ impl Drop for WaitGuard<'_> {
     }
 }
 
-fn shortened(name: &str) -> &str {
+/// Cuts a name that a client has chosen, before it is kept.
+pub(super) fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(MAX_NAME_BYTES)]
 }
 
@@ -375,6 +378,10 @@ impl Activity {
         why: impl FnOnce() -> String,
     ) {
         self.update(|state, clock| {
+            let why = || {
+                let why = why();
+                why[..why.floor_char_boundary(MAX_REASON_BYTES)].to_owned()
+            };
             state.stalls.failed((shortened(topic), partition), error, terms, clock.mono(), why);
         });
     }

@@ -36,6 +36,8 @@ pub(crate) enum FrameEnd {
 pub(crate) struct FrameReader<R> {
     from: R,
     ahead: BytesMut,
+    /// Whether `ahead` has grown while the connection waited. Its capacity hides the part that was consumed.
+    has_grown: bool,
     /// `socket.request.max.bytes`: a longer frame closes the connection.
     max_bytes: usize,
     /// The largest frame completed on this connection. That much may be allocated up front.
@@ -48,7 +50,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// `already` holds the bytes that were read ahead during authentication.
     pub(crate) fn new(from: R, already: &[u8], max_bytes: usize) -> FrameReader<R> {
         let ahead = BytesMut::from(already);
-        FrameReader { from, ahead, max_bytes, largest: 0, arrived: Instant::now() }
+        FrameReader { from, ahead, has_grown: false, max_bytes, largest: 0, arrived: Instant::now() }
     }
 
     /// Returns the bytes that were read beyond the last frame.
@@ -110,6 +112,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Waits until the client disconnects, unless it sends too much first. Its frames can still be read.
     pub(crate) async fn closed(&mut self) -> FrameEnd {
         while self.ahead.len() < MAX_WATCHED {
+            self.has_grown |= self.ahead.len() > READ_AHEAD;
             match self.read_ahead().await {
                 Ok(0) => return FrameEnd::Closed,
                 Ok(_) => {}
@@ -120,6 +123,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     async fn fill(&mut self) -> Result<(), FrameEnd> {
+        // The requests that piled up have been taken, and the connection may now be idle for long.
+        if std::mem::take(&mut self.has_grown) {
+            self.ahead = BytesMut::from(&self.ahead[..]);
+        }
+
         let before = self.ahead.len();
         match self.read_ahead().await? {
             0 if before == 0 => Err(FrameEnd::Closed),
@@ -185,5 +193,20 @@ mod tests {
         drop(client);
         let end = FrameReader::new(server, b"", MAX_BYTES).next().await;
         assert!(matches!(end, Err(FrameEnd::Truncated { got: 9, length: 1_048_576 })), "{end:?}");
+    }
+
+    #[tokio::test]
+    async fn the_buffer_of_a_waiting_connection_shrinks_again() {
+        let (mut client, server) = tokio::io::duplex(MAX_BYTES);
+        client.write_all(&framed(&[7; 1000]).repeat(1000)).await.expect("open");
+        drop(client);
+        let mut reader = FrameReader::new(server, b"", MAX_BYTES);
+        assert!(matches!(reader.closed().await, FrameEnd::Closed));
+
+        for _ in 0..1000 {
+            assert_eq!(reader.next().await.expect("a frame"), [7; 1000][..]);
+        }
+        assert!(matches!(reader.next().await, Err(FrameEnd::Closed)));
+        assert!(!reader.ahead.try_reclaim(4 * READ_AHEAD));
     }
 }

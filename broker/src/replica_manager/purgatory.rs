@@ -1,14 +1,18 @@
 //! Holds delayed requests, mapping the tickets and stream ids that replicas use to the tasks that wait.
 
+use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use foldhash::{HashMap, HashSet};
-use minikafka_model::{Ticket, TopicPartition};
+use minikafka_model::{Ticket, TopicPartition, reduced_capacity};
 use minikafka_replication::{Effect, ProduceDone, StreamId, Written};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
+
+/// A table with space for this many requests does not shrink.
+const STEADY_CAPACITY: usize = 4096;
 
 /// Writes, consumer fetches and follower streams that wait for a replica. Their number is bounded by the
 /// limits on connections and in-flight requests.
@@ -103,7 +107,7 @@ impl Purgatory {
 
     /// Completes a delayed write, unless [`Purgatory::fail_writes`] has done so while its replica hung.
     pub(crate) fn written(&self, ticket: Ticket, done: ProduceDone) {
-        let waiting = self.writes.lock().remove(&ticket);
+        let waiting = remove(&self.writes, &ticket);
         if let Some(WaitingWrite { at, written, sender }) = waiting {
             debug_assert_eq!(done.written(), written, "a write gets its own result: {ticket:?} on {at:?}");
 
@@ -114,9 +118,11 @@ impl Purgatory {
 
     /// Fails the writes of a replica that cannot complete them itself, because it hangs.
     pub(super) fn fail_writes(&self, at: TopicPartition) {
-        for (_, write) in self.writes.lock().extract_if(|_, write| write.at == at) {
+        let mut writes = self.writes.lock();
+        for (_, write) in writes.extract_if(|_, write| write.at == at) {
             let _disconnected = write.sender.send(ProduceDone::Offline(write.written));
         }
+        writes.shrink_to_fit();
     }
 
     /// Registers a consumer's fetch.
@@ -126,7 +132,7 @@ impl Purgatory {
 
     /// Unregisters a consumer's fetch.
     pub(crate) fn forget_fetch(&self, ticket: Ticket) {
-        self.fetches.lock().remove(&ticket);
+        remove(&self.fetches, &ticket);
     }
 
     /// Wakes a consumer's fetch so that it reads again.
@@ -166,7 +172,7 @@ impl Purgatory {
 
     /// Unregisters a follower's stream.
     pub(crate) fn close_stream(&self, stream: StreamId) {
-        self.streams.lock().remove(&stream);
+        remove(&self.streams, &stream);
     }
 
     /// Notifies a stream that a partition has changed.
@@ -188,6 +194,20 @@ impl Purgatory {
             .filter(|wakes| !wakes.is_between_requests.load(Ordering::Relaxed))
             .count()
     }
+}
+
+/// Removes an entry. The table shrinks as a burst of requests drains.
+fn remove<K: Eq + Hash, V>(table: &Mutex<HashMap<K, V>>, key: &K) -> Option<V> {
+    let mut table = table.lock();
+    let removed = table.remove(key);
+
+    // Rounds of a few thousand requests are steady traffic for a table that all partitions share.
+    if table.capacity() > STEADY_CAPACITY
+        && let Some(capacity) = reduced_capacity(table.len(), table.capacity())
+    {
+        table.shrink_to(capacity);
+    }
+    removed
 }
 
 #[cfg(test)]
@@ -240,5 +260,22 @@ mod tests {
         let purgatory = Purgatory::default();
         let _done = purgatory.write(Ticket(1), AT, WRITTEN);
         purgatory.written(Ticket(1), ProduceDone::Committed(Written { last_offset: Offset(7), ..WRITTEN }));
+    }
+
+    #[test]
+    fn the_tables_shrink_after_a_burst() {
+        let purgatory = Purgatory::default();
+        let tickets = || (0..50_000).map(Ticket);
+        for ticket in tickets() {
+            drop(purgatory.write(ticket, AT, WRITTEN));
+            purgatory.fetch(ticket);
+        }
+        for ticket in tickets() {
+            purgatory.written(ticket, ProduceDone::Committed(WRITTEN));
+            purgatory.forget_fetch(ticket);
+        }
+
+        assert!(purgatory.writes.lock().capacity() <= STEADY_CAPACITY);
+        assert!(purgatory.fetches.lock().capacity() <= STEADY_CAPACITY);
     }
 }

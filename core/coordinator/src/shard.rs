@@ -7,7 +7,9 @@ use std::time::Duration;
 use minikafka_metadata::Image;
 use minikafka_model::batch::{BatchHeader, Records, split_batches};
 use minikafka_model::group::CoordinatorState;
-use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, Ticket, seeded_bug};
+use minikafka_model::{
+    BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, SpareCapacity, Ticket, seeded_bug,
+};
 
 use crate::batches::{Unwritten, pack};
 use crate::context::{Context, Outcome};
@@ -215,6 +217,8 @@ impl<S: StateMachine, W> Shard<S, W> {
 
     /// Takes the outputs of the preceding calls.
     pub fn outputs(&mut self) -> impl Iterator<Item = Output<S, W>> {
+        self.held.release_spare_capacity();
+        self.outputs.release_spare_capacity();
         self.outputs.drain(..)
     }
 

@@ -266,6 +266,7 @@ impl Groups {
         }
         cx.emit(GroupEvent::OffsetsExpired(count));
         if self.expiring.is_empty() {
+            self.expiring.shrink_to_fit();
             self.next_expiry = self.clock.next_expiry(cx.now.mono, self.config.retention_check_interval);
         }
     }

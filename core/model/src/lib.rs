@@ -19,6 +19,7 @@ pub mod properties;
 mod reason;
 pub mod scram;
 mod seeded_bug;
+mod spare_capacity;
 mod steady_clock;
 pub mod text;
 mod time;
@@ -32,6 +33,7 @@ pub use ids::{
     Ticket, TopicId, TopicPartition, Uuid,
 };
 pub use seeded_bug::SeededBugs;
+pub use spare_capacity::{SpareCapacity, reduced_capacity};
 pub use steady_clock::{ClockJump, SteadyClock};
 pub use time::{ControllerTime, Mono, Now, WallMs};
 pub use trace::{ParseTraceIdError, TraceId};

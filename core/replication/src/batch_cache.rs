@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use minikafka_model::batch::{Assigned, Batch};
-use minikafka_model::{LeaderEpoch, Offset};
+use minikafka_model::{LeaderEpoch, Offset, SpareCapacity};
 
 use crate::read::{ReadBatches, ReadLimit};
 
@@ -150,6 +150,12 @@ impl BatchCache {
     }
 }
 
+impl SpareCapacity for BatchCache {
+    fn release_spare_capacity(&mut self) {
+        self.batches.release_spare_capacity();
+    }
+}
+
 impl Drop for BatchCache {
     fn drop(&mut self) {
         self.budget.release(self.charged);
@@ -213,5 +219,15 @@ mod tests {
         assert!(first.read(Offset(4), ALL).is_none() && first.read(Offset(6), ALL).is_none());
         drop(first);
         assert!(budget.take(2 * MIN_BATCH_CHARGE));
+    }
+
+    #[test]
+    fn the_space_of_a_burst_is_released() {
+        let mut cache = recent(&BatchCacheBudget::default(), &Vec::from_iter((0..2000).step_by(2)));
+        assert_eq!(cache.batches.len(), 1000);
+
+        cache.drop_below(Offset(2000));
+        cache.release_spare_capacity();
+        assert!(cache.batches.capacity() <= 128);
     }
 }

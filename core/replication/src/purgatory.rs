@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use minikafka_model::{Mono, Offset, Ticket};
+use minikafka_model::{Mono, Offset, SpareCapacity, Ticket};
 
 use crate::outcome::Written;
 
@@ -134,6 +134,12 @@ impl Purgatory {
     }
 }
 
+impl SpareCapacity for Purgatory {
+    fn release_spare_capacity(&mut self) {
+        self.writes.release_spare_capacity();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,5 +165,22 @@ mod tests {
         assert_eq!(tickets(purgatory.take_below(Offset(5)).collect()), [2]);
         assert_eq!(tickets(purgatory.take_all()), [1]);
         assert_eq!((purgatory.len(), purgatory.next_deadline()), (0, None));
+    }
+
+    #[test]
+    fn the_space_of_a_burst_is_released() {
+        let mut purgatory = Purgatory::default();
+        let written = Written {
+            base_offset: Offset(0),
+            last_offset: Offset(0),
+            log_append_time: None,
+            log_start_offset: Offset(0),
+            duplicate: false,
+        };
+        (0..10_000).for_each(|ticket| purgatory.await_commit(Ticket(ticket), written, Mono(1)));
+        assert_eq!(purgatory.take_below(Offset(1)).count(), 10_000);
+
+        purgatory.release_spare_capacity();
+        assert!(purgatory.writes.capacity() <= 128);
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Most inputs are defined beside their rules: [`Replica::produce`] is in `produce.rs`, and so on.
 
-use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, Ticket, TopicPartition};
+use minikafka_model::{BrokerId, LeaderEpoch, Mono, Offset, SpareCapacity, Ticket, TopicPartition};
 use minikafka_storage::{Log, LogConfig, LogError, Reach};
 
 use crate::config::ReplicaConfig;
@@ -260,6 +260,10 @@ impl Replica {
                 leader.watched_writes.check(now, limit);
             }
             leader.handle_stragglers(replica, now, out);
+
+            // The ISR check brings even an idle leader here, and the path of a write pays nothing.
+            leader.purgatory.release_spare_capacity();
+            leader.batch_cache.release_spare_capacity();
         });
     }
 

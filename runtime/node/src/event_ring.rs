@@ -8,6 +8,9 @@ use minikafka_model::WallMs;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+/// Events quote names and values that clients have chosen, so their number alone does not bound their memory.
+const MAX_TEXT_BYTES: usize = 4 << 20;
+
 /// An event with its sequence number and time.
 #[derive(Debug, Clone, Serialize)]
 pub struct RecordedEvent<E> {
@@ -37,9 +40,16 @@ impl EventOrder {
 /// A node's latest events. Evicted events show as a gap in `seq`.
 #[derive(Debug)]
 pub struct EventRing<E> {
-    kept: Mutex<VecDeque<RecordedEvent<E>>>,
+    kept: Mutex<Kept<E>>,
     capacity: usize,
     order: EventOrder,
+}
+
+#[derive(Debug)]
+struct Kept<E> {
+    events: VecDeque<RecordedEvent<E>>,
+    /// The length of their texts, which stands for their size.
+    text_bytes: usize,
 }
 
 impl<E: Clone + Display + Serialize> EventRing<E> {
@@ -48,7 +58,8 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
 
     /// A ring that keeps the newest `capacity` events (at least one).
     pub fn new(capacity: usize, order: EventOrder) -> EventRing<E> {
-        EventRing { kept: Mutex::default(), capacity: capacity.max(1), order }
+        let kept = Kept { events: VecDeque::new(), text_bytes: 0 };
+        EventRing { kept: Mutex::new(kept), capacity: capacity.max(1), order }
     }
 
     #[deprecated(note = "renamed to `emit`")]
@@ -74,24 +85,27 @@ impl<E: Clone + Display + Serialize> EventRing<E> {
         let mut last = self.order.0.lock();
         *last += 1;
         let mut kept = self.kept.lock();
-        if kept.len() == self.capacity {
-            kept.pop_front();
+        kept.text_bytes += text.len();
+        while (kept.events.len() == self.capacity || kept.text_bytes > MAX_TEXT_BYTES)
+            && let Some(oldest) = kept.events.pop_front()
+        {
+            kept.text_bytes -= oldest.text.len();
         }
-        kept.push_back(RecordedEvent { seq: *last, time_ms: time.0, text, event });
+        kept.events.push_back(RecordedEvent { seq: *last, time_ms: time.0, text, event });
     }
 
     /// Returns up to `most` of the latest events that match `wanted`, oldest first.
     pub fn newest(&self, most: usize, wanted: impl Fn(&E) -> bool) -> Vec<RecordedEvent<E>> {
         let kept = self.kept.lock();
         let mut found: Vec<RecordedEvent<E>> =
-            kept.iter().rev().filter(|entry| wanted(&entry.event)).take(most).cloned().collect();
+            kept.events.iter().rev().filter(|entry| wanted(&entry.event)).take(most).cloned().collect();
         found.reverse();
         found
     }
 
     /// Returns up to `most` events after `seq` (0 for all), oldest first.
     pub fn after(&self, seq: u64, most: usize) -> Vec<RecordedEvent<E>> {
-        self.kept.lock().iter().filter(|entry| entry.seq > seq).take(most).cloned().collect()
+        self.kept.lock().events.iter().filter(|entry| entry.seq > seq).take(most).cloned().collect()
     }
 }
 
@@ -138,5 +152,18 @@ mod tests {
         let seqs =
             |ring: &EventRing<Note>| ring.after(0, 10).iter().map(|entry| entry.seq).collect::<Vec<_>>();
         assert_eq!(order.while_still(|| (seqs(&one), seqs(&other))), (vec![1, 3], vec![2]));
+    }
+
+    #[test]
+    fn long_events_are_evicted_before_the_ring_is_full() {
+        let ring = EventRing::new(100, EventOrder::default());
+        let seqs = || Vec::from_iter(ring.after(0, 100).iter().map(|entry| entry.seq));
+        (0..10).for_each(|_| ring.emit(WallMs(5), "x".repeat(MAX_TEXT_BYTES / 3)));
+        assert_eq!(seqs(), [8, 9, 10]);
+
+        ring.emit(WallMs(5), "x".repeat(MAX_TEXT_BYTES + 1));
+        assert_eq!(seqs(), [11]);
+        (0..2).for_each(|_| ring.emit(WallMs(5), "short".to_owned()));
+        assert_eq!(seqs(), [12, 13]);
     }
 }

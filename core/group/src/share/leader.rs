@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_coordinator::SeededBug;
-use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use minikafka_model::{ErrorCode, LeaderEpoch, Mono, Offset, SpareCapacity, TopicPartition};
 use minikafka_wire::consumer_offsets::SharePartitionState;
 
 use super::acknowledgements::Acknowledgements;
@@ -446,6 +446,7 @@ impl<W> ShareLeader<W> {
 
     /// Takes the outputs of the preceding calls.
     pub fn outputs(&mut self) -> impl Iterator<Item = ShareOutput<W>> {
+        self.shared.outputs.release_spare_capacity();
         self.shared.outputs.drain(..)
     }
 

@@ -1,0 +1,48 @@
+//! Gives back the memory that a long-lived collection has kept from a burst.
+
+use std::collections::VecDeque;
+
+/// A collection may always keep space for this many items, so that steady traffic allocates nothing.
+const KEPT_ITEMS: usize = 64;
+
+/// The capacity to shrink a collection to, if it is less than a quarter full. Half of the result stays free, so
+/// calling this after each removal has a constant amortized cost.
+pub fn reduced_capacity(len: usize, capacity: usize) -> Option<usize> {
+    let is_mostly_empty = capacity > 2 * KEPT_ITEMS && len < capacity / 4;
+    is_mostly_empty.then_some(KEPT_ITEMS.max(2 * len))
+}
+
+/// A queue or list that never shrinks by itself.
+pub trait SpareCapacity {
+    /// Shrinks it to its [`reduced_capacity`].
+    fn release_spare_capacity(&mut self);
+}
+
+impl<T> SpareCapacity for Vec<T> {
+    fn release_spare_capacity(&mut self) {
+        if let Some(capacity) = reduced_capacity(self.len(), self.capacity()) {
+            self.shrink_to(capacity);
+        }
+    }
+}
+
+impl<T> SpareCapacity for VecDeque<T> {
+    fn release_spare_capacity(&mut self) {
+        if let Some(capacity) = reduced_capacity(self.len(), self.capacity()) {
+            self.shrink_to(capacity);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_and_mostly_empty_collection_shrinks() {
+        assert_eq!(reduced_capacity(0, 128), None);
+        assert_eq!(reduced_capacity(1000, 4000), None);
+        assert_eq!(reduced_capacity(999, 4000), Some(1998));
+        assert_eq!(reduced_capacity(0, 4000), Some(64));
+    }
+}
