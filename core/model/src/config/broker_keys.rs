@@ -425,7 +425,7 @@ pub(super) const OWN_KEYS: &[KeyDef] = &[
     key("minikafka.lab.faults.enable", Boolean, Some("false"), Any, ReadOnly),
     key("minikafka.log.format", String, Some("text"), OneOf(&["text", "json"]), ReadOnly),
     key("minikafka.log.scrub.bytes.per.second", Long, Some("8388608"), AtLeast(0), ReadOnly),
-    key("minikafka.log.scrub.interval.ms", Long, Some("3600000"), AtLeast(1), ReadOnly),
+    key("minikafka.log.scrub.interval.ms", Long, Some("86400000"), AtLeast(1), ReadOnly),
     key("minikafka.node.subjects", String, None, Any, ReadOnly),
     key("minikafka.ready.file", String, None, NonEmpty, ReadOnly),
     key("minikafka.replica.fetch.max.in.flight", Int, Some("1"), Between(1, 64), ReadOnly),
