@@ -73,6 +73,7 @@ impl DiskWatchdog {
                 if self.history.was_paused(self.clock.mono()) {
                     self.replicas.diagnostics.disk.io.restart_timing();
                 }
+                self.replicas.diagnostics.record_awake();
                 self.check();
             }
         })?;

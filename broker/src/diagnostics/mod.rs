@@ -2,6 +2,7 @@
 //!
 //! The `explain` and `http` modules read these records. No replication decision uses them.
 
+mod awake_time;
 mod clients;
 mod disk_monitor;
 mod followers;
@@ -11,23 +12,27 @@ mod readings;
 mod refused_clients;
 mod refused_topics;
 mod stalls;
+mod strays;
 mod tracer;
 mod write_failures;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use minikafka_log_manager::DiskBacklog;
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_node::{Clock, EventOrder, EventRing};
 use tokio::sync::Semaphore;
 
 use crate::event::{Event, NodeEvent, SilentControllers};
 use crate::metrics::BrokerMetrics;
+use crate::partition::Logs;
 
 pub(crate) use clients::{Activity, Clients};
 pub(crate) use disk_monitor::{DiskMonitor, SLOW_APPEND};
 pub(crate) use refused_clients::{RefusedAt, RefusedClients};
 pub(crate) use stalls::{PendingWrite, WriteTerms};
+pub(crate) use strays::SurveyThread;
 pub(crate) use write_failures::FailedWrite;
 
 /// Controllers report progress every 500 ms, so after three missed reports they count as unreachable.
@@ -48,8 +53,10 @@ pub(crate) struct Diagnostics {
     pub(crate) refused_topics: refused_topics::RefusedTopics,
     pub(crate) losses: losses::Losses,
     pub(crate) refused_clients: Arc<RefusedClients>,
+    pub(crate) strays: Arc<strays::Strays>,
     pub(crate) queries: Semaphore,
     pub(crate) scans: Arc<Semaphore>,
+    awake: awake_time::AwakeTime,
     limiter: write_failures::FailureLimiter,
     clock: Clock,
 }
@@ -66,8 +73,10 @@ impl Diagnostics {
             refused_topics: refused_topics::RefusedTopics::default(),
             losses: losses::Losses::new(id),
             refused_clients: Arc::new(RefusedClients::new(clock)),
+            strays: Arc::default(),
             queries: Semaphore::new(MAX_QUERIES),
             scans: Arc::new(Semaphore::new(MAX_SCANS)),
+            awake: awake_time::AwakeTime::new(clock.mono()),
             limiter: write_failures::FailureLimiter::default(),
             clock,
         }
@@ -79,6 +88,23 @@ impl Diagnostics {
         (silence > CONTROLLER_SILENCE_LIMIT).then(|| SilentControllers {
             controllers_silent_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
         })
+    }
+
+    /// Records that the process is not paused. The disk watchdog calls it at each check.
+    pub(crate) fn record_awake(&self) {
+        self.awake.tick(self.clock.mono());
+    }
+
+    /// The background disk work that waits. The time before a pause of this process does not count.
+    pub(crate) fn disk_backlog(&self, logs: &Logs) -> DiskBacklog {
+        let now = self.clock.mono();
+        let awake = self.awake.tick(now);
+
+        let mut backlog = logs.backlog(now);
+        for waiting in [&mut backlog.syncs, &mut backlog.removals] {
+            waiting.oldest = waiting.oldest.min(awake);
+        }
+        backlog
     }
 
     /// Logs an event and stores it in the event ring.
@@ -112,10 +138,10 @@ impl Diagnostics {
         if matches!(failed.code, ErrorCode::NotEnoughReplicas | ErrorCode::RequestTimedOut) {
             return;
         }
-        let now = self.clock.mono();
-        if let Some(times) = self.limiter.due(failed.topic, failed.partition, failed.code, now) {
+        let topic = clients::shortened(failed.topic);
+        if let Some(times) = self.limiter.due(topic, failed.partition, failed.code, self.clock.mono()) {
             self.emit(NodeEvent::WriteRefused {
-                topic: failed.topic.to_owned(),
+                topic: topic.to_owned(),
                 partition: failed.partition,
                 code: failed.code.code(),
                 reason: failed.code.name(),
@@ -123,5 +149,26 @@ impl Diagnostics {
                 why: why(),
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use minikafka_node::IoMonitor;
+
+    use super::*;
+
+    #[test]
+    fn an_overlong_topic_name_of_a_failed_write_is_not_kept() {
+        let clock = Clock::new();
+        let disk = DiskMonitor::new(clock, Arc::default(), IoMonitor::new(SLOW_APPEND), 1);
+        let diagnostics = Diagnostics::new(BrokerId(1), clock, EventOrder::default(), disk);
+        let topic = "t".repeat(32_000);
+        let code = ErrorCode::UnknownTopicOrPartition;
+
+        diagnostics
+            .write_failed(&FailedWrite { topic: &topic, partition: 0, hosted: None, code }, String::new);
+        let events = diagnostics.events.after(0, 10);
+        assert!(matches!(&events[..], [event] if event.text.len() < 1000));
     }
 }

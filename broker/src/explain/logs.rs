@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    CleanupSettings, CompactionSettings, LogEvidence, LogPosition, ReplicationThrottle, Segments,
+    CleanupSettings, CompactionSettings, DiskEvidence, LogEvidence, LogPosition, ReplicationThrottle,
+    Segments, WaitingWork,
 };
-use minikafka_log_manager::TopicSettings;
+use minikafka_log_manager::{TopicSettings, Waiting};
 use minikafka_metadata::ConfigResource;
 use minikafka_model::config::{Dynamic, Key, keys};
 use minikafka_model::{BrokerId, Offset, PartitionIndex, TopicPartition, WallMs};
@@ -49,6 +50,18 @@ impl Explainer {
             clients: self.diagnostics.clients.evidence(|topic| topics.is_some() && is_wanted(topic)),
             refused_clients: self.diagnostics.refused_clients.list(),
             failed_writes: self.diagnostics.clients.failed_writes_within(FAILED_WRITES_KEPT_FOR, is_wanted),
+            disk: Some(self.disk_evidence()),
+        }
+    }
+
+    fn disk_evidence(&self) -> DiskEvidence {
+        let backlog = self.diagnostics.disk_backlog(&self.logs);
+        let work = |waiting: Waiting| WaitingWork { count: waiting.count, oldest_ms: ms(waiting.oldest) };
+        DiskEvidence {
+            broker: self.id,
+            syncs: work(backlog.syncs),
+            removals: work(backlog.removals),
+            strays: self.diagnostics.strays.latest(),
         }
     }
 

@@ -83,6 +83,7 @@ impl Gauges {
         scrape.put(&list::UNDER_REPAIR, &[], self.logs.repairs_in_progress());
         scrape.put(&list::SCRUB_PASSES, &[], self.logs.scrub_passes());
         scrape.put(&list::SCRUBBED_BYTES, &[], self.logs.scrubbed_bytes());
+        self.disk(scrape);
         self.cleaner(scrape);
         self.fetchers(scrape);
         self.waiting(scrape);
@@ -100,6 +101,19 @@ impl Gauges {
         let oldest = log.oldest_unstable_transaction(log.end_offset());
         let written = oldest.and_then(|it| log.producers().last_write(it.producer));
         written.is_some_and(|at| at.0 < self.clock.wall().0 - self.max_transaction_ms - LATE_MARGIN_MS)
+    }
+
+    fn disk(&self, scrape: &mut Scrape) {
+        let backlog = self.diagnostics.disk_backlog(&self.logs);
+        scrape.put(&list::SYNC_BACKLOG, &[], backlog.syncs.count);
+        scrape.seconds(&list::SYNC_BACKLOG_AGE, &[], backlog.syncs.oldest);
+        scrape.put(&list::REMOVAL_BACKLOG, &[], backlog.removals.count);
+        scrape.seconds(&list::REMOVAL_BACKLOG_AGE, &[], backlog.removals.oldest);
+
+        if let Some(strays) = self.diagnostics.strays.latest() {
+            scrape.put(&list::STRAY_DIRECTORIES, &[], strays.count);
+            scrape.put(&list::STRAY_BYTES, &[], strays.bytes);
+        }
     }
 
     fn cleaner(&self, scrape: &mut Scrape) {

@@ -26,7 +26,7 @@ use super::network::{NetworkThread, start_network};
 use super::planned_stop::await_stragglers;
 use super::registration::registration;
 use crate::controller_link::{ControllerLink, Forwarder, LifecycleEnd, LinkParts};
-use crate::diagnostics::{Diagnostics, SLOW_APPEND};
+use crate::diagnostics::{Diagnostics, SLOW_APPEND, SurveyThread};
 use crate::disk_watchdog::WatchdogThread;
 use crate::event::{NodeEvent, reason_of};
 use crate::explain::Explainer;
@@ -78,6 +78,7 @@ pub struct Broker {
     listener_state: watch::Receiver<ListenerState>,
     maintenance_thread: JoinHandle<()>,
     watchdog: WatchdogThread,
+    stray_survey: SurveyThread,
     http: Option<HttpThread>,
     _dir_lock: Option<DirLock>,
     /// Stops the network threads. `stop_background` stops log maintenance and HTTP.
@@ -156,6 +157,7 @@ impl Broker {
         let task = maintenance.clone().run(stop_background.clone());
         let maintenance_thread = block_on_thread("log-maintenance", move || task)?;
         let watchdog = components.disk_watchdog().start()?;
+        let stray_survey = components.diagnostics.strays.start_surveys(settings.log_dir.clone())?;
 
         let explainer = components.explainer();
         let Components { replicas, diagnostics, fetchers, epoch, .. } = components;
@@ -174,6 +176,7 @@ impl Broker {
             listener_state,
             maintenance_thread,
             watchdog,
+            stray_survey,
             http: None,
             _dir_lock: dir_lock,
             stop_network,
@@ -332,6 +335,7 @@ impl Broker {
         if self.panics.message().is_none() {
             self.maintenance.close_logs(epoch.get());
         }
+        self.stray_survey.stop();
         if let Some(http) = http {
             http.join();
         }

@@ -392,6 +392,15 @@ catalog! {
         zh: "有 follower 因掉队被挡在 ISR 之外",
         zh_fix: "查明它变慢的原因，或调高 minikafka.replica.straggler.ms。",
     }
+    SyncBacklog = "sync_backlog" in Replicate {
+        summary: "A broker's disk is behind with its syncs",
+        effect: "More of its records are only in memory. A power loss of all replicas would lose them, and \
+                 its recovery after a crash takes longer.",
+        fix: "Check the disk's latency and throughput limit, and what else uses it. Raise a small \
+              segment.bytes, segment.ms or flush.ms, write less to this broker, or give it a faster disk.",
+        zh: "broker 的磁盘同步出现积压",
+        zh_fix: "未同步的记录在所有副本同时断电时会丢失，崩溃后的恢复也会更久。请检查磁盘的延迟和吞吐上限，以及还有什么在使用它。调高过小的 segment.bytes、segment.ms 或 flush.ms，减少对该 broker 的写入，或换用更快的磁盘。",
+    }
     JoinRefused = "join_refused" in BeAssigned {
         summary: "A consumer cannot join its group",
         effect: "It gets no partitions.",
@@ -533,6 +542,14 @@ catalog! {
         fix: "Raise the quota, or slow the client down.",
         zh: "有客户端被配额限流",
         zh_fix: "调高配额，或降低客户端的速率。",
+    }
+    RemovalBacklog = "removal_backlog" in BeDeleted {
+        summary: "A broker's disk is behind with removing deleted files",
+        effect: "Their space is not free yet, so the disk holds more than retention allows, and may fill up.",
+        fix: "Watch its free space, and check the disk's latency and what else uses it. Raise a small \
+              segment.bytes or segment.ms, or replace the mount option discard with a periodic fstrim.",
+        zh: "broker 的磁盘来不及移除已删除的文件",
+        zh_fix: "这些文件的空间尚未释放。请留意剩余空间，并检查磁盘的延迟以及还有什么在使用它。调高过小的 segment.bytes 或 segment.ms，或用定期的 fstrim 代替挂载选项 discard。",
     }
     FutureTimestamp = "future_timestamp" in BeDeleted {
         summary: "A timestamp in the future blocks retention",
@@ -718,6 +735,15 @@ catalog! {
               throttled.replicas settings.",
         zh: "没有分区在迁移，却仍设有复制限流",
         zh_fix: "用 kafka-reassign-partitions.sh --verify 移除它，或删除主题的 throttled.replicas 配置。",
+    }
+    StrayDirectories = "stray_directories" in BeDeleted {
+        summary: "A broker keeps directories that it no longer serves",
+        effect: "They take disk space, and neither retention nor the broker ever deletes them.",
+        fix: "Delete the *-stray directories once you know that no records are missing; the broker may keep \
+              running. After a repair or a restore they may hold the only copy; see \"Cleaning up\" in \
+              docs/operating/damage.md.",
+        zh: "broker 保留着不再提供服务的目录",
+        zh_fix: "确认没有记录缺失后，删除这些 *-stray 目录，无需停止 broker。在修复或恢复之后，它们可能存有唯一的副本；参见 docs/operating/damage.md 中的“Cleaning up”。",
     }
     LargestTopic = "largest_topic" in BeDeleted {
         summary: "The largest topic",

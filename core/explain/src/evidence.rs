@@ -10,6 +10,7 @@ use minikafka_model::group_progress::{GroupProgress, GroupReports};
 use serde::{Deserialize, Serialize};
 
 use crate::client_problems::FailedWrites;
+use crate::disk_evidence::DiskEvidence;
 use crate::explanation::{Diagnosis, Explanation, Problem};
 use crate::log_evidence::{CleanupSettings, LogEvidence};
 use crate::stability::Stability;
@@ -40,6 +41,8 @@ pub struct Evidence {
     pub failed_writes: Vec<FailedWrites>,
     /// One entry for each client and broker.
     pub clients: Vec<ClientEvidence>,
+    /// One entry for each broker that reports it.
+    pub disks: Vec<DiskEvidence>,
     pub topics: BTreeMap<String, TopicEvidence>,
     pub groups: GroupReports,
     /// How many partitions of the offsets topic have no leader, so that their groups are unknown.

@@ -20,6 +20,7 @@ mod clients;
 mod delay;
 mod deprecated;
 mod diagnose;
+mod disk_evidence;
 mod election;
 mod evidence;
 mod explanation;
@@ -56,6 +57,7 @@ pub use client_activity::{
 pub use client_problems::{FailedWrites, ThrottledClient, Throttling};
 pub use delay::brief_delay;
 pub use diagnose::diagnose;
+pub use disk_evidence::{DiskEvidence, StrayDirectories, WaitingWork};
 pub use election::Election;
 pub use evidence::{
     AddressFailure, AdvertisedAddress, ClientEvidence, ClientRefusal, Evidence, EvidenceKind, Gap,

@@ -8,6 +8,7 @@ mod cleanup_settings;
 mod connect;
 mod consume;
 mod delete;
+mod disks;
 mod nodes;
 mod readable;
 mod replicate;
@@ -28,13 +29,14 @@ const MAX_FINDINGS: usize = 1000;
 /// A refusal is a problem for this long, and then a note.
 const CURRENT_MS: u64 = 60_000;
 /// A cluster has a note on nearly every topic and group. It keeps those that may announce a problem.
-const CLUSTER_NOTES: [Code; 7] = [
+const CLUSTER_NOTES: [Code; 8] = [
     Code::MembersKeepLeaving,
     Code::CommittedOneShort,
     Code::OffsetNotMoving,
     Code::CatchingUp,
     Code::PartitionMoving,
     Code::ThrottleLeft,
+    Code::StrayDirectories,
     Code::LargestTopic,
 ];
 
@@ -59,6 +61,7 @@ const RULES: &[Rule] = &[
     Rule { step: Stage::Replicate, needs: &[Logs], check: replicate::followers },
     Rule { step: Stage::Replicate, needs: &[Logs, IsrHistory], check: replicate::isr_changes },
     Rule { step: Stage::Replicate, needs: &[Moves, Logs], check: replicate::moves_and_throttles },
+    Rule { step: Stage::Replicate, needs: &[Logs], check: disks::sync_backlogs },
     Rule { step: Stage::BecomeReadable, needs: &[Logs], check: readable::above_high_watermark },
     Rule { step: Stage::BecomeReadable, needs: &[Logs, Transactions], check: readable::transactions },
     Rule { step: Stage::BeAssigned, needs: &[Metadata], check: assign::missing_coordinators },
@@ -71,6 +74,8 @@ const RULES: &[Rule] = &[
     Rule { step: Stage::BeDeleted, needs: &[Logs, Segments], check: delete::retention },
     Rule { step: Stage::BeDeleted, needs: &[Logs, Segments], check: delete::compaction },
     Rule { step: Stage::BeDeleted, needs: &[Logs], check: delete::sizes },
+    Rule { step: Stage::BeDeleted, needs: &[Logs], check: disks::removal_backlogs },
+    Rule { step: Stage::BeDeleted, needs: &[Logs], check: disks::strays },
 ];
 
 impl Rule {

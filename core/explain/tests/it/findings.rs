@@ -1,9 +1,9 @@
 //! The rules, each with its fault and with an innocent cause of the same symptom.
 
 use minikafka_explain::{
-    AddressFailure, AdvertisedAddress, CleanupSettings, Evidence, EvidenceKind, FINDING_CODES, IsrDepartures,
-    LogEvidence, LogPosition, OffsetSample, PartitionEvidence, Segments, Severity, Stage, Subject,
-    TopicEvidence, evaluate, positions_to_read,
+    AddressFailure, AdvertisedAddress, CleanupSettings, DiskEvidence, Evidence, EvidenceKind, FINDING_CODES,
+    IsrDepartures, LogEvidence, LogPosition, OffsetSample, PartitionEvidence, Segments, Severity, Stage,
+    StrayDirectories, Subject, TopicEvidence, WaitingWork, evaluate, positions_to_read,
 };
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, MemberStatus, Rebalance, RebalanceCause};
 use minikafka_model::group_progress::{Commit, CommitHistory, GroupProgress, Position, TopicPositions};
@@ -391,6 +391,60 @@ fn what_a_client_sees_of_the_addresses_comes_first() {
     findings.add_addresses(&local);
     assert_eq!(Vec::from_iter(findings.problems().map(|it| &it.code)), ["address_shared", "consumer_stuck"]);
     assert!(findings.not_checked.is_empty() && findings.checked.contains(&Stage::Connect));
+}
+
+fn idle_disk(broker: i32) -> DiskEvidence {
+    DiskEvidence {
+        broker: BrokerId(broker),
+        syncs: WaitingWork::default(),
+        removals: WaitingWork::default(),
+        strays: Some(StrayDirectories::default()),
+    }
+}
+
+#[test]
+fn background_disk_work_is_a_backlog_by_its_age_and_not_by_its_amount() {
+    let mut evidence = healthy();
+    let busy = WaitingWork { count: 5000, oldest_ms: 29_999 };
+    evidence.disks = vec![DiskEvidence { syncs: busy, removals: busy, ..idle_disk(2) }];
+    assert_eq!(codes(&evidence), "");
+
+    evidence.disks[0].syncs = WaitingWork { count: 1, oldest_ms: 30_000 };
+    assert_eq!(codes(&evidence), "sync_backlog");
+    assert!(evaluate(&evidence).findings[0].seen.starts_with("Broker 2 has yet to sync 1 partition,"));
+
+    evidence.disks[0].removals.oldest_ms = 30_000;
+    assert_eq!(codes(&evidence), "sync_backlog removal_backlog");
+}
+
+#[test]
+fn a_backlog_concerns_the_cluster_and_the_topics_on_that_broker() {
+    let mut evidence = healthy();
+    let behind = WaitingWork { count: 3, oldest_ms: 60_000 };
+    evidence.disks = vec![DiskEvidence { syncs: behind, removals: behind, ..idle_disk(4) }];
+    assert_eq!(codes(&evidence), "");
+
+    evidence.subject = Subject::Cluster;
+    assert_eq!(codes(&evidence), "sync_backlog removal_backlog");
+
+    evidence.disks[0].broker = BrokerId(1);
+    evidence.subject = Subject::Group("g".to_owned());
+    assert_eq!(codes(&evidence), "");
+}
+
+#[test]
+fn stray_directories_are_a_note_on_the_cluster() {
+    let mut evidence = healthy();
+    let strays = StrayDirectories { count: 2, bytes: 3_000_000, largest: "/d/old-0.1f-stray".to_owned() };
+    evidence.disks = vec![idle_disk(1), DiskEvidence { strays: Some(strays), ..idle_disk(2) }];
+    assert_eq!(codes(&evidence), "");
+
+    evidence.subject = Subject::Cluster;
+    assert_eq!(codes(&evidence), "stray_directories?");
+    assert_eq!(
+        evaluate(&evidence).findings[0].seen,
+        "Broker 2 keeps 2 stray directories with 3.0 MB. The largest is /d/old-0.1f-stray."
+    );
 }
 
 #[test]

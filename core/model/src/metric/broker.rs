@@ -111,6 +111,10 @@ metrics! {
         "Fetch sessions of consumers.";
     FETCH_SESSION_PARTITIONS = Gauge, "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached" []
         "Partitions cached in fetch sessions.";
+    UNSENT_RESPONSE_BYTES = Gauge, "minikafka_unsent_response_bytes" []
+        "Bytes of responses that are being read, or that wait for their clients. The budget is 256 MiB.";
+    SHORTENED_FETCHES = Counter, "minikafka_shortened_fetches" []
+        "Consumers' fetches that got fewer records than they allowed, because of other unsent responses.";
 
     METADATA_OFFSET = Gauge, "kafka_server_broker_metadata_metrics_last_applied_record_offset" []
         "Offset of the last metadata entry that this broker applied.";
@@ -189,6 +193,18 @@ metrics! {
         "Transactional writes that their coordinator did not confirm.";
     STORAGE_SHORTAGE = Gauge, "minikafka_log_storage_unavailable" []
         "1 while the broker lacks the disk space, quota or file descriptors to append records, else 0.";
+    SYNC_BACKLOG = Gauge, "minikafka_log_sync_backlog_partitions" []
+        "Partitions whose background sync is queued or running.";
+    SYNC_BACKLOG_AGE = Gauge, "minikafka_log_sync_backlog_seconds" []
+        "How long the oldest of those partitions has waited for its background sync.";
+    REMOVAL_BACKLOG = Gauge, "minikafka_log_removal_backlog" []
+        "Deleted segments and directories, in groups, that are still on disk although their delete delay has passed.";
+    REMOVAL_BACKLOG_AGE = Gauge, "minikafka_log_removal_backlog_seconds" []
+        "How long the oldest of those removals is overdue.";
+    STRAY_DIRECTORIES = Gauge, "minikafka_log_stray_directories" []
+        "Directories named `*-stray`, which only an operator removes. Absent until the broker has looked for them.";
+    STRAY_BYTES = Gauge, "minikafka_log_stray_bytes" []
+        "The size of the files in those directories.";
     UNDER_REPAIR = Gauge, "minikafka_replicas_under_repair" []
         "Replicas that are damaged or still copying from the leader.";
     REPAIRS = Counter, "minikafka_replica_repairs" []

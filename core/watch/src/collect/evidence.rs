@@ -194,6 +194,7 @@ fn add_led_logs(evidence: &mut Evidence, broker: BrokerId, led: LedLogs) {
     evidence.refused_clients.extend(led.refused_clients);
     evidence.failed_writes.extend(led.failed_writes);
     evidence.clients.extend(led.clients);
+    evidence.disks.extend(led.disk);
     for reported in led.topics {
         let Some(topic) = evidence.topics.get_mut(&reported.name) else { continue };
         topic.cleanup = Some(reported.cleanup);

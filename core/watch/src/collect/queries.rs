@@ -2,8 +2,8 @@
 //! takes anything else for a [`PartitionQuery`]. It refuses a query that its release does not know.
 
 use minikafka_explain::{
-    AddressFault, CleanupSettings, ClientEvidence, FailedWrites, LogEvidence, LogPosition, PartitionQuery,
-    RefusedClient,
+    AddressFault, CleanupSettings, ClientEvidence, DiskEvidence, FailedWrites, LogEvidence, LogPosition,
+    PartitionQuery, RefusedClient,
 };
 use minikafka_model::group_progress::GroupReports;
 use serde::{Deserialize, Serialize};
@@ -45,13 +45,16 @@ pub struct CoordinatedGroups {
     pub is_complete: bool,
 }
 
-/// The logs that a broker leads, and what it knows about their clients.
+/// The logs that a broker leads, and what it knows about their clients and its disk.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct LedLogs {
     pub topics: Vec<LedTopic>,
     pub refused_clients: Vec<RefusedClient>,
     pub failed_writes: Vec<FailedWrites>,
     pub clients: Vec<ClientEvidence>,
+    /// Earlier releases omit it, and ignore it.
+    #[serde(default)]
+    pub disk: Option<DiskEvidence>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,5 +77,11 @@ mod tests {
         let expected = format!(r#"{{"transactions":{}}}"#, encode(&partition));
         assert!(serde_json::from_str::<BrokerQuery>(&encode(&partition)).is_err());
         assert_eq!(encode(&BrokerQuery::Transactions(partition)), expected);
+    }
+
+    #[test]
+    fn the_logs_of_a_broker_that_reports_no_disk_are_read() {
+        let older = r#"{"topics":[],"refused_clients":[],"failed_writes":[],"clients":[]}"#;
+        assert_eq!(serde_json::from_str::<LedLogs>(older).expect("it is understood").disk, None);
     }
 }

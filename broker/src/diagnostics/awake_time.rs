@@ -1,0 +1,50 @@
+//! Knows how long this process has run without a pause.
+//!
+//! The monotonic clock goes on while a process is stopped, and in a virtual machine whose laptop sleeps. Work that
+//! has waited through such a pause is not late because of the disk.
+
+use std::time::Duration;
+
+use minikafka_model::Mono;
+use parking_lot::Mutex;
+
+/// No load keeps a thread that never waits for the disk from running for this long.
+const MIN_PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) struct AwakeTime(Mutex<Span>);
+
+#[derive(Debug)]
+struct Span {
+    start: Mono,
+    last_tick: Mono,
+}
+
+impl AwakeTime {
+    pub(super) fn new(now: Mono) -> AwakeTime {
+        AwakeTime(Mutex::new(Span { start: now, last_tick: now }))
+    }
+
+    /// Returns the time since the start or the last pause. Something must call it far more often than [`MIN_PAUSE`].
+    /// Whoever calls it first after a pause notices that.
+    pub(super) fn tick(&self, now: Mono) -> Duration {
+        let mut span = self.0.lock();
+        if now.since(span.last_tick) >= MIN_PAUSE {
+            span.start = now;
+        }
+        span.last_tick = span.last_tick.max(now);
+        now.since(span.start)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_begins_again_after_a_pause() {
+        let awake = AwakeTime::new(Mono(0));
+        let at = |second| awake.tick(Mono(0).after(Duration::from_secs(second))).as_secs();
+        assert_eq!([1, 4, 8, 3600, 3601].map(at), [1, 4, 8, 0, 1]);
+    }
+}

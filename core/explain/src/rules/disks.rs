@@ -1,0 +1,71 @@
+//! Does a broker's disk keep up with its background work, and what lies on it unused?
+
+use super::{counted, size};
+use crate::catalog::Code;
+use crate::disk_evidence::{DiskEvidence, WaitingWork};
+use crate::evidence::{Evidence, Subject};
+use crate::finding::Observation;
+use crate::time::Elapsed;
+
+/// A healthy disk syncs a segment of 1 GiB in a third of this, even if none of it has been written back.
+const BACKLOG_MS: u64 = 30_000;
+
+pub(super) fn sync_backlogs(evidence: &Evidence) -> Vec<Observation> {
+    let behind = relevant_disks(evidence).filter(|disk| is_backlog(disk.syncs));
+    let observe = |disk: &DiskEvidence| {
+        let seen = format!(
+            "Broker {} has yet to sync {}, and the oldest has waited for {}.",
+            disk.broker,
+            counted(disk.syncs.count, "partition"),
+            Elapsed(disk.syncs.oldest_ms)
+        );
+        Observation::problem(Code::SyncBacklog, seen)
+    };
+    behind.map(observe).collect()
+}
+
+pub(super) fn removal_backlogs(evidence: &Evidence) -> Vec<Observation> {
+    let behind = relevant_disks(evidence).filter(|disk| is_backlog(disk.removals));
+    let observe = |disk: &DiskEvidence| {
+        let seen = format!(
+            "Broker {} has yet to remove {} of deleted files, and the oldest is overdue by {}.",
+            disk.broker,
+            counted(disk.removals.count, "group"),
+            Elapsed(disk.removals.oldest_ms)
+        );
+        Observation::problem(Code::RemovalBacklog, seen)
+    };
+    behind.map(observe).collect()
+}
+
+/// It is a note, because a stray harms no client. It belongs to no topic that exists.
+pub(super) fn strays(evidence: &Evidence) -> Vec<Observation> {
+    if evidence.subject != Subject::Cluster {
+        return Vec::new();
+    }
+
+    let observe = |disk: &DiskEvidence| {
+        let strays = disk.strays.as_ref().filter(|strays| strays.count > 0)?;
+        let (broker, size, largest) = (disk.broker, size(strays.bytes), &strays.largest);
+        let seen = match strays.count {
+            1 => format!("Broker {broker} keeps 1 stray directory with {size}: {largest}."),
+            count => format!(
+                "Broker {broker} keeps {count} stray directories with {size}. The largest is {largest}."
+            ),
+        };
+        Some(Observation::note(Code::StrayDirectories, seen))
+    };
+    evidence.disks.iter().filter_map(observe).collect()
+}
+
+fn is_backlog(work: WaitingWork) -> bool {
+    work.count > 0 && work.oldest_ms >= BACKLOG_MS
+}
+
+/// All replicas of a broker share its disk, so a topic is concerned wherever it has one.
+fn relevant_disks(evidence: &Evidence) -> impl Iterator<Item = &DiskEvidence> {
+    evidence.disks.iter().filter(|disk| {
+        evidence.subject == Subject::Cluster
+            || evidence.partitions().any(|partition| partition.state.replicas.contains(&disk.broker))
+    })
+}
