@@ -1,10 +1,11 @@
 """`explain` and the metrics show what a broker's disk is behind with, and what lies on it unused."""
 
 import shutil
+import signal
 import time
 
 import pytest
-from clients import Raw
+from clients import Raw, ask
 from cluster import Cluster, eventually
 from disk_faults import failing_calls, segment
 from findings import await_listed, await_no_problem, explain, one_node, run
@@ -46,6 +47,12 @@ def test_a_stray_directory_is_shown_until_the_operator_removes_it(topic):
         assert finding["seen"] == f"Broker 2 keeps 1 stray directory with {size} bytes: {stray}."
         assert str(stray) in run(c.bootstrap, "explain")
         run(c.bootstrap, "health")
+        # A drain waits until this lists nothing.
+        assert ask(broker, "DescribeLogDirs", 5, {"Topics": None})["Results"][0]["Topics"] == []
+
+        with failing_calls(broker, broker.data, "getdents64", "delay_enter=3600s") as calls:
+            eventually("a listing hangs", lambda: "getdents64" in calls.read_text(), 30)
+            assert stray_metrics(broker) == (1, size) and stray_findings(c) == [finding]
 
         shutil.rmtree(stray)
         eventually("the stray is gone", lambda: stray_metrics(broker) == (0, 0), 30)
@@ -71,9 +78,9 @@ def test_a_background_sync_that_does_not_end_is_a_backlog(topic):
             assert Metrics(broker)("minikafka_log_sync_backlog_seconds") >= 30
 
             # A sleeping laptop's virtual machine looks like this. The disk has had no time meanwhile.
-            broker.pause()
+            broker.signal(signal.SIGSTOP)
             time.sleep(6)
-            broker.go_on()
+            broker.signal(signal.SIGCONT)
             assert Metrics(broker)("minikafka_log_sync_backlog_seconds") < 30
 
         eventually("the sync ends", lambda: Metrics(broker)("minikafka_log_sync_backlog_partitions") == 0, 30)

@@ -1,6 +1,5 @@
 """A broker keeps only its last steps of traced writes, also if it never appends one as a leader."""
 
-import pytest
 from cluster import Cluster, eventually
 from findings import producer, send
 
@@ -20,7 +19,6 @@ def count_steps(broker, trace):
     return sum(step["node"] == f"broker {broker.id}" for step in steps)
 
 
-@pytest.mark.slow
 def test_a_follower_forgets_old_steps(topic):
     with Cluster("--brokers=2", "--controllers=1") as c:
         c.create(topic, [[1, 2]], min_insync_replicas=2)
@@ -31,7 +29,6 @@ def test_a_follower_forgets_old_steps(topic):
         assert count_steps(c.brokers[2], FIRST) == 0
 
 
-@pytest.mark.slow
 def test_a_leader_that_refuses_every_write_forgets_old_steps(topic):
     with Cluster("--brokers=2", "--controllers=1") as c:
         c.create(topic, [[1, 2]], min_insync_replicas=2)
