@@ -9,6 +9,7 @@ use minikafka_wire::{ApiKey, RequestFrame};
 use super::offload::Offload;
 use super::pipeline::Turn;
 use super::quota::Throttler;
+use super::read_order::ReadOrderOfConnection;
 use super::watched_partitions::WatchedByConnection;
 use crate::coordinator::ShareConnection;
 use crate::diagnostics::{Activity, Clients};
@@ -35,6 +36,7 @@ pub(crate) struct Client {
     /// Set by the first request of a share session.
     pub(crate) share_connection: Option<Arc<ShareConnection>>,
     pub(crate) watched: WatchedByConnection,
+    pub(crate) read_order: ReadOrderOfConnection,
 }
 
 impl Client {
@@ -52,6 +54,7 @@ impl Client {
             throttler: None,
             share_connection: None,
             watched: Arc::default(),
+            read_order: Arc::default(),
         }
     }
 

@@ -8,7 +8,6 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
-use std::sync::atomic::AtomicUsize;
 use std::task::Poll;
 use std::time::Instant;
 
@@ -25,6 +24,7 @@ use super::intercept::{Interception, Interceptor};
 use super::offload::{TIME_SLICE, Work};
 use super::quota::hold;
 use super::reply::{CloseReason, Reply};
+use super::response_budget::ResponseBudget;
 use super::response_writer::{InFlight, Response, ResponseWriter, WriteEnd};
 use crate::metrics::Stopwatch;
 use crate::response_gate::ResponseGate;
@@ -46,8 +46,8 @@ pub(crate) trait RequestHandler {
     /// Starts timing the request in `frame`, which was fully received at `arrived`.
     fn watch(&self, frame: &Bytes, arrived: Instant) -> Stopwatch<'_>;
 
-    /// Response bytes that clients have not read yet, over all connections.
-    fn unsent(&self) -> &AtomicUsize;
+    /// Counts the responses that clients have not read yet, over all connections.
+    fn budget(&self) -> &ResponseBudget;
 
     /// Responses are sent only while it is open.
     fn gate(&self) -> &ResponseGate;
@@ -91,7 +91,7 @@ where
         responses: ResponseWriter::new(
             stream.clone(),
             handler.gate(),
-            handler.unsent(),
+            handler.budget(),
             client.activity.clone(),
             client.turn.clone(),
         ),
@@ -300,7 +300,6 @@ async fn start_intercepted<B: RequestHandler>(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::Ordering;
     use std::sync::{Arc, OnceLock};
     use std::time::Duration;
 
@@ -322,7 +321,7 @@ mod tests {
     struct MockHandler {
         waits: Mutex<Vec<oneshot::Sender<()>>>,
         started: Mutex<Vec<u8>>,
-        unsent: AtomicUsize,
+        budget: ResponseBudget,
         gate: OnceLock<ResponseGate>,
     }
 
@@ -371,8 +370,8 @@ mod tests {
             self.gate.get_or_init(|| ResponseGate::new(minikafka_node::Clock::new()))
         }
 
-        fn unsent(&self) -> &AtomicUsize {
-            &self.unsent
+        fn budget(&self) -> &ResponseBudget {
+            &self.budget
         }
     }
 
@@ -466,13 +465,13 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert_eq!(handler.started.lock().len(), 4, "the fourth exceeds the limit");
-        assert!(handler.unsent.load(Ordering::Relaxed) > 15 << 20);
+        assert!(handler.budget.unsent() > 15 << 20);
         for id in 0..20 {
             assert_eq!(response(&mut here).await, id);
         }
         drop(here);
         assert!(matches!(serving.await.expect("served"), ConnectionEnd::Frame(FrameEnd::Closed)));
-        assert_eq!(handler.unsent.load(Ordering::Relaxed), 0);
+        assert_eq!(handler.budget.unsent(), 0);
     }
 
     #[tokio::test]

@@ -3,7 +3,6 @@
 use std::cell::LazyCell;
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -42,6 +41,7 @@ use super::intercept::Interceptor;
 use super::offload::{Work, Workers};
 use super::quota::{QuotaManager, Throttler, metered};
 use super::reply::{CloseReason, Reply};
+use super::response_budget::ResponseBudget;
 use crate::controller_link::{Forwarder, ProducerIds};
 use crate::coordinator::{GroupCoordinator, SharePartitionManager, TransactionCoordinator};
 use crate::diagnostics::Diagnostics;
@@ -125,8 +125,8 @@ impl RequestHandler for KafkaApis {
         &self.gate
     }
 
-    fn unsent(&self) -> &AtomicUsize {
-        &self.fetch.unsent
+    fn budget(&self) -> &ResponseBudget {
+        &self.fetch.budget
     }
 }
 

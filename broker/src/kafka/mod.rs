@@ -20,7 +20,9 @@ mod offload;
 mod payload;
 mod pipeline;
 mod quota;
+mod read_order;
 mod reply;
+mod response_budget;
 mod response_writer;
 mod watched_partitions;
 
@@ -34,3 +36,4 @@ pub(crate) use handlers::produce::ProduceHandler;
 pub(crate) use intercept::Interceptor;
 pub(crate) use listener::{Acceptor, BindError, BoundListener, accept_all};
 pub(crate) use quota::QuotaManager;
+pub(crate) use response_budget::ResponseBudget;

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -17,14 +16,13 @@ use tokio_util::io::poll_write_buf;
 
 use super::pipeline::Turn;
 use super::reply::CloseReason;
+use super::response_budget::ResponseBudget;
 use crate::diagnostics::Activity;
 use crate::metrics::Stopwatch;
 use crate::response_gate::ResponseGate;
 
 /// Maximum pending requests per connection. At the limit reading stops, and TCP applies backpressure.
 pub(super) const MAX_IN_FLIGHT: usize = 256;
-/// Maximum buffered response bytes per connection. At the limit no further request starts.
-const MAX_BUFFERED_BYTES: usize = 16 << 20;
 /// Responses are gathered into one write until they reach this size.
 const GATHER_BYTES: usize = 4 << 10;
 
@@ -69,9 +67,9 @@ pub(super) struct ResponseWriter<'a, W> {
     /// The responses that are being written.
     gathered: Frame,
     writing: Vec<Writing<'a>>,
-    /// The bytes of the encoded responses of this connection, and of all connections.
+    /// The bytes of the encoded responses of this connection, which count against the budget.
     buffered: usize,
-    unsent: &'a AtomicUsize,
+    budget: &'a ResponseBudget,
     activity: Activity,
     /// Either all unfinished requests are writes, and are counted here, or none is.
     writes: WriteWindow,
@@ -84,7 +82,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
     pub(super) fn new(
         to: W,
         gate: &'a ResponseGate,
-        unsent: &'a AtomicUsize,
+        budget: &'a ResponseBudget,
         activity: Activity,
         turn: Turn,
     ) -> Self {
@@ -97,7 +95,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
             gathered: Frame::default(),
             writing: Vec::new(),
             buffered: 0,
-            unsent,
+            budget,
             activity,
             writes: WriteWindow::new(Mono::default()),
             opened: Instant::now(),
@@ -156,7 +154,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
 
     /// Whether another request may start, after `started` ones whose responses are not queued yet.
     pub(super) fn has_capacity(&self, started: usize) -> bool {
-        self.queue.len() + started < MAX_IN_FLIGHT && self.buffered < MAX_BUFFERED_BYTES
+        self.queue.len() + started < MAX_IN_FLIGHT && self.budget.admits_request(self.buffered)
     }
 
     /// Writes responses until another request may start.
@@ -193,7 +191,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
 
     fn count(&mut self, bytes: usize) {
         self.buffered += bytes;
-        self.unsent.fetch_add(bytes, Ordering::Relaxed);
+        self.budget.add(bytes);
     }
 
     /// Writes all that it can. It is ready only when the connection ends.
@@ -222,7 +220,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
         let window_time = self.window_time(now);
         for Writing { size, succeeded, request } in self.writing.drain(..) {
             self.buffered -= size;
-            self.unsent.fetch_sub(size, Ordering::Relaxed);
+            self.budget.release(size);
             request.watch.sent(now);
 
             let has_unfinished_writes = !self.writes.is_empty();
@@ -289,7 +287,7 @@ impl<'a, W: AsyncWrite + Unpin> ResponseWriter<'a, W> {
 
 impl<W> Drop for ResponseWriter<'_, W> {
     fn drop(&mut self) {
-        self.unsent.fetch_sub(self.buffered, Ordering::Relaxed);
+        self.budget.release(self.buffered);
     }
 }
 
@@ -306,9 +304,9 @@ mod tests {
         let client =
             Client::anonymous(([127, 0, 0, 1], 9).into(), "PLAINTEXT".into(), Offload::new(Arc::default()));
         let gate = ResponseGate::new(minikafka_node::Clock::new());
-        let unsent = AtomicUsize::new(0);
+        let budget = ResponseBudget::default();
         let mut writer =
-            ResponseWriter::new(tokio::io::sink(), &gate, &unsent, client.activity, Turn::default());
+            ResponseWriter::new(tokio::io::sink(), &gate, &budget, client.activity, Turn::default());
 
         for &number in numbers {
             let request = InFlight { number, is_write: false, watch: Stopwatch::none() };

@@ -28,6 +28,9 @@ pub(crate) struct BrokerMetrics {
     pub(crate) quotas: quotas::QuotaMetrics,
     /// Open connections of all listeners.
     pub(crate) connections: Arc<AtomicUsize>,
+    /// Response bytes that clients have not read yet, over all connections.
+    pub(crate) unsent_response_bytes: Arc<AtomicUsize>,
+    pub(crate) shortened_fetches: Count,
     /// How long replicas' locks are held.
     pub(crate) lock_hold: Times,
     pub(crate) replication_in: Count,
@@ -154,7 +157,9 @@ impl BrokerMetrics {
         self.quotas.scrape(scrape);
         scrape.times(&list::LOCK_HOLD, &[], &self.lock_hold);
         scrape.put(&list::CONNECTIONS, &[], self.connections.load(Ordering::Relaxed));
+        scrape.put(&list::UNSENT_RESPONSE_BYTES, &[], self.unsent_response_bytes.load(Ordering::Relaxed));
         for (metric, count) in [
+            (&list::SHORTENED_FETCHES, &self.shortened_fetches),
             (&list::STRAGGLER_HOLDS, &self.straggler_holds),
             (&list::ISR_SHRINKS, &self.isr_shrinks),
             (&list::ISR_EXPANDS, &self.isr_expands),

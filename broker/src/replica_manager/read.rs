@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use minikafka_model::{LeaderEpoch, Offset, TopicPartition};
 use minikafka_node::IoKind;
 use minikafka_replication::{AvailableBytes, Bounds, ConsumerFetchResult, Isolation, NotServed, ReadPlan};
@@ -96,6 +97,13 @@ impl ReplicaManager {
         }
     }
 
+    /// Whether [`ReplicaManager::read`] would load a segment's indexes on the calling thread.
+    pub(crate) fn must_load_indexes(&self, request: &ReadRequest) -> bool {
+        let Some(hosted) = self.partitions.get(request.at) else { return false };
+        let Some(locked) = lock_for(&hosted, request) else { return false };
+        locked.replica.log().is_some_and(|log| log.reader().must_load_indexes(request.params.position))
+    }
+
     /// Plans a read under the replica's lock, and runs it after releasing the lock.
     pub(super) fn execute_read(
         &self,
@@ -122,10 +130,23 @@ impl ReplicaManager {
             }
         };
 
+        let without_records = |bounds, stop| ReadResult::Records {
+            records: Vec::new(),
+            aborted: Vec::new(),
+            stop,
+            bounds,
+            last_stable,
+            has_lost_tail,
+        };
+        let limit = request.params.limit;
+
         match result {
+            ConsumerFetchResult::Read { bounds, .. } if limit.max_bytes == 0 && !limit.at_least_one => {
+                without_records(bounds, ReadStop::SizeLimit)
+            }
             ConsumerFetchResult::Read { plan, bounds } => match run(plan) {
                 Ok((read, aborted)) => ReadResult::Records {
-                    records: read.batches,
+                    records: read.batches.into_iter().map(without_excess).collect(),
                     aborted,
                     stop: read.stop,
                     bounds,
@@ -134,14 +155,7 @@ impl ReplicaManager {
                 },
                 Err(error) => self.client_read_failed(hosted, request.at, &error),
             },
-            ConsumerFetchResult::Empty { bounds } => ReadResult::Records {
-                records: Vec::new(),
-                aborted: Vec::new(),
-                stop: ReadStop::End,
-                bounds,
-                last_stable,
-                has_lost_tail,
-            },
+            ConsumerFetchResult::Empty { bounds } => without_records(bounds, ReadStop::End),
             ConsumerFetchResult::Diverging(divergence, bounds) => {
                 ReadResult::Diverging { divergence, bounds, last_stable }
             }
@@ -192,6 +206,21 @@ impl ReplicaManager {
     }
 }
 
+/// Frees the rest of the buffer that the records were read into, if it is large.
+///
+/// A read fills its limit, and then drops an incomplete batch and those that the consumer may not see. A response
+/// could otherwise hold a megabyte for each small batch, which the response budget would not count.
+fn without_excess(records: Bytes) -> Bytes {
+    match records.try_into_mut() {
+        Ok(buffer) if buffer.capacity() - buffer.len() > buffer.len() / 4 => {
+            Vec::from(buffer).into_boxed_slice().into()
+        }
+        Ok(buffer) => buffer.freeze(),
+        // The tail cache shares only buffers that were read to their exact size.
+        Err(shared) => shared,
+    }
+}
+
 /// Locks the replica for a read. Returns `None` if the partition must be read in the background.
 ///
 /// Only a fetch without other partitions may wait for a slow disk, because it delays nothing else.
@@ -207,4 +236,18 @@ fn plan_read(locked: ReplicaGuard<'_>, request: &ReadRequest) -> PlannedRead {
     let has_lost_tail = locked.replica.has_lost_tail();
     drop(locked);
     PlannedRead { result, last_stable, has_lost_tail }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_keep_little_more_memory_than_their_size() {
+        for (size, capacity) in [(100, 100), (700_000, 700_000), (990_000, 1_000_000)] {
+            let records = Bytes::from(vec![7; 1_000_000]).slice(..size);
+            let kept = without_excess(records).try_into_mut().expect("nothing shares the buffer");
+            assert_eq!((&kept[..], kept.capacity()), (&vec![7; size][..], capacity));
+        }
+    }
 }

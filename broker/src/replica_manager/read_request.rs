@@ -44,6 +44,11 @@ pub(crate) enum ReadResult {
 }
 
 impl ReadResult {
+    /// Whether the read stopped before the end of what is readable.
+    pub(crate) fn has_more(&self) -> bool {
+        matches!(self, ReadResult::Records { stop: ReadStop::SizeLimit | ReadStop::OlderSegment, .. })
+    }
+
     /// Drops the batches that a read with this limit would not have returned.
     pub(crate) fn within(mut self, limit: ReadLimit) -> ReadResult {
         if let ReadResult::Records { records, stop, .. } = &mut self
@@ -58,7 +63,8 @@ impl ReadResult {
                     *stop = ReadStop::SizeLimit;
                     break;
                 }
-                records.push(batch);
+                // A slice would keep the dropped batches in memory.
+                records.push(Bytes::copy_from_slice(&batch));
             }
         }
         self

@@ -18,6 +18,7 @@ use crate::fetcher::{FetcherContext, ReplicaFetcherManager};
 use crate::http::{BrokerHttp, Gauges, StateReader};
 use crate::kafka::{
     Authorizer, FetchHandler, FetchSessions, Interceptor, KafkaApis, ProduceHandler, QuotaManager,
+    ResponseBudget,
 };
 use crate::log_maintenance::LogMaintenance;
 use crate::metadata_cache::MetadataCache;
@@ -134,7 +135,7 @@ impl Components {
             replicas: Arc::clone(&self.replicas),
             sessions: Arc::clone(&self.sessions),
             diagnostics: Arc::clone(&self.diagnostics),
-            unsent: Arc::default(),
+            budget: ResponseBudget::new(Arc::clone(&self.diagnostics.metrics.unsent_response_bytes)),
             max_bytes: self.settings.fetch_max_bytes,
             rack_aware: self.settings.config.get(keys::REPLICA_SELECTOR_CLASS) == Some(RACK_AWARE_SELECTOR),
         });

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
@@ -27,6 +26,7 @@ use crate::kafka::handlers::produce::Begun;
 use crate::kafka::intercept::Interceptor;
 use crate::kafka::offload::Work;
 use crate::kafka::reply::{CloseReason, Reply};
+use crate::kafka::response_budget::ResponseBudget;
 use crate::metrics::Stopwatch;
 use crate::response_gate::ResponseGate;
 
@@ -231,8 +231,8 @@ impl RequestHandler for Authenticated<'_> {
         self.apis.watch(frame, arrived)
     }
 
-    fn unsent(&self) -> &AtomicUsize {
-        self.apis.unsent()
+    fn budget(&self) -> &ResponseBudget {
+        self.apis.budget()
     }
 
     fn gate(&self) -> &ResponseGate {

@@ -1,21 +1,21 @@
 //! Reads and locks records for a ShareFetch request, and waits if there are none.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::OptionFuture;
 use minikafka_group::share::{FetchLimits, LogBatch, SessionPartition};
 use minikafka_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use minikafka_replication::{AvailableBytes, ConsumerFetch, Isolation, NotServed, ReadLimit};
-use minikafka_storage::ReadStop;
 use minikafka_wire::share_fetch::{LeaderIdAndEpoch, PartitionResponse, ShareFetchRequest};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::fetch::{MAX_WAIT, UNSENT_LIMIT};
+use super::fetch::MAX_WAIT;
 use super::share_request::{Responses, ShareRequest};
 use crate::kafka::offload::Offload;
+use crate::kafka::response_budget::Reservation;
 use crate::replica_manager::{Inspection, LogOffsets, PartitionWatcher, ReadRequest, ReadResult};
 
 /// The read size before the size of a partition's records is known, and the smallest one after that.
@@ -44,7 +44,13 @@ type Counts = BTreeMap<TopicPartition, (Offset, AvailableBytes)>;
 struct Round<'a> {
     share: &'a ShareRequest,
     limits: FetchLimits,
+    /// What the request's `max_bytes` still allows.
     bytes_left: usize,
+    /// The bytes that end the wait, which are no more than the response may have.
+    min_bytes: usize,
+    reservation: Reservation<'a>,
+    /// Set if the budget has cut the last read short.
+    is_shortened: bool,
     /// The high watermark to wait at, for each partition that was read.
     wait_at: Vec<(TopicPartition, Offset)>,
     /// Set if a position has moved although nothing was acquired.
@@ -53,6 +59,16 @@ struct Round<'a> {
     overtake: bool,
     /// Set if records were left to another member.
     has_yielded: bool,
+    index_load: IndexLoad,
+}
+
+/// Whether a round may load the indexes of an old segment, which would block a network thread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum IndexLoad {
+    Forbidden,
+    /// The round has stopped at this partition, and must go on with it on the blocking pool.
+    Needed(TopicPartition),
+    Allowed,
 }
 
 /// A waiting fetch's claim to its turn.
@@ -103,14 +119,20 @@ pub(super) async fn read(
         let is_open = share.shares.update(|leader, _| leader.park(&share.key, sender));
         let (mut round, is_last) = (Round::new(share, request), !is_open || Instant::now() >= deadline);
         round.overtake = is_last || yield_until.is_some_and(|until| Instant::now() >= until);
-        let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(round.bytes_left);
+        let min_bytes = round.min_bytes;
         let acquire = || {
             let is_ready = is_last
                 || min_bytes <= 1
                 || round.has_bytes(partitions, min_bytes, &mut counts, &mut watcher);
-            if is_ready { round.acquire_all(partitions) } else { Responses::new() }
+            let responses = if is_ready { round.acquire_all(partitions) } else { Responses::new() };
+            // A fetch that waits holds nothing of the budget.
+            round.reservation.keep(0);
+            responses
         };
-        let responses = offload.run_reads(acquire).await;
+        let mut responses = offload.run_reads(acquire).await;
+        if let IndexLoad::Needed(first) = round.index_load {
+            responses.extend(offload.run_large_reads(|| round.resume_at(first, partitions)).await);
+        }
         if is_last || !responses.is_empty() {
             return responses;
         }
@@ -147,7 +169,9 @@ fn start_loads(share: &ShareRequest, partitions: &[TopicPartition]) {
 
 impl<'a> Round<'a> {
     fn new(share: &'a ShareRequest, request: &ShareFetchRequest) -> Round<'a> {
-        let unsent = UNSENT_LIMIT.saturating_sub(share.fetch.unsent.load(Ordering::Relaxed));
+        let budget = &share.fetch.budget;
+        let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(share.fetch.max_bytes);
+        let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes);
         Round {
             share,
             limits: FetchLimits {
@@ -156,14 +180,15 @@ impl<'a> Round<'a> {
                 batch_size: if request.batch_size > 0 { request.batch_size.into() } else { i64::MAX },
                 has_records: false,
             },
-            bytes_left: usize::try_from(request.max_bytes)
-                .unwrap_or(0)
-                .min(share.fetch.max_bytes)
-                .min(unsent),
+            bytes_left: max_bytes,
+            min_bytes: min_bytes.min(budget.share(min_bytes)),
+            reservation: budget.reservation(min_bytes),
+            is_shortened: false,
             wait_at: Vec::new(),
             repeat: false,
             overtake: false,
             has_yielded: false,
+            index_load: IndexLoad::Forbidden,
         }
     }
 
@@ -199,7 +224,8 @@ impl<'a> Round<'a> {
             (Inspection::Readable { .. }, Some(bytes)) => (bytes < limit.max_bytes).then_some(bytes),
             (Inspection::Readable { .. }, None) | (Inspection::Read(_), _) => {
                 let Some(Read { bytes, has_more, readable_end: end, .. }) = self.read(at).ok()? else {
-                    return Some(0);
+                    // An old segment is followed by more.
+                    return if self.index_load == IndexLoad::Needed(at) { None } else { Some(0) };
                 };
                 *available = AvailableBytes::Counted { bytes, end };
                 (!has_more).then_some(bytes)
@@ -209,6 +235,10 @@ impl<'a> Round<'a> {
 
     fn acquire_all(&mut self, partitions: &[TopicPartition]) -> Responses {
         let mut responses = Responses::new();
+        if let IndexLoad::Needed(_) = self.index_load {
+            self.index_load = IndexLoad::Forbidden;
+        }
+
         for at in partitions {
             if self.limits.max_records <= 0 || (self.limits.has_records && self.bytes_left == 0) {
                 break;
@@ -218,7 +248,24 @@ impl<'a> Round<'a> {
                 Err(code) => Some(PartitionResponse { error_code: code.code(), ..Default::default() }),
             };
             responses.extend(response.map(|response| (*at, response)));
+            if self.index_load == IndexLoad::Needed(*at) {
+                break;
+            }
+
+            if self.is_shortened && self.limits.has_records && self.limits.max_records > 0 {
+                self.share.fetch.diagnostics.metrics.shortened_fetches.one();
+                break;
+            }
         }
+        responses
+    }
+
+    /// Goes on after [`IndexLoad::Needed`], in the same order, so that no partition is passed over.
+    fn resume_at(&mut self, first: TopicPartition, partitions: &[TopicPartition]) -> Responses {
+        self.index_load = IndexLoad::Allowed;
+        let done = partitions.iter().take_while(|at| **at != first).count();
+        let responses = self.acquire_all(&partitions[done..]);
+        self.reservation.keep(0);
         responses
     }
 
@@ -259,7 +306,17 @@ impl<'a> Round<'a> {
 
     fn read(&mut self, at: TopicPartition) -> Result<Option<Read>, ErrorCode> {
         let ShareRequest { key, shares, fetch, .. } = self.share;
-        let Some((request, leader_epoch)) = self.request(at)? else { return Ok(None) };
+        self.is_shortened = false;
+        let Some((mut request, leader_epoch)) = self.request(at)? else { return Ok(None) };
+        if self.index_load == IndexLoad::Forbidden && fetch.replicas.must_load_indexes(&request) {
+            self.index_load = IndexLoad::Needed(at);
+            return Ok(None);
+        }
+
+        let allowed = request.params.limit.max_bytes;
+        let granted = self.reservation.reserve(allowed);
+        request.params.limit.max_bytes = granted;
+
         let from = request.params.position;
         // If the replica has been a follower meanwhile, its log may have other records.
         let check_leadership = || match shares.leader_since(at) {
@@ -267,18 +324,19 @@ impl<'a> Round<'a> {
             _ => Err(ErrorCode::NotLeaderOrFollower),
         };
         let result = fetch.replicas.read(&request);
+        let has_more = result.has_more();
+        self.is_shortened = granted < allowed && has_more;
         if let Some(hosted) = fetch.replicas.get(at) {
             hosted.traffic.reads.one();
             hosted.traffic.failed_reads.add((!matches!(result, ReadResult::Records { .. })).into());
         }
         match result {
-            ReadResult::Records { records, aborted, stop, bounds, last_stable, .. } => {
+            ReadResult::Records { records, aborted, bounds, last_stable, .. } => {
                 check_leadership()?;
                 self.wait_at.push((at, from.max(bounds.high_watermark)));
                 let aborted: Vec<_> =
                     aborted.iter().map(|it| (it.producer, it.first_offset, it.last_offset)).collect();
-                let bytes = records.iter().map(bytes::Bytes::len).sum();
-                let has_more = matches!(stop, ReadStop::SizeLimit | ReadStop::OlderSegment);
+                let bytes = records.iter().map(Bytes::len).sum();
                 let readable_end = LogOffsets::new(bounds, last_stable).readable_end(request.isolation);
                 let batches = LogBatch::split(records, &aborted);
                 Ok((!batches.is_empty()).then_some(Read {
@@ -325,14 +383,19 @@ impl<'a> Round<'a> {
             self.has_yielded = true;
             return None;
         }
-        let acquired = shares.update(|leader, now| {
+        let mut acquired = shares.update(|leader, now| {
             leader.acquire_records(now, target, read.leader_epoch, read.from, &read.batches, self.limits)
         });
         if acquired.count == 0 {
             self.repeat = true;
             return None;
         }
-        let bytes: usize = acquired.batches.iter().map(bytes::Bytes::len).sum();
+        let bytes: usize = acquired.batches.iter().map(Bytes::len).sum();
+        if read.bytes.saturating_sub(bytes) > bytes / 4 {
+            // Slices would keep the whole read in memory, which the budget does not count.
+            acquired.batches.iter_mut().for_each(|batch| *batch = Bytes::copy_from_slice(batch));
+        }
+        self.reservation.keep(bytes);
         self.share.charge(bytes);
         fetch.replicas.get(at).inspect(|hosted| hosted.traffic.bytes_out.add(bytes as u64));
         self.limits.max_records =

@@ -24,7 +24,6 @@ use crate::kafka::offload::Offload;
 use crate::kafka::reply::{CloseReason, Reply, Responder};
 use crate::kafka::watched_partitions::{WatchedByConnection, WatchedPartitions};
 use inspect::Partitions;
-pub(super) use read::UNSENT_LIMIT;
 pub(crate) use request::FetchHandler;
 use request::{Fetch, authorize};
 use response::failed_request;
@@ -85,6 +84,7 @@ pub(crate) fn handle(
         context,
         access: access.cloned(),
         throttler,
+        read_order: Arc::clone(&client.read_order),
     };
     let wait = Duration::from_millis(u64::try_from(fetch.request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     let deadline = (!wait.is_zero() && !fetch.context.wanted().is_empty())
@@ -99,16 +99,22 @@ async fn serve(
     kept: WatchedByConnection,
     offload: Offload,
 ) -> FetchResponse {
-    let min_bytes = usize::try_from(fetch.request.min_bytes).unwrap_or(0);
     let watched = WatchedPartitions::take(&kept, &fetch.handler.replicas, fetch.context.wanted().len());
     let mut partitions = Partitions::inspect(&fetch, watched);
     loop {
+        let min_bytes = fetch.awaited_bytes();
         if deadline.is_none() || partitions.has_enough(min_bytes) {
             let reads = partitions.read(&fetch, &offload).await;
             // The read corrects the counts.
-            if deadline.is_none() || partitions.has_enough(min_bytes) {
-                let (responses, watched) = partitions.into_responses(&fetch, reads);
+            if deadline.is_none() || reads.is_shortened || partitions.has_enough(min_bytes) {
+                let (responses, watched) = partitions.into_responses(&fetch, reads.responses);
                 let _overlapping = kept.lock().replace(watched);
+                if let Some(throttled) = fetch.throttled(&responses) {
+                    return throttled;
+                }
+                if reads.is_shortened {
+                    fetch.record_shortened(&reads.served);
+                }
                 return fetch.finish(responses);
             }
         }

@@ -2,29 +2,33 @@
 //! it would delay the writes of other connections.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
+use minikafka_model::TopicPartition;
 use minikafka_replication::AvailableBytes;
 use minikafka_wire::fetch::PartitionResponse;
 
 use super::inspect::{Partitions, Readable, State, counted_bytes};
 use super::request::Fetch;
 use crate::kafka::offload::Offload;
+use crate::kafka::response_budget::Reservation;
 use crate::replica_manager::{LogOffsets, ReadRequest, ReadResult};
 
-/// Limit on unsent response bytes over all connections. Each fetch may exceed it by one batch, and
-/// each thread by the partition that it is reading.
-pub(crate) const UNSENT_LIMIT: usize = 256 << 20;
 /// Reading and sending this much takes about as long as a write.
 const MAX_INLINE_BYTES: usize = 256 << 10;
 
+/// What was read for one response.
+pub(super) struct Reads<'a> {
+    /// By the partitions' indexes in the request.
+    pub(super) responses: BTreeMap<usize, PartitionResponse>,
+    /// Whether the budget has kept out records that the request allowed.
+    pub(super) is_shortened: bool,
+    /// The partitions that had their turn. One that only got what the others had left over did not.
+    pub(super) served: Vec<TopicPartition>,
+    reservation: Reservation<'a>,
+}
+
 impl Partitions {
-    /// Returns the responses by the partitions' indexes in the request.
-    pub(super) async fn read(
-        &mut self,
-        fetch: &Fetch,
-        offload: &Offload,
-    ) -> BTreeMap<usize, PartitionResponse> {
+    pub(super) async fn read<'a>(&mut self, fetch: &'a Fetch, offload: &Offload) -> Reads<'a> {
         let readable =
             Vec::from_iter(self.states.iter().enumerate().filter_map(|(index, state)| match state {
                 State::Readable(readable) => Some((index, Readable::clone(readable))),
@@ -41,30 +45,46 @@ impl Partitions {
         offload.run_large_reads(|| self.read_each(fetch, readable)).await
     }
 
-    /// Reads in order and within the size limits. The first batch may exceed them (KIP-74).
-    fn read_each(
-        &mut self,
-        fetch: &Fetch,
-        readable: Vec<(usize, Readable)>,
-    ) -> BTreeMap<usize, PartitionResponse> {
-        let unsent = &fetch.handler.unsent;
+    /// Reads within the size limits and the budget. The first batch may exceed them (KIP-74).
+    fn read_each<'a>(&mut self, fetch: &'a Fetch, mut readable: Vec<(usize, Readable)>) -> Reads<'a> {
+        let budget = &fetch.handler.budget;
         let max_bytes = usize::try_from(fetch.request.max_bytes).unwrap_or(0).min(fetch.handler.max_bytes);
-        let mut responses = BTreeMap::new();
-        let mut bytes = 0;
-        for (index, readable) in readable {
-            let left = max_bytes
-                .saturating_sub(bytes)
-                .min(UNSENT_LIMIT.saturating_sub(unsent.load(Ordering::Relaxed)));
-            let request = fetch.read_request(readable.at, &fetch.context.wanted()[index], left, bytes == 0);
-            let response = self.read_partition(fetch, index, readable, request);
-            // Other threads read at the same time.
-            unsent.fetch_add(response.records.len(), Ordering::Relaxed);
-            bytes += response.records.len();
-            responses.insert(index, response);
+        if budget.share(fetch.min_bytes()) < max_bytes {
+            fetch.read_order.lock().sort(&mut readable, |(_, it)| it.at);
         }
-        // The connection counts them from here on.
-        unsent.fetch_sub(bytes, Ordering::Relaxed);
-        responses
+
+        let mut reads = Reads {
+            responses: BTreeMap::new(),
+            is_shortened: false,
+            served: Vec::new(),
+            reservation: budget.reservation(fetch.min_bytes()),
+        };
+        let mut bytes = 0;
+        let mut is_share_used_up = false;
+        for (index, readable) in readable {
+            let is_first = bytes == 0;
+            let left = max_bytes.saturating_sub(bytes);
+            let mut request = fetch.read_request(readable.at, &fetch.context.wanted()[index], left, is_first);
+            let allowed = request.params.limit.max_bytes;
+            let granted = if is_share_used_up { 0 } else { reads.reservation.reserve(allowed) };
+            request.params.limit.max_bytes = granted;
+
+            let result = self.read_partition(fetch, index, readable, request);
+            let is_shortened = granted < allowed && result.has_more();
+            let response = fetch.partition_response(request.at, result);
+            let size = response.records.len();
+            reads.reservation.keep(size);
+            reads.responses.insert(index, response);
+            bytes += size;
+
+            reads.is_shortened |= is_shortened;
+            // Looking for a smaller batch in each of the other partitions would cost more than it adds.
+            is_share_used_up |= is_shortened && size == 0 && !is_first;
+            if size > 0 && (is_first || !is_shortened) {
+                reads.served.push(request.at);
+            }
+        }
+        reads
     }
 
     fn read_partition(
@@ -73,7 +93,7 @@ impl Partitions {
         index: usize,
         mut readable: Readable,
         request: ReadRequest,
-    ) -> PartitionResponse {
+    ) -> ReadResult {
         let wanted = &fetch.context.wanted()[index];
         let mut result = match readable.read_in_background.take() {
             Some(result) => result.within(request.params.limit),
@@ -93,6 +113,6 @@ impl Partitions {
             _ => AvailableBytes::Uncounted,
         };
         self.set(index, State::Readable(Box::new(readable)));
-        fetch.partition_response(request.at, result)
+        result
     }
 }

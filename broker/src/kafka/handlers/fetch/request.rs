@@ -1,7 +1,6 @@
 //! A Fetch request in progress, and what it means for each of its partitions.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use minikafka_metadata::Image;
 use minikafka_model::acl::Operation;
@@ -15,7 +14,9 @@ use crate::kafka::authorization::Access;
 use crate::kafka::cluster_view::{ClusterView, TopicKey};
 use crate::kafka::fetch_sessions::{Context, FetchSessions, RequestedPartition};
 use crate::kafka::quota::Throttler;
+use crate::kafka::read_order::ReadOrderOfConnection;
 use crate::kafka::reply::Responder;
+use crate::kafka::response_budget::ResponseBudget;
 use crate::metadata_cache::MetadataCache;
 use crate::replica_manager::{ReadRequest, ReadResult, ReplicaManager};
 
@@ -30,8 +31,7 @@ pub(crate) struct FetchHandler {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) sessions: Arc<FetchSessions>,
     pub(crate) diagnostics: Arc<Diagnostics>,
-    /// Response bytes that clients have not read yet, over all connections.
-    pub(crate) unsent: Arc<AtomicUsize>,
+    pub(crate) budget: ResponseBudget,
     /// `fetch.max.bytes`.
     pub(crate) max_bytes: usize,
     /// Whether `replica.selector.class` redirects consumers to their rack.
@@ -50,9 +50,19 @@ pub(super) struct Fetch {
     /// Set if the request has a replica id. Only the leader serves it, and only to one of its followers.
     pub(super) follower: Option<BrokerId>,
     pub(super) has_waited: bool,
+    pub(super) read_order: ReadOrderOfConnection,
 }
 
 impl Fetch {
+    pub(super) fn min_bytes(&self) -> usize {
+        usize::try_from(self.request.min_bytes).unwrap_or(0)
+    }
+
+    /// The bytes that end the wait. Waiting for more than the budget lets the response have would gain nothing.
+    pub(super) fn awaited_bytes(&self) -> usize {
+        self.min_bytes().min(self.handler.budget.share(self.min_bytes()))
+    }
+
     pub(super) fn isolation(&self) -> Isolation {
         match (self.request.isolation_level, self.follower) {
             (1, None) => Isolation::ReadCommitted,

@@ -66,9 +66,6 @@ impl Fetch {
 
     /// Adds leader addresses to errors, and omits partitions that are unchanged in the session.
     pub(super) fn finish(&self, mut responses: Responses<'_>) -> FetchResponse {
-        if let Some(throttled) = self.throttled(&responses) {
-            return throttled;
-        }
         if let Some(throttler) = &self.throttler {
             *throttler.next_partition().lock() = self.first_left_out(&responses);
         }
@@ -97,12 +94,18 @@ impl Fetch {
     }
 
     /// Returns an empty response if the records exceed the client's quota. A session stays as it is.
-    fn throttled(&self, responses: &Responses<'_>) -> Option<FetchResponse> {
+    pub(super) fn throttled(&self, responses: &Responses<'_>) -> Option<FetchResponse> {
         let throttler = self.throttler.as_ref()?;
         let throttle_time_ms =
             throttler.try_charge_fetch(responses.iter().map(|(_, it)| it.records.len()).sum()).err()?;
         let session_id = if let Context::Incremental { id, .. } = self.context { id } else { 0 };
         Some(FetchResponse { throttle_time_ms, session_id, ..FetchResponse::default() })
+    }
+
+    /// Notes a response that the budget has shortened, so that the next one starts with the other partitions.
+    pub(super) fn record_shortened(&self, served: &[TopicPartition]) {
+        self.handler.diagnostics.metrics.shortened_fetches.one();
+        self.read_order.lock().record(served, |at| self.handler.replicas.get(at).is_some());
     }
 
     /// The first partition that has records, but got no space in the response.

@@ -1,0 +1,102 @@
+//! Lets the partitions of a connection take turns while the response budget shortens its fetches.
+//!
+//! A client that expects all of its partitions to fit has no reason to rotate them. Continuing after the last one
+//! served would not do either: some clients shuffle their partitions, and most leave out those that they have just
+//! received. So the partition that has waited longest is read first.
+
+use std::sync::Arc;
+
+use foldhash::HashMap;
+use minikafka_model::TopicPartition;
+use parking_lot::Mutex;
+use rand::RngExt;
+
+pub(crate) type ReadOrderOfConnection = Arc<Mutex<ReadOrder>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct ReadOrder {
+    /// The number of the last shortened response in which each partition had its turn.
+    last_turns: HashMap<TopicPartition, u64>,
+    responses: u64,
+    len_after_sweep: usize,
+}
+
+impl ReadOrder {
+    /// Sorts the longest wait first. Ties start at a random place, for a client that keeps reconnecting.
+    pub(crate) fn sort<T>(&self, reads: &mut [T], partition: impl Fn(&T) -> TopicPartition) {
+        if reads.len() > 1 {
+            reads.rotate_left(rand::rng().random_range(0..reads.len()));
+            reads.sort_by_cached_key(|read| self.last_turns.get(&partition(read)).copied());
+        }
+    }
+
+    /// Notes the partitions that had their turn in a shortened response.
+    pub(crate) fn record(&mut self, served: &[TopicPartition], is_hosted: impl Fn(TopicPartition) -> bool) {
+        self.responses += 1;
+        self.last_turns.extend(served.iter().map(|at| (*at, self.responses)));
+
+        // Waiting until the table has doubled keeps the cost per partition constant.
+        if self.last_turns.len() > 2 * self.len_after_sweep {
+            self.last_turns.retain(|at, _| is_hosted(*at));
+            self.len_after_sweep = self.last_turns.len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    fn partition(index: i32) -> TopicPartition {
+        TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(index) }
+    }
+
+    #[test]
+    fn each_partition_has_one_turn_in_a_round_whatever_the_client_lists() {
+        let listings: [fn(&mut Vec<TopicPartition>, usize, &[TopicPartition]); 4] = [
+            |_, _, _| {},
+            |listed, request, _| listed.rotate_left(request),
+            |listed, request, _| listed[request % 3..].reverse(),
+            |listed, _, buffered| listed.retain(|at| !buffered.contains(at)),
+        ];
+        for list in listings {
+            let mut order = ReadOrder::default();
+            let mut served = Vec::new();
+            for _round in 0..3 {
+                let mut in_round = BTreeSet::new();
+                for request in 0..6 {
+                    let mut listed = Vec::from_iter((0..12).map(partition));
+                    list(&mut listed, request, &served);
+                    order.sort(&mut listed, |at| *at);
+                    served = listed[..2].to_vec();
+                    order.record(&served, |_| true);
+                    in_round.extend(served.iter().copied());
+                }
+                assert_eq!(in_round.len(), 12);
+            }
+        }
+    }
+
+    #[test]
+    fn new_connections_start_at_different_partitions() {
+        let first = |_| {
+            let mut listed = [0, 1, 2].map(partition);
+            ReadOrder::default().sort(&mut listed, |at| *at);
+            listed[0]
+        };
+        assert_eq!((0..200).map(first).collect::<BTreeSet<_>>().len(), 3);
+    }
+
+    #[test]
+    fn deleted_partitions_are_forgotten() {
+        let mut order = ReadOrder::default();
+        for at in (0..1000).map(partition) {
+            order.record(&[at], |hosted| hosted == at);
+        }
+        assert!(order.last_turns.len() < 5);
+    }
+}

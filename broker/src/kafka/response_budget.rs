@@ -1,0 +1,197 @@
+//! Bounds the memory of the responses that clients have not read yet, and shares it among the fetches.
+//!
+//! A response counts from its first read until its last byte is sent, which never happens if the client has
+//! stopped. So a fetch gets only a part of what is free, and never less than [`MIN_SHARE`]. Nothing waits for the
+//! budget. Followers replicate over another protocol, and do not count.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The unsent bytes of all connections together. Only [`MIN_SHARE`] and a first batch go beyond it.
+const BUDGET: usize = 256 << 20;
+/// A response may take one of so many parts of the free bytes. On an idle broker that exceeds the default
+/// `fetch.max.bytes`, which a consumer on a long link needs.
+const PARTS: usize = 4;
+/// What a fetch may take even if nothing is free.
+const MIN_SHARE: usize = 1 << 20;
+/// The bounds of the unsent bytes at which a connection starts no further request. The lower one leaves space for
+/// the responses to pipelined writes.
+const MIN_CONNECTION_BYTES: usize = 64 << 10;
+const MAX_CONNECTION_BYTES: usize = 16 << 20;
+
+/// The budget of one broker.
+#[derive(Debug, Default)]
+pub(crate) struct ResponseBudget {
+    unsent: Arc<AtomicUsize>,
+}
+
+/// The record bytes that a response may have while the others hold `unsent`.
+fn share(unsent: usize, min_bytes: usize) -> usize {
+    let free = BUDGET.saturating_sub(unsent);
+    // Only whole batches are sent, so reaching `min_bytes` takes up to one batch more.
+    let for_min_bytes = min_bytes.saturating_add(MIN_SHARE).min(free);
+    (free / PARTS).max(for_min_bytes).max(MIN_SHARE)
+}
+
+impl ResponseBudget {
+    /// Counts in `unsent`, which the metrics read.
+    pub(crate) fn new(unsent: Arc<AtomicUsize>) -> ResponseBudget {
+        ResponseBudget { unsent }
+    }
+
+    pub(super) fn unsent(&self) -> usize {
+        self.unsent.load(Ordering::Relaxed)
+    }
+
+    /// Counts an encoded response.
+    pub(super) fn add(&self, bytes: usize) {
+        self.unsent.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn release(&self, bytes: usize) {
+        self.unsent.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// The record bytes that a fetch with this `min_bytes` could take now.
+    pub(super) fn share(&self, min_bytes: usize) -> usize {
+        share(self.unsent(), min_bytes)
+    }
+
+    /// Whether a connection with so many unsent bytes may start another request. With a fixed limit, each
+    /// connection that pipelines its fetches would take [`MIN_SHARE`] many times.
+    pub(super) fn admits_request(&self, buffered: usize) -> bool {
+        let limit = || (BUDGET.saturating_sub(self.unsent()) / PARTS).min(MAX_CONNECTION_BYTES);
+        buffered < MIN_CONNECTION_BYTES || buffered < limit()
+    }
+
+    /// Starts the reads of one response.
+    pub(super) fn reservation(&self, min_bytes: usize) -> Reservation<'_> {
+        Reservation { budget: self, min_bytes, kept: 0, counted: 0 }
+    }
+}
+
+/// Counts the records of a response while they are read, so that concurrent fetches see each other. It is dropped
+/// when the response goes to its connection, which counts it from then on.
+#[derive(Debug)]
+pub(super) struct Reservation<'a> {
+    budget: &'a ResponseBudget,
+    min_bytes: usize,
+    /// The record bytes that the response has so far.
+    kept: usize,
+    /// Those, and the limit of the current read.
+    counted: usize,
+}
+
+impl Reservation<'_> {
+    /// Reserves up to `wanted` bytes for the next read, and returns how many.
+    pub(super) fn reserve(&mut self, wanted: usize) -> usize {
+        let mut granted = 0;
+        let _always_updated =
+            self.budget.unsent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unsent| {
+                let of_others = unsent - self.counted;
+                granted = share(of_others, self.min_bytes).saturating_sub(self.kept).min(wanted);
+                Some(of_others + self.kept + granted)
+            });
+        self.counted = self.kept + granted;
+        granted
+    }
+
+    /// Ends a read, of which `bytes` go into the response. A first batch may exceed what was reserved.
+    pub(super) fn keep(&mut self, bytes: usize) {
+        self.kept += bytes;
+        if self.kept > self.counted {
+            self.budget.add(self.kept - self.counted);
+        } else if self.kept < self.counted {
+            self.budget.release(self.counted - self.kept);
+        }
+        self.counted = self.kept;
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        if self.counted > 0 {
+            self.budget.release(self.counted);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+    const DEFAULT_MAX_BYTES: usize = 55 * MIB;
+
+    fn with_unsent(bytes: usize) -> ResponseBudget {
+        ResponseBudget::new(Arc::new(AtomicUsize::new(bytes)))
+    }
+
+    #[test]
+    fn a_fetch_takes_a_quarter_of_what_is_free_and_at_least_the_minimum() {
+        let granted = |unsent| with_unsent(unsent).reservation(1).reserve(DEFAULT_MAX_BYTES);
+        assert_eq!(granted(0), DEFAULT_MAX_BYTES);
+        assert_eq!(granted(BUDGET - 40 * MIB), 10 * MIB);
+        assert_eq!(granted(BUDGET), MIB);
+        assert_eq!(granted(10 * BUDGET), MIB);
+    }
+
+    #[test]
+    fn min_bytes_raises_the_share_only_within_the_budget() {
+        let budget = with_unsent(BUDGET - 40 * MIB);
+        assert_eq!(budget.share(30 * MIB), 31 * MIB);
+        assert_eq!(budget.share(usize::MAX), 40 * MIB);
+        assert_eq!(with_unsent(BUDGET).share(30 * MIB), MIB);
+    }
+
+    #[test]
+    fn the_partitions_of_a_response_have_one_share_together() {
+        let budget = with_unsent(BUDGET - 10 * MIB);
+        let mut reservation = budget.reservation(0);
+        let granted = [(); 4].map(|()| {
+            let granted = reservation.reserve(MIB);
+            reservation.keep(granted);
+            granted
+        });
+        assert_eq!(granted, [MIB, MIB, MIB / 2, 0]);
+    }
+
+    #[test]
+    fn concurrent_reads_exceed_the_budget_only_by_the_minimum() {
+        for (min_bytes, partition_bytes) in [(0, MIB), (0, DEFAULT_MAX_BYTES), (DEFAULT_MAX_BYTES, MIB)] {
+            let budget = ResponseBudget::default();
+            let mut reservations = Vec::from_iter((0..100).map(|_| budget.reservation(min_bytes)));
+            for _ in 0..DEFAULT_MAX_BYTES / partition_bytes {
+                let granted = Vec::from_iter(reservations.iter_mut().map(|it| it.reserve(partition_bytes)));
+                reservations.iter_mut().zip(granted).for_each(|(it, bytes)| it.keep(bytes));
+            }
+
+            assert!(reservations.iter().all(|it| it.kept >= MIB));
+            assert!(budget.unsent() <= BUDGET + 100 * MIB, "{}", budget.unsent());
+            drop(reservations);
+            assert_eq!(budget.unsent(), 0);
+        }
+    }
+
+    #[test]
+    fn a_read_counts_with_its_limit_and_then_with_its_size() {
+        let budget = ResponseBudget::default();
+        let mut reservation = budget.reservation(0);
+        reservation.reserve(MIB);
+        assert_eq!(budget.unsent(), MIB);
+        reservation.keep(3 * MIB);
+        reservation.reserve(MIB);
+        assert_eq!(budget.unsent(), 4 * MIB);
+        reservation.keep(10);
+        assert_eq!(budget.unsent(), 3 * MIB + 10);
+    }
+
+    #[test]
+    fn a_connection_pipelines_less_as_the_budget_runs_out() {
+        assert!(with_unsent(0).admits_request(15 * MIB));
+        assert!(!with_unsent(0).admits_request(16 * MIB));
+        assert!(!with_unsent(BUDGET - 8 * MIB).admits_request(2 * MIB));
+        assert!(!with_unsent(BUDGET).admits_request(MIB / 2));
+        assert!(with_unsent(10 * BUDGET).admits_request(10_000));
+    }
+}
