@@ -81,6 +81,8 @@ pub(crate) struct Model {
     pub(crate) epoch_end: Option<(i32, i64)>,
     /// Whether broker 2 is the preferred read replica for consumers with a rack.
     pub(crate) redirects_reads: bool,
+    /// Whether a fetch gets only the batches that fit its limits.
+    pub(crate) limits_fetches: bool,
     /// The maximum version of each API.
     pub(crate) newest: BTreeMap<i16, i16>,
     pub(crate) calls: BTreeMap<i16, usize>,
@@ -110,6 +112,7 @@ impl Scripted {
             max_message_bytes: usize::MAX,
             epoch_end: None,
             redirects_reads: false,
+            limits_fetches: false,
             newest: BTreeMap::new(),
             calls: BTreeMap::new(),
             script: BTreeMap::new(),
@@ -436,6 +439,7 @@ impl Model {
     }
 
     fn fetch(&self, request: &FetchRequest, code: Option<i16>) -> FetchResponse {
+        let mut left = request.max_bytes;
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|wanted| {
                 let log = &self.logs[usize::try_from(wanted.partition).expect("an index")];
@@ -451,8 +455,18 @@ impl Model {
                     BatchHeader::parse(batch).expect("a batch").last_offset().0 >= wanted.fetch_offset
                 };
                 let near = self.redirects_reads && !request.rack_id.is_empty();
+                let mut partition_left = wanted.partition_max_bytes;
+                let fits = |batch: &&Bytes| {
+                    let size = i32::try_from(batch.len()).expect("a small batch");
+                    if self.limits_fetches && size > left.min(partition_left) {
+                        return false;
+                    }
+                    left -= size;
+                    partition_left -= size;
+                    true
+                };
                 let records = if error_code == 0 && !near {
-                    log.batches.iter().filter(behind).cloned().collect()
+                    log.batches.iter().filter(behind).take_while(fits).cloned().collect()
                 } else {
                     Vec::new()
                 };

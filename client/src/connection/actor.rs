@@ -2,7 +2,7 @@
 
 use std::io;
 use std::marker::PhantomData;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -92,6 +92,8 @@ pub(crate) struct Connection {
     next_correlation_id: AtomicI32,
     client_id: String,
     offered: OfferedVersions,
+    /// The shortest time that [`Connection::exchange`] has taken, in microseconds.
+    fastest_exchange: AtomicU64,
 }
 
 impl Drop for Connection {
@@ -136,6 +138,7 @@ impl Connection {
             next_correlation_id: AtomicI32::new(0),
             client_id: config.client_id.clone(),
             offered: OfferedVersions::default(),
+            fastest_exchange: AtomicU64::new(u64::MAX),
         };
         connection.offered =
             connection.request_versions(config.request_timeout.min(config.connection_setup_timeout)).await?;
@@ -178,6 +181,11 @@ impl Connection {
     /// The API versions that the broker supports.
     pub(crate) fn offered(&self) -> &OfferedVersions {
         &self.offered
+    }
+
+    /// An upper bound on the round-trip time, first measured by the version negotiation.
+    pub(crate) fn round_trip(&self) -> Duration {
+        Duration::from_micros(self.fastest_exchange.load(Ordering::Relaxed))
     }
 
     /// Whether the connection is closed.
@@ -223,7 +231,12 @@ impl Connection {
         request: &R,
         wait: Duration,
     ) -> Result<R::Response, Error> {
-        self.begin(version, request).await?.finish(wait).await
+        let started = Instant::now();
+        let response = self.begin(version, request).await?.finish(wait).await?;
+
+        let microseconds = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.fastest_exchange.fetch_min(microseconds, Ordering::Relaxed);
+        Ok(response)
     }
 
     /// Queues a request. Requests are written in call order.

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::decode::PartitionKey;
+use super::fetch_size;
 use super::handler::ResponseHandler;
 use super::lag;
 use super::position::{FetchEvent, Position};
@@ -184,7 +185,7 @@ impl Fetcher {
     }
 
     fn spawn_fetch(&mut self, broker: BrokerId, mut wanted: Vec<FetchTarget>, max_wait: Duration) {
-        // The broker fills `fetch.max.bytes` in request order, so the longest wait goes first (KIP-74).
+        // The broker fills a response in request order, so the longest wait goes first (KIP-74).
         wanted.sort_by_key(|target| target.last_served);
         self.requested.insert(broker);
 
@@ -303,10 +304,11 @@ async fn fetch(
         topic_id: run[0].topic_id.map_or(Uuid::ZERO, |TopicId(id)| id),
         partitions: run.iter().map(partition).collect(),
     });
+    let max_bytes = fetch_size::max_bytes(config, connection.round_trip());
     let request = FetchRequest {
         max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
         min_bytes: limited(config.fetch_min_bytes),
-        max_bytes: limited(config.fetch_max_bytes),
+        max_bytes: limited(max_bytes),
         isolation_level: config.isolation_level.code(),
         topics: topics.collect(),
         rack_id: config.client_rack.clone(),
@@ -314,7 +316,9 @@ async fn fetch(
     };
     let wait = config.request_timeout + max_wait;
     let response = connection.exchange(version, &request, wait).await?;
-    Ok(FetchResult::from_wire(response, wanted))
+    let mut result = FetchResult::from_wire(response, wanted);
+    result.mark_leftovers(wanted, max_bytes.saturating_sub(config.max_partition_fetch_bytes));
+    Ok(result)
 }
 
 fn limited(bytes: usize) -> i32 {

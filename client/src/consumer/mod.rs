@@ -4,6 +4,7 @@
 //! oldest response from the `table`, and decodes one record per poll.
 
 mod decode;
+mod fetch_size;
 mod fetcher;
 mod handler;
 mod lag;

@@ -105,7 +105,7 @@ pub(super) struct Position {
     pub(super) requested: Option<BrokerId>,
     /// The id of that request. Responses to earlier requests are ignored.
     pub(super) request: u64,
-    /// The number of the last response that had records for this partition, or 0.
+    /// The number of the last response in which this partition had its turn, or 0.
     pub(super) last_served: u64,
     /// The end of the retry backoff.
     pub(super) not_before: Option<Instant>,

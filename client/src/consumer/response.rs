@@ -39,6 +39,8 @@ struct Part {
     aborted: Vec<Aborted>,
     near: Option<BrokerId>,
     bytes: Bytes,
+    /// Whether it had less space than `max.partition.fetch.bytes`, because of the partitions before it.
+    is_leftover: bool,
 }
 
 /// A fetch response, indexed by partition.
@@ -68,6 +70,7 @@ impl Part {
             aborted: aborted.collect(),
             near: node(response.preferred_read_replica),
             bytes: response.records.into_bytes(),
+            is_leftover: false,
         }
     }
 }
@@ -103,6 +106,18 @@ impl FetchResult {
             }
         }
         FetchResult { error: BrokerError::from_wire(response.error_code, None), parts, hints }
+    }
+
+    /// Marks the partitions that follow more than `nearly_full` bytes. If a few small batches at the end of a
+    /// response counted as its turn, a partition could stay at the end of every request.
+    pub(super) fn mark_leftovers(&mut self, wanted: &[FetchTarget], nearly_full: usize) {
+        let mut bytes = 0;
+        for target in wanted {
+            if let Some(part) = self.parts.get_mut(&target.place) {
+                part.is_leftover = bytes > nearly_full;
+                bytes += part.bytes.len();
+            }
+        }
     }
 }
 
@@ -193,7 +208,7 @@ impl ResponseHandler {
         part: Part,
         pause: Instant,
     ) -> Option<FetchEvent> {
-        let Part { error, high_watermark, last_stable, log_start, aborted, near, bytes } = part;
+        let Part { error, high_watermark, last_stable, log_start, aborted, near, bytes, is_leftover } = part;
         if let Some(error) = error {
             return self.take_error(wanted, position, error, log_start, pause);
         }
@@ -215,7 +230,9 @@ impl ResponseHandler {
                 position.fetch_at = reach.next;
                 position.fetch_epoch = reach.epoch;
                 position.meter.counters.bytes += fetched.size as u64;
-                position.last_served = self.responses;
+                if !is_leftover {
+                    position.last_served = self.responses;
+                }
                 Some(FetchEvent::Records(Box::new(fetched)))
             }
             Ok(None) => None,

@@ -245,3 +245,26 @@ async fn an_idle_partition_is_not_polled_while_a_busy_one_is_drained() {
         assert_eq!(next(&mut consumer).await.1, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_is_left_of_a_response_is_not_a_partitions_turn() {
+    let broker = Scripted::start(3).await;
+    broker.model().limits_fetches = true;
+    let large = "x".repeat(800);
+    for _ in 0..100 {
+        broker.append(0, &[&large]);
+        broker.append(1, &[&large]);
+        broker.append(2, &["small"]);
+    }
+
+    // A response has space for one large batch and a small one, or for 13 small ones.
+    let client = broker.client(&[("fetch.max.bytes", "1000"), ("max.partition.fetch.bytes", "1000")]);
+    let start = Start::At(Offset(0));
+    let mut consumer = (0..3).fold(client.consumer(), |it, index| it.assign(TOPIC, index, start)).start();
+    let mut counts = [0; 3];
+    while counts[0] < 5 {
+        let record = consumer.next().await.expect("the stream goes on").expect("a record");
+        counts[usize::try_from(record.partition.0).expect("an index")] += 1;
+    }
+    assert!(counts[2] > 30, "{counts:?}");
+}
