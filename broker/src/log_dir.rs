@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use minikafka_log_manager::{LogManager, LogManagerConfig};
 use minikafka_model::config::keys;
@@ -16,6 +17,8 @@ use crate::settings::BrokerSettings;
 const SPARE_DESCRIPTORS: usize = 32;
 /// Enough for the checkpoints of a few hundred replicas. The log manager scales it up for more.
 const RESERVE_BYTES: u64 = 128 << 10;
+/// A consumer that reads a closed segment returns well within this time.
+const INDEX_EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -89,6 +92,7 @@ fn config(settings: &BrokerSettings) -> LogManagerConfig {
         producer_id_expiration: settings.producer_id_expiration,
         producer_id_expiration_interval: settings.producer_id_expiration_interval,
         recovery_threads: settings.recovery_threads,
+        index_eviction_interval: INDEX_EVICTION_INTERVAL,
         scrub_interval: settings.config.get(keys::MINIKAFKA_LOG_SCRUB_INTERVAL_MS),
         scrub_bytes_per_second: settings.config.get(keys::MINIKAFKA_LOG_SCRUB_BYTES_PER_SECOND) as u64,
         spare_descriptors: SPARE_DESCRIPTORS,

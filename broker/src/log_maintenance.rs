@@ -1,5 +1,7 @@
-//! The threads that run the log manager's background work. `log-maintenance` does syncs, checkpoints,
-//! retention, scrub and repair. Compaction syncs large files, so it has its own thread, `log-cleaner`.
+//! The threads that run the log manager's background work.
+//!
+//! A tick does checkpoints, retention, scrub and repair. Syncs and unlinks have threads of their own, so that a
+//! slow disk delays no tick. All of these are named `log-maintenance`. Compaction runs on `log-cleaner`.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -7,7 +9,7 @@ use std::time::Duration;
 
 use minikafka_model::{BrokerEpoch, Mono};
 use minikafka_node::{Clock, Shutdown, in_background, spawn_named};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::diagnostics::log_history;
@@ -15,8 +17,14 @@ use crate::metadata_cache::MetadataCache;
 use crate::partition::Logs;
 use crate::replica_manager::ReplicaManager;
 
-const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A tick that takes this long waits for the disk, and another one starts beside it.
+const SLOW_TICK: Duration = Duration::from_millis(500);
 const MAX_BLOCKED_TICKS: usize = 16;
+/// How soon the work that a blocked tick has left is noticed, if nothing else is due.
+const BLOCKED_TICK_INTERVAL: Duration = Duration::from_millis(250);
+/// A file system can combine concurrent syncs into one journal commit. Each log uses one thread at most.
+const MAX_SYNC_THREADS: usize = 16;
+const MAX_REMOVAL_THREADS: usize = 4;
 
 #[derive(Debug, Clone)]
 pub(crate) struct LogMaintenance {
@@ -33,7 +41,8 @@ impl LogMaintenance {
         let cleaner =
             spawn_named("log-cleaner", move || this.clean(&stopped)).expect("cannot start the log cleaner");
         tokio::select! {
-            () = self.maintain(stop) => {}
+            () = self.maintain(&stop) => {}
+            () = self.run_disk_threads(&stop) => {}
             () = self.sample_history() => {}
         }
         drop(running);
@@ -54,10 +63,15 @@ impl LogMaintenance {
         {}
     }
 
-    async fn maintain(&self, stop: Shutdown) {
+    async fn maintain(&self, stop: &Shutdown) {
         let mut blocked = Vec::new();
         while !stop.requested() {
-            let Some(next) = self.tick(&mut blocked).await else { continue };
+            let Some(mut next) = self.tick(&mut blocked).await else { continue };
+            blocked.retain(|tick| !tick.is_finished());
+            if !blocked.is_empty() {
+                next = next.min(self.clock.mono().after(BLOCKED_TICK_INTERVAL));
+            }
+
             tokio::select! {
                 biased;
                 () = stop.wait() => return,
@@ -67,23 +81,52 @@ impl LogMaintenance {
         }
     }
 
-    /// Runs one tick, and returns when the next is due. A tick that waits for a file is left in `blocked`, so that the
-    /// other logs keep their checkpoints and retention.
+    /// Runs one tick, and returns when the next is due. A tick that waits for the disk is left in `blocked`, so that
+    /// the other jobs keep their intervals.
     async fn tick(&self, blocked: &mut Vec<JoinHandle<Mono>>) -> Option<Mono> {
         let this = self.clone();
-        let mut tick = spawn_blocking(move || in_background(|| this.logs.tick(&*this.replicas)));
+        let mut tick = spawn_blocking(move || in_background(|| this.logs.maintain(&*this.replicas)));
         loop {
-            if let Ok(next) = timeout(HANG_CHECK_INTERVAL, &mut tick).await {
+            if let Ok(next) = timeout(SLOW_TICK, &mut tick).await {
                 return next.ok();
             }
-            let is_disk_slow =
-                self.replicas.hangs.load().oldest.is_some() || self.replicas.diagnostics.disk.has_slow_file();
-            blocked.retain(|it| !it.is_finished());
-            if is_disk_slow && blocked.len() < MAX_BLOCKED_TICKS {
+
+            blocked.retain(|tick| !tick.is_finished());
+            if blocked.len() < MAX_BLOCKED_TICKS {
                 blocked.push(tick);
                 return None;
             }
         }
+    }
+
+    /// Starts threads for the syncs and unlinks that are ready. It never returns.
+    async fn run_disk_threads(&self, stop: &Shutdown) {
+        let mut syncs = JoinSet::new();
+        let mut removals = JoinSet::new();
+        while !stop.requested() {
+            for _ in 0..self.logs.ready_syncs().min(MAX_SYNC_THREADS - syncs.len()) {
+                syncs.spawn_blocking(self.repeat(stop, Logs::sync_next));
+            }
+            for _ in 0..self.logs.ready_removals(self.clock.mono(), MAX_REMOVAL_THREADS - removals.len()) {
+                removals.spawn_blocking(self.repeat(stop, Logs::remove_next));
+            }
+
+            // A thread fails only by a panic, which stops the broker.
+            tokio::select! {
+                () = self.replicas.disk_work_due.notified() => {}
+                Some(_) = syncs.join_next() => {}
+                Some(_) = removals.join_next() => {}
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// Repeats `step` until it finds nothing to do, or the broker stops. Closing a log syncs whatever is left, and the
+    /// next start removes the garbage.
+    fn repeat(&self, stop: &Shutdown, step: fn(&Logs, &ReplicaManager) -> bool) -> impl FnOnce() + use<> {
+        let this = self.clone();
+        let stop = stop.clone();
+        move || in_background(|| while !stop.requested() && step(&this.logs, &this.replicas) {})
     }
 
     /// Closes the logs and, if all are intact, writes the clean-shutdown marker. All writers must have

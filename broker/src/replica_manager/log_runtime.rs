@@ -14,6 +14,8 @@ use crate::partition::Partition;
 
 /// How long a pass over all logs waits for one that is stalled. A slow one gets its turn in some later pass.
 const MAINTENANCE_WAIT: Duration = Duration::from_secs(1);
+/// A slow background sync makes a partition count as stalled. A wait this long tells that from a slow append.
+const LOCK_WAIT: Duration = Duration::from_millis(10);
 
 impl Runtime for ReplicaManager {
     type Handle = Arc<Partition>;
@@ -69,6 +71,10 @@ impl Runtime for ReplicaManager {
         !hosted.updates.is_idle() || hosted.try_lock().is_none() || hosted.is_stalled()
     }
 
+    fn can_lock(&self, hosted: &Self::Handle) -> bool {
+        hosted.updates.is_idle() && hosted.lock_within(LOCK_WAIT).is_some()
+    }
+
     /// Needs no replica lock. `None` if the log is offline or read-only.
     fn high_watermark(&self, hosted: &Self::Handle) -> Option<Offset> {
         let summary = hosted.summary();
@@ -100,6 +106,10 @@ impl Runtime for ReplicaManager {
 
     fn wake(&self) {
         self.maintenance_due.notify_one();
+    }
+
+    fn wake_disk_threads(&self) {
+        self.disk_work_due.notify_one();
     }
 
     fn emit(&self, event: LogEvent) {

@@ -57,6 +57,8 @@ pub(crate) struct ReplicaManager {
     this: Weak<ReplicaManager>,
     pub(super) flushes: FlushQueue,
     pub(super) maintenance_due: Notify,
+    /// Wakes the task that starts the threads for background syncs and unlinks.
+    pub(crate) disk_work_due: Notify,
     pub(super) directory_failed: Notify,
     /// Wakes the writes that wait for an epoch checkpoint.
     pub(super) epochs_written: Notify,
@@ -92,6 +94,7 @@ impl ReplicaManager {
             this: Weak::clone(this),
             flushes: FlushQueue::default(),
             maintenance_due: Notify::new(),
+            disk_work_due: Notify::new(),
             directory_failed: Notify::new(),
             epochs_written: Notify::new(),
             timers: Timers::default(),

@@ -35,6 +35,8 @@ pub struct LogManagerConfig {
     pub scrub_interval: Duration,
     /// `minikafka.log.scrub.bytes.per.second`; 0 disables the scrub.
     pub scrub_bytes_per_second: u64,
+    /// A closed segment's indexes leave memory after one to two such intervals without a read.
+    pub index_eviction_interval: Duration,
     /// File descriptors that opening logs must leave free for connections and checkpoints.
     pub spare_descriptors: usize,
     /// The least disk space that is held back for checkpoints and deletion; 0 for none.

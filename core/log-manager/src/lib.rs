@@ -11,9 +11,11 @@
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
+mod backlog;
 mod checked_line;
 mod config;
 mod event;
+mod garbage;
 mod hangs;
 mod history_file;
 mod manager;
@@ -25,9 +27,11 @@ mod runtime;
 mod set_aside;
 mod store;
 mod superseded_logs;
+mod sync_queue;
 mod tasks;
 mod topic_settings;
 
+pub use backlog::{DiskBacklog, Waiting};
 pub use config::{LogManagerConfig, SeededBug};
 pub use event::{LogEvent, RepairStage, RepairStatus};
 pub use hangs::{DiskHistory, FoundHangs, IoPurpose, SlowIo, find_hangs, is_replaced};

@@ -60,6 +60,11 @@ pub trait Runtime {
         false
     }
 
+    /// Whether the replica's lock can be taken without waiting for the disk. A background sync does not hold it.
+    fn can_lock(&self, handle: &Self::Handle) -> bool {
+        !self.is_stalled(handle)
+    }
+
     /// The high watermark of a replica whose log may be written. A runtime need not take the lock for it.
     fn high_watermark(&self, handle: &Self::Handle) -> Option<Offset> {
         self.update(handle, |replica, _| Some(replica.writable_log().and(replica.bounds())?.high_watermark))
@@ -83,8 +88,14 @@ pub trait Runtime {
     /// Sends a resignation to the controller. It may be dropped, and must not displace an ISR proposal.
     fn resign(&self, at: TopicPartition, resignation: IsrProposal);
 
-    /// Asks for a call of [`LogManager::tick`](crate::LogManager::tick) soon.
+    /// Asks for a call of [`LogManager::maintain`](crate::LogManager::maintain) soon.
     fn wake(&self);
+
+    /// Asks for calls of [`LogManager::sync_next`](crate::LogManager::sync_next) and
+    /// [`LogManager::remove_next`](crate::LogManager::remove_next) until they have nothing left to do.
+    fn wake_disk_threads(&self) {
+        self.wake();
+    }
 
     /// Logs and records an event.
     fn emit(&self, event: LogEvent);

@@ -1,28 +1,26 @@
-//! The queue of background disk work.
+//! The queue of the work on single replicas that a tick does.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
-use minikafka_model::{Mono, TopicPartition};
-use minikafka_storage::Removal;
+use minikafka_model::TopicPartition;
 
 /// Work on one replica. It is planned when it runs, so duplicates can be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Task {
     InspectDamage,
     RetryEpochs,
-    SaveEpochs,
     SaveAssignment,
-    SyncSealed,
-    SyncAll,
     PrepareSegment,
+    /// Deletes the next group of segments.
+    Delete(Deletion),
 }
 
-/// Files that were renamed and wait for `file.delete.delay.ms`.
-#[derive(Debug)]
-pub(crate) enum Garbage {
-    Files(Removal),
-    Directory(PathBuf),
+/// Which segments to delete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Deletion {
+    /// Those that exceed the topic's retention, or lie below the log start.
+    Expired,
+    BelowLogStart,
 }
 
 #[derive(Debug, Default)]
@@ -31,7 +29,6 @@ pub(crate) struct Tasks {
     postponed: BTreeSet<(Task, TopicPartition)>,
     /// The partitions of the tasks in progress.
     running: BTreeSet<TopicPartition>,
-    garbage: Vec<(Mono, Garbage)>,
 }
 
 impl Tasks {
@@ -45,8 +42,10 @@ impl Tasks {
         self.postponed.insert((task, at));
     }
 
-    pub(crate) fn retry_postponed(&mut self) {
+    /// Returns whether any task is ready.
+    pub(crate) fn retry_postponed(&mut self) -> bool {
         self.ready.append(&mut self.postponed);
+        !self.ready.is_empty()
     }
 
     pub(crate) fn ready(&self) -> BTreeSet<(Task, TopicPartition)> {
@@ -60,24 +59,5 @@ impl Tasks {
 
     pub(crate) fn finish(&mut self, at: TopicPartition) {
         self.running.remove(&at);
-    }
-
-    pub(crate) fn discard(&mut self, due: Mono, garbage: Garbage) {
-        if !matches!(&garbage, Garbage::Files(removal) if removal.is_empty()) {
-            self.garbage.push((due, garbage));
-        }
-    }
-
-    pub(crate) fn has_garbage(&self) -> bool {
-        !self.garbage.is_empty()
-    }
-
-    /// Makes all garbage due, to free its space.
-    pub(crate) fn expedite_garbage(&mut self) {
-        self.garbage.iter_mut().for_each(|(due, _)| *due = Mono::default());
-    }
-
-    pub(crate) fn take_garbage(&mut self, now: Mono) -> Vec<Garbage> {
-        self.garbage.extract_if(.., |(due, _)| *due <= now).map(|(_, garbage)| garbage).collect()
     }
 }

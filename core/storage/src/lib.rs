@@ -59,9 +59,9 @@ pub use epoch_history::{EpochEntry, EpochHistory};
 pub use error::{Damage, DiskOp, LogError, Reach, is_resource_exhaustion};
 pub use log::{
     Appended, Backlog, Candidate, CompactionError, DeletedSegment, DeletionReason, EpochCheckpoint, Log,
-    LogOutline, LogReader, Opening, ReadLimit, ReadRecords, ReadStop, RecoveryReport, Removal, Retained,
-    Round, RoundStats, SegmentOutline, SyncPlan, SyncUpto, Synced, TailCache, TimeHit, TornTail, Truncated,
-    Verified,
+    LogOutline, LogReader, Opening, ReadLimit, ReadRecords, ReadStop, RecoveryReport, Remainder, Removal,
+    Retained, Round, RoundStats, SegmentOutline, SnapshotSync, SyncInProgress, SyncPlan, SyncUpto, Synced,
+    TailCache, TimeHit, TornTail, Truncated, Verified,
 };
 pub use producer::{
     ProducerBatch, ProducerEntry, ProducerRefusal, ProducerStates, ProducerVerdict, SNAPSHOT_VERSION,

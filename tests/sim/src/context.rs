@@ -36,6 +36,8 @@ pub(crate) enum Timer {
     /// A leader gets round to a write that its coordinator has confirmed.
     Verified(StreamId),
     LogManager,
+    /// A broker's disk finishes one background sync or unlink.
+    DiskThreads,
     Cleaner,
     Replica(TopicPartition),
     /// The fetcher thread notices that a replica has changed its role.

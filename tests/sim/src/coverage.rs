@@ -148,6 +148,9 @@ kinds! {
         FormerDirectoryMarked,
         SessionsRenewed,
         StalledControllerLeft,
+        RetentionInMidSync,
+        TruncationInMidSync,
+        PowerLossInMidSync,
     }
 }
 

@@ -15,6 +15,7 @@ use super::lost_metadata::UNVERIFIED;
 use super::{Condition, Departure, Hosted, LogManager, Logs, State, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage};
+use crate::garbage::Garbage;
 use crate::metadata::RegisteredImage;
 use crate::metadata_checkpoint::{MetadataWentBack, fingerprint};
 use crate::repair::Copying;
@@ -22,7 +23,6 @@ use crate::replica_update::{ReplicaUpdate, take_log};
 use crate::runtime::{NewReplica, Runtime};
 use crate::set_aside::{RepairCheckpoint, SetAside};
 use crate::store::{Inventory, Opened, Source, shortened_reason};
-use crate::tasks::Garbage;
 use crate::topic_settings::TopicSettings;
 
 /// Creating a log takes several syncs, which the disk combines when they arrive together.
@@ -273,7 +273,7 @@ impl<H: Clone> LogManager<H> {
                     // Nothing has shown that the remaining replicas have these records.
                     logs.orphaned_copies.push(path);
                 } else {
-                    lock(&self.tasks).discard(rt.now().mono.after(delay), Garbage::Directory(path));
+                    self.discard(rt, delay, Garbage::Directory(path));
                 }
             }
         }
@@ -304,7 +304,7 @@ impl<H: Clone> LogManager<H> {
         }
         let directory = &self.store.directory;
         for (index, path) in self.renamed(rt, directory.delete_partitions(&with_random_ids(rt, &deleted))) {
-            lock(&self.tasks).discard(rt.now().mono.after(delays[index]), Garbage::Directory(path));
+            self.discard(rt, delays[index], Garbage::Directory(path));
             logs.leaving.remove(&deleted[index]);
         }
         if strays.is_empty() {

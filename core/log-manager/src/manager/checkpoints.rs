@@ -2,8 +2,8 @@
 //!
 //! Offsets are read while the checkpoint is locked. A replica that was deleted meanwhile has none, so its
 //! offsets cannot reappear under a name that now belongs to another topic. A read-only replica has none either,
-//! which preserves the evidence of what it has lost. A stalled replica keeps its last recovery point, because the
-//! creation and deletion of other logs wait for the checkpoint.
+//! which preserves the evidence of what it has lost. A replica whose lock waits for the disk keeps its last recovery point, because
+//! the creation and deletion of other logs wait for the checkpoint.
 
 use std::sync::Mutex;
 
@@ -46,13 +46,13 @@ impl<H: Clone> LogManager<H> {
         all: &[Hosted<H>],
     ) -> Result<(), LogError> {
         let mut saved = Vec::with_capacity(all.len());
-        let points = not_stalled(rt, all).filter_map(|hosted| {
+        let points = lockable(rt, all).filter_map(|hosted| {
             let point = hosted.with_log(rt, |log| log.recovery_point())?;
             saved.push((hosted, point));
             Some((hosted.name(), Some(point)))
         });
         self.store.directory.save(Checkpoint::RecoveryPoint, points)?;
-        let starts = not_stalled(rt, all)
+        let starts = lockable(rt, all)
             .filter_map(|it| Some((it.name(), it.with_log(rt, |log| log.start_to_checkpoint())?)));
         self.store.directory.save(Checkpoint::LogStart, starts)?;
         saved
@@ -120,9 +120,9 @@ impl<H: Clone> LogManager<H> {
     }
 }
 
-fn not_stalled<'a, H>(
+fn lockable<'a, H>(
     rt: &impl Runtime<Handle = H>,
     all: &'a [Hosted<H>],
 ) -> impl Iterator<Item = &'a Hosted<H>> {
-    all.iter().filter(move |hosted| !rt.is_stalled(&hosted.handle))
+    all.iter().filter(move |hosted| rt.can_lock(&hosted.handle))
 }

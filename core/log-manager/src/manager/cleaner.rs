@@ -14,14 +14,14 @@ use minikafka_metadata::TRANSACTION_TOPIC;
 use minikafka_model::config::{Key, keys};
 use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_model::{Mono, Offset, TopicPartition, seeded_bug};
-use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round, Shortage};
+use minikafka_storage::{Backlog, CompactionError, Log, LogError, Round, Shortage, SyncUpto};
 
+use super::syncs::sync_now;
 use super::{Hosted, LogManager, Logs, lock};
 use crate::config::{LogManagerConfig, SeededBug};
 use crate::event::LogEvent;
 use crate::metadata::RegisteredImage;
 use crate::runtime::Runtime;
-use crate::tasks::Task;
 
 /// The longest pause, which bounds how long changed settings take to apply.
 const MAX_PAUSE: Duration = Duration::from_millis(500);
@@ -278,7 +278,7 @@ impl<H: Clone> LogManager<H> {
             true => log.roll_for_space(rt.now().wall),
             false => log.roll_for_compaction(&config, rt.now().wall),
         })??;
-        Ok(self.run_task(rt, hosted, Task::SyncSealed)?)
+        Ok(sync_now(rt, &hosted.handle, SyncUpto::Sealed)?)
     }
 
     fn assess(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Result<Backlog, CompactionError> {

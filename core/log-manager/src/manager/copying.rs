@@ -1,21 +1,24 @@
 //! Performs the steps of a repair that use or remove a set-aside log. [`crate::repair`] has their rules.
 
 use std::path::Path;
+use std::time::Duration;
 
 use minikafka_model::{Offset, Uuid, WallMs, seeded_bug};
 use minikafka_replication::{Replica, SetAsideBatches, Severity};
-use minikafka_storage::{Checkpoint, LogConfig, LogError, Reach, ReadLimit};
+use minikafka_storage::{Checkpoint, LogConfig, LogError, Reach, ReadLimit, SyncUpto};
 
+use super::syncs::sync_now;
 use super::{Condition, Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::LogEvent;
+use crate::garbage::Garbage;
 use crate::repair::{
     Amount, Copying, Ending, Fate, Health, LeaderLog, Progress, Salvage, Takeover, Writes, fate,
 };
 use crate::runtime::Runtime;
 use crate::set_aside::{Lineage, SetAside};
 use crate::store::{Source, restored_reason};
-use crate::tasks::{Garbage, Task};
+use crate::sync_queue::SyncTask;
 
 const READ_BYTES: usize = 1 << 20;
 /// Bounds how long metadata waits for one step.
@@ -54,7 +57,7 @@ impl<H: Clone> LogManager<H> {
 
     fn delete_set_aside(&self, rt: &impl Runtime, old: &SetAside) {
         let path = self.store.mark_deleted(&old.path);
-        lock(&self.tasks).discard(rt.now().mono, Garbage::Directory(path));
+        self.discard(rt, Duration::ZERO, Garbage::Directory(path));
     }
 
     /// Gives an elected replica its role once it has the most complete log, which can take several steps.
@@ -214,12 +217,12 @@ impl<H: Clone> LogManager<H> {
         let copying = logs.copying_of(hosted);
         let copy = hosted.lineage(rt).unwrap_or_default();
         let synced = hosted.with_log(rt, |log| log.recovery_point().max(log.start_offset()));
-        self.push(rt, Task::SyncAll, hosted.at);
+        self.queue_sync(rt, SyncTask::All, hosted.at);
         if synced < copying.must_be_synced_to(&copy) {
             if !leads {
                 return Ok(());
             }
-            if let Err(error) = self.run_task(rt, hosted, Task::SyncAll) {
+            if let Err(error) = sync_now(rt, &hosted.handle, SyncUpto::End) {
                 // Leading must not wait for space, so the files are kept instead.
                 self.replica_error(rt, &hosted.handle, &error);
                 copying.progress = Progress::SyncFailed;

@@ -1,18 +1,18 @@
 //! The schedule of background work, and the tasks that replicas queue.
 //!
-//! Disk work is planned under a replica's lock and carried out without it.
+//! A tick does what must happen on time: retention, checkpoints and the reaction to a full disk. It only queues
+//! the syncs of records (`syncs.rs`) and the unlinks (`removals.rs`), which a slow disk can delay without limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use minikafka_model::{Mono, TopicPartition};
-use minikafka_replication::Severity;
-use minikafka_storage::{Log, LogError, Reach, SyncUpto};
+use minikafka_storage::{Log, LogError};
 
 use super::{Hosted, LogManager, lock};
 use crate::config::LogManagerConfig;
 use crate::runtime::Runtime;
-use crate::tasks::{Garbage, Task};
+use crate::tasks::Task;
 
 /// How often failed operations and resignations are retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -28,6 +28,7 @@ enum Job {
     HighWatermarks,
     RecoveryPoints,
     ProducerExpiry,
+    IndexEviction,
     Scrub,
 }
 
@@ -51,6 +52,7 @@ impl Timers {
             (Job::HighWatermarks, config.high_watermark_checkpoint_interval),
             (Job::RecoveryPoints, config.recovery_point_checkpoint_interval),
             (Job::ProducerExpiry, config.producer_id_expiration_interval),
+            (Job::IndexEviction, config.index_eviction_interval),
             (Job::Scrub, config.scrub_interval.min(FIRST_SCRUB_DELAY)),
         ];
         let enabled =
@@ -59,7 +61,7 @@ impl Timers {
         Timers { next, running: BTreeSet::new(), wants_recovery_points: false, retention_due: None }
     }
 
-    /// Has the recovery points checkpointed in the next tick, after its queued syncs.
+    /// Has the recovery points checkpointed in the next tick.
     pub(super) fn checkpoint_recovery_points_next(&mut self) {
         self.wants_recovery_points = true;
     }
@@ -71,15 +73,14 @@ impl Timers {
         })
     }
 
-    fn due(&mut self, now: Mono) -> Vec<Job> {
-        let due = self.waiting().filter(|(_, at)| *at <= now).map(|(job, _)| job).collect();
-        self.wants_recovery_points = false;
-        due
-    }
-
-    /// Returns false if the job is running already.
-    fn start(&mut self, job: Job) -> bool {
-        self.running.insert(job)
+    /// Starts the first job that is due and that no other tick is running.
+    fn start_due(&mut self, now: Mono) -> Option<Job> {
+        let (job, _) = self.waiting().find(|(_, at)| *at <= now)?;
+        if job == Job::RecoveryPoints {
+            self.wants_recovery_points = false;
+        }
+        self.running.insert(job);
+        Some(job)
     }
 
     fn finish(&mut self, job: Job, next: Mono) {
@@ -89,51 +90,56 @@ impl Timers {
 }
 
 impl<H: Clone> LogManager<H> {
-    /// Runs the queued tasks and the periodic jobs that are due. Returns when to call it next.
+    /// Runs one tick: the queued tasks, and the periodic jobs that are due. Returns when to call it next.
     ///
-    /// If a call waits for a slow file, another may run beside it, and does all the other work.
-    pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
+    /// If a call waits for the disk, another may run beside it, and does all the other work.
+    pub fn maintain(&self, rt: &impl Runtime<Handle = H>) -> Mono {
         let now = rt.now().mono;
-        let due = lock(&self.timers).due(now);
-        if due.contains(&Job::Retry) {
-            lock(&self.tasks).retry_postponed();
-        }
         let tasks = lock(&self.tasks).ready();
         for (task, at) in tasks {
             if lock(&self.tasks).start(task, at) {
-                self.run_queued_task(rt, task, at);
+                self.run_task(rt, task, at);
                 lock(&self.tasks).finish(at);
             }
         }
-        for job in due {
-            if lock(&self.timers).start(job) {
-                let pause = self.run_job(rt, job).max(MIN_INTERVAL);
-                lock(&self.timers).finish(job, rt.now().mono.after(pause));
-            }
+
+        let start_due = || lock(&self.timers).start_due(now);
+        while let Some(job) = start_due() {
+            let pause = self.run_job(rt, job).max(MIN_INTERVAL);
+            lock(&self.timers).finish(job, rt.now().mono.after(pause));
         }
         lock(&self.timers).waiting().map(|(_, at)| at).min().unwrap_or(now.after(RETRY_INTERVAL)).max(now)
     }
 
-    fn run_queued_task(&self, rt: &impl Runtime<Handle = H>, task: Task, at: TopicPartition) {
+    /// Like [`LogManager::maintain`], and also does all syncs and unlinks on the calling thread.
+    #[deprecated(note = "call `maintain`, and `sync_next` and `remove_next` on other threads")]
+    pub fn tick(&self, rt: &impl Runtime<Handle = H>) -> Mono {
+        let next = self.maintain(rt);
+        while self.sync_next(rt) || self.remove_next(rt) {}
+        next
+    }
+
+    fn run_task(&self, rt: &impl Runtime<Handle = H>, task: Task, at: TopicPartition) {
         let Some(hosted) = self.hosted(at) else { return };
         if !rt.wait_until_available(&hosted.handle) {
             return lock(&self.tasks).postpone(task, at);
         }
-        if let Err(error) = self.run_task(rt, &hosted, task) {
-            if error.is_resource_exhaustion() {
-                lock(&self.tasks).postpone(task, at);
-            }
-            self.replica_error(rt, &hosted.handle, &error);
-        }
-    }
 
-    /// Syncs a log on the calling thread, for writes that should not wait for the next tick.
-    pub fn flush(&self, rt: &impl Runtime<Handle = H>, at: TopicPartition, handle: &H) {
-        if let Err(error) = sync(rt, handle, SyncUpto::End) {
-            if error.is_resource_exhaustion() {
-                lock(&self.tasks).postpone(Task::SyncAll, at);
+        match task {
+            Task::InspectDamage => {
+                self.with_logs(|logs| self.inspect(rt, logs, at));
             }
-            self.replica_error(rt, handle, &error);
+            Task::RetryEpochs => rt.update(&hosted.handle, |replica, out| replica.retry_epochs(out)),
+            Task::SaveAssignment => self.checkpoint_assignment(rt, &hosted),
+            Task::PrepareSegment => {
+                if let Err(error) = hosted.prepare_segment(rt) {
+                    if error.is_resource_exhaustion() {
+                        lock(&self.tasks).postpone(task, at);
+                    }
+                    self.replica_error(rt, &hosted.handle, &error);
+                }
+            }
+            Task::Delete(deletion) => self.continue_deletion(rt, &hosted, deletion),
         }
     }
 
@@ -148,8 +154,8 @@ impl<H: Clone> LogManager<H> {
             Job::Retry => {
                 // A jump is noticed only between two readings.
                 self.expiry_time(rt);
+                self.retry_postponed(rt);
                 self.manage_space(rt);
-                self.remove_garbage(rt);
                 self.with_logs(|logs| {
                     self.retry_unopened(rt, logs);
                     self.advance_repairs(rt, logs, |_| true);
@@ -188,90 +194,49 @@ impl<H: Clone> LogManager<H> {
                 self.until_next_expiry(rt, config.producer_id_expiration_interval)
             }
             Job::ProducerExpiry => RETRY_INTERVAL,
+            Job::IndexEviction => {
+                self.evict_idle_indexes(rt);
+                config.index_eviction_interval
+            }
             Job::Scrub => self.scrub_step(rt),
         }
     }
 
-    pub(super) fn run_task(
-        &self,
-        rt: &impl Runtime<Handle = H>,
-        hosted: &Hosted<H>,
-        task: Task,
-    ) -> Result<(), LogError> {
-        match task {
-            Task::InspectDamage => {
-                self.with_logs(|logs| self.inspect(rt, logs, hosted.at));
+    /// Queues again all work that has failed or had to wait.
+    fn retry_postponed(&self, rt: &impl Runtime) {
+        if lock(&self.tasks).retry_postponed() {
+            rt.wake();
+        }
+
+        lock(&self.syncs).retry_postponed();
+        if self.ready_syncs() > 0 {
+            rt.wake_disk_threads();
+        }
+
+        lock(&self.garbage).retry_failed();
+        self.wake_for_due_garbage(rt);
+    }
+
+    fn evict_idle_indexes(&self, rt: &impl Runtime<Handle = H>) {
+        for hosted in self.all_hosted().iter().filter(|hosted| rt.can_lock(&hosted.handle)) {
+            if let Some(reader) = rt.update(&hosted.handle, |replica, _| replica.log().map(Log::reader)) {
+                reader.evict_idle_indexes();
             }
-            Task::RetryEpochs => rt.update(&hosted.handle, |replica, out| replica.retry_epochs(out)),
-            Task::SaveEpochs => {
-                let checkpoint =
-                    rt.update(&hosted.handle, |replica, _| replica.writable_log().map(Log::epoch_checkpoint));
-                if let Some(checkpoint) = checkpoint {
-                    checkpoint.run()?;
-                }
-            }
-            Task::SaveAssignment => self.checkpoint_assignment(rt, hosted),
-            Task::SyncSealed => sync(rt, &hosted.handle, SyncUpto::Sealed)?,
-            Task::SyncAll => sync(rt, &hosted.handle, SyncUpto::End)?,
-            Task::PrepareSegment => {
-                let plan = hosted.with_log(rt, |log| log.needs_next_segment().then(|| log.next_segment()));
-                if let Some(plan) = plan.flatten() {
-                    let prepared = plan.run()?;
-                    hosted.with_log(rt, |log| log.install_next(prepared));
-                }
-            }
+        }
+    }
+}
+
+impl<H> Hosted<H> {
+    /// Creates the file of the next segment without the lock, if the log needs one.
+    fn prepare_segment(&self, rt: &impl Runtime<Handle = H>) -> Result<(), LogError> {
+        let plan = self.with_log(rt, |log| log.needs_next_segment().then(|| log.next_segment()));
+        if let Some(plan) = plan.flatten() {
+            let prepared = plan.run()?;
+            self.with_log(rt, |log| log.install_next(prepared));
         }
         Ok(())
     }
 
-    /// Queues a sync for each log whose last one is older than `flush.ms`.
-    fn flush_old(&self, rt: &impl Runtime) {
-        let now = rt.now().mono;
-        self.with_logs(|logs| {
-            for hosted in logs.hosted.values_mut() {
-                if now.since(hosted.last_flush) >= hosted.settings.flush_after {
-                    hosted.last_flush = now;
-                    self.push(rt, Task::SyncAll, hosted.at);
-                }
-            }
-        });
-    }
-
-    fn remove_garbage(&self, rt: &impl Runtime) {
-        let now = rt.now().mono;
-        let due = lock(&self.tasks).take_garbage(now);
-        for garbage in due {
-            let result = match &garbage {
-                Garbage::Files(removal) => removal.run(&*self.store.disk),
-                Garbage::Directory(path) => self.store.remove_directory(path),
-            };
-            if let Err(error) = result {
-                self.warn(rt, error.to_string());
-                lock(&self.tasks).discard(now, garbage);
-            }
-        }
-    }
-}
-
-fn sync<R: Runtime>(rt: &R, handle: &R::Handle, upto: SyncUpto) -> Result<(), LogError> {
-    let plan = rt.update(handle, |replica, _| replica.writable_log()?.sync_plan(upto));
-    let synced = plan.map(|plan| plan.run()).transpose().inspect_err(|error| {
-        // No later sync can succeed either, so the writes that wait for one must fail.
-        if error.reach() == Reach::Replica {
-            rt.update(handle, |replica, out| {
-                replica.mark_damaged(error.to_string(), Severity::ReadOnly, out);
-            });
-        }
-    })?;
-    let now = rt.now().mono;
-    rt.update(handle, |replica, out| {
-        replica.with_log(out, |log, _| Ok(synced.map(|synced| log.synced(synced))));
-        replica.log_synced(now, out);
-    });
-    Ok(())
-}
-
-impl<H> Hosted<H> {
     /// Runs `work` under the replica's lock. Returns `None` if the log is offline, read-only, removed
     /// or [unavailable](Runtime::wait_until_available).
     pub(super) fn with_log<T>(

@@ -10,10 +10,12 @@ mod former_directory;
 mod lost_metadata;
 mod maintenance;
 mod name_conflicts;
+mod removals;
 mod repair;
 mod retention;
 mod scrub;
 mod space;
+mod syncs;
 
 pub use cleaner::CleanerStats;
 
@@ -32,15 +34,18 @@ use minikafka_storage::{
     SyncUpto,
 };
 
+use crate::backlog::DiskBacklog;
 use crate::config::LogManagerConfig;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
+use crate::garbage::{Garbage, GarbageQueue};
 use crate::metadata::{MetadataLease, RegisteredImage};
 use crate::metadata_checkpoint::MetadataCheckpoint;
 use crate::repair::Copying;
 use crate::runtime::Runtime;
 use crate::store::{DirectoryIdentity, Inventory, Source, Store};
 use crate::superseded_logs::SupersededLogs;
-use crate::tasks::{Garbage, Task, Tasks};
+use crate::sync_queue::{SyncQueue, SyncTask};
+use crate::tasks::{Task, Tasks};
 use crate::topic_settings::TopicSettings;
 
 /// Lack of space or descriptors is reported at most this often.
@@ -48,8 +53,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Manages the logs of one broker. `H` is the runtime's [`Runtime::Handle`].
 ///
-/// One thread calls [`LogManager::apply`], another [`LogManager::tick`] and a third [`LogManager::clean`].
-/// Only these and [`LogManager::close`] take the lock that is held during disk work.
+/// One thread calls [`LogManager::apply`], another [`LogManager::maintain`] and a third [`LogManager::clean`]. Any
+/// number call [`LogManager::sync_next`] and [`LogManager::remove_next`]. Only these and [`LogManager::close`] take
+/// the lock that is held during disk work.
 #[derive(Debug)]
 pub struct LogManager<H> {
     config: LogManagerConfig,
@@ -65,6 +71,8 @@ pub struct LogManager<H> {
     cleaner: Mutex<cleaner::Cleaner<H>>,
     cleaner_stats: Mutex<CleanerStats>,
     tasks: Mutex<Tasks>,
+    syncs: Mutex<SyncQueue<H>>,
+    garbage: Mutex<GarbageQueue>,
     lease: Mutex<MetadataLease>,
     repairs: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
     last_warning: Mutex<Option<Mono>>,
@@ -171,9 +179,9 @@ impl<H: Clone> LogManager<H> {
         reserve.keep_held_bytes();
         reserve.check(now);
         let checkpoint = MetadataCheckpoint::read(&*store.disk, path, store.identity.previous_epoch)?;
-        let mut tasks = Tasks::default();
+        let mut garbage = GarbageQueue::default();
         // Their deletion was decided before the restart, and a controller on this disk may need the space.
-        inventory.deleted.iter().for_each(|path| tasks.discard(now, Garbage::Directory(path.clone())));
+        inventory.deleted.iter().for_each(|path| garbage.push(now, Garbage::Directory(path.clone())));
         let found = inventory.partitions.values().filter_map(|it| {
             Some((it.topic.clone(), TopicPartition { topic: it.topic_id?, partition: it.partition }))
         });
@@ -190,7 +198,9 @@ impl<H: Clone> LogManager<H> {
             scrub: Mutex::default(),
             cleaner: Mutex::new(cleaner::Cleaner::new(now)),
             cleaner_stats: Mutex::new(CleanerStats { last_search: now, ..CleanerStats::default() }),
-            tasks: Mutex::new(tasks),
+            tasks: Mutex::default(),
+            syncs: Mutex::default(),
+            garbage: Mutex::new(garbage),
             lease: Mutex::default(),
             repairs: Mutex::default(),
             last_warning: Mutex::default(),
@@ -239,6 +249,13 @@ impl<H: Clone> LogManager<H> {
         lock(&self.repairs).len()
     }
 
+    /// How far the background syncs and unlinks are behind.
+    pub fn backlog(&self, now: Mono) -> DiskBacklog {
+        let syncs = lock(&self.syncs).backlog(now);
+        let removals = lock(&self.garbage).backlog(now);
+        DiskBacklog { syncs, removals }
+    }
+
     /// The active controller has just confirmed that everything committed has been applied.
     pub fn metadata_is_current(&self, now: Mono) {
         lock(&self.lease).confirm(now);
@@ -270,12 +287,11 @@ impl<H: Clone> LogManager<H> {
     /// On any other effect.
     pub fn schedule(&self, rt: &impl Runtime, at: TopicPartition, settings: &TopicSettings, effect: Effect) {
         match effect {
-            Effect::SaveEpochs(_) => self.push(rt, Task::SaveEpochs, at),
-            Effect::SyncDue(SyncUpto::Sealed) => self.push(rt, Task::SyncSealed, at),
-            Effect::SyncDue(SyncUpto::End) => self.push(rt, Task::SyncAll, at),
+            Effect::SaveEpochs(_) => self.queue_sync(rt, SyncTask::Epochs, at),
+            Effect::SyncDue(SyncUpto::Sealed) => self.queue_sync(rt, SyncTask::Sealed, at),
+            Effect::SyncDue(SyncUpto::End) => self.queue_sync(rt, SyncTask::All, at),
             Effect::RemoveFiles(removal) => {
-                lock(&self.tasks)
-                    .discard(rt.now().mono.after(settings.delete_delay()), Garbage::Files(removal));
+                self.discard(rt, settings.delete_delay(), Garbage::Files(removal));
             }
             Effect::LogFailed { error, reach: Reach::Directory } => self.fail(rt, &error),
             Effect::LogFailed { error, reach } => {
@@ -321,7 +337,7 @@ impl<H: Clone> LogManager<H> {
 
     fn directory_error(&self, rt: &impl Runtime, error: &LogError) {
         if error.is_resource_exhaustion() {
-            lock(&self.tasks).expedite_garbage();
+            self.expedite_garbage(rt);
             self.warn(rt, error.to_string());
         } else if error.reach() == Reach::Directory {
             self.fail(rt, &error.to_string());

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use minikafka_metadata::{PartitionState, Recovery};
 use minikafka_model::{LeaderEpoch, Offset, TopicPartition, Uuid, seeded_bug};
 use minikafka_replication::{IsrProposal, Replica, Severity};
-use minikafka_storage::{Checkpoint, LogError};
+use minikafka_storage::{Checkpoint, LogError, SyncUpto};
 
+use super::syncs::sync_now;
 use super::{Condition, Hosted, LogManager, Logs, lock};
 use crate::config::SeededBug;
 use crate::event::{LogEvent, RepairStage, RepairStatus};
@@ -19,6 +20,7 @@ use crate::repair::{CleanUntil, Context, Copying, Ending, Origin, Progress, Stat
 use crate::runtime::Runtime;
 use crate::set_aside::{Lineage, RepairCheckpoint, SetAside};
 use crate::store::{Source, shortened_reason};
+use crate::sync_queue::SyncTask;
 use crate::tasks::Task;
 
 impl<H: Clone> LogManager<H> {
@@ -33,8 +35,7 @@ impl<H: Clone> LogManager<H> {
         // damage is in the segment with the recovery point. So move the recovery point past that segment.
         let now = rt.now().wall;
         rt.update(&hosted.handle, |replica, out| replica.with_log(out, |log, _| log.roll_now(now)));
-        self.push(rt, Task::SyncAll, at);
-        lock(&self.timers).checkpoint_recovery_points_next();
+        self.queue_sync(rt, SyncTask::AllAndCheckpoint, at);
 
         let severity = hosted.severity(rt);
         let fetched_in = logs.image.partition(at).map(|it| it.leader_epoch);
@@ -345,7 +346,7 @@ impl<H: Clone> LogManager<H> {
         let dir = self.store.path_of(&hosted.topic, hosted.at.partition);
         let exists = self.store.exists(&dir)?;
         if exists {
-            self.run_task(rt, hosted, Task::SyncAll)?;
+            sync_now(rt, &hosted.handle, SyncUpto::End)?;
         }
         let lineage = hosted.lineage(rt).unwrap_or_default();
         let mut checkpoint = self.repair_checkpoint(rt, hosted, state, &lineage);

@@ -3,16 +3,21 @@
 //! A broker that is cut off from the controllers may have missed a longer `retention.ms`, and what it deleted
 //! would spread to the other replicas as the log start offset once it leads. Segments below the log start are the
 //! exception: their records are deleted already, whatever the settings are.
+//!
+//! A check deletes one group of each log's segments, and queues a task for the next. Each group needs current
+//! settings again.
 
 use minikafka_model::{Mono, Offset, seeded_bug};
-use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Retained};
+use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Remainder, Retained};
 
 use super::{Hosted, LogManager, State, lock};
 use crate::config::SeededBug;
 use crate::event::LogEvent;
+use crate::garbage::Garbage;
 use crate::metadata::Current;
 use crate::runtime::Runtime;
-use crate::tasks::{Garbage, Task};
+use crate::sync_queue::{AwaitedSnapshot, SyncTask};
+use crate::tasks::{Deletion, Task};
 
 impl<H: Clone> LogManager<H> {
     /// Runs the check that was due at `due`, and returns whether every log was visited.
@@ -32,8 +37,31 @@ impl<H: Clone> LogManager<H> {
     pub(super) fn delete_below_log_starts(&self, rt: &impl Runtime<Handle = H>) {
         seeded_bug!(self.config, DeletionNeedsLease => if lock(&self.lease).current(rt.now().mono).is_none() { return });
         for hosted in self.all_hosted() {
-            self.delete_segments(rt, &hosted, |log, _| log.delete_below_start(rt.now().wall));
+            self.delete_below_log_start(rt, &hosted);
         }
+    }
+
+    /// Deletes the next group of segments.
+    pub(super) fn continue_deletion(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        hosted: &Hosted<H>,
+        deletion: Deletion,
+    ) {
+        let current = lock(&self.lease).current(rt.now().mono);
+        match (deletion, current) {
+            (Deletion::Expired, Some(current)) => self.retain(rt, hosted, current),
+            (Deletion::Expired, None) => {
+                lock(&self.tasks).postpone(Task::Delete(Deletion::Expired), hosted.at);
+                self.delete_below_log_start(rt, hosted);
+            }
+            (Deletion::BelowLogStart, _) => self.delete_below_log_start(rt, hosted),
+        }
+    }
+
+    fn delete_below_log_start(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) {
+        let now = rt.now().wall;
+        self.delete_group(rt, hosted, Deletion::BelowLogStart, |log, _| log.delete_group_below_start(now));
     }
 
     /// Returns whether every log was visited.
@@ -53,9 +81,11 @@ impl<H: Clone> LogManager<H> {
     fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, _: Current) {
         let now = self.expiry_time(rt);
         let mut ahead = None;
-        self.delete_segments(rt, hosted, |log, high_watermark| {
-            let retained = log.retain(now, high_watermark)?;
-            ahead = log.future_timestamp(rt.now().wall);
+        self.delete_group(rt, hosted, Deletion::Expired, |log, high_watermark| {
+            let retained = log.retain_group(now, high_watermark)?;
+            if let Remainder::Nothing = retained.remainder {
+                ahead = log.future_timestamp(rt.now().wall);
+            }
             Ok(retained)
         });
 
@@ -69,10 +99,11 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    fn delete_segments(
+    fn delete_group(
         &self,
         rt: &impl Runtime<Handle = H>,
         hosted: &Hosted<H>,
+        deletion: Deletion,
         delete: impl FnOnce(&mut Log, Offset) -> Result<Retained, LogError>,
     ) {
         if !rt.wait_until_available(&hosted.handle) {
@@ -86,6 +117,7 @@ impl<H: Clone> LogManager<H> {
             Some(Err(error)) => return self.replica_error(rt, &hosted.handle, &error),
             None => return,
         };
+
         for segment in &retained.deleted {
             rt.emit(LogEvent::SegmentDeleted {
                 topic: hosted.topic.to_string(),
@@ -102,10 +134,21 @@ impl<H: Clone> LogManager<H> {
             });
         }
         if retained.epochs.is_some() {
-            self.push(rt, Task::SaveEpochs, hosted.at);
+            self.queue_sync(rt, SyncTask::Epochs, hosted.at);
         }
-        let due = rt.now().mono.after(hosted.settings.delete_delay());
-        lock(&self.tasks).discard(due, Garbage::Files(retained.removal));
+        self.discard(rt, hosted.settings.delete_delay(), Garbage::Files(retained.removal));
+
+        match retained.remainder {
+            Remainder::Nothing => {}
+            Remainder::NextGroup => self.push(rt, Task::Delete(deletion), hosted.at),
+            Remainder::AfterSnapshot(sync) => {
+                let handle = hosted.handle.clone();
+                let snapshot = AwaitedSnapshot { deletion, since: rt.now().mono, handle, sync };
+                if lock(&self.syncs).push_snapshot(hosted.at, snapshot) {
+                    rt.wake_disk_threads();
+                }
+            }
+        }
     }
 
     /// [`SeededBug::RetentionBeforeMetadata`].

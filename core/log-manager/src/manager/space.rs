@@ -93,7 +93,7 @@ impl<H: Clone> LogManager<H> {
             return;
         }
         self.delete_below_log_starts(rt);
-        lock(&self.tasks).expedite_garbage();
+        self.expedite_garbage(rt);
     }
 
     /// Space for compaction is only a precaution, so it must not be what fills the disk.
@@ -114,7 +114,7 @@ impl<H: Clone> LogManager<H> {
     }
 
     fn has_deleted_data(&self, rt: &impl Runtime<Handle = H>) -> bool {
-        let has_garbage = lock(&self.tasks).has_garbage();
+        let has_garbage = lock(&self.garbage).has_waiting();
         has_garbage
             || self
                 .all_hosted()

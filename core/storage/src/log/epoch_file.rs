@@ -15,9 +15,10 @@ use crate::guarded_dir::GuardedDir;
 pub(super) struct EpochFile {
     /// Counts the changes of the history.
     version: AtomicU64,
-    /// The newest version on disk. The lock is held during a write, so that writes cannot overtake each
-    /// other.
-    written: Mutex<u64>,
+    /// The newest version on disk.
+    written: AtomicU64,
+    /// Held during a write, so that writes cannot overtake each other. Nothing waits for it under the log's lock.
+    writing: Mutex<()>,
 }
 
 impl EpochFile {
@@ -27,7 +28,7 @@ impl EpochFile {
     }
 
     fn is_current(&self) -> bool {
-        *self.written.lock().unwrap_or_else(PoisonError::into_inner) == self.version.load(Ordering::Acquire)
+        self.written.load(Ordering::Acquire) == self.version.load(Ordering::Acquire)
     }
 }
 
@@ -66,15 +67,15 @@ impl EpochCheckpoint {
     /// Like [`EpochCheckpoint::run`], for callers that already hold the guard that keeps the directory from
     /// being renamed.
     pub(super) fn run_within(&self) -> Result<(), LogError> {
-        let mut written = self.file.written.lock().unwrap_or_else(PoisonError::into_inner);
-        if *written >= self.version {
+        let _exclusive = self.file.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.file.written.load(Ordering::Acquire) >= self.version {
             return Ok(());
         }
 
         let outcome = if self.dir.is_read_only() { Ok(()) } else { self.write.run(&*self.disk) };
         let outcome = outcome.map_err(|error| self.dir.classify(&*self.disk, error));
         match &outcome {
-            Ok(()) => *written = self.version,
+            Ok(()) => self.file.written.store(self.version, Ordering::Release),
             Err(error) if error.reach() == Reach::Directory => self.failed.store(true, Ordering::Release),
             Err(_) => {}
         }

@@ -77,6 +77,20 @@ impl LogReader {
         self.current.load(Ordering::Acquire) != self.generation
     }
 
+    /// Whether a read at this offset must first load its segment's indexes, which can take long.
+    pub fn must_load_indexes(&self, offset: Offset) -> bool {
+        match segments_from(&self.segments, offset) {
+            [closed, _next, ..] => !closed.has_indexes_loaded(),
+            _active => false,
+        }
+    }
+
+    /// Frees the indexes of the closed segments in which nothing was looked up since the last call. It never waits.
+    pub fn evict_idle_indexes(&self) {
+        let closed = &self.segments[..self.segments.len() - 1];
+        closed.iter().for_each(|segment| segment.evict_idle_indexes());
+    }
+
     /// Reads batches from the one that holds `from`, or the first after it. A read stays within one segment,
     /// and is empty at the log end.
     ///

@@ -1,16 +1,21 @@
 //! Deletes segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start offset.
 //!
 //! Only complete segments are deleted, oldest first. Their files are renamed here, and the caller removes
-//! them later.
+//! them later. The renames need the log's lock: they use bare paths, which may belong to a new topic's log once
+//! this one is deleted. So a broker deletes a few segments at a time, and lets writes go on in between.
 
 use std::sync::Arc;
 
 use minikafka_model::{Offset, WallMs};
 
 use super::removal::Removal;
-use super::{EpochCheckpoint, Log};
+use super::{EpochCheckpoint, Log, SnapshotSync};
 use crate::error::{LogError, best_effort};
 use crate::segment::Segment;
+use crate::segment::names::SegmentFile;
+
+/// The most segments in one group. Their renames take a few milliseconds.
+pub(super) const GROUP_SEGMENTS: usize = 16;
 
 /// Why a segment was deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +51,18 @@ pub struct Retained {
     pub removal: Removal,
     /// The epoch history to be written, if it changed.
     pub epochs: Option<EpochCheckpoint>,
+    pub remainder: Remainder,
+}
+
+/// What is left to do after a group of segments.
+#[derive(Debug, Default)]
+pub enum Remainder {
+    #[default]
+    Nothing,
+    /// More segments are due.
+    NextGroup,
+    /// More segments are due, and can go once this has made the state of their producers durable.
+    AfterSnapshot(SnapshotSync),
 }
 
 impl Log {
@@ -58,8 +75,21 @@ impl Log {
     pub fn retain(&mut self, now: WallMs, high_watermark: Offset) -> Result<Retained, LogError> {
         self.modify(|log| {
             log.save_pending_snapshot()?;
-            let due = log.deletable_segments(now, high_watermark)?;
-            if due.is_empty() { Ok(Retained::default()) } else { log.delete(due, now) }
+            let due = log.deletable_segments(now, high_watermark, usize::MAX)?;
+            log.delete_all(due, now)
+        })
+    }
+
+    /// Like [`Log::retain`], but only for the oldest few segments, and without waiting for a sync. Call it again as
+    /// [`Retained::remainder`] says.
+    ///
+    /// # Errors
+    /// As [`Log::retain`].
+    pub fn retain_group(&mut self, now: WallMs, high_watermark: Offset) -> Result<Retained, LogError> {
+        self.modify(|log| {
+            log.save_pending_snapshot()?;
+            let due = log.deletable_segments(now, high_watermark, GROUP_SEGMENTS + 1)?;
+            log.delete_group(due, now)
         })
     }
 
@@ -69,13 +99,17 @@ impl Log {
     /// # Errors
     /// As [`Log::retain`].
     pub fn delete_below_start(&mut self, now: WallMs) -> Result<Retained, LogError> {
-        let deleted = |segment: &Arc<Segment>| DeletedSegment {
-            base: segment.base,
-            size: segment.size(),
-            reason: DeletionReason::LogStart,
-        };
-        let due: Vec<_> = self.segments_below_start().iter().map(deleted).collect();
-        if due.is_empty() { Ok(Retained::default()) } else { self.modify(|log| log.delete(due, now)) }
+        let due = self.deletable_below_start(usize::MAX);
+        if due.is_empty() { Ok(Retained::default()) } else { self.modify(|log| log.delete_all(due, now)) }
+    }
+
+    /// [`Log::delete_below_start`] in groups, like [`Log::retain_group`].
+    ///
+    /// # Errors
+    /// As [`Log::retain`].
+    pub fn delete_group_below_start(&mut self, now: WallMs) -> Result<Retained, LogError> {
+        let due = self.deletable_below_start(GROUP_SEGMENTS + 1);
+        if due.is_empty() { Ok(Retained::default()) } else { self.modify(|log| log.delete_group(due, now)) }
     }
 
     /// The base and the largest timestamp of the oldest segment, if that is so far after `now` that it holds up retention
@@ -104,19 +138,29 @@ impl Log {
         &self.segments[..count]
     }
 
-    /// The oldest segments, up to the first that must stay, each with the reason to delete it.
+    fn deletable_below_start(&self, limit: usize) -> Vec<DeletedSegment> {
+        let deleted = |segment: &Arc<Segment>| DeletedSegment {
+            base: segment.base,
+            size: segment.size(),
+            reason: DeletionReason::LogStart,
+        };
+        self.segments_below_start().iter().take(limit).map(deleted).collect()
+    }
+
+    /// At most `limit` of the oldest segments, up to the first that must stay, each with the reason to delete it.
     fn deletable_segments(
         &self,
         now: WallMs,
         high_watermark: Offset,
+        limit: usize,
     ) -> Result<Vec<DeletedSegment>, LogError> {
         let mut excess = match self.config.retention_bytes {
-            Some(limit) if self.config.delete => self.size().saturating_sub(limit),
+            Some(bytes) if self.config.delete => self.size().saturating_sub(bytes),
             _ => 0,
         };
 
         let mut due = Vec::new();
-        for (at, segment) in self.segments.iter().enumerate() {
+        for (at, segment) in self.segments.iter().enumerate().take(limit) {
             let next = self.segments.get(at + 1).map(|next| next.base);
             let size = segment.size();
             let has_uncommitted = next.unwrap_or(self.end) > high_watermark;
@@ -149,22 +193,54 @@ impl Log {
         Ok(segment.latest_time()?.filter(|largest| now.0.saturating_sub(largest.0) > retention_ms))
     }
 
-    /// Deletes the oldest segments, which `due` lists, and advances the log start. If resources are lacking
-    /// it may delete fewer.
-    fn delete(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
-        // A log always has an active segment. If no new one can be created, the present one stays.
+    fn delete_all(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
+        self.keep_an_active_segment(&mut due, now)?;
+        self.delete(due, now)
+    }
+
+    /// Deletes the oldest of the segments that are `due`, as far as the state of their producers is durable.
+    fn delete_group(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
+        let has_next_group = due.len() > GROUP_SEGMENTS;
+        due.truncate(GROUP_SEGMENTS);
+        self.keep_an_active_segment(&mut due, now)?;
+
+        // Deleting `count` segments makes the one with that index the oldest.
+        let ready = (1..=due.len()).rfind(|count| !self.needs_snapshot_sync(*count)).unwrap_or(0);
+        let remainder = if ready < due.len() {
+            Remainder::AfterSnapshot(self.snapshot_sync(due.len()))
+        } else if has_next_group {
+            Remainder::NextGroup
+        } else {
+            Remainder::Nothing
+        };
+
+        due.truncate(ready);
+        let retained = self.delete(due, now)?;
+        let lacks_resources = retained.deleted.len() < ready;
+        Ok(if lacks_resources { retained } else { Retained { remainder, ..retained } })
+    }
+
+    /// Rolls the active segment if it is `due` too. If no new one can be created, it stays and leaves the list.
+    fn keep_an_active_segment(&mut self, due: &mut Vec<DeletedSegment>, now: WallMs) -> Result<(), LogError> {
         if due.len() == self.segments.len() {
             match self.roll(self.end, now) {
                 Err(error) if error.is_resource_exhaustion() && due.len() > 1 => due.truncate(due.len() - 1),
                 rolled => rolled?,
             }
         }
+        Ok(())
+    }
+
+    /// Deletes the oldest segments, which `due` lists, and advances the log start. If resources are lacking
+    /// it may delete fewer.
+    fn delete(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
+        if due.is_empty() {
+            return Ok(Retained::default());
+        }
 
         // Save first what a restart needs: the producer state, and that these segments are not lost data.
-        let first = self.segments[due.len()].base;
-        let snapshots = self.snapshot_files(|at| at < first)?;
         self.preserve_producers(due.len(), now)?;
-        self.save_first_segment(first)?;
+        self.save_first_segment(self.segments[due.len()].base)?;
 
         let mut removal = Removal::default();
         let mut taken = 0;
@@ -177,12 +253,16 @@ impl Log {
         due.truncate(taken);
         Arc::make_mut(&mut self.segments).drain(..taken);
         self.names_changed += 1;
+        let epochs = self.advance_start(self.first_segment())?;
 
-        let first = self.first_segment();
-        let epochs = self.advance_start(first)?;
-        for (_, path) in snapshots.iter().filter(|(at, _)| *at < first) {
-            best_effort(removal.take(&*self.disk, path))?;
+        // Listing the directory would make each group as slow as the log is long. The next roll removes the
+        // snapshots that belong to no segment.
+        for segment in &due {
+            for kind in SegmentFile::PRODUCER_STATE {
+                let taken = best_effort(removal.take(&*self.disk, &kind.path(&self.dir, segment.base)))?;
+                self.stray_snapshots |= taken.is_none();
+            }
         }
-        Ok(Retained { deleted: due, removal, epochs })
+        Ok(Retained { deleted: due, removal, epochs, remainder: Remainder::Nothing })
     }
 }

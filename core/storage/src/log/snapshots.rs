@@ -6,21 +6,21 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use minikafka_model::{Offset, WallMs};
 
 use super::read::each_header;
 use super::removal::remove;
-use super::{Log, PendingSnapshot};
+use super::{Log, PendingSnapshot, SyncPlan};
 use crate::aborted::AbortedTransaction;
 use crate::checkpoint::{Durability, FileWrite, read_derived};
 use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
 use crate::producer::{ProducerStates, snapshot_from_bytes, snapshot_to_bytes};
-use crate::segment::Segment;
 use crate::segment::names::SegmentFile;
 use crate::segment::walk::Place;
+use crate::segment::{Segment, SnapshotState};
 
 /// The result of [`Log::replay`].
 pub(super) struct Replayed {
@@ -36,6 +36,30 @@ struct Snapshot {
     producers: ProducerStates,
     /// Whether the window file was valid too. Without it, only each producer's last batch is known.
     has_window: bool,
+}
+
+/// Syncs the producer snapshot at the base of a segment, so that the segments before it may be deleted. Run it
+/// without the log's lock.
+#[derive(Debug)]
+pub struct SnapshotSync {
+    plan: SyncPlan,
+    segment: Weak<Segment>,
+}
+
+impl SnapshotSync {
+    /// # Errors
+    /// As [`SyncPlan::run`]. A lack of resources is no error: the deletion then writes the snapshot itself.
+    pub fn run(&self) -> Result<(), LogError> {
+        let is_synced = best_effort(self.plan.run())?.is_some();
+        if let Some(segment) = self.segment.upgrade() {
+            segment.set_snapshot_state(if is_synced {
+                SnapshotState::Synced
+            } else {
+                SnapshotState::SyncFailed
+            });
+        }
+        Ok(())
+    }
 }
 
 impl Log {
@@ -92,6 +116,23 @@ impl Log {
         best_effort(written).map(drop)
     }
 
+    /// Whether the snapshot at the base of the segment with this index is durable, if it exists.
+    fn snapshot_state(&self, index: usize) -> SnapshotState {
+        let segment = &self.segments[index];
+        if segment.base <= self.recovery_point { SnapshotState::Synced } else { segment.snapshot_state() }
+    }
+
+    /// Whether a [`SnapshotSync`] should run before the segment with this index becomes the oldest.
+    pub(super) fn needs_snapshot_sync(&self, index: usize) -> bool {
+        !self.producers.entries().is_empty() && self.snapshot_state(index) == SnapshotState::Unsynced
+    }
+
+    pub(super) fn snapshot_sync(&self, index: usize) -> SnapshotSync {
+        let segment = &self.segments[index];
+        let steps = self.file_steps(SegmentFile::PRODUCER_STATE, segment.base);
+        SnapshotSync { plan: self.plan_of(steps.into()), segment: Arc::downgrade(segment) }
+    }
+
     /// Preserves the state at the base of segment `first` before retention deletes the batches that it could
     /// be replayed from. On a full disk it stays in memory until [`Log::save_pending_snapshot`] succeeds.
     pub(super) fn preserve_producers(&mut self, first: usize, now: WallMs) -> Result<(), LogError> {
@@ -99,9 +140,10 @@ impl Log {
         if self.producers.entries().is_empty() {
             return Ok(());
         }
-        let is_durable =
-            base <= self.recovery_point && self.read_snapshot(base)?.is_some_and(|saved| saved.has_window);
-        if is_durable {
+        let is_complete = |saved: Snapshot| saved.has_window || saved.producers.entries().is_empty();
+        if self.snapshot_state(first) == SnapshotState::Synced
+            && self.read_snapshot(base)?.is_some_and(is_complete)
+        {
             return Ok(());
         }
 
@@ -116,6 +158,8 @@ impl Log {
         if let Some(PendingSnapshot { offset, producers }) = &self.pending_snapshot
             && best_effort(self.write_producers(producers, *offset, Durability::Synced))?.is_some()
         {
+            // Retention may have passed it meanwhile.
+            self.stray_snapshots |= *offset < self.first_segment();
             self.pending_snapshot = None;
             self.names_changed += 1;
         }

@@ -1,4 +1,4 @@
-//! Syncs and closes a log. A failed sync of log data is never retried.
+//! Plans the syncs of a log, and closes it. A failed sync of log data is never retried.
 //!
 //! A sync has three steps, so that appends need not wait for the disk. [`Log::sync_plan`] lists the files
 //! under the log's lock, [`SyncPlan::run`] syncs them without it, and [`Log::synced`] advances the recovery
@@ -12,20 +12,16 @@
 //! - A truncation is made durable at once. Otherwise a crash could bring records back, or look like data
 //!   loss.
 //! - A follower syncs the directory before it appends compacted batches.
-//! - Retention syncs a producer snapshot if the segment that becomes the oldest has no durable one.
+//! - Retention writes a producer snapshot if that of the segment that becomes the oldest is missing or damaged.
 
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use minikafka_model::Offset;
 
-use super::{EpochCheckpoint, Log};
-use crate::disk::{Disk, OpenMode};
-use crate::error::{At, DiskOp, LogError, Reach};
-use crate::guarded_dir::GuardedDir;
-use crate::segment::Segment;
+use super::Log;
+use super::sync_plan::{Step, SyncPlan, Synced};
+use crate::error::LogError;
 use crate::segment::names::SegmentFile;
 
 /// How far to sync.
@@ -37,171 +33,64 @@ pub enum SyncUpto {
     End,
 }
 
-/// Syncs to run outside the log's lock. Pass the result to [`Log::synced`].
-#[derive(Debug)]
-pub struct SyncPlan {
-    disk: Arc<dyn Disk>,
-    dir: Arc<GuardedDir>,
-    /// The log's flag, which takes it offline after a disk failure.
-    failed: Arc<AtomicBool>,
-    segments: Vec<SegmentSync>,
-    /// Index files and snapshots of sealed segments.
-    paths: Vec<PathBuf>,
-    /// The segments before the active one whose index files are not durable yet.
-    sealed: Vec<Arc<Segment>>,
-    /// The segments whose transaction index has changed.
-    aborted: Vec<Arc<Segment>>,
-    /// The epoch history, if its file is outdated.
-    epochs: Option<EpochCheckpoint>,
-    /// Whether the directory needs a sync, because files were created or renamed.
-    names_due: bool,
-    /// The log's count of such changes when the plan was made.
-    names: u64,
-    /// The recovery point after the sync.
-    upto: Offset,
-    /// The number of records that stop counting towards `flush.messages`.
-    records: u64,
-    /// The log's count of truncations when the plan was made.
-    generation: u64,
-}
-
-/// A segment whose batches a plan syncs.
-#[derive(Debug)]
-struct SegmentSync {
-    segment: Arc<Segment>,
-    /// How many of the segment's truncations the sync makes durable.
-    truncations: u64,
-}
-
-/// What a [`SyncPlan`] made durable.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use = "pass it to Log::synced"]
-pub struct Synced {
-    upto: Offset,
-    records: u64,
-    names: u64,
-    generation: u64,
-}
-
-impl Synced {
-    /// Everything below is durable, if the log was not truncated since.
-    pub fn upto(&self) -> Offset {
-        self.upto
-    }
-}
-
-impl SyncPlan {
-    /// Performs the syncs.
-    ///
-    /// # Errors
-    /// [`LogError::Deleted`] if nothing is left to sync. After resource exhaustion the plan can be run again.
-    /// Any other disk error is final: the dirty pages may be gone, and the next sync would report success.
-    pub fn run(&self) -> Result<Synced, LogError> {
-        let _exclusive = self.dir.lock_sync();
-        if self.failed.load(Ordering::Acquire) {
-            return Err(LogError::Offline { dir: self.dir.to_path_buf() });
-        }
-
-        let outcome = self.sync().map_err(|error| self.dir.classify(&*self.disk, error));
-        if let Err(error) = &outcome
-            && error.reach() == Reach::Directory
-        {
-            self.failed.store(true, Ordering::Release);
-        }
-        outcome
-    }
-
-    /// Syncs the batches, then the files that are derived from them, and last the directory.
-    fn sync(&self) -> Result<Synced, LogError> {
-        for SegmentSync { segment, truncations } in &self.segments {
-            segment.log.sync().at(DiskOp::Sync, &segment.path)?;
-            segment.cuts_synced.fetch_max(*truncations, Ordering::AcqRel);
-        }
-
-        self.sealed.iter().try_for_each(|segment| segment.save_indexes(0))?;
-        self.aborted.iter().try_for_each(|segment| segment.sync_aborted())?;
-        self.dir.within(|| self.sync_names())?;
-
-        for segment in &self.sealed {
-            segment.indexes_synced.store(true, Ordering::Release);
-        }
-        Ok(Synced { upto: self.upto, records: self.records, names: self.names, generation: self.generation })
-    }
-
-    /// Runs the syncs that access files by path.
-    fn sync_names(&self) -> Result<(), LogError> {
-        for path in &self.paths {
-            match self.disk.open(path, OpenMode::ReadWrite) {
-                // These files are checked when they are read, so lost pages are no worse than a failed write.
-                Ok(file) => file.sync().at(DiskOp::Write, path)?,
-                // Retention may have deleted the file since the plan was made.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(source) => return Err(LogError::Io { op: DiskOp::Open, path: path.clone(), source }),
-            }
-        }
-
-        // The epoch history must cover all durable data, because recovery does not scan below the recovery
-        // point.
-        if let Some(epochs) = &self.epochs {
-            epochs.run_within()?;
-        }
-        if self.names_due {
-            self.disk.sync_dir(&self.dir).at(DiskOp::SyncDir, &self.dir)?;
-        }
-        Ok(())
-    }
-}
-
 impl Log {
     /// Plans a sync. Returns `None` if the data is already durable.
     pub fn sync_plan(&self, upto: SyncUpto) -> Option<SyncPlan> {
-        let newest = self.newest().base;
         let upto = match upto {
-            SyncUpto::Sealed => newest,
+            SyncUpto::Sealed => self.newest().base,
             SyncUpto::End => self.end,
         };
 
-        let segments = self.segments_to_sync(upto);
-        let has_unsynced_indexes = |segment: &&Arc<Segment>| {
-            segment.base < newest && !segment.indexes_synced.load(Ordering::Acquire)
-        };
-        let sealed: Vec<Arc<Segment>> =
-            self.segments.iter().filter(has_unsynced_indexes).map(Arc::clone).collect();
-        let aborted: Vec<_> =
-            self.segments.iter().filter(|segment| segment.aborted().needs_sync()).cloned().collect();
-        let is_durable = upto <= self.recovery_point && sealed.is_empty() && aborted.is_empty();
+        let derived_steps = self.index_steps();
+        let is_durable = upto <= self.recovery_point && derived_steps.is_empty();
         if self.dir.is_read_only() || is_durable {
             return None;
         }
+        Some(self.plan_upto(upto, derived_steps))
+    }
 
-        // The producer snapshot at the end of a segment is named after the base of the next.
-        let mut paths: Vec<PathBuf> = Vec::new();
-        for segment in &sealed {
-            let next = self.segments[self.segments.partition_point(|other| other.base <= segment.base)].base;
-            paths.extend(SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, segment.base)));
-            paths.extend(SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, next)));
+    /// Plans to sync the batches below `upto`, then the files that are derived from them, and last the directory.
+    fn plan_upto(&self, upto: Offset, derived_steps: Vec<Step>) -> SyncPlan {
+        let mut steps = self.batch_steps(upto);
+        steps.extend(derived_steps);
+        if !self.epoch_checkpoint_is_current() {
+            steps.push(Step::Epochs(self.epoch_checkpoint()));
         }
 
-        Some(SyncPlan {
+        let mut plan = self.plan_of(steps);
+        plan.names_due = self.names_changed > self.names_durable;
+        plan.target.names = self.names_changed;
+        plan.target.upto = upto.max(self.recovery_point);
+        plan.target.records = if upto == self.end { self.unsynced_records } else { 0 };
+        plan
+    }
+
+    /// A plan that performs these steps, and leaves the recovery point where it is.
+    pub(super) fn plan_of(&self, steps: Vec<Step>) -> SyncPlan {
+        let sealed = steps.iter().filter_map(|step| match step {
+            Step::SaveIndexes(segment) => Some(segment.clone()),
+            Step::Batches { .. } | Step::TransactionIndex(_) | Step::File(_) | Step::Epochs(_) => None,
+        });
+        SyncPlan {
             disk: Arc::clone(&self.disk),
             dir: Arc::clone(&self.dir),
             failed: Arc::clone(&self.failed),
-            segments,
-            paths,
-            sealed,
-            aborted,
-            epochs: self.unwritten_epochs(),
-            names_due: self.names_changed > self.names_durable,
-            names: self.names_changed,
-            upto: upto.max(self.recovery_point),
-            records: if upto == self.end { self.unsynced_records } else { 0 },
-            generation: self.generation.load(Ordering::Acquire),
-        })
+            sealed: sealed.collect(),
+            steps,
+            names_due: false,
+            target: Synced {
+                upto: self.recovery_point,
+                records: 0,
+                names: self.names_durable,
+                generation: self.generation.load(Ordering::Acquire),
+                is_partial: false,
+            },
+        }
     }
 
-    /// The segments that must be synced for the recovery point to reach `upto`.
-    fn segments_to_sync(&self, upto: Offset) -> Vec<SegmentSync> {
-        let mut due = Vec::new();
+    /// The syncs of the segments that must be durable for the recovery point to reach `upto`.
+    fn batch_steps(&self, upto: Offset) -> Vec<Step> {
+        let mut steps = Vec::new();
         for (at, segment) in self.segments.iter().enumerate() {
             let passes_recovery_point =
                 self.segments.get(at + 1).is_none_or(|next| next.base > self.recovery_point);
@@ -210,15 +99,35 @@ impl Log {
             // reappear.
             if is_unsynced || segment.cut_pending() {
                 let truncations = segment.cuts.load(Ordering::Acquire);
-                due.push(SegmentSync { segment: Arc::clone(segment), truncations });
+                steps.push(Step::Batches { segment: Arc::downgrade(segment), truncations });
             }
         }
-        due
+        steps
     }
 
-    /// The epoch history to write, or `None` if its file is up to date.
-    fn unwritten_epochs(&self) -> Option<EpochCheckpoint> {
-        if self.epoch_checkpoint_is_current() { None } else { Some(self.epoch_checkpoint()) }
+    /// The syncs of the transaction indexes that have changed, and of the indexes and producer snapshots of newly
+    /// closed segments.
+    fn index_steps(&self) -> Vec<Step> {
+        // Under the log's lock a segment is retired only after a removal has failed for good.
+        let with_new_aborts =
+            self.segments.iter().filter(|segment| segment.aborted().needs_sync() && !segment.is_retired());
+        let mut steps =
+            Vec::from_iter(with_new_aborts.map(|segment| Step::TransactionIndex(Arc::downgrade(segment))));
+
+        for (segment, next) in self.segments.iter().zip(&self.segments[1..]) {
+            if !segment.indexes_synced.load(Ordering::Acquire) {
+                steps.push(Step::SaveIndexes(Arc::downgrade(segment)));
+                steps.extend(self.file_steps(SegmentFile::INDEXES, segment.base));
+                // The producer snapshot at the end of a segment is named after the base of the next.
+                steps.extend(self.file_steps(SegmentFile::PRODUCER_STATE, next.base));
+            }
+        }
+        steps
+    }
+
+    /// The syncs of the files that are named after `offset`.
+    pub(super) fn file_steps(&self, kinds: [SegmentFile; 2], offset: Offset) -> [Step; 2] {
+        kinds.map(|kind| Step::File(kind.path(&self.dir, offset)))
     }
 
     /// Advances the recovery point after a sync. It stays if the log was truncated since the plan was made,
@@ -258,32 +167,15 @@ impl Log {
             if log.end > log.first_segment() { log.write_snapshot(log.end) } else { Ok(()) }
         })?;
 
-        // No ordinary plan includes the active segment's indexes or the last snapshot.
-        let indexes = SegmentFile::INDEXES.map(|kind| kind.path(&self.dir, self.newest().base));
-        let snapshot = SegmentFile::PRODUCER_STATE.map(|kind| kind.path(&self.dir, self.end));
-        let mut plan = self.sync_plan(SyncUpto::End).unwrap_or_else(|| SyncPlan {
-            disk: Arc::clone(&self.disk),
-            dir: Arc::clone(&self.dir),
-            failed: Arc::clone(&self.failed),
-            segments: Vec::new(),
-            paths: Vec::new(),
-            sealed: Vec::new(),
-            aborted: Vec::new(),
-            epochs: self.unwritten_epochs(),
-            names_due: false,
-            names: self.names_changed,
-            upto: self.end,
-            records: 0,
-            generation: self.generation.load(Ordering::Acquire),
-        });
-        plan.paths.extend(indexes.into_iter().chain(snapshot));
+        // A clean start trusts the file sizes, so a truncation at the recovery point must be durable too. The batches
+        // of a log that is durable already need no other sync.
+        let mut derived_steps = self.index_steps();
+        let upto = if self.end > self.recovery_point { self.end } else { self.first_segment() };
 
-        // A clean start trusts the file sizes, so a truncation at the recovery point must be durable too.
-        if plan.segments.is_empty() {
-            let cut = self.segments.iter().filter(|segment| segment.cut_pending());
-            plan.segments
-                .extend(cut.map(|segment| SegmentSync { segment: Arc::clone(segment), truncations: 0 }));
-        }
+        // No ordinary plan includes the active segment's indexes or the last snapshot.
+        derived_steps.extend(self.file_steps(SegmentFile::INDEXES, self.newest().base));
+        derived_steps.extend(self.file_steps(SegmentFile::PRODUCER_STATE, self.end));
+        let mut plan = self.plan_upto(upto, derived_steps);
         plan.names_due = true;
 
         // The truncation marker stays until the recovery point is checkpointed. The next clean startup

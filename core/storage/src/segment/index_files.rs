@@ -21,7 +21,7 @@ use crate::disk::OpenMode;
 use crate::error::{At, DiskOp, LogError, best_effort, unless_damaged};
 
 impl Segment {
-    fn lock_indexes(&self) -> RwLockWriteGuard<'_, Option<Indexes>> {
+    pub(super) fn lock_indexes(&self) -> RwLockWriteGuard<'_, Option<Indexes>> {
         self.indexes.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -34,16 +34,15 @@ impl Segment {
         *self.lock_indexes() = Some(indexes);
     }
 
-    /// Frees the memory of indexes that can be loaded again. Only for a segment that has no reader yet.
-    pub(crate) fn unload_indexes(&self) {
-        self.lock_indexes().take_if(|indexes| indexes.saved.is_some());
-    }
-
     /// Marks the segment as no longer part of the log, or takes that back. Waits for a reader that is writing
     /// the index files.
     pub(crate) fn set_retired(&self, retired: bool) {
         let _locks = (self.lock_indexes(), self.aborted());
         self.retired.store(retired, Ordering::Release);
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::Acquire)
     }
 
     /// Reports a segment file that was unlinked from outside. Its open descriptor hides that from reads.
@@ -59,6 +58,7 @@ impl Segment {
 
     /// Reads the indexes, which are loaded or rebuilt on first use.
     pub(crate) fn with_indexes<T>(&self, look: impl FnOnce(&Indexes) -> T) -> Result<T, LogError> {
+        self.indexes_used.store(true, Ordering::Release);
         if let Some(indexes) = &*self.indexes.read().unwrap_or_else(PoisonError::into_inner) {
             return Ok(look(indexes));
         }
@@ -102,13 +102,18 @@ impl Segment {
             self.read_index_file(SegmentFile::TimeIndex)?.and_then(|bytes| times_from_bytes(&bytes).ok());
         let Some(offsets) = self.stored_offsets()? else { return Ok(None) };
         let Some(times) = times else { return Ok(None) };
-        if (times.is_empty() && self.size() > 0)
-            || offsets.last().is_some_and(|last| u64::from(last.position) >= self.size())
-        {
+        let largest = times.last().copied();
+        let has_lost_times = if self.largest_known.load(Ordering::Acquire) {
+            largest != *self.evicted_largest()
+        } else {
+            times.is_empty() && self.size() > 0
+        };
+        if has_lost_times || offsets.last().is_some_and(|last| u64::from(last.position) >= self.size()) {
             return Ok(None);
         }
+
         let saved = Some(Saved { offsets: offsets.len(), times: times.len(), preallocated: 0 });
-        let indexes = Indexes { largest: times.last().copied(), offsets, times, saved, holes: Vec::new() };
+        let indexes = Indexes { largest, offsets, times, saved, holes: Vec::new() };
         Ok(unless_damaged(self.place_of_time(&indexes, indexes.largest))?.map(|_| indexes))
     }
 

@@ -1,5 +1,6 @@
 //! Finds batches in a segment by offset, position or timestamp.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use minikafka_model::batch::BatchHeader;
@@ -106,13 +107,32 @@ impl Segment {
     }
 
     /// The largest timestamp. It is unknown in a damaged segment.
+    ///
+    /// Retention and searches by time call this for many segments, so it leaves no indexes loaded that were not.
     pub(crate) fn largest(&self) -> Result<Option<TimeEntry>, LogError> {
         if !self.largest_known.load(Ordering::Acquire) {
+            let was_loaded = self.indexes.read().unwrap_or_else(PoisonError::into_inner).is_some();
             let found = self.lookup(|indexes| self.find_largest(indexes))?;
-            self.change_indexes(|indexes| indexes.largest = found);
-            self.largest_known.store(true, Ordering::Release);
+            self.set_largest(found);
+            if !was_loaded {
+                self.unload_indexes();
+            }
         }
-        self.with_indexes(|indexes| indexes.check_intact().map(|()| indexes.largest))?
+
+        match &*self.indexes.read().unwrap_or_else(PoisonError::into_inner) {
+            Some(indexes) => indexes.check_intact().map(|()| indexes.largest),
+            None => Ok(*self.evicted_largest()),
+        }
+    }
+
+    /// The indexes may have been evicted since `largest` was found in them.
+    fn set_largest(&self, largest: Option<TimeEntry>) {
+        let mut slot = self.lock_indexes();
+        match &mut *slot {
+            Some(indexes) => indexes.largest = largest,
+            None => *self.evicted_largest() = largest,
+        }
+        self.largest_known.store(true, Ordering::Release);
     }
 
     /// Looks at the batches after the last time entry, because the index may have lost its end.

@@ -7,6 +7,7 @@
 //! hold `segment.bytes` each in the same way. A roll or a full disk frees these blocks, and a start frees any
 //! that a closed segment still has.
 
+mod eviction;
 pub(crate) mod index;
 mod index_files;
 mod lookup;
@@ -27,11 +28,21 @@ use minikafka_model::{Offset, WallMs};
 use crate::disk::{Disk, File};
 use crate::error::{At, Damage, DiskOp, LogError};
 use crate::guarded_dir::GuardedDir;
-use index::Indexes;
+use index::{Indexes, TimeEntry};
 use names::SegmentFile;
 use recent::RecentBatches;
 use transaction_index::TransactionIndex;
 use walk::{BatchScan, HeaderWalk, Place};
+
+/// Whether the producer snapshot at a segment's base was synced ahead of the recovery point.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum SnapshotState {
+    #[default]
+    Unsynced,
+    Synced,
+    /// The sync lacked space or a descriptor. Pages may be lost, so the snapshot must be written again.
+    SyncFailed,
+}
 
 /// A segment as readers and the log share it.
 #[derive(Debug)]
@@ -53,8 +64,14 @@ pub(crate) struct Segment {
     largest_known: AtomicBool,
     /// Set once the segment is no longer part of the log. Readers may still hold it.
     retired: AtomicBool,
-    /// `None` until first needed.
+    /// `None` until first needed, and after an eviction.
     indexes: RwLock<Option<Indexes>>,
+    /// Whether a lookup has used the indexes since the last sweep for idle ones.
+    indexes_used: AtomicBool,
+    /// The largest timestamp when the indexes were evicted. It changes only under their write lock, and counts only
+    /// while `largest_known` is set and they are not loaded.
+    evicted_largest: Mutex<Option<TimeEntry>>,
+    snapshot_state: Mutex<SnapshotState>,
     aborted: Mutex<TransactionIndex>,
     recent: Mutex<RecentBatches>,
 }
@@ -83,6 +100,9 @@ impl Segment {
             largest_known: AtomicBool::new(size == 0),
             retired: AtomicBool::new(false),
             indexes: RwLock::new(indexes),
+            indexes_used: AtomicBool::new(false),
+            evicted_largest: Mutex::default(),
+            snapshot_state: Mutex::default(),
             aborted: Mutex::default(),
             recent: Mutex::default(),
         }
@@ -94,6 +114,14 @@ impl Segment {
 
     pub(crate) fn set_size(&self, size: u64) {
         self.size.store(size, Ordering::Release);
+    }
+
+    pub(crate) fn snapshot_state(&self) -> SnapshotState {
+        *self.snapshot_state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_snapshot_state(&self, state: SnapshotState) {
+        *self.snapshot_state.lock().unwrap_or_else(PoisonError::into_inner) = state;
     }
 
     fn recent(&self) -> MutexGuard<'_, RecentBatches> {

@@ -134,6 +134,8 @@ impl Tail {
 
     /// For a segment that may have batches. Writes nothing.
     pub(crate) fn resume(segment: &Segment, now: WallMs) -> Result<Tail, LogError> {
+        // Appends rely on loaded indexes.
+        segment.with_indexes(|_| ())?;
         segment.largest()?;
         Ok(Tail { first_timestamp: segment.first_timestamp()?, ..Tail::new(now) })
     }

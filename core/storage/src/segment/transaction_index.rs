@@ -87,11 +87,12 @@ impl Segment {
         best_effort(self.write_aborted(&mut self.aborted())).map(drop)
     }
 
-    /// Makes both files durable.
-    pub(crate) fn sync_aborted(&self) -> Result<(), LogError> {
+    /// Makes both files durable. Returns false if they need that and may not be written, as those of a retired
+    /// segment.
+    pub(crate) fn sync_aborted(&self) -> Result<bool, LogError> {
         let mut index = self.aborted();
         if !self.may_write(&index) {
-            return Ok(());
+            return Ok(!index.needs_sync());
         }
         let mut files = Vec::from_iter(self.write_aborted(&mut index)?);
         if let Some((_, checksum)) = index.written {
@@ -103,7 +104,7 @@ impl Segment {
         let mut index = self.aborted();
         index.unsynced = synced.is_err() || index.entries.len() > count;
         index.written.take_if(|_| synced.is_err());
-        synced
+        synced.map(|()| true)
     }
 
     /// Durably empties the checksum file, so that the next start rebuilds the index of whichever segment has

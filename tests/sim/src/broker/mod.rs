@@ -3,6 +3,7 @@
 mod controller_link;
 mod coordinator;
 mod diagnostics;
+mod disk_threads;
 mod disk_watchdog;
 mod gate;
 mod planned_stop;
@@ -19,7 +20,7 @@ use std::rc::Rc;
 use minikafka_log_manager::{LogEvent, Runtime};
 use minikafka_metadata::Image;
 use minikafka_model::{BrokerEpoch, BrokerId, ControllerId, PartitionIndex, Ticket, TopicPartition};
-use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig, PlannedStop, StreamId};
+use minikafka_replication::{BrokerLifecycle, Effect, LifecycleConfig, PlannedStop, ReplicaEvent, StreamId};
 use minikafka_storage::{DirectoryError, SimDisk};
 
 use crate::context::{Context, Input, Observation, Timer};
@@ -40,6 +41,8 @@ pub(crate) struct Broker {
     /// Whether appends are expected to fail. Only the checker uses it.
     pub(crate) disk_exhausted: bool,
     pub(crate) disk: disk_watchdog::DiskWatchdog,
+    /// The longest that a background sync of one file takes, in milliseconds.
+    max_sync_ms: u64,
     planned_stop: Option<PlannedStop>,
     probe_request: Option<minikafka_model::ControllerTime>,
     link: controller_link::Link,
@@ -86,6 +89,7 @@ impl Broker {
             exited: false,
             disk_exhausted: false,
             disk: disk_watchdog::DiskWatchdog::new(cx),
+            max_sync_ms: disk_threads::draw_max_sync_ms(cx),
             planned_stop: None,
             probe_request: None,
             link: controller_link::Link::new(cx, voters),
@@ -159,7 +163,8 @@ impl Broker {
             Timer::PlannedStop => self.announce_stop(),
             Timer::Feed => self.check_feed(),
             Timer::CallTimeout(call) => self.complete_call(call, Err(None)),
-            Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.tick(&self.rt), timer),
+            Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.maintain(&self.rt), timer),
+            Timer::DiskThreads => self.run_disk_threads(),
             Timer::Cleaner => {
                 if let Some(pause) = self.rt.logs.clean(&self.rt) {
                     self.cx.after(pause + self.cx.millis(0..20), timer);
@@ -191,7 +196,12 @@ impl Broker {
                 let delay = self.cx.millis(0..self.cx.pick(&[1, 1, 100]));
                 self.cx.after(delay, Timer::UpdateFetcher(at));
             }
-            Effect::Emit(event) => self.cx.observe(Observation::Replica(at, event)),
+            Effect::Emit(event) => {
+                if matches!(event, ReplicaEvent::Truncation { .. }) && self.rt.logs.is_in_mid_sync(at) {
+                    self.cx.count(Event::TruncationInMidSync);
+                }
+                self.cx.observe(Observation::Replica(at, event));
+            }
             other => unreachable!("{other:?} is performed by the runtime"),
         }
     }
@@ -199,7 +209,13 @@ impl Broker {
     fn report(&self, event: LogEvent) {
         self.cx.log(format_args!("broker {}: {event}", self.id));
         match &event {
-            LogEvent::SegmentDeleted { .. } => self.cx.count(Event::SegmentDeleted),
+            LogEvent::SegmentDeleted { topic, partition, .. } => {
+                self.cx.count(Event::SegmentDeleted);
+                let at = |topic| TopicPartition { topic, partition: PartitionIndex(*partition) };
+                if self.image.topic_id(topic).is_some_and(|topic| self.rt.logs.is_in_mid_sync(at(topic))) {
+                    self.cx.count(Event::RetentionInMidSync);
+                }
+            }
             LogEvent::LogCompacted { .. } => self.cx.count(Event::LogCompacted),
             LogEvent::CompactionFailed { .. } => self.cx.count(Event::CompactionFailed),
             LogEvent::StrayLog { .. } => self.cx.count(Event::StrayLogSetAside),

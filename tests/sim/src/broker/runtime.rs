@@ -56,6 +56,7 @@ fn config(cx: &Context, broker: BrokerId) -> LogManagerConfig {
         recovery_threads: 1,
         scrub_interval: ms(1500),
         scrub_bytes_per_second: 1 << 20,
+        index_eviction_interval: ms(300),
         spare_descriptors: 1,
         reserve_bytes: 2048,
         seeded: None,
@@ -202,6 +203,10 @@ impl Runtime for SimRuntime {
 
     fn wake(&self) {
         self.timers.set(&self.cx, self.cx.now().after(self.cx.millis(0..30)), Timer::LogManager);
+    }
+
+    fn wake_disk_threads(&self) {
+        self.timers.set(&self.cx, self.cx.now().after(self.cx.millis(0..30)), Timer::DiskThreads);
     }
 
     fn emit(&self, event: LogEvent) {

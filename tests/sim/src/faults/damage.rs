@@ -10,7 +10,7 @@ use minikafka_storage::{META_PROPERTIES, SimDisk, Unsynced};
 use super::{Action, Injector};
 use crate::admin::ARCHIVE;
 use crate::context::Checked;
-use crate::coverage::Fault;
+use crate::coverage::{Event, Fault};
 use crate::message::Node;
 use crate::setup::{DATA_DIR, Power, SESSION, ms};
 
@@ -33,6 +33,9 @@ fn is_in_base_offset(disk: &SimDisk, path: &Path, position: u64) -> bool {
 
 impl Injector {
     pub(super) fn lose_power(&mut self, node: Node) {
+        if matches!(node, Node::Broker(id) if self.cluster.broker(id).is_some_and(|it| it.is_in_mid_sync())) {
+            self.cx.count(Event::PowerLossInMidSync);
+        }
         self.cluster.kill(node);
         self.cluster.roles(node).into_iter().for_each(|role| self.lose_unsynced(role));
     }

@@ -13,9 +13,11 @@
 //! - A cleanly closed log opens without a full scan, and closing it again changes no byte.
 
 mod append;
+mod background_sync;
 mod compaction;
 mod consumer_read;
 mod damage;
+mod eviction;
 mod exhaustion;
 mod faults;
 mod idempotence;

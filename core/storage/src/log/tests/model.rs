@@ -18,6 +18,8 @@ enum Step {
     },
     Sync,
     SyncSealed,
+    /// Starts a background sync, or syncs its next files.
+    SyncFiles(usize),
     SaveRecoveryPoint,
     Prepare,
     WriteEpochs,
@@ -31,6 +33,8 @@ enum Step {
         percent: i64,
     },
     Retain,
+    RetainGroup,
+    EvictIndexes,
     Restart,
     /// The process dies at one of the coming operations of the disk.
     Crash {
@@ -49,6 +53,7 @@ fn step() -> impl Strategy<Value = Step> {
         }),
         2 => Just(Step::Sync),
         2 => Just(Step::SyncSealed),
+        5 => (1..12usize).prop_map(Step::SyncFiles),
         2 => Just(Step::SaveRecoveryPoint),
         1 => Just(Step::Prepare),
         1 => Just(Step::WriteEpochs),
@@ -56,6 +61,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..30i64).prop_map(|ahead| Step::TruncateFully { ahead }),
         1 => (0..100i64).prop_map(|percent| Step::AdvanceStart { percent }),
         1 => Just(Step::Retain),
+        3 => Just(Step::RetainGroup),
+        2 => Just(Step::EvictIndexes),
         1 => Just(Step::Restart),
         2 => (1..60u64).prop_map(|after| Step::Crash { after }),
         2 => ((1..60u64), prop::option::of(any::<u64>())).prop_map(|(after, torn)| Step::PowerLoss { after, torn }),
@@ -72,6 +79,7 @@ enum Death {
 struct World {
     disk: SimDisk,
     log: Option<Log>,
+    sync: Option<SyncInProgress>,
     /// What the log holds, if no step is half done.
     batches: Vec<Bytes>,
     /// Every batch ever written, by offset.
@@ -98,6 +106,7 @@ impl World {
         World {
             disk,
             log: Some(log),
+            sync: None,
             batches: Vec::new(),
             written: BTreeMap::new(),
             epoch: 0,
@@ -169,6 +178,8 @@ impl World {
                     self.log().synced(synced);
                 }
             }
+            Step::SyncFiles(count) => self.sync_files(*count)?,
+            Step::EvictIndexes => (0..2).for_each(|_| self.log().reader().evict_idle_indexes()),
             Step::SaveRecoveryPoint => {
                 // The directory's file is replaced in one step: take the moment after it.
                 self.saved = self.log().recovery_point();
@@ -196,14 +207,18 @@ impl World {
                 let to = at(*percent);
                 let _ = self.log().advance_start(to)?;
             }
-            Step::Retain => {
-                let end = self.log().end_offset();
-                let retained = self.log().retain(now(), end)?;
+            Step::Retain | Step::RetainGroup => {
+                let retain = if matches!(step, Step::Retain) { Log::retain } else { Log::retain_group };
+                let retained = retain(self.log(), now(), Offset(end))?;
                 let first = self.log().first_segment();
                 self.batches.retain(|batch| header(batch).last_offset() >= first);
                 retained.removal.run(&self.disk)?;
+                if let Remainder::AfterSnapshot(snapshot) = retained.remainder {
+                    snapshot.run()?;
+                }
             }
             Step::Restart => {
+                self.sync = None;
                 let log = self.log.take().unwrap();
                 let start = log.start_to_checkpoint();
                 self.saved = log.close()?;
@@ -216,6 +231,20 @@ impl World {
             Step::Crash { .. } | Step::PowerLoss { .. } => {}
         }
         // Compares the records from the log start offset onwards.
+        Ok(())
+    }
+
+    fn sync_files(&mut self, count: usize) -> Result<(), LogError> {
+        let planned =
+            self.sync.take().or_else(|| self.log().sync_plan(SyncUpto::Sealed).map(SyncPlan::in_steps));
+        let Some(mut sync) = planned else { return Ok(()) };
+        for _ in 0..count {
+            if let Some(synced) = sync.step()? {
+                self.log().synced(synced);
+                return Ok(());
+            }
+        }
+        self.sync = Some(sync);
         Ok(())
     }
 
@@ -248,6 +277,7 @@ impl World {
 
     /// The process is dead: opens the log again and compares.
     fn die(&mut self, before: &[Bytes]) {
+        self.sync = None;
         let old = self.log.take();
         let death = self.death.take().unwrap();
         match death {

@@ -14,7 +14,7 @@ use crate::Backlog;
 
 const INTERLEAVED: &str = "1a 2b 1+ 1a | 0c 2d 1- 1e | 2- 1+ 2b 3e | 2+ 3- 1c 1- | 1f 1+ 2g 2-";
 
-fn write(log: &mut Log, script: &str) -> Result<(), LogError> {
+pub(super) fn write(log: &mut Log, script: &str) -> Result<(), LogError> {
     for word in script.split(' ') {
         let &[digit, key] = word.as_bytes() else {
             log.roll_now(now())?;
@@ -44,7 +44,7 @@ fn write(log: &mut Log, script: &str) -> Result<(), LogError> {
     Ok(())
 }
 
-fn log_of(script: &str) -> (SimDisk, Log) {
+pub(super) fn log_of(script: &str) -> (SimDisk, Log) {
     let (disk, mut log) = new_log();
     write(&mut log, script).unwrap();
     (disk, log)
@@ -68,7 +68,7 @@ fn expected(words: &[&str]) -> (i64, Vec<i64>) {
 }
 
 /// Reads with the algorithm of Kafka's consumer.
-fn consume(log: &Log, max_bytes: usize) -> Result<Vec<i64>, LogError> {
+pub(super) fn consume(log: &Log, max_bytes: usize) -> Result<Vec<i64>, LogError> {
     let reader = log.reader();
     let upto = log.last_stable_offset(log.end_offset());
     let mut from = log.start_offset();

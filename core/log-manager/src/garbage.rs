@@ -1,0 +1,127 @@
+//! The queue of files that were renamed for deletion, and wait for `file.delete.delay.ms`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use minikafka_model::Mono;
+use minikafka_storage::Removal;
+
+use crate::backlog::Waiting;
+
+#[derive(Debug)]
+pub(crate) enum Garbage {
+    Files(Removal),
+    Directory(PathBuf),
+}
+
+/// A place in the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    due: Mono,
+    /// Tells apart the entries that are due at the same time.
+    number: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct GarbageQueue {
+    waiting: BTreeMap<Place, Garbage>,
+    /// What is being removed.
+    running: BTreeSet<Place>,
+    /// What could not be removed, until its retry.
+    failed: BTreeMap<Place, Garbage>,
+    next_number: u64,
+}
+
+impl GarbageQueue {
+    pub(crate) fn push(&mut self, due: Mono, garbage: Garbage) {
+        if !matches!(&garbage, Garbage::Files(removal) if removal.is_empty()) {
+            self.waiting.insert(Place { due, number: self.next_number }, garbage);
+            self.next_number += 1;
+        }
+    }
+
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Makes all garbage due, to free its space.
+    pub(crate) fn expedite(&mut self, now: Mono) {
+        let delayed = self.waiting.split_off(&Place { due: now, number: u64::MAX });
+        self.waiting
+            .extend(delayed.into_iter().map(|(place, garbage)| (Place { due: now, ..place }, garbage)));
+    }
+
+    /// The places of what can be started, oldest first.
+    pub(crate) fn due(&self, now: Mono) -> impl Iterator<Item = &Place> {
+        self.waiting.keys().take_while(move |place| place.due <= now)
+    }
+
+    /// Takes the oldest garbage that is due. Pass its place to [`GarbageQueue::finish`].
+    pub(crate) fn start(&mut self, now: Mono) -> Option<(Place, Garbage)> {
+        let place = *self.due(now).next()?;
+        self.running.insert(place);
+        self.waiting.remove_entry(&place)
+    }
+
+    /// `left_over` is the garbage if it could not be removed.
+    pub(crate) fn finish(&mut self, place: Place, left_over: Option<Garbage>) {
+        self.running.remove(&place);
+        if let Some(garbage) = left_over {
+            self.failed.insert(place, garbage);
+        }
+    }
+
+    pub(crate) fn retry_failed(&mut self) {
+        self.waiting.extend(std::mem::take(&mut self.failed));
+    }
+
+    pub(crate) fn backlog(&self, now: Mono) -> Waiting {
+        let unfinished = self.due(now).chain(&self.running).chain(self.failed.keys());
+        Waiting::since(unfinished.map(|place| place.due), now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn at(seconds: u64) -> Mono {
+        Mono::default().after(Duration::from_secs(seconds))
+    }
+
+    fn directory() -> Garbage {
+        Garbage::Directory("t-0.1-delete".into())
+    }
+
+    #[test]
+    fn garbage_is_a_backlog_from_its_due_time_until_it_is_gone() {
+        let mut queue = GarbageQueue::default();
+        queue.push(at(60), directory());
+        assert!(queue.start(at(59)).is_none());
+        assert_eq!(queue.backlog(at(59)), Waiting::default());
+
+        let overdue = Waiting { count: 1, oldest: Duration::from_secs(5) };
+        let (place, garbage) = queue.start(at(60)).unwrap();
+        assert_eq!(queue.backlog(at(65)), overdue);
+        queue.finish(place, Some(garbage));
+        assert_eq!(queue.backlog(at(65)), overdue);
+        assert!(queue.start(at(65)).is_none(), "a failure waits for its retry");
+
+        queue.retry_failed();
+        let (place, _) = queue.start(at(65)).unwrap();
+        queue.finish(place, None);
+        assert_eq!(queue.backlog(at(65)), Waiting::default());
+    }
+
+    #[test]
+    fn expedited_garbage_is_due_and_not_overdue() {
+        let mut queue = GarbageQueue::default();
+        queue.push(at(100), directory());
+        queue.push(at(160), directory());
+        queue.push(at(170), directory());
+        queue.expedite(at(101));
+        assert_eq!(queue.backlog(at(101)), Waiting { count: 3, oldest: Duration::from_secs(1) });
+    }
+}

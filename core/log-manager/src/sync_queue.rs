@@ -1,0 +1,304 @@
+//! The queue of background syncs.
+//!
+//! The logs take turns, and each turn syncs about one file. A log has one turn at a time, so its syncs stay serial,
+//! and a file that hangs occupies one thread.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use minikafka_model::{Mono, TopicPartition};
+use minikafka_storage::{SnapshotSync, SyncInProgress};
+
+use crate::backlog::Waiting;
+use crate::tasks::Deletion;
+
+/// What to make durable. It is planned when it starts, so duplicates can be dropped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SyncTask {
+    /// `leader-epoch-checkpoint`.
+    Epochs,
+    /// The closed segments.
+    Sealed,
+    /// The entire log.
+    All,
+    /// The entire log, and then its recovery point in the checkpoint.
+    AllAndCheckpoint,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Request {
+    pub(crate) task: SyncTask,
+    /// When it was first queued.
+    pub(crate) since: Mono,
+}
+
+/// A sync that has files left. `H` is the handle of the replica that planned it.
+#[derive(Debug)]
+pub(crate) struct Started<H> {
+    pub(crate) request: Request,
+    pub(crate) handle: H,
+    pub(crate) sync: SyncInProgress,
+}
+
+/// A deletion that waits until its producer state is durable.
+#[derive(Debug)]
+pub(crate) struct AwaitedSnapshot<H> {
+    pub(crate) deletion: Deletion,
+    pub(crate) since: Mono,
+    pub(crate) handle: H,
+    pub(crate) sync: SnapshotSync,
+}
+
+/// The work of one turn.
+#[derive(Debug)]
+pub(crate) enum Turn<H> {
+    Snapshot(AwaitedSnapshot<H>),
+    Start(Request),
+    Continue(Started<H>),
+}
+
+/// How a turn has ended.
+#[derive(Debug)]
+pub(crate) enum TurnEnd<H> {
+    Done,
+    Unfinished(Started<H>),
+    /// The task must start over after the next [`SyncQueue::retry_postponed`].
+    Postponed(Request),
+    /// The broker no longer hosts the partition.
+    NotHosted,
+}
+
+/// The unfinished work of one log.
+#[derive(Debug)]
+struct LogSyncs<H> {
+    queued: BTreeMap<SyncTask, Mono>,
+    postponed: BTreeMap<SyncTask, Mono>,
+    started: Option<Started<H>>,
+    snapshot: Option<AwaitedSnapshot<H>>,
+    /// Retention can request snapshots as fast as a slow disk syncs them, so they get only every second turn.
+    last_turn_was_snapshot: bool,
+    place: Place,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// It has nothing to do but postponed tasks.
+    Idle,
+    /// It is in [`SyncQueue::order`].
+    InLine,
+    /// It has its turn, for work that was queued at this time.
+    Running { since: Mono },
+}
+
+impl<H> Default for LogSyncs<H> {
+    fn default() -> Self {
+        LogSyncs {
+            queued: BTreeMap::new(),
+            postponed: BTreeMap::new(),
+            started: None,
+            snapshot: None,
+            last_turn_was_snapshot: false,
+            place: Place::Idle,
+        }
+    }
+}
+
+impl<H> LogSyncs<H> {
+    fn has_task(&self) -> bool {
+        self.started.is_some() || !self.queued.is_empty()
+    }
+
+    fn next_turn(&mut self) -> Option<Turn<H>> {
+        let must_yield = self.last_turn_was_snapshot && self.has_task();
+        let snapshot = if must_yield { None } else { self.snapshot.take() };
+        self.last_turn_was_snapshot = snapshot.is_some();
+        if let Some(snapshot) = snapshot {
+            return Some(Turn::Snapshot(snapshot));
+        }
+        if let Some(started) = self.started.take() {
+            return Some(Turn::Continue(started));
+        }
+
+        let (&task, &since) = self.queued.iter().min_by_key(|(_, since)| **since)?;
+        self.queued.remove(&task);
+        Some(Turn::Start(Request { task, since }))
+    }
+
+    /// When the oldest unfinished work was queued.
+    fn since(&self) -> Option<Mono> {
+        let running = if let Place::Running { since } = self.place { Some(since) } else { None };
+        let started = self.started.as_ref().map(|started| started.request.since);
+        let snapshot = self.snapshot.as_ref().map(|snapshot| snapshot.since);
+        let waiting = self.queued.values().chain(self.postponed.values()).copied();
+        waiting.chain(running).chain(started).chain(snapshot).min()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct SyncQueue<H> {
+    /// Only the logs that have unfinished work.
+    logs: BTreeMap<TopicPartition, LogSyncs<H>>,
+    /// The logs that wait for a turn.
+    order: VecDeque<TopicPartition>,
+}
+
+impl<H> Default for SyncQueue<H> {
+    fn default() -> Self {
+        SyncQueue { logs: BTreeMap::new(), order: VecDeque::new() }
+    }
+}
+
+impl<H> SyncQueue<H> {
+    /// Returns whether the log now waits for a turn, and did not before. A task that has just failed keeps waiting
+    /// for its retry.
+    pub(crate) fn push(&mut self, at: TopicPartition, Request { task, since }: Request) -> bool {
+        let log = self.logs.entry(at).or_default();
+        if !log.postponed.contains_key(&task) {
+            log.queued.entry(task).or_insert(since);
+        }
+        self.line_up(at)
+    }
+
+    pub(crate) fn postpone(&mut self, at: TopicPartition, Request { task, since }: Request) {
+        let log = self.logs.entry(at).or_default();
+        let first = log.postponed.entry(task).or_insert(since);
+        *first = since.min(*first);
+    }
+
+    /// Like [`SyncQueue::push`]. It replaces an earlier snapshot, and takes over its deletion.
+    pub(crate) fn push_snapshot(&mut self, at: TopicPartition, mut snapshot: AwaitedSnapshot<H>) -> bool {
+        let log = self.logs.entry(at).or_default();
+        if let Some(earlier) = &log.snapshot {
+            snapshot.since = earlier.since;
+            if earlier.deletion == Deletion::Expired {
+                snapshot.deletion = Deletion::Expired;
+            }
+        }
+        log.snapshot = Some(snapshot);
+        self.line_up(at)
+    }
+
+    pub(crate) fn retry_postponed(&mut self) {
+        let postponed = self.logs.iter_mut().filter(|(_, log)| !log.postponed.is_empty());
+        let retried = postponed.map(|(at, log)| {
+            log.queued.append(&mut log.postponed);
+            *at
+        });
+        for at in Vec::from_iter(retried) {
+            self.line_up(at);
+        }
+    }
+
+    /// Gives the next log its turn. It gets no other before [`SyncQueue::end_turn`].
+    pub(crate) fn start_turn(&mut self) -> Option<(TopicPartition, Turn<H>)> {
+        let at = self.order.pop_front()?;
+        let log = self.logs.get_mut(&at).expect("a log in line is in the queue");
+        let since = log.since().expect("a log in line has work");
+        log.place = Place::Running { since };
+        Some((at, log.next_turn().expect("a log in line has work")))
+    }
+
+    pub(crate) fn end_turn(&mut self, at: TopicPartition, end: TurnEnd<H>) {
+        let log = self.logs.get_mut(&at).expect("a log stays in the queue during its turn");
+        debug_assert!(matches!(log.place, Place::Running { .. }), "{at:?} has no turn to end");
+        log.place = Place::Idle;
+
+        match end {
+            TurnEnd::Done => {}
+            TurnEnd::Unfinished(started) => log.started = Some(started),
+            TurnEnd::Postponed(request) => self.postpone(at, request),
+            // Tasks that are queued may be for a replica that has been added since.
+            TurnEnd::NotHosted => log.started = None,
+        }
+
+        self.line_up(at);
+        if self.logs[&at].since().is_none() {
+            self.logs.remove(&at);
+        }
+    }
+
+    /// Puts an idle log in line if it has work. Returns whether it did.
+    fn line_up(&mut self, at: TopicPartition) -> bool {
+        let log = self.logs.get_mut(&at).expect("the caller has added the log");
+        let has_work = log.has_task() || log.snapshot.is_some();
+        if log.place != Place::Idle || !has_work {
+            return false;
+        }
+
+        log.place = Place::InLine;
+        self.order.push_back(at);
+        true
+    }
+
+    /// How many logs wait for a turn.
+    pub(crate) fn in_line(&self) -> usize {
+        self.order.len()
+    }
+
+    pub(crate) fn is_between_files(&self, at: TopicPartition) -> bool {
+        self.logs.get(&at).is_some_and(|log| log.started.is_some())
+    }
+
+    pub(crate) fn backlog(&self, now: Mono) -> Waiting {
+        Waiting::since(self.logs.values().filter_map(LogSyncs::since), now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use minikafka_model::{PartitionIndex, TopicId, Uuid};
+
+    use super::*;
+
+    fn partition(index: i32) -> TopicPartition {
+        TopicPartition { topic: TopicId(Uuid(1)), partition: PartitionIndex(index) }
+    }
+
+    fn request(task: SyncTask, second: u64) -> Request {
+        Request { task, since: Mono::default().after(Duration::from_secs(second)) }
+    }
+
+    fn start(queue: &mut SyncQueue<()>) -> Option<(i32, SyncTask)> {
+        match queue.start_turn()? {
+            (at, Turn::Start(request)) => Some((at.partition.0, request.task)),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_log_has_one_turn_at_a_time_and_delays_no_other() {
+        let mut queue = SyncQueue::default();
+        queue.push(partition(0), request(SyncTask::Sealed, 1));
+        queue.push(partition(0), request(SyncTask::Epochs, 2));
+        assert_eq!(start(&mut queue), Some((0, SyncTask::Sealed)));
+        assert!(!queue.push(partition(0), request(SyncTask::Sealed, 3)));
+        assert!(queue.push(partition(1), request(SyncTask::Sealed, 3)));
+        assert_eq!(start(&mut queue), Some((1, SyncTask::Sealed)));
+        assert_eq!(start(&mut queue), None);
+
+        queue.end_turn(partition(0), TurnEnd::Done);
+        assert_eq!(start(&mut queue), Some((0, SyncTask::Epochs)));
+    }
+
+    #[test]
+    fn a_task_is_a_backlog_from_its_first_request_until_it_succeeds() {
+        let mut queue = SyncQueue::default();
+        let now = request(SyncTask::All, 10).since;
+        let waiting = Waiting { count: 1, oldest: Duration::from_secs(9) };
+        queue.push(partition(0), request(SyncTask::Sealed, 1));
+        queue.push(partition(0), request(SyncTask::Sealed, 2));
+        start(&mut queue);
+        assert_eq!(queue.backlog(now), waiting);
+
+        queue.end_turn(partition(0), TurnEnd::Postponed(request(SyncTask::Sealed, 1)));
+        queue.push(partition(0), request(SyncTask::Sealed, 3));
+        assert_eq!(start(&mut queue), None);
+        queue.retry_postponed();
+        assert_eq!(queue.backlog(now), waiting);
+
+        assert_eq!(start(&mut queue), Some((0, SyncTask::Sealed)));
+        queue.end_turn(partition(0), TurnEnd::Done);
+        assert!(queue.logs.is_empty());
+    }
+}

@@ -1,0 +1,33 @@
+//! The threads that sync and unlink in the background. Each log syncs one file at a time, and anything can happen
+//! before its next: retention, a truncation or a power loss.
+
+use minikafka_log_manager::Runtime;
+
+use super::Broker;
+use crate::context::{Context, Timer};
+
+/// One broker process in three has a disk whose syncs fall behind the rolls. Writes that wait for syncs would then
+/// make no progress.
+pub(super) fn draw_max_sync_ms(cx: &Context) -> u64 {
+    if !cx.workload.syncs_every_write && cx.workload.writes_continuously && cx.chance(33) { 200 } else { 4 }
+}
+
+impl Broker {
+    pub(super) fn run_disk_threads(&self) {
+        let logs = &self.rt.logs;
+        for _ in 0..logs.ready_syncs() {
+            logs.sync_next(&self.rt);
+        }
+        logs.remove_next(&self.rt);
+
+        let now = self.rt.now().mono;
+        if logs.ready_syncs() > 0 || logs.ready_removals(now, 1) > 0 {
+            self.rt.timers.set(&self.cx, now.after(self.cx.millis(0..self.max_sync_ms)), Timer::DiskThreads);
+        }
+    }
+
+    /// Whether any log has synced some of its files and not the rest.
+    pub(crate) fn is_in_mid_sync(&self) -> bool {
+        self.rt.replicas.borrow().keys().any(|at| self.rt.logs.is_in_mid_sync(*at))
+    }
+}
