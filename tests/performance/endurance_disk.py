@@ -101,7 +101,7 @@ class SlowServer:
         data = directory / "data"
         data.mkdir(parents=True)
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2g", "tmpfs", data], check=True)
-        stack.callback(subprocess.run, ["umount", data], check=True)
+        stack.callback(subprocess.check_call, ["umount", data])
         create = kafka if system == "Kafka" else departure_cases.minikafka
         self.server = create(directory, RETENTION_CHECKS | FEW_WAKEUPS)
 

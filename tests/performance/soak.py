@@ -3,9 +3,13 @@
 Each round creates a topic, writes a transaction to it, reads it in a classic, consumer or share group, and
 deletes the topic. No name is used twice. Expiry takes a minute, and snapshots come every few minutes.
 
-Prints one JSON line per minute and a verdict. The first half of the run lets bounded caches fill, which takes
-about 3,000 rounds. The verdict compares each node's medians in the third and the last quarter.
-Needs Linux, and uses target/release/minikafka unless MINIKAFKA_BIN is set.
+Beside the rounds, a producer sends traced writes to a partition that broker 1 leads and the others only follow,
+and six kcat consumers read a backlog at once every minute. No node restarts.
+
+Prints one JSON line per minute and a verdict. The bounded stores of events, trace steps and clients are filled
+beforehand. The verdict compares each node's medians in the third and the last quarter. It judges live bytes,
+because resident memory also depends on how the allocator has spread them.
+Needs Linux and kcat, and uses target/release/minikafka unless MINIKAFKA_BIN is set.
 """
 
 import argparse
@@ -15,8 +19,8 @@ import functools
 import itertools
 import json
 import pathlib
-import re
 import statistics
+import subprocess
 import sys
 import threading
 import time
@@ -28,10 +32,13 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Shar
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 sys.path[:0] = [str(pathlib.Path(__file__).parents[1] / it) for it in ("harness", "e2e")]
-from cluster import Cluster, Node, eventually
+import barrier
+from cluster import Cluster, Node, eventually, probe
+from node_memory import MB, anonymous_bytes, live_bytes, read_at_once, write_backlog
 
 # The limits of the verdict.
 MAX_BYTES_PER_ROUND = 100
+MAX_FREED_BUT_KEPT_BYTES = 30 * MB
 MAX_ADDED_DESCRIPTORS = 30
 MAX_FAILED_SHARE = 0.01
 MIN_RATE_SHARE = 0.5
@@ -46,6 +53,7 @@ CONFIG = {
     "group.initial.rebalance.delay.ms": 0,
     "group.share.heartbeat.interval.ms": 1000,
     "group.share.min.heartbeat.interval.ms": 1000,
+    "log.retention.check.interval.ms": 10_000,
     "log.segment.delete.delay.ms": 5000,
     "metadata.log.max.record.bytes.between.snapshots": 64 << 10,
     "offsets.retention.check.interval.ms": 10_000,
@@ -58,6 +66,22 @@ CONFIG = {
 }
 # Outlives the producers and groups, so that only expiry can remove what they leave in it.
 LASTING_TOPIC = "lasting"
+# How long a measurement waits for the rounds in progress, in seconds.
+MAX_PAUSE = 15
+
+TRACED_TOPIC = "traced"
+TRACED_REPLICAS = [1, 2, 3]
+TRACED_WRITES_PER_SECOND = 5
+# A broker keeps this many steps of traces, and a follower records one for each write.
+KEPT_STEPS = 8192
+
+# A node keeps this many events, and a broker this many clients.
+KEPT_EVENTS = 4096
+KEPT_CLIENTS = 1000
+
+BACKLOG_TOPIC = "backlog"
+BACKLOG_MB = 48
+READERS = 6
 
 
 def finish(futures: dict[Any, Future]) -> None:
@@ -86,6 +110,8 @@ class Workload:
         self.period = 60 * WORKERS / rounds_per_minute
         self.stopping = threading.Event()
         self.outcomes: list[bool] = []
+        self.gate = threading.Lock()
+        self.in_progress: set[str] = set()
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -100,6 +126,15 @@ class Workload:
             for worker in workers:
                 worker.join(TIMEOUT)
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Lets the rounds in progress finish. How many there are depends on the machine's load."""
+        with self.gate:
+            deadline = time.monotonic() + MAX_PAUSE
+            while self.in_progress and time.monotonic() < deadline:
+                time.sleep(0.05)
+            yield
+
     def work(self, first: int) -> None:
         due = time.monotonic() + self.period * first / WORKERS
         for number in itertools.count(first, WORKERS):
@@ -108,12 +143,16 @@ class Workload:
             due = time.monotonic() + self.period
             kind = GROUP_KINDS[number % len(GROUP_KINDS)]
             name = f"{kind}-{number:07}"
+            with self.gate:
+                self.in_progress.add(name)
             try:
                 self.round(name, kind)
                 self.outcomes.append(True)
             except (KafkaException, AssertionError) as error:
                 print(f"round {name} failed: {error}", file=sys.stderr, flush=True)
                 self.outcomes.append(False)
+            finally:
+                self.in_progress.remove(name)
 
     def round(self, name: str, kind: str) -> None:
         try:
@@ -169,6 +208,93 @@ def await_record(poll: Callable[[], Any]) -> None:
     eventually("a record arrives", lambda: any(not message.error() for message in poll()), TIMEOUT)
 
 
+class TracedWrites:
+    """Writes batches of one record, each with its own sampled `traceparent` header."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        # The segments roll and expire, so that the log's indexes stay level.
+        cluster.create(TRACED_TOPIC, [TRACED_REPLICAS], segment_ms=60_000, retention_ms=60_000)
+        config = {"bootstrap.servers": cluster.bootstrap, "log_level": 2, "batch.num.messages": 1}
+        self.producer = Producer(config | {"linger.ms": 0})
+        self.stopping = threading.Event()
+        self.sent = 0
+        self.acknowledged = 0
+        self.last_trace = ""
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Fills the brokers' stores of steps first."""
+        while self.sent < KEPT_STEPS:
+            self.write(64)
+        writer = threading.Thread(target=self.work, daemon=True)
+        writer.start()
+        try:
+            yield
+        finally:
+            self.stopping.set()
+            writer.join(TIMEOUT)
+
+    def work(self) -> None:
+        while not self.stopping.wait(1):
+            self.write(TRACED_WRITES_PER_SECOND)
+
+    def write(self, count: int) -> None:
+        for _ in range(count):
+            self.sent += 1
+            trace = f"{self.sent:032x}"
+            headers: list[tuple[str, str | bytes | None]] = [("traceparent", f"00-{trace}-{1:016x}-01")]
+            delivered = functools.partial(self.delivered, trace)
+            self.producer.produce(TRACED_TOPIC, b"traced", headers=headers, on_delivery=delivered)
+        self.producer.flush(TIMEOUT)
+
+    def delivered(self, trace: str, error: KafkaError | None, _: object) -> None:
+        if error is None:
+            self.acknowledged += 1
+            self.last_trace = trace
+
+
+class ReadBursts:
+    """Has several consumers read a backlog at once. Its records are large, so that they cost little CPU time."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.bootstrap = cluster.bootstrap
+        cluster.create(BACKLOG_TOPIC, [[1], [2], [3]] * 12)
+        write_backlog(self.bootstrap, BACKLOG_TOPIC, BACKLOG_MB, record_bytes=100_000)
+        self.completed = 0
+
+    def read(self) -> None:
+        try:
+            read_at_once(self.bootstrap, BACKLOG_TOPIC, READERS, TIMEOUT)
+            self.completed += 1
+        except subprocess.SubprocessError as error:
+            print(f"a burst failed: {error}", file=sys.stderr, flush=True)
+
+
+def fill_event_rings(cluster: Cluster, admin: AdminClient) -> None:
+    """Each new topic is an event on every node. The rounds alone would need over half an hour for this."""
+    numbers = itertools.count()
+    while not all(it.get(f"/v1/events?after={KEPT_EVENTS}&limit=1")["events"] for it in cluster.nodes):
+        names = [f"filling-{next(numbers):07}" for _ in range(120)]
+        finish(admin.create_topics([NewTopic(name, 1, 3) for name in names], request_timeout=TIMEOUT))
+        barrier.await_replicas(cluster, names[-1])
+        finish(admin.delete_topics(names, request_timeout=TIMEOUT))
+
+
+def fill_client_table(broker: Node, minute: int) -> bool:
+    """Replaces the clients that have gone by new ones of one size, so that every measurement has the same table."""
+    for first in range(0, KEPT_CLIENTS, 100):
+        with contextlib.ExitStack() as stack:
+            connections = []
+            for number in range(first, first + 100):
+                connection = probe.Conn(broker.address(), TIMEOUT)
+                stack.enter_context(connection.s)
+                connection.send("Metadata", 12, {"Topics": []}, client=f"filling-{minute:04}-{number:04}")
+                connections.append(connection)
+            for connection in connections:
+                assert isinstance(connection.read(), bytes), f"{broker} did not respond"
+    return True
+
+
 @dataclasses.dataclass
 class Sample:
     """The figures after one minute. The maps are keyed by node id."""
@@ -176,15 +302,29 @@ class Sample:
     minute: int
     rounds: int
     failed_rounds: int
+    traced_writes: int
+    bursts: int
+    traced_leader: int
+    # The brokers that have recorded a step of the last traced write.
+    tracing_brokers: list[int]
+    live_bytes: dict[int, int]
     anonymous_kib: dict[int, int]
     descriptors: dict[int, int]
     metadata_log_start: dict[int, int]
     metadata_log_bytes: dict[int, int]
 
 
-def anonymous_kib(node: Node) -> int:
-    status = pathlib.Path(f"/proc/{node.pid}/status").read_text()
-    return sum(map(int, re.findall(r"(?:RssAnon|VmSwap):\s+(\d+)", status)))
+def lowest_live_bytes(cluster: Cluster) -> dict[int, int]:
+    """The least of several readings, which leaves out the buffers of requests that happen to be in progress."""
+    readings: dict[int, list[int]] = {node.id: [] for node in cluster.nodes}
+    for _ in range(4):
+        time.sleep(0.25)
+        for node in cluster.nodes:
+            live = live_bytes(node)
+            if live is None:
+                sys.exit(f"{node} does not report its live bytes, which needs a build with glibc")
+            readings[node.id].append(live)
+    return {node: min(values) for node, values in readings.items()}
 
 
 def metadata_log_bytes(controller: Node) -> int:
@@ -193,13 +333,20 @@ def metadata_log_bytes(controller: Node) -> int:
     return sum(file.stat().st_size for file in files if not file.suffix.endswith("index"))
 
 
-def measure(cluster: Cluster, minute: int, outcomes: list[bool]) -> Sample:
+def measure(cluster: Cluster, minute: int, outcomes: list[bool], traced: TracedWrites, bursts: int) -> Sample:
     controllers = cluster.controllers.values()
+    live = lowest_live_bytes(cluster)
+    steps = cluster.brokers[1].get(f"/v1/trace?id={traced.last_trace}")["steps"]
     return Sample(
         minute,
         outcomes.count(True),
         outcomes.count(False),
-        {it.id: anonymous_kib(it) for it in cluster.nodes},
+        traced.acknowledged,
+        bursts,
+        cluster.partition(TRACED_TOPIC)["leader"],
+        [it.id for it in cluster.brokers.values() if any(step["node"] == str(it) for step in steps)],
+        live,
+        {it.id: anonymous_bytes(it) // 1024 for it in cluster.nodes},
         {it.id: len(list(pathlib.Path(f"/proc/{it.pid}/fd").iterdir())) for it in cluster.nodes},
         {it.id: it.get("/v1/state")["raft"]["log_start"] for it in controllers},
         {it.id: metadata_log_bytes(it) for it in controllers},
@@ -212,16 +359,33 @@ def growth(values: list[int]) -> float:
     return statistics.median(values[-quarter:]) - statistics.median(values[-2 * quarter : -quarter])
 
 
-def judge(samples: list[Sample], rounds_per_minute: int) -> Iterator[tuple[bool, str]]:
+def judge_workload(samples: list[Sample], rounds_per_minute: int) -> Iterator[tuple[bool, str]]:
+    """Yields whether each part of the workload ran, and what was measured."""
+    last = samples[-1]
+    minutes = growth([it.minute for it in samples])
+    rate = growth([it.rounds for it in samples]) / minutes
+    yield rate >= MIN_RATE_SHARE * rounds_per_minute, f"{rate:.0f} rounds a minute"
+    yield last.failed_rounds <= MAX_FAILED_SHARE * last.rounds, f"{last.failed_rounds} rounds failed"
+    yield last.bursts >= MIN_RATE_SHARE * last.minute, f"{last.bursts} bursts of readers"
+
+    rate = growth([it.traced_writes for it in samples]) / minutes / 60
+    yield rate >= MIN_RATE_SHARE * TRACED_WRITES_PER_SECOND, f"{rate:.1f} traced writes a second"
+    leaders = {it.traced_leader for it in samples}
+    yield leaders == {TRACED_REPLICAS[0]}, f"the leaders of the traced partition: {sorted(leaders)}"
+    complete = sum(sorted(it.tracing_brokers) == TRACED_REPLICAS for it in samples)
+    yield complete >= MIN_RATE_SHARE * len(samples), f"every broker had the last trace in {complete} minutes"
+
+
+def judge_nodes(samples: list[Sample]) -> Iterator[tuple[bool, str]]:
     """Yields whether each condition holds, and what was measured."""
     last = samples[-1]
     rounds = growth([it.rounds for it in samples])
-    rate = rounds / growth([it.minute for it in samples])
-    yield rate >= MIN_RATE_SHARE * rounds_per_minute, f"{rate:.0f} rounds a minute"
-    yield last.failed_rounds <= MAX_FAILED_SHARE * last.rounds, f"{last.failed_rounds} rounds failed"
-    for node in last.anonymous_kib:
-        gain = growth([it.anonymous_kib[node] for it in samples]) * 1024 / max(rounds, 1)
-        yield gain <= MAX_BYTES_PER_ROUND, f"node {node} gained {gain:.0f} bytes a round"
+    for node in last.live_bytes:
+        gain = growth([it.live_bytes[node] for it in samples]) / max(rounds, 1)
+        yield gain <= MAX_BYTES_PER_ROUND, f"node {node} gained {gain:.0f} live bytes a round"
+        excess = [1024 * it.anonymous_kib[node] - it.live_bytes[node] for it in samples]
+        kept = statistics.median(excess[len(excess) // 2 :])
+        yield kept <= MAX_FREED_BUT_KEPT_BYTES, f"node {node} kept {kept / MB:.0f} MB beside its live bytes"
         added = growth([it.descriptors[node] for it in samples])
         yield added <= MAX_ADDED_DESCRIPTORS, f"node {node} gained {added:.0f} descriptors"
     for node in last.metadata_log_start:
@@ -243,14 +407,24 @@ def main() -> None:
     samples = []
     with Cluster("--brokers", "3", "--controllers", "1", config=CONFIG, timers={}, within=TIMEOUT) as cluster:
         workload = Workload(cluster.bootstrap, args.rate)
-        with workload.running():
+        fill_event_rings(cluster, workload.admin)
+        traced = TracedWrites(cluster)
+        bursts = ReadBursts(cluster)
+        with traced.running(), workload.running():
             started = time.monotonic()
             for minute in range(1, args.minutes + 1):
+                bursts.read()
                 time.sleep(max(started + 60 * minute - time.monotonic(), 0))
-                attempt = functools.partial(measure, cluster, minute, workload.outcomes)
-                samples.append(eventually("every node responds", attempt, TIMEOUT, every=1))
+                for broker in cluster.brokers.values():
+                    fill = functools.partial(fill_client_table, broker, minute)
+                    eventually(f"{broker} has a full client table", fill, TIMEOUT, every=1)
+                attempt = functools.partial(
+                    measure, cluster, minute, workload.outcomes, traced, bursts.completed
+                )
+                with workload.paused():
+                    samples.append(eventually("every node responds", attempt, TIMEOUT, every=1))
                 print(json.dumps(dataclasses.asdict(samples[-1])), flush=True)
-    conditions = list(judge(samples, args.rate))
+    conditions = [*judge_workload(samples, args.rate), *judge_nodes(samples)]
     for holds, text in conditions:
         print(f"{'ok  ' if holds else 'FAIL'} {text}")
     passed = all(holds for holds, _ in conditions)
