@@ -15,7 +15,7 @@ pub(crate) type ReadOrderOfConnection = Arc<Mutex<ReadOrder>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadOrder {
-    /// The number of the last shortened response in which each partition had its turn.
+    /// The number of the last recorded response in which each partition had its turn.
     last_turns: HashMap<TopicPartition, u64>,
     responses: u64,
     len_after_sweep: usize,
@@ -30,7 +30,7 @@ impl ReadOrder {
         }
     }
 
-    /// Notes the partitions that had their turn in a shortened response.
+    /// Notes the partitions that had their turn in a response.
     pub(crate) fn record(&mut self, served: &[TopicPartition], is_hosted: impl Fn(TopicPartition) -> bool) {
         self.responses += 1;
         self.last_turns.extend(served.iter().map(|at| (*at, self.responses)));

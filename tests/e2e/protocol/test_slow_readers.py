@@ -132,6 +132,24 @@ def test_a_first_batch_exceeds_the_share(stalled):
     assert Reader(log).fetch([0], limit=10 * MIB) == {0: len(batch(1_200_000))}
 
 
+def test_a_batch_above_its_partition_limit_gets_its_turn_although_nothing_is_shortened(backlog):
+    log = Log(backlog.cluster, {"max.message.bytes": 2 * MIB}, partitions=2)
+    fill(log, [batch(1_200_000)] * 2, [0])
+    fill(log, [batch(100_000)] * 12, [1])
+    reader = Reader(log)
+    with backlog:
+        backlog.use_up_budget()
+        # Partition 0 has the last turn.
+        assert [list(reader.fetch([0, 1])) for _ in range(2)] in ([[0], [1]], [[1], [0]])
+        assert any(0 in reader.fetch([0, 1]) for _ in range(2))
+    wait("the budget is free again", lambda: not backlog.metric(UNSENT))
+
+    with backlog:
+        backlog.add(2)
+        assert any(0 in reader.fetch([0, 1]) for _ in range(2))
+    wait("the budget is free again", lambda: not backlog.metric(UNSENT))
+
+
 def test_min_bytes_are_sent_while_the_budget_allows(stalled):
     stalled.add(6)
     sizes = Reader(stalled.log).fetch(range(PARTITIONS), MinBytes=30 * MIB)

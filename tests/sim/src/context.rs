@@ -38,6 +38,8 @@ pub(crate) enum Timer {
     LogManager,
     /// A broker's disk finishes one background sync or unlink.
     DiskThreads,
+    /// The sync for which the writes of a partition wait.
+    Flush(TopicPartition),
     Cleaner,
     Replica(TopicPartition),
     /// The fetcher thread notices that a replica has changed its role.

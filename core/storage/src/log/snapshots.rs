@@ -119,7 +119,8 @@ impl Log {
     /// Whether the snapshot at the base of the segment with this index is durable, if it exists.
     fn snapshot_state(&self, index: usize) -> SnapshotState {
         let segment = &self.segments[index];
-        if segment.base <= self.recovery_point { SnapshotState::Synced } else { segment.snapshot_state() }
+        // A log that was synced to its end and then rolled has an unsynced snapshot at the recovery point.
+        if segment.base < self.recovery_point { SnapshotState::Synced } else { segment.snapshot_state() }
     }
 
     /// Whether a [`SnapshotSync`] should run before the segment with this index becomes the oldest.

@@ -146,6 +146,9 @@ impl Segment {
             }
         }
         indexes.close_times();
+        if indexes.holes.is_empty() {
+            self.largest_known.store(true, Ordering::Release);
+        }
         self.save(slot.insert(indexes), 0)?;
         Ok(scan.place().offset)
     }

@@ -80,7 +80,11 @@ impl Segment {
 
     /// The position and header of the first batch whose last offset is not below `offset`.
     pub(crate) fn locate(&self, offset: Offset) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        self.lookup(|indexes| self.locate_with(indexes, offset))
+        match self.lookup(|indexes| self.locate_with(indexes, offset)) {
+            // Without a descriptor for the index files, a walk from the start is slow but serves the read.
+            Err(error) if error.is_resource_exhaustion() => self.locate_with(&Indexes::default(), offset),
+            outcome => outcome,
+        }
     }
 
     /// The offset after the last batch before `position`, where a batch starts or the segment ends.

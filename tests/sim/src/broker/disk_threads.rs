@@ -6,10 +6,9 @@ use minikafka_log_manager::Runtime;
 use super::Broker;
 use crate::context::{Context, Timer};
 
-/// One broker process in three has a disk whose syncs fall behind the rolls. Writes that wait for syncs would then
-/// make no progress.
+/// One broker process in three has a disk whose syncs fall behind the rolls. Scripted schedules have none.
 pub(super) fn draw_max_sync_ms(cx: &Context) -> u64 {
-    if !cx.workload.syncs_every_write && cx.workload.writes_continuously && cx.chance(33) { 200 } else { 4 }
+    if cx.workload.writes_continuously && cx.chance(33) { 200 } else { 4 }
 }
 
 impl Broker {

@@ -165,6 +165,11 @@ impl Broker {
             Timer::CallTimeout(call) => self.complete_call(call, Err(None)),
             Timer::LogManager => self.rt.timers.set(&self.cx, self.rt.logs.maintain(&self.rt), timer),
             Timer::DiskThreads => self.run_disk_threads(),
+            Timer::Flush(at) => {
+                if let Some(handle) = self.rt.get(at) {
+                    self.rt.logs.flush(&self.rt, at, &handle);
+                }
+            }
             Timer::Cleaner => {
                 if let Some(pause) = self.rt.logs.clean(&self.rt) {
                     self.cx.after(pause + self.cx.millis(0..20), timer);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use minikafka_log_manager::{LogEvent, LogManager, LogManagerConfig, NewReplica, Runtime, TopicSettings};
 use minikafka_model::{BrokerId, DirectoryId, Now, TopicPartition, Uuid};
 use minikafka_replication::{Effect, IsrProposal, Replica, StragglerTally};
-use minikafka_storage::{DirectoryError, Log, LogDirectory, MetaProperties, SimDisk};
+use minikafka_storage::{DirectoryError, Log, LogDirectory, MetaProperties, SimDisk, SyncUpto};
 
 use crate::context::{Context, Timer, Timers};
 use crate::setup::{Bug, DATA_DIR, cluster_id, ms, node_config};
@@ -128,8 +128,15 @@ impl SimRuntime {
                 let (_, effects) = self.logs.write_epochs(self, handle, leader_epoch, &checkpoint);
                 effects.into_iter().for_each(|effect| self.perform_one(handle, effect));
             }
+            Effect::SyncDue(SyncUpto::End) => {
+                self.timers.set(
+                    &self.cx,
+                    self.cx.now().after(self.cx.millis(0..30)),
+                    Timer::Flush(handle.at),
+                );
+            }
             Effect::SaveEpochs(_)
-            | Effect::SyncDue(_)
+            | Effect::SyncDue(SyncUpto::Sealed)
             | Effect::RemoveFiles(_)
             | Effect::LogFailed { .. } => {
                 self.logs.schedule(self, handle.at, &handle.settings.borrow(), effect);

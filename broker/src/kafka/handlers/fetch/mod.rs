@@ -113,7 +113,11 @@ async fn serve(
                     return throttled;
                 }
                 if reads.is_shortened {
-                    fetch.record_shortened(&reads.served);
+                    fetch.handler.diagnostics.metrics.shortened_fetches.one();
+                }
+                // An order that stood still could keep a partition from ever being first, as a large batch must be.
+                if reads.is_shortened || reads.is_reordered {
+                    fetch.record_turns(&reads.served);
                 }
                 return fetch.finish(responses);
             }

@@ -22,6 +22,8 @@ pub(super) struct Reads<'a> {
     pub(super) responses: BTreeMap<usize, PartitionResponse>,
     /// Whether the budget has kept out records that the request allowed.
     pub(super) is_shortened: bool,
+    /// Whether the partitions were read in the connection's order instead of the request's.
+    pub(super) is_reordered: bool,
     /// The partitions that had their turn. One that only got what the others had left over did not.
     pub(super) served: Vec<TopicPartition>,
     reservation: Reservation<'a>,
@@ -49,13 +51,15 @@ impl Partitions {
     fn read_each<'a>(&mut self, fetch: &'a Fetch, mut readable: Vec<(usize, Readable)>) -> Reads<'a> {
         let budget = &fetch.handler.budget;
         let max_bytes = usize::try_from(fetch.request.max_bytes).unwrap_or(0).min(fetch.handler.max_bytes);
-        if budget.share(fetch.min_bytes()) < max_bytes {
+        let is_reordered = budget.share(fetch.min_bytes()) < max_bytes;
+        if is_reordered {
             fetch.read_order.lock().sort(&mut readable, |(_, it)| it.at);
         }
 
         let mut reads = Reads {
             responses: BTreeMap::new(),
             is_shortened: false,
+            is_reordered,
             served: Vec::new(),
             reservation: budget.reservation(fetch.min_bytes()),
         };

@@ -102,9 +102,8 @@ impl Fetch {
         Some(FetchResponse { throttle_time_ms, session_id, ..FetchResponse::default() })
     }
 
-    /// Notes a response that the budget has shortened, so that the next one starts with the other partitions.
-    pub(super) fn record_shortened(&self, served: &[TopicPartition]) {
-        self.handler.diagnostics.metrics.shortened_fetches.one();
+    /// Notes whose turn it was, so that the next response starts with the other partitions.
+    pub(super) fn record_turns(&self, served: &[TopicPartition]) {
         self.read_order.lock().record(served, |at| self.handler.replicas.get(at).is_some());
     }
 

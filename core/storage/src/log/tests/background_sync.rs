@@ -139,19 +139,28 @@ fn many_segments_go_in_groups_oldest_first_without_a_listing_or_a_sync() {
 
 #[test]
 fn segments_go_only_when_the_state_of_their_producers_is_durable() {
-    let (disk, mut log) = unsynced_log(2, Some(7));
+    for is_synced_to_its_end in [false, true] {
+        let (disk, mut log) = unsynced_log(2, Some(7));
+        if is_synced_to_its_end {
+            log.sync().unwrap();
+        }
+        expire_all_and_lose_power(&disk, log);
+    }
+}
+
+fn expire_all_and_lose_power(disk: &SimDisk, mut log: Log) {
     let retained = log.retain_group(LATER, Offset(3)).unwrap();
-    assert!(retained.deleted.is_empty());
+    assert!(log.first_segment() < Offset(3));
     let Remainder::AfterSnapshot(snapshot) = retained.remainder else { panic!("{retained:?}") };
     snapshot.run().unwrap();
 
     // Nothing is synced under the lock.
     disk.fail_next(SimOp::Sync, SimFault::Io);
-    assert_eq!(deleted_bases(&log.retain_group(LATER, Offset(3)).unwrap()), [0, 1, 2]);
+    assert_eq!(deleted_bases(&log.retain_group(LATER, Offset(3)).unwrap()).last(), Some(&2));
 
     disk.sync_dir(Path::new(DIR)).unwrap();
     disk.power_loss(Unsynced::Lost);
-    let (log, _) = open(&disk, unclean(0));
+    let (log, _) = open(disk, unclean(0));
     assert!(log.is_empty());
     assert_eq!(log.producers().entries()[&ProducerId(7)].last_sequence().map(|it| it.0), Some(2));
 }

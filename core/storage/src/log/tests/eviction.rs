@@ -128,4 +128,19 @@ fn a_segment_without_timestamps_is_not_scanned_after_each_eviction() {
 
     assert!(!loaded(&log)[0]);
     assert!(log.segments[0].load().unwrap().is_some());
+
+    // After a restart it is scanned once.
+    let end = log.close().unwrap();
+    let (log, _) = open(&disk, clean(end.0));
+    read_one(&log, 0).unwrap();
+    evict_all(&log);
+    assert!(log.segments[0].load().unwrap().is_some());
+}
+
+#[test]
+fn an_evicted_segment_is_read_without_a_free_descriptor() {
+    let (disk, log) = filled();
+    evict_all(&log);
+    disk.set_exhausted(Some(SimFault::NoDescriptors));
+    assert_eq!(read_one(&log, 10).unwrap().end, Some(Offset(12)));
 }
