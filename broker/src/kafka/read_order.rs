@@ -51,13 +51,16 @@ mod tests {
 
     use super::*;
 
+    /// Changes the partitions of a request, given its number and those of the last response.
+    type Listing = fn(&mut Vec<TopicPartition>, usize, &[TopicPartition]);
+
     fn partition(index: i32) -> TopicPartition {
         TopicPartition { topic: TopicId(Uuid(7)), partition: PartitionIndex(index) }
     }
 
     #[test]
     fn each_partition_has_one_turn_in_a_round_whatever_the_client_lists() {
-        let listings: [fn(&mut Vec<TopicPartition>, usize, &[TopicPartition]); 4] = [
+        let listings: [Listing; 4] = [
             |_, _, _| {},
             |listed, request, _| listed.rotate_left(request),
             |listed, request, _| listed[request % 3..].reverse(),
