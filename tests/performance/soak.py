@@ -18,6 +18,7 @@ import dataclasses
 import functools
 import itertools
 import json
+import os
 import pathlib
 import statistics
 import subprocess
@@ -404,6 +405,8 @@ def main() -> None:
     args = parser.parse_args()
     if args.minutes < 4 or args.rate < 1:
         parser.error("--minutes must be at least 4, and --rate at least 1")
+    # glibc counts the freed blocks in a thread's cache as live: up to 240 KB for each of a varying number of threads.
+    os.environ["GLIBC_TUNABLES"] = "glibc.malloc.tcache_count=0"
     samples = []
     with Cluster("--brokers", "3", "--controllers", "1", config=CONFIG, timers={}, within=TIMEOUT) as cluster:
         workload = Workload(cluster.bootstrap, args.rate)
