@@ -33,7 +33,7 @@ from secured import Config, write_properties
 from waiting import eventually
 
 TOPIC, PARTITIONS, RECORD_BYTES = "backlog", 48, 1024
-TRIALS = ["stalled", "kafka", "sizes", "baseline", "link"]
+TRIALS = ["stalled", "kafka", "baseline", "link"]
 ROUND_TRIP_SECONDS = 0.02
 # Those of `minikafka bench compare`. The kernel sizes Kafka's socket buffers, as it does for minikafka.
 JVM_FLAGS = ["-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
@@ -170,7 +170,7 @@ def compare_stalled(backlog: Backlog, repeat: int) -> None:
 
 
 def compare_sizes(title: str, backlog: Backlog, repeat: int) -> None:
-    """Shows what librdkafka would gain or lose if the broker sent smaller responses."""
+    """Shows what librdkafka would lose if the broker sent smaller responses over a long link too."""
     sides: dict[str, Callable[[], float]] = {
         "50 MiB responses": functools.partial(read_with_librdkafka, backlog),
         "30 MiB responses": functools.partial(read_with_librdkafka, backlog, SMALLER_RESPONSES),
@@ -200,8 +200,6 @@ def main() -> None:
         if "kafka" in args.trials:
             with written(args.megabytes, binary, is_kafka=True) as kafka:
                 compare_brokers("loopback", {"Kafka": kafka, "minikafka": ours}, args.repeat, args.warmup)
-        if "sizes" in args.trials:
-            compare_sizes("loopback", ours, args.repeat)
         if "baseline" in args.trials and args.baseline:
             with written(args.megabytes, args.baseline) as earlier:
                 compare_brokers("loopback", {"baseline": earlier, "minikafka": ours}, args.repeat)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use minikafka_explain::ClientIdentity;
 use minikafka_wire::{ApiKey, RequestFrame};
 
+use super::fetch_size::LibrdkafkaLink;
 use super::offload::Offload;
 use super::pipeline::Turn;
 use super::quota::Throttler;
@@ -24,6 +25,7 @@ pub(crate) struct Client {
     pub(crate) listener: Arc<str>,
     /// The software name and version from ApiVersions v3 or later.
     pub(crate) software: Option<(String, String)>,
+    pub(crate) link: LibrdkafkaLink,
     /// The authenticated identity, such as `User:alice`.
     pub(crate) principal: Arc<str>,
     pub(crate) offload: Offload,
@@ -46,6 +48,7 @@ impl Client {
             address,
             listener,
             software: None,
+            link: LibrdkafkaLink::default(),
             principal,
             offload,
             turn: Turn::default(),

@@ -105,6 +105,7 @@ impl RequestHandler for KafkaApis {
             }
         };
         client.count_request(&self.diagnostics.clients, &frame, size);
+        client.link.request_arrived(Instant::now);
         let access = self.authorizer.as_ref().map(|authorizer| {
             authorizer.access(&client.principal, client.address.ip(), &frame, self.metadata.image())
         });

@@ -11,6 +11,7 @@ mod connection;
 mod connection_quota;
 mod dispatch;
 mod fetch_sessions;
+mod fetch_size;
 mod frame_reader;
 mod handlers;
 mod intercept;

@@ -150,6 +150,22 @@ def test_a_batch_above_its_partition_limit_gets_its_turn_although_nothing_is_sho
     wait("the budget is free again", lambda: not backlog.metric(UNSENT))
 
 
+def test_only_librdkafka_on_a_short_link_gets_at_most_30_mib(stalled):
+    def response_bytes(software):
+        reader = Reader(stalled.log)
+        with contextlib.closing(reader.connection.s):
+            # Sent together, the two requests show the shortest of links.
+            names = {"ClientSoftwareName": software, "ClientSoftwareVersion": "1"}
+            reader.connection.send("ApiVersions", 3, names)
+            reader.connection.send("Metadata", 12, {"Topics": []})
+            assert all(isinstance(reader.connection.read(), bytes) for _ in range(2))
+            return sum(reader.fetch(range(PARTITIONS)).values())
+
+    assert response_bytes("sarama") > 45 * MIB
+    # A busy broker may take the time between the requests for a long link.
+    eventually("the response is smaller", lambda: 29 * MIB < response_bytes("librdkafka") <= 30 * MIB, 30)
+
+
 def test_min_bytes_are_sent_while_the_budget_allows(stalled):
     stalled.add(6)
     sizes = Reader(stalled.log).fetch(range(PARTITIONS), MinBytes=30 * MIB)

@@ -1,5 +1,7 @@
 //! ApiVersions: lists the supported APIs and features.
 
+use std::time::Instant;
+
 use minikafka_metadata::{
     ELIGIBLE_LEADER_REPLICAS, Image, KRAFT_VERSION, MAX_LEVEL, METADATA_VERSION, MINIKAFKA_VERSION,
     TRANSACTION_VERSION,
@@ -11,6 +13,7 @@ use minikafka_wire::api_versions::{
 };
 
 use crate::kafka::client::Client;
+use crate::kafka::fetch_size::LibrdkafkaLink;
 
 /// The supported features, with their minimum and maximum levels.
 const FEATURES: &[(&str, i16, i16)] = &[
@@ -33,6 +36,7 @@ pub(crate) fn handle(
         return ApiVersionsResponse { error_code: code.code(), ..ApiVersionsResponse::default() };
     }
     if version >= 3 {
+        client.link = LibrdkafkaLink::after_api_versions(&request.client_software_name, Instant::now());
         client.software = Some((request.client_software_name, request.client_software_version));
     }
     let features = FEATURES.iter().filter(|(_, lowest, _)| version >= 4 || *lowest > 0);

@@ -66,6 +66,10 @@ pub(crate) fn handle(
     if !matches!(request.isolation_level, 0 | 1) && context.wanted().iter().any(readable) {
         return responder.now(&failed_request(&request, responder.version, ErrorCode::UnknownServerError));
     }
+    request.max_bytes = client.link.max_bytes(request.max_bytes, || {
+        let partition_limits = context.wanted().iter().map(|wanted| wanted.params.partition_max_bytes);
+        request.min_bytes.saturating_add(partition_limits.max().unwrap_or(0))
+    });
     let throttler = client.throttler.clone().filter(|it| it.quota(QuotaType::Fetch).is_some());
     if let Some(throttler) = &throttler {
         if let Some((topic, partition)) = &*throttler.next_partition().lock() {
