@@ -24,7 +24,9 @@ const MAX_BLOCKED_TICKS: usize = 16;
 const BLOCKED_TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// A file system can combine concurrent syncs into one journal commit. Each log uses one thread at most.
 const MAX_SYNC_THREADS: usize = 16;
-const MAX_REMOVAL_THREADS: usize = 4;
+/// With the mount option `discard`, an unlink waits for the disk once for each extent. At full load with small
+/// segments, four threads fell behind.
+const MAX_REMOVAL_THREADS: usize = 16;
 
 #[derive(Debug, Clone)]
 pub(crate) struct LogMaintenance {
