@@ -160,7 +160,7 @@ def test_the_cost_of_a_setting_is_measured_in_pairs(tmp_path):
 
 
 def test_the_page_on_performance_is_made_of_its_json(tmp_path):
-    found = sorted(map(str, (ROOT / "docs/reference/performance").glob("*.json"))) + [ROOT / "tests/performance/summary.md", ROOT / "docs/reference/performance/client.md"]
+    found = sorted(map(str, (ROOT / "docs/reference/performance").glob("*.json"))) + [ROOT / "tests/performance/summary.md", *sorted((ROOT / "docs/reference/performance").glob("*.md"))]
     told = subprocess.run([BINARY, "bench", "report", "--plots", tmp_path, *found], capture_output=True, text=True, check=True).stdout
     assert told == (ROOT / "docs/reference/performance.md").read_text(), "written by hand? tests/performance/run writes it"
     drawn, published = ({plot.name: plot.read_text() for plot in d.glob("*.svg")} for d in [tmp_path, ROOT / "docs/reference/performance"])

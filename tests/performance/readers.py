@@ -181,7 +181,7 @@ def compare_sizes(title: str, backlog: Backlog, repeat: int) -> None:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--trials", nargs="+", choices=TRIALS, default=TRIALS)
-    parser.add_argument("--baseline", help="an earlier binary, to compare on loopback and on the link")
+    parser.add_argument("--baseline", help="an earlier binary, as broker and client, to compare with")
     parser.add_argument("--megabytes", type=int, default=1200, help="the backlog; a third of it for `link`")
     parser.add_argument("--repeat", type=int, default=5, help="the number of pairs")
     parser.add_argument("--warmup", type=int, default=3, help="the reads that warm Kafka up, for each client")
@@ -191,6 +191,7 @@ def arguments() -> argparse.Namespace:
 def main() -> None:
     args = arguments()
     binary = str(BINARY)
+    print("## Reading a backlog of many partitions\n")
     print("| reader | measured | MB/s | reference | MB/s | time, as a multiple of the reference's |")
     print("|---|---|---|---|---|---|")
 
@@ -214,7 +215,7 @@ def main() -> None:
     setup = machine(subprocess.check_output([binary, "--version"], text=True))
     print(f"""
 Medians (min-max) of {args.repeat} rounds, with {args.megabytes} MB in {PARTITIONS} partitions of one broker.
-The baseline is read by its own client. `tests/performance/readers.py` measured them on {setup["at"][:10]},
+`tests/performance/readers.py` measured them on {setup["at"][:10]},
 with {setup["cores"]} cores of {setup["processor"]}.""")
 
 
