@@ -20,43 +20,55 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// The directory of a partition ends in its index, whatever its topic is called.
 const SUFFIX: &str = "-stray";
 
-/// The result of the last survey that succeeded.
 #[derive(Debug, Default)]
-pub(crate) struct Strays(Mutex<Option<StrayDirectories>>);
+pub(crate) struct Strays {
+    /// The result of the last survey that succeeded.
+    latest: Mutex<Option<StrayDirectories>>,
+    /// Wakes the thread, which ends when this is gone.
+    wake: Mutex<Option<mpsc::SyncSender<()>>>,
+}
 
 #[derive(Debug)]
 pub(crate) struct SurveyThread {
-    running: mpsc::Sender<()>,
+    strays: Arc<Strays>,
     thread: JoinHandle<()>,
 }
 
 impl Strays {
     pub(crate) fn latest(&self) -> Option<StrayDirectories> {
-        self.0.lock().clone()
+        self.latest.lock().clone()
+    }
+
+    /// Starts a survey at once, because the broker may have made a stray.
+    pub(crate) fn survey_now(&self) {
+        if let Some(wake) = &*self.wake.lock() {
+            let _already_woken = wake.try_send(());
+        }
     }
 
     pub(crate) fn start_surveys(self: &Arc<Self>, log_dir: PathBuf) -> io::Result<SurveyThread> {
-        let (running, stopped) = mpsc::channel();
+        let (wake, woken) = mpsc::sync_channel(1);
+        *self.wake.lock() = Some(wake);
         let strays = Arc::clone(self);
         let thread = spawn_named("stray-survey", move || {
             let mut survey = Survey::default();
             loop {
                 match survey.run(&log_dir) {
-                    Ok(found) => *strays.0.lock() = Some(found),
+                    Ok(found) => *strays.latest.lock() = Some(found),
                     Err(error) => tracing::debug!("Cannot look for strays in {}: {error}", log_dir.display()),
                 }
-                if stopped.recv_timeout(SURVEY_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                if woken.recv_timeout(SURVEY_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
                     return;
                 }
             }
         })?;
-        Ok(SurveyThread { running, thread })
+        Ok(SurveyThread { strays: Arc::clone(self), thread })
     }
 }
 
 impl SurveyThread {
     pub(crate) fn stop(self) {
-        drop(self.running);
+        self.strays.wake.lock().take();
         // The broker's panic scope has recorded a failure.
         drop(self.thread.join());
     }

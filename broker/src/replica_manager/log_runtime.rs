@@ -114,6 +114,14 @@ impl Runtime for ReplicaManager {
 
     fn emit(&self, event: LogEvent) {
         self.diagnostics.metrics.count_log_event(&event);
+        if let LogEvent::StrayLog { .. }
+        | LogEvent::FileSetAside { .. }
+        | LogEvent::RepairCompleted { .. }
+        | LogEvent::RepairAbandoned { .. } = event
+        {
+            self.diagnostics.strays.survey_now();
+        }
+
         match event {
             // Routine, and frequent enough to push everything else out of the event ring.
             LogEvent::SegmentDeleted { .. } | LogEvent::LogCompacted { .. } => tracing::info!("{event}"),

@@ -395,11 +395,11 @@ catalog! {
     SyncBacklog = "sync_backlog" in Replicate {
         summary: "A broker's disk is behind with its syncs",
         effect: "More of its records are only in memory. A power loss of all replicas would lose them, and \
-                 its recovery after a crash takes longer.",
+                 its recovery after a crash takes longer. Retention can be late by a few syncs.",
         fix: "Check the disk's latency and throughput limit, and what else uses it. Raise a small \
               segment.bytes, segment.ms or flush.ms, write less to this broker, or give it a faster disk.",
         zh: "broker 的磁盘同步出现积压",
-        zh_fix: "未同步的记录在所有副本同时断电时会丢失，崩溃后的恢复也会更久。请检查磁盘的延迟和吞吐上限，以及还有什么在使用它。调高过小的 segment.bytes、segment.ms 或 flush.ms，减少对该 broker 的写入，或换用更快的磁盘。",
+        zh_fix: "未同步的记录在所有副本同时断电时会丢失，崩溃后的恢复也会更久，按保留策略的删除也可能晚几次同步的时间。请检查磁盘的延迟和吞吐上限，以及还有什么在使用它。调高过小的 segment.bytes、segment.ms 或 flush.ms，减少对该 broker 的写入，或换用更快的磁盘。",
     }
     JoinRefused = "join_refused" in BeAssigned {
         summary: "A consumer cannot join its group",

@@ -14,7 +14,7 @@ pub(super) fn sync_backlogs(evidence: &Evidence) -> Vec<Observation> {
     let behind = relevant_disks(evidence).filter(|disk| is_backlog(disk.syncs));
     let observe = |disk: &DiskEvidence| {
         let seen = format!(
-            "Broker {} has yet to sync {}, and the oldest has waited for {}.",
+            "Broker {} has yet to sync {}, and is {} behind.",
             disk.broker,
             counted(disk.syncs.count, "partition"),
             Elapsed(disk.syncs.oldest_ms)
@@ -28,9 +28,9 @@ pub(super) fn removal_backlogs(evidence: &Evidence) -> Vec<Observation> {
     let behind = relevant_disks(evidence).filter(|disk| is_backlog(disk.removals));
     let observe = |disk: &DiskEvidence| {
         let seen = format!(
-            "Broker {} has yet to remove {} of deleted files, and the oldest is overdue by {}.",
+            "Broker {} has yet to remove the files of {}, and is {} behind.",
             disk.broker,
-            counted(disk.removals.count, "group"),
+            counted(disk.removals.count, "deletion"),
             Elapsed(disk.removals.oldest_ms)
         );
         Observation::problem(Code::RemovalBacklog, seen)

@@ -16,6 +16,9 @@ use crate::segment::names::SegmentFile;
 
 /// The most segments in one group. Their renames take a few milliseconds.
 pub(super) const GROUP_SEGMENTS: usize = 16;
+/// The same where the producer snapshots are not durable yet. Each group then waits for the sync of one, so with small
+/// groups a slow disk would delete fewer segments than roll.
+pub(super) const UNSYNCED_GROUP_SEGMENTS: usize = 256;
 
 /// Why a segment was deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +91,7 @@ impl Log {
     pub fn retain_group(&mut self, now: WallMs, high_watermark: Offset) -> Result<Retained, LogError> {
         self.modify(|log| {
             log.save_pending_snapshot()?;
-            let due = log.deletable_segments(now, high_watermark, GROUP_SEGMENTS + 1)?;
+            let due = log.deletable_segments(now, high_watermark, log.group_size() + 1)?;
             log.delete_group(due, now)
         })
     }
@@ -108,7 +111,7 @@ impl Log {
     /// # Errors
     /// As [`Log::retain`].
     pub fn delete_group_below_start(&mut self, now: WallMs) -> Result<Retained, LogError> {
-        let due = self.deletable_below_start(GROUP_SEGMENTS + 1);
+        let due = self.deletable_below_start(self.group_size() + 1);
         if due.is_empty() { Ok(Retained::default()) } else { self.modify(|log| log.delete_group(due, now)) }
     }
 
@@ -198,10 +201,17 @@ impl Log {
         self.delete(due, now)
     }
 
+    /// The most segments in the next group.
+    fn group_size(&self) -> usize {
+        let waits_for_snapshot =
+            self.segments.len() > GROUP_SEGMENTS && self.needs_snapshot_sync(GROUP_SEGMENTS);
+        if waits_for_snapshot { UNSYNCED_GROUP_SEGMENTS } else { GROUP_SEGMENTS }
+    }
+
     /// Deletes the oldest of the segments that are `due`, as far as the state of their producers is durable.
     fn delete_group(&mut self, mut due: Vec<DeletedSegment>, now: WallMs) -> Result<Retained, LogError> {
-        let has_next_group = due.len() > GROUP_SEGMENTS;
-        due.truncate(GROUP_SEGMENTS);
+        let has_next_group = due.len() > self.group_size();
+        due.truncate(self.group_size());
         self.keep_an_active_segment(&mut due, now)?;
 
         // Deleting `count` segments makes the one with that index the oldest.

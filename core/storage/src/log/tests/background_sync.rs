@@ -3,7 +3,7 @@
 use minikafka_model::ProducerId;
 use minikafka_model::batch::Batch;
 
-use super::super::retention::GROUP_SEGMENTS;
+use super::super::retention::{GROUP_SEGMENTS, UNSYNCED_GROUP_SEGMENTS};
 use super::*;
 use crate::testing::raw;
 
@@ -177,6 +177,25 @@ fn retention_does_not_wait_for_a_later_snapshot_than_it_needs() {
     let retained = log.retain_group(LATER, Offset(4)).unwrap();
     assert_eq!(deleted_bases(&retained), [0, 1]);
     assert!(matches!(retained.remainder, Remainder::AfterSnapshot(_)));
+}
+
+#[test]
+fn one_snapshot_sync_frees_many_groups_of_unsynced_segments() {
+    let count = UNSYNCED_GROUP_SEGMENTS + 3 * GROUP_SEGMENTS;
+    let (_, mut log) = unsynced_log(count, Some(7));
+
+    let mut sizes = Vec::new();
+    let mut syncs = 0;
+    while log.segment_count() > 1 {
+        let retained = log.retain_group(LATER, Offset(count as i64)).unwrap();
+        sizes.push(retained.deleted.len());
+        if let Remainder::AfterSnapshot(snapshot) = retained.remainder {
+            snapshot.run().unwrap();
+            syncs += 1;
+        }
+    }
+    assert_eq!(sizes, [0, UNSYNCED_GROUP_SEGMENTS, 0, 3 * GROUP_SEGMENTS]);
+    assert_eq!(syncs, 2);
 }
 
 #[test]
