@@ -19,6 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Deserialize)]
 struct Snapshot {
+    time_ms: u64,
     tables: Tables,
 }
 
@@ -29,7 +30,35 @@ struct Tables {
     meta: Value,
     nodes: BTreeMap<i32, Value>,
     partitions: BTreeMap<String, Value>,
+    details: BTreeMap<String, Value>,
     actions: BTreeMap<String, Value>,
+}
+
+/// A straggler that the leader of a watched partition keeps out of the ISR.
+#[derive(Serialize)]
+struct Hold<'a> {
+    topic: &'a str,
+    partition: &'a Value,
+    broker: &'a Value,
+    remaining_ms: u64,
+}
+
+impl Snapshot {
+    fn holds(&self) -> Vec<Hold<'_>> {
+        let mut holds = Vec::new();
+        for (key, detail) in &self.tables.details {
+            let Some(row) = self.tables.partitions.get(key) else { continue };
+            holds.extend(items(&detail["replicas"]).filter_map(|replica| {
+                Some(Hold {
+                    topic: row["topic"].as_str()?,
+                    partition: &row["partition"],
+                    broker: &replica["broker"],
+                    remaining_ms: replica["held_until_ms"].as_u64()?.saturating_sub(self.time_ms),
+                })
+            }));
+        }
+        holds
+    }
 }
 
 impl Tables {
@@ -48,6 +77,7 @@ struct Status<'a> {
     nodes: Vec<&'a Value>,
     partitions: Vec<&'a Value>,
     producing_to: Option<&'a str>,
+    holds: Vec<Hold<'a>>,
 }
 
 pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
@@ -57,7 +87,7 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
         return print_line(&if args.output == Output::Json { done.to_string() } else { text });
     }
     let Some((action, target)) = action(&args.command) else {
-        return print_status(&server.url, &tables(server).await?, args.output);
+        return print_status(&server.url, &server.get("/v1/snapshot").await?, args.output);
     };
     let actions: Vec<Action> =
         nodes(server, target).await?.into_iter().map(|id| Action { node: Some(id), ..action }).collect();
@@ -192,11 +222,14 @@ fn fault_name(fault: &Value) -> String {
     }
 }
 
-fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
+fn print_status(ui: &str, snapshot: &Snapshot, output: Output) -> Outcome {
+    let tables = &snapshot.tables;
+    let holds = snapshot.holds();
     let (health, cluster) = (&tables.meta["health"], &tables.meta["cluster"]);
     if output == Output::Json {
         let (nodes, partitions) = (tables.nodes.values().collect(), tables.partitions.values().collect());
-        let status = Status { ui, health, cluster, nodes, partitions, producing_to: tables.producer_topic() };
+        let producing_to = tables.producer_topic();
+        let status = Status { ui, health, cluster, nodes, partitions, producing_to, holds };
         return print_line(&serde_json::to_string(&status).map_err(Failure::error)?);
     }
     let mut table = Table::new(["NODE", "ROLE", "STATE", "PID", "LEADS", "FAULTS"]);
@@ -210,10 +243,17 @@ fn print_status(ui: &str, tables: &Tables, output: Output) -> Outcome {
     let producer = producer.unwrap_or_default();
     let problem = health["problem"].as_str().map(|text| format!("problem: {}\n", printable(text)));
     let problem = problem.unwrap_or_default();
+    let holds: String = holds.iter().map(describe_hold).collect();
     print_line(&format!(
-        "status: {status}\n{problem}active controller: {active}\nweb UI: {ui}\n{producer}{}",
+        "status: {status}\n{problem}{holds}active controller: {active}\nweb UI: {ui}\n{producer}{}",
         table.render()
     ))
+}
+
+fn describe_hold(hold: &Hold<'_>) -> String {
+    let Hold { topic, partition, broker, remaining_ms } = hold;
+    let left = minikafka_explain::Elapsed(*remaining_ms);
+    format!("straggler: broker {broker} is held out of the ISR of {topic}-{partition} for another {left}\n")
 }
 
 fn describe(record: &Value) -> String {

@@ -272,6 +272,9 @@ pub struct Replica {
     /// The log end offset that the leader knows, which trails by one fetch.
     pub leader_sees: Option<i64>,
     pub leaves_isr: Option<Countdown>,
+    /// If the leader holds it out of the ISR as a straggler: when it may return.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_until_ms: Option<u64>,
     pub cause: Option<LagCause>,
 }
 
@@ -292,5 +295,7 @@ pub enum LagCause {
     FetchingStopped,
     LinkCut,
     DiskSlow,
+    /// Nothing but its hold as a straggler keeps it out of the ISR.
+    Held,
     CatchingUp,
 }

@@ -129,6 +129,7 @@ const replica = object({
   epochs: optional(list(pair)),
   leader_sees: optional(number),
   leaves_isr: optional(object({ by: string, at_ms: pair })),
+  held_until_ms: optional(time),
   cause: optional(string),
 });
 

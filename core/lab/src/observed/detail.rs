@@ -40,6 +40,11 @@ pub(super) fn of(nodes: &Nodes, view: &View, query: &PartitionQuery, now: u64) -
         };
         let can_leave = row.state.isr.contains(&broker) && view.cluster.quorum.active.is_some();
         let progress = leader_diagnostics.and_then(|it| it.followers.iter().find(|it| it.id.0 == broker));
+        let held_until_ms = progress.and_then(|it| Some(leader?.seen_at?.saturating_add(it.held_for_ms?)));
+        let cause = match node.map_or(Some(LagCause::Silent), |node| cause(view, node, diagnostics, row)) {
+            None | Some(LagCause::CatchingUp) if held_until_ms.is_some() => Some(LagCause::Held),
+            cause => cause,
+        };
         Replica {
             broker,
             role: diagnostics.map(|it| it.role),
@@ -49,7 +54,8 @@ pub(super) fn of(nodes: &Nodes, view: &View, query: &PartitionQuery, now: u64) -
             epochs: log.map(|it| it.epochs.clone()).unwrap_or_default(),
             leader_sees: progress.and_then(|it| Some(it.log_end?.0)),
             leaves_isr: countdown.filter(|_| can_leave),
-            cause: node.map_or(Some(LagCause::Silent), |node| cause(view, node, diagnostics, row)),
+            held_until_ms,
+            cause,
         }
     };
     let proposal = leader_diagnostics.and_then(|it| it.isr_change.as_ref());

@@ -120,6 +120,7 @@ export const zh = {
   "member.lagging": "仍在 ISR 中",
   "member.elr": "在 ELR 中",
   "member.out": "未同步",
+  "member.held": "暂缓加入",
   "member.preferred": "首选副本",
   "replica.leads": "接收写入",
   "replica.rejects": "拒绝 acks=all 写入",
@@ -130,6 +131,7 @@ export const zh = {
   "replica.frozen": "没有多数派，无法移出 ISR",
   "replica.deposed": "仍自认为是 leader",
   "replica.complete": "记录齐全，只有被隔离才会离开 ISR",
+  "replica.held": "{time}后可重返 ISR",
   "replica.eta": "约 {time}后追平",
   "replica.truncated": "已截断 offset",
   "replica.unrecorded": "当时没有人查看此分区，因此未记录副本详情。",
@@ -141,6 +143,7 @@ export const zh = {
   "lag.fetching_stopped": "已停止拉取",
   "lag.link_cut": "链路中断",
   "lag.disk_slow": "磁盘缓慢",
+  "lag.held": "掉队副本",
   "lag.catching_up": "追赶中",
   "log.heading": "日志，高水位 {watermark}",
   "log.cell": "Offset {offsets}，leader epoch {epoch}",
@@ -498,7 +501,7 @@ export const zh = {
 
   // Navigation and access
   pages: "页面",
-  "page.replication": "复制",
+  "page.replication": "副本同步",
   "page.topics": "主题",
   "page.groups": "消费者组",
   "page.clients": "客户端",

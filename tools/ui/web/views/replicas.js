@@ -53,7 +53,8 @@ function recentTruncations(state, { topic, partition }) {
  * @param {Partition} partition
  * @param {Replica} replica
  */
-function status(state, earlier, partition, { broker, cause, role, leaves_isr: leaves }) {
+function status(state, earlier, partition, replica) {
+  const { broker, cause, role, leaves_isr: leaves, held_until_ms: heldUntil } = replica;
   const member = membership(partition, broker);
   const lag = lagOf(state, keyOf(partition), broker) ?? 0;
   const node = state.nodes.get(String(broker));
@@ -76,7 +77,8 @@ function status(state, earlier, partition, { broker, cause, role, leaves_isr: le
   const left = leaves?.at_ms.map((at) => at - state.time);
   const inIsr = partition.isr.includes(broker);
   let outlook = null;
-  if (leaves && left) outlook = term("leaves", leaves.by, { time: interval(left) });
+  if (heldUntil) outlook = t("replica.held", { time: seconds(heldUntil - state.time) });
+  else if (leaves && left) outlook = term("leaves", leaves.by, { time: interval(left) });
   else if (inIsr && state.meta.cluster?.quorum.active == null) outlook = t("replica.frozen");
   else if (role === "leader" && member !== "leader" && !staleness(state, node))
     outlook = t("replica.deposed");
@@ -85,16 +87,18 @@ function status(state, earlier, partition, { broker, cause, role, leaves_isr: le
     outlook = t("replica.eta", { time: seconds((lag / gained) * (state.time - earlier.time)) });
   const limit = timers && (leaves?.by === "lag" ? timers.lag_ms * 1.5 : timers.session_ms * 1.125);
   return [
-    h("p.toned", { class: inIsr ? "warn" : "bad" }, summary),
-    outlook && h("p.small", { class: leaves ? "countdown" : "muted" }, outlook),
+    h("p.toned", { class: inIsr || heldUntil ? "warn" : "bad" }, summary),
+    outlook && h("p.small", { class: leaves || heldUntil ? "countdown" : "muted" }, outlook),
     left && limit && meter(left[1] / limit, "warn"),
   ];
 }
 
 /** @param {Partition} partition @param {Replica} replica */
-function replicaHeading(partition, { broker, cause }) {
-  const listed = membership(partition, broker);
-  const member = listed === "isr" && cause ? "lagging" : listed;
+function replicaHeading(partition, { broker, cause, held_until_ms: heldUntil }) {
+  /** @type {string} */
+  let member = membership(partition, broker);
+  if (member === "isr" && cause) member = "lagging";
+  else if (member !== "leader" && heldUntil) member = "held";
   const label = term("member", member);
   const role =
     member === "leader"
