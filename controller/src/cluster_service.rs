@@ -395,12 +395,13 @@ impl ClusterService {
             }
         };
 
-        // As in Kafka, brokers are listed as observers.
+        // As in Kafka, brokers are listed as observers. A combined node is listed once, as a controller.
         let contacts = self.shared.contacts.lock();
         let mut observers: Vec<_> = quorum.observers.iter().map(describe_controller).collect();
         for (broker, contact) in contacts.iter() {
             let is_registered = published.image.broker(*broker).is_some();
-            let is_listed_as_controller = quorum.observers.iter().any(|observer| observer.id.0 == broker.0);
+            let mut controllers = quorum.voters.iter().chain(&quorum.observers);
+            let is_listed_as_controller = controllers.any(|controller| controller.id.0 == broker.0);
             if is_registered && !is_listed_as_controller {
                 observers.push(describe_broker(*broker, contact));
             }

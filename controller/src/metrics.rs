@@ -16,7 +16,7 @@ const STATE_ACTIVE: i32 = 30;
 pub(crate) fn scrape(shared: &Shared, scrape: &mut Scrape) {
     let published = shared.published.load();
     let image = &published.image;
-    scrape_brokers(shared, image, scrape);
+    scrape_brokers(shared, &published, scrape);
     scrape_partitions(image, scrape);
     scrape_raft(&published, scrape);
     scrape_refused_nodes(shared, scrape);
@@ -40,7 +40,8 @@ fn scrape_refused_nodes(shared: &Shared, scrape: &mut Scrape) {
     scrape.put(&metric::REFUSED_NODES, &[&"second_cluster"], refused.len() - duplicates);
 }
 
-fn scrape_brokers(shared: &Shared, image: &Image, scrape: &mut Scrape) {
+fn scrape_brokers(shared: &Shared, published: &PublishedState, scrape: &mut Scrape) {
+    let image = &published.image;
     let now = shared.clock.mono();
     let contacts = shared.contacts.lock();
     for broker in image.brokers().values() {
@@ -62,8 +63,10 @@ fn scrape_brokers(shared: &Shared, image: &Image, scrape: &mut Scrape) {
     scrape.put(&metric::FENCED_BROKERS, &[], fenced);
     scrape.put(&metric::ACTIVE_BROKERS, &[], image.brokers().len() - fenced);
     scrape.put(&metric::LEAVING_BROKERS, &[], leaving);
-    // Brokers are observers in Kafka. This counts those that have sent this controller a heartbeat.
-    scrape.put(&metric::RAFT_OBSERVERS, &[], contacts.len());
+
+    // In Kafka, a broker is an observer unless it votes. This counts those that have sent this controller a heartbeat.
+    let is_voter = |id: i32| published.quorum.voters.iter().any(|voter| voter.id.0 == id);
+    scrape.put(&metric::RAFT_OBSERVERS, &[], contacts.keys().filter(|broker| !is_voter(broker.0)).count());
 }
 
 fn scrape_partitions(image: &Image, scrape: &mut Scrape) {
