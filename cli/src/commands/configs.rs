@@ -6,7 +6,7 @@ use minikafka_model::BrokerId;
 use minikafka_model::config::redacted;
 use serde_json::{Value, json};
 
-use super::warnings;
+use super::{config_refusal, warnings};
 use crate::args::{ConfigEntity, Configs, ConfigsDescribe};
 use crate::table::Table;
 
@@ -129,7 +129,8 @@ async fn change(
             .hint("name the topic, --broker or --all-brokers, followed by the configs"));
     }
     let client = connect(connection, &[]).await?;
-    client.admin().alter_configs(&resource, changes, validate_only).await?;
+    let altered = client.admin().alter_configs(&resource, changes, validate_only).await;
+    altered.map_err(|error| config_refusal::explain(error, &resource, changes))?;
     let warn = async {
         for (key, change) in changes {
             warnings::for_change(&client.admin(), &resource, key, change).await;

@@ -4,6 +4,7 @@ mod api_versions;
 mod clients;
 mod cluster;
 mod completions;
+mod config_refusal;
 mod configs;
 mod consume;
 mod describe;

@@ -1,0 +1,101 @@
+//! Puts a broker's refusal of a config change in plain words, with what to do instead.
+//!
+//! The broker's own messages are Kafka's, which stock tools print. So this also works on Apache Kafka.
+
+use minikafka_client::{ConfigChange, ConfigResource, Error};
+use minikafka_command::Failure;
+use minikafka_model::config::{Update, broker_key, redacted};
+
+type Change = (String, ConfigChange);
+
+pub(super) fn explain(error: Error, resource: &ConfigResource, changes: &[Change]) -> Failure {
+    let Error::Broker { error: refusal, .. } = &error else { return error.into() };
+    let message = refusal.message.as_deref().unwrap_or_default();
+    let plain = |problem: String| Failure::kafka(refusal.code, format!("{resource}: {problem}"));
+
+    if let Some((key, change)) = refused_change(message, "Cannot update these configs dynamically: ", changes)
+    {
+        return plain(format!("{key} cannot change while a node runs"))
+            .hint(how_to_set_at_start(key, change));
+    }
+
+    if let Some(ThreadCount { key, current, wanted }) = ThreadCount::in_message(message) {
+        let limit = if wanted > current { "double" } else { "halve" };
+        let steps: Vec<String> = steps(current, wanted).iter().map(u32::to_string).collect();
+        return plain(format!("{key} is {current}, and one change can at most {limit} it, as in Kafka"))
+            .hint(format!("set it to {}", steps.join(", then to ")));
+    }
+
+    if let Some((key, change)) = refused_change(message, "Unknown topic config name: ", changes)
+        && let Some(definition) = broker_key(key)
+    {
+        let advice = match definition.update {
+            Update::ReadOnly => how_to_set_at_start(key, change),
+            Update::PerBroker => "set it with --broker ID".to_owned(),
+            Update::ClusterWide => "set it with --all-brokers or --broker ID".to_owned(),
+        };
+        return Failure::from(error).hint(format!("it is a key of nodes, not of topics; {advice}"));
+    }
+    error.into()
+}
+
+/// The first change whose key follows `prefix` in the message, alone or in a list such as `[a, b]`.
+fn refused_change<'a>(message: &str, prefix: &str, changes: &'a [Change]) -> Option<&'a Change> {
+    let (_, keys) = message.split_once(prefix)?;
+    changes.iter().find(|(key, _)| keys.split(['[', ']', ',', ' ']).any(|refused| refused == key))
+}
+
+fn how_to_set_at_start(key: &str, change: &ConfigChange) -> String {
+    let value = match change {
+        ConfigChange::Set(value) => redacted(key, value),
+        ConfigChange::Unset => "VALUE",
+    };
+    let variable = key.replace('_', "__").replace('-', "___").replace('.', "_").to_ascii_uppercase();
+    format!(
+        "restart the nodes with the new value:\n    \
+         a local cluster:    minikafka down, then minikafka up -X {key}={value}\n    \
+         a properties file:  {key}={value}\n    \
+         a container:        KAFKA_{variable}={value}"
+    )
+}
+
+/// A change to the size of a thread pool that is too large for one step.
+struct ThreadCount<'a> {
+    key: &'a str,
+    current: u32,
+    wanted: u32,
+}
+
+impl<'a> ThreadCount<'a> {
+    fn in_message(message: &'a str) -> Option<Self> {
+        let (_, rest) = message.split_once("Dynamic thread count update validation failed for ")?;
+        let (setting, rest) = rest.split_once(',')?;
+        let (key, wanted) = setting.split_once('=')?;
+        let (_, rest) = rest.split_once("the current value ")?;
+        let current = rest.split(' ').next()?;
+        Some(Self { key, current: current.parse().ok()?, wanted: wanted.parse().ok()? })
+    }
+}
+
+/// The values to set one after the other, each between half and twice the one before.
+fn steps(mut current: u32, wanted: u32) -> Vec<u32> {
+    let mut steps = Vec::new();
+    while current != wanted {
+        current = wanted.clamp(current / 2, current.saturating_mul(2).max(1));
+        steps.push(current);
+    }
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_step_at_most_doubles_or_halves() {
+        assert_eq!(steps(1, 4), [2, 4]);
+        assert_eq!(steps(1, 7), [2, 4, 7]);
+        assert_eq!(steps(9, 1), [4, 2, 1]);
+        assert_eq!(steps(0, 2), [1, 2]);
+    }
+}
