@@ -30,6 +30,11 @@ pub(crate) fn produce(args: &Produce) -> Outcome {
                 Input::Json => LineFormat::Json,
             },
             encoders,
+            formats: (
+                args.formats.key_format.clone().unwrap_or_default(),
+                args.formats.value_format.clone().unwrap_or_default(),
+            ),
+            codec: &codec,
             partition: args.partition,
             headers: &args.header,
             trace_id,

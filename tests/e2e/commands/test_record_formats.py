@@ -55,7 +55,8 @@ def test_json_input_writes_any_bytes_and_reads_what_consume_prints(c: Cluster, t
         assert found | wanted == found
     for line, problem in [
         ('{"vlaue": "x"}', 'unknown field "vlaue"'),
-        ('{"value_decoded": 1}', 'unknown field "value_decoded"'),
+        ('{"value_decoded": 1}', "value_decoded needs --value-format"),
+        ('{"headers": [{"key": "a", "value": "", "value_decoded": 1}]}', 'unknown field "value_decoded"'),
         ('{"value": "x", "value_base64": "eA=="}', "give either"),
         ('{"key_base64": "?"}', "key_base64 must be base64"),
         ('{"headers": [{"value": "x"}]}', "a header needs a key"),

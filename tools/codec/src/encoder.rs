@@ -40,15 +40,22 @@ impl Encoder {
         matches!(self.0, Encoding::Typed { kind: Type::Json, .. })
     }
 
-    /// Whether `bytes` are already the encoding of the JSON `decoded`, apart from any framing.
-    pub fn is_encoding_of(&self, bytes: &[u8], decoded: &str) -> bool {
+    /// Returns the text of which `bytes` are the encoding, apart from any framing.
+    pub fn text_of(&self, bytes: &[u8]) -> Option<String> {
         let read = match &self.0 {
-            Encoding::Raw => return false,
+            Encoding::Raw => return None,
             Encoding::Scalar(scalar) => Decoded::scalar(*scalar, bytes),
             Encoding::Typed { kind, .. } => kind.decode(bytes),
         };
-        let value = |text: &str| json::parse(text.as_bytes()).map_or_else(|_| text.into(), |it| it.value);
-        read.is_ok_and(|it| value(&it.text) == value(decoded))
+        read.ok().map(|decoded| decoded.text)
+    }
+
+    /// Encodes a decoded text that was put into JSON. There, a UUID and a number that is not finite have quotes.
+    pub fn encode_json(&self, json: &str) -> Result<Bytes, Error> {
+        match (&self.0, serde_json::from_str::<String>(json)) {
+            (Encoding::Scalar(_), Ok(text)) => self.encode(text.into()),
+            _ => self.encode(json.to_owned().into()),
+        }
     }
 
     /// Encodes a string from JSON input: as a string if the schema takes it, and otherwise as the text of a value.

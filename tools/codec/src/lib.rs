@@ -24,7 +24,7 @@ mod schema_text;
 mod varint;
 
 pub use codec::{Codec, Sources};
-pub use decoded::Decoded;
+pub use decoded::{Decoded, Likeness};
 pub use encoder::Encoder;
 pub use error::Error;
 pub use files::SchemaFile;

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use minikafka_client::{ConsumerRecord, Header, Record};
-use minikafka_codec::{Decoded, Encoder, Origin, any_schema_id};
+use minikafka_codec::{Decoded, Encoder, Likeness, any_schema_id};
 use minikafka_model::{PartitionIndex, WallMs};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,7 +16,8 @@ use serde_json::value::{RawValue, to_raw_value};
 
 /// The fields that describe a stored record, and mean nothing for a new one.
 const IGNORED: [&str; 3] = ["topic", "offset", "leader_epoch"];
-const IGNORED_SUFFIXES: [&str; 8] =
+/// The fields that `consume` adds to a key or value that it decodes, such as `value_decoded`.
+const DECODING_SUFFIXES: [&str; 8] =
     ["decoded", "branches", "message", "as_long", "format", "schema_id", "warning", "error"];
 
 /// What the codec made of a key or value.
@@ -38,6 +39,16 @@ pub(super) enum InvalidRecord {
     FramedTwice(&'static str),
     #[error("a header needs a key")]
     HeaderKey,
+    #[error("{0} and {1} disagree, and either may be the edited one; remove the other")]
+    Disagreement(String, String),
+    #[error("{0} is null, but there is a {0}_decoded; remove one of them")]
+    DecodedNull(&'static str),
+    #[error("{0}_decoded needs --{0}-format to be written")]
+    NoFormat(&'static str),
+    #[error("{0}_decoded does not say which branch of a union it means; edit {0}_branches instead")]
+    NeedsBranches(&'static str),
+    #[error("{0}_message is {1}, but --{0}-format writes another message; name it there")]
+    OtherMessage(&'static str, String),
     #[error("the {0}: {1}")]
     Encoding(&'static str, minikafka_codec::Error),
 }
@@ -99,53 +110,108 @@ impl Object {
     }
 
     /// Base64 is taken as it is. A string, or the text of any other JSON value, passes through the encoder.
-    fn take_bytes(&mut self, name: &'static str, encoder: &Encoder) -> Result<Option<Bytes>, InvalidRecord> {
+    fn take_bytes(
+        &mut self,
+        name: &'static str,
+        encoder: &Encoder,
+    ) -> Result<(Option<Bytes>, Given), InvalidRecord> {
         let base64_name = format!("{name}_base64");
+        let is_absent = !self.0.contains_key(name) && !self.0.contains_key(&base64_name);
         let base64 = self.take::<String>(&base64_name, "base64")?;
-        let encoded = match self.0.get(name).map(|it| it.get()) {
-            Some(json) if json != "null" && !json.starts_with('"') => {
-                self.0.remove(name).map(|it| encoder.encode(it.to_string().into()))
+        let plain = self.0.remove(name).filter(|json| json.get() != "null");
+
+        let encoded = match (plain, base64) {
+            (None, None) => return Ok((None, if is_absent { Given::Nothing } else { Given::Null })),
+            (Some(_), Some(_)) => return Err(InvalidRecord::Both(name)),
+            (None, Some(base64)) => {
+                let bytes =
+                    STANDARD.decode(base64).map_err(|_| InvalidRecord::Type(base64_name, "base64"))?;
+                return Ok((Some(bytes.into()), Given::StoredBytes));
             }
-            _ => self.take(name, "valid Unicode")?.map(|text: String| {
-                if self.is_stored_form(name, &text, encoder) {
-                    Ok(text.into())
-                } else {
-                    encoder.encode_string(text)
+            (Some(json), None) if json.get().starts_with('"') => {
+                let text: String = serde_json::from_str(json.get())
+                    .map_err(|_| InvalidRecord::Type(name.to_owned(), "valid Unicode"))?;
+                if self.is_stored_form(name, &text, encoder)? {
+                    return Ok((Some(text.into()), Given::StoredBytes));
                 }
-            }),
+                encoder.encode_string(text)
+            }
+            (Some(json), None) => encoder.encode(json.to_string().into()),
         };
-        match (encoded, base64) {
-            (Some(_), Some(_)) => Err(InvalidRecord::Both(name)),
-            (Some(encoded), None) => encoded.map(Some).map_err(|error| InvalidRecord::Encoding(name, error)),
-            (None, Some(base64)) => STANDARD
-                .decode(base64)
-                .map(|it| Some(it.into()))
-                .map_err(|_| InvalidRecord::Type(base64_name, "base64")),
-            (None, None) => Ok(None),
-        }
+        Ok((Some(encoded.map_err(|error| InvalidRecord::Encoding(name, error))?), Given::Text))
     }
 
     /// Whether the other fields of `consume` show that a string is a record's bytes, and not a value to encode.
-    fn is_stored_form(&self, name: &str, text: &str, encoder: &Encoder) -> bool {
+    fn is_stored_form(&self, name: &str, text: &str, encoder: &Encoder) -> Result<bool, InvalidRecord> {
         let field = |suffix: &str| self.0.get(&format!("{name}_{suffix}")).map(|it| it.get());
         if encoder.is_framed() {
-            any_schema_id(text.as_bytes()).is_some_and(|id| field("schema_id") == Some(&id.to_string()))
-        } else {
-            field("decoded").is_some_and(|decoded| encoder.is_encoding_of(text.as_bytes(), decoded))
+            let id = any_schema_id(text.as_bytes());
+            return Ok(id.is_some_and(|id| field("schema_id") == Some(&id.to_string())));
+        }
+
+        let Some(decoded) = field("decoded") else { return Ok(false) };
+        let Some(meaning) = encoder.text_of(text.as_bytes()) else { return Ok(false) };
+        let is_binary = text.contains(|it: char| it.is_control() && !it.is_ascii_whitespace());
+        if is_binary || Likeness::of(&meaning, decoded) != Likeness::Different {
+            return Ok(true);
+        }
+
+        // One of the two fields was edited. For an int, "1234" may be the four stored bytes or a new number.
+        match encoder.encode_string(text.to_owned()) {
+            Err(_) => Ok(true),
+            Ok(encoded) if encoded == text.as_bytes() => Ok(false),
+            Ok(_) => Err(InvalidRecord::Disagreement(name.to_owned(), format!("{name}_decoded"))),
         }
     }
 
-    /// A misspelt `value` must not become a tombstone.
-    fn finish(self) -> Result<(), InvalidRecord> {
-        let is_ignored = |name: &str| match name.split_once('_') {
-            Some(("key" | "value", suffix)) => IGNORED_SUFFIXES.contains(&suffix),
-            _ => IGNORED.contains(&name),
-        };
-        self.0
-            .into_keys()
-            .find(|it| !is_ignored(it))
-            .map_or(Ok(()), |it| Err(InvalidRecord::UnknownField(it)))
+    /// Takes a key or value, with the fields that `consume` prints about it.
+    fn take_part(&mut self, name: &'static str, encoder: &Encoder) -> Result<Part, InvalidRecord> {
+        let (bytes, given) = self.take_bytes(name, encoder)?;
+        let take_field = |suffix: &'static str| Some((suffix, self.0.remove(&format!("{name}_{suffix}"))?));
+        let fields = DECODING_SUFFIXES.into_iter().filter_map(take_field).collect();
+        Ok(Part { name, bytes, given, fields })
     }
+
+    /// A misspelt `value` must not become a tombstone.
+    fn finish(self, ignored: &[&str]) -> Result<(), InvalidRecord> {
+        let unknown = self.0.into_keys().find(|name| !ignored.contains(&name.as_str()));
+        unknown.map_or(Ok(()), |name| Err(InvalidRecord::UnknownField(name)))
+    }
+}
+
+/// How a line gives a key or value, apart from the fields of its decoding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Given {
+    Nothing,
+    Null,
+    StoredBytes,
+    /// A text that has passed through the encoder.
+    Text,
+}
+
+/// The key or the value of a line.
+pub(super) struct Part {
+    /// `key` or `value`.
+    pub(super) name: &'static str,
+    pub(super) bytes: Option<Bytes>,
+    pub(super) given: Given,
+    /// The fields of its decoding, by their suffixes.
+    fields: BTreeMap<&'static str, Box<RawValue>>,
+}
+
+impl Part {
+    /// The JSON of a field such as `value_decoded`, by its suffix.
+    pub(super) fn field(&self, suffix: &str) -> Option<&str> {
+        self.fields.get(suffix).map(|json| json.get())
+    }
+}
+
+/// A parsed line.
+pub(super) struct Line {
+    /// Without its key and value.
+    pub(super) record: Record,
+    pub(super) key: Part,
+    pub(super) value: Part,
 }
 
 pub(super) fn encode(encoder: &Encoder, part: &'static str, text: Bytes) -> Result<Bytes, InvalidRecord> {
@@ -179,37 +245,24 @@ pub(super) fn parse(
     topic: &str,
     line: &[u8],
     (key, value): &(Encoder, Encoder),
-) -> Result<Record, InvalidRecord> {
+) -> Result<Line, InvalidRecord> {
     let mut object: Object = serde_json::from_slice(line)?;
-    let mut record = Record::to(topic);
-    let gets_framed = |(part, encoder): &(&str, &Encoder)| {
-        encoder.is_framed() && object.0.get(*part).is_some_and(|it| it.get() != "null")
-    };
-    let framed_parts: Vec<_> = [("key", key), ("value", value)].into_iter().filter(gets_framed).collect();
+    let key = object.take_part("key", key)?;
+    let value = object.take_part("value", value)?;
 
-    record.key = object.take_bytes("key", key)?;
-    record.value = object.take_bytes("value", value)?;
-    for (part, bytes) in [("key", &record.key), ("value", &record.value)] {
-        let decoded = format!("{part}_decoded");
-        if bytes.is_none() && object.0.contains_key(&decoded) {
-            return Err(InvalidRecord::UnknownField(decoded));
-        }
-    }
+    let mut record = Record::to(topic);
     record.partition = object.take("partition", "an integer")?.map(PartitionIndex);
     // A record without a timestamp is printed with -1.
     record.timestamp = object.take::<i64>("timestamp", "an integer")?.filter(|it| *it != -1).map(WallMs);
     for mut header in
         object.take::<Vec<Object>>("headers", "a list of objects with a key and a value")?.unwrap_or_default()
     {
-        let key = header.take_bytes("key", &Encoder::default())?.ok_or(InvalidRecord::HeaderKey)?;
-        record.headers.push(Header { key, value: header.take_bytes("value", &Encoder::default())? });
-        header.finish()?;
+        let (key, _) = header.take_bytes("key", &Encoder::default())?;
+        let (value, _) = header.take_bytes("value", &Encoder::default())?;
+        record.headers.push(Header { key: key.ok_or(InvalidRecord::HeaderKey)?, value });
+        header.finish(&[])?;
     }
 
-    for (part, _) in framed_parts {
-        if (Origin { topic, part, headers: &record.headers }).schema_header().is_some() {
-            return Err(InvalidRecord::FramedTwice(part));
-        }
-    }
-    object.finish().map(|()| record)
+    object.finish(&IGNORED)?;
+    Ok(Line { record, key, value })
 }

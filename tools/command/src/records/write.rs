@@ -8,12 +8,13 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use minikafka_client::{Client, Delivery, EnqueueError, GaveUp, ProduceError, Producer, Record, Stored};
-use minikafka_codec::Encoder;
+use minikafka_codec::{Codec, Encoder, Format, Origin};
 use minikafka_model::TraceId;
 use serde_json::json;
 use tokio::sync::{Notify, mpsc};
 
-use super::json::{InvalidRecord, encode, parse};
+use super::edits::{Edit, Warnings};
+use super::json::{InvalidRecord, Line, Part, encode, parse};
 use crate::errln;
 use crate::failure::{Failure, Outcome};
 use crate::flags::Output;
@@ -42,6 +43,9 @@ pub struct Writing<'a> {
     pub format: LineFormat<'a>,
     /// For the key and for the value.
     pub encoders: (Encoder, Encoder),
+    /// The formats of those encoders. With `codec`, they show whether a line's decoded fields were edited.
+    pub formats: (Format, Format),
+    pub codec: &'a Codec,
     /// Overrides the key, and a line's own partition.
     pub partition: Option<i32>,
     pub headers: &'a [(String, String)],
@@ -74,6 +78,7 @@ impl Writing<'_> {
         let expired = Arc::new(Notify::new());
         let watching = tokio::spawn(watch(to_watch, self.offset_output, Arc::clone(&expired)));
         let mut failure = None;
+        let warnings = Warnings::default();
         let (_, value_encoder) = &self.encoders;
         let skips_blank_lines = self.format == LineFormat::Json || !value_encoder.is_raw();
         while let Some(line) = lines.next_line().await {
@@ -82,7 +87,7 @@ impl Writing<'_> {
             let timeout = expired.notified();
             let sent = match line {
                 Ok(line) if skips_blank_lines && line.trim_ascii().is_empty() => continue,
-                Ok(line) => self.send(&producer, line, number).await,
+                Ok(line) => self.send(&producer, line, number, &warnings).await,
                 Err(LineError::TooLong { number, .. }) => Err(Failure::error(LineError::TooLong {
                     number,
                     limit,
@@ -121,9 +126,16 @@ impl Writing<'_> {
         failure.or(first).map_or(Ok(()), Err)
     }
 
-    async fn send(&self, producer: &Producer, line: Vec<u8>, number: u64) -> Outcome<Delivery> {
+    async fn send(
+        &self,
+        producer: &Producer,
+        line: Vec<u8>,
+        number: u64,
+        warnings: &Warnings,
+    ) -> Outcome<Delivery> {
         let record = self
-            .record(line)
+            .record(line, number, warnings)
+            .await
             .map_err(|error| Failure::error(format!("line {number} of standard input: {error}")))?;
         producer.send(record).await.map_err(|error| match error {
             EnqueueError::NoSuchPartition { .. } if self.partition.is_none() => {
@@ -136,10 +148,10 @@ impl Writing<'_> {
         })
     }
 
-    fn record(&self, line: Vec<u8>) -> Result<Record, InvalidRecord> {
+    async fn record(&self, line: Vec<u8>, number: u64, warnings: &Warnings) -> Result<Record, InvalidRecord> {
         let mut record = match self.format {
             LineFormat::Text { key_separator } => self.text_record(line.into(), key_separator)?,
-            LineFormat::Json => parse(self.topic, &line, &self.encoders)?,
+            LineFormat::Json => self.json_record(&line, number, warnings).await?,
         };
         if let Some(partition) = self.partition {
             record = record.partition(partition);
@@ -150,6 +162,26 @@ impl Writing<'_> {
         if let Some(id) = self.trace_id {
             record = record.header(TraceId::HEADER, id.parent(rand::random()));
         }
+        Ok(record)
+    }
+
+    async fn json_record(
+        &self,
+        line: &[u8],
+        line_number: u64,
+        warnings: &Warnings,
+    ) -> Result<Record, InvalidRecord> {
+        let Line { mut record, key, value } = parse(self.topic, line, &self.encoders)?;
+        let headers = &record.headers;
+        let bytes = async |part: &Part, format: &Format, encoder: &Encoder| {
+            let origin = Origin { topic: self.topic, part: part.name, headers };
+            Edit { part, origin, codec: self.codec, format, encoder, line_number, warnings }.apply().await
+        };
+        let key = bytes(&key, &self.formats.0, &self.encoders.0).await?;
+        let value = bytes(&value, &self.formats.1, &self.encoders.1).await?;
+
+        record.key = key;
+        record.value = value;
         Ok(record)
     }
 
@@ -234,18 +266,25 @@ mod tests {
             topic: "orders",
             format: LineFormat::Text { key_separator: Some("::") },
             encoders: Default::default(),
+            formats: Default::default(),
+            codec: &Codec::default(),
             partition: Some(2),
             headers: &[("a".to_owned(), "b".to_owned())],
             trace_id: Some(TraceId(1)),
             offset_output: None,
         };
 
-        let record = writing.record(b"k::v::w".to_vec()).expect("raw");
+        let warnings = Warnings::default();
+        let record_of = |line: &[u8]| {
+            writing.record(line.to_vec(), 1, &warnings).now_or_never().expect("no lookup").expect("raw")
+        };
+
+        let record = record_of(b"k::v::w");
         assert_eq!((record.key.as_deref(), record.value.as_deref()), (Some(&b"k"[..]), Some(&b"v::w"[..])));
         assert_eq!(record.headers.len(), 2, "the trace is one more");
         assert_eq!(record.partition.map(|p| p.0), Some(2));
 
-        let record = writing.record(b"no key".to_vec()).expect("raw");
+        let record = record_of(b"no key");
         assert_eq!((record.key, record.value.as_deref()), (None, Some(&b"no key"[..])));
     }
 }
