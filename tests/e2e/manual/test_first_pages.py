@@ -41,5 +41,6 @@ def test_the_commands_work_in_order(request, tmp_path, page):
         run_in(tmp_path, "minikafka down")
 
 
-def test_both_readmes_have_the_same_commands_and_output():
-    assert commands(ROOT / "README.zh.md") == commands(ROOT / "README.md")
+@pytest.mark.parametrize("page", ["README", "docs/start"])
+def test_both_languages_have_the_same_commands_and_output(page):
+    assert commands(ROOT / f"{page}.zh.md") == commands(ROOT / f"{page}.md")

@@ -69,6 +69,17 @@ def test_links_and_quoted_code(page):
         assert re.search(".*?".join(map(re.escape, parts)), source, re.DOTALL), f"not in{header}:\n{quoted}"
 
 
+@pytest.mark.parametrize("name", ["README.md", "misconceptions.md"])
+def test_both_languages_have_the_same_rows_in_their_tables(name):
+    def rows(page):
+        """The code and the error names of each row."""
+        text = page.read_text().replace("位移:值", "offset:value")
+        lines = [line for line in text.splitlines() if line.startswith("|")]
+        return [set(re.findall(r"`[^`]+`|[A-Z]+_[A-Z_]+", line)) for line in lines]
+
+    assert any(rows(GUIDE / name)) and rows(GUIDE / "zh" / name) == rows(GUIDE / name)
+
+
 def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path):
     english, chinese = ([it / "README.md", *sorted(it.glob("[0-9]*.md"))] for it in (GUIDE, GUIDE / "zh"))
     assert [page.name for page in english] == [page.name for page in chinese] and len(english) == 10
@@ -91,6 +102,16 @@ def test_both_languages_have_the_same_code_transcripts_and_experiments(tmp_path)
                 assert translation == number + texts.get(text, text)
 
 
+def test_the_scenarios_are_listed_in_the_order_of_the_guide(tmp_path):
+    listed = json.loads(scenario(tmp_path, "-o", "json").communicate()[0])
+    names = "|".join(it["name"] for it in listed)
+    chapters = {}
+    for page in sorted(GUIDE.glob("[0-9]*.md")):
+        for name in re.findall(rf"(?:scenario |`)({names})\b(?!-)", page.read_text()):
+            chapters.setdefault(name, int(page.name[0]))
+    assert [(it["name"], it["chapter"]) for it in listed] == [*chapters.items(), ("follower-reads", None)]
+
+
 @pytest.mark.parametrize("words", experiments(GUIDE))
 def test_an_experiment_prints_what_the_guide_shows(words, tmp_path):
     process = scenario(tmp_path, *words.split())
@@ -102,6 +123,10 @@ def test_an_experiment_prints_what_the_guide_shows(words, tmp_path):
         assert mark < end and drawing.endswith("|" + "0" * (end - mark)), output
     if words == "epoch-truncation":
         assert len({drawing.count("0") for _, _, drawing in logs(output, 4).values()}) == 1, output
+    if words == "slow-follower":
+        first, second, third = (logs(output, step) for step in (1, 2, 3))
+        behind = [step[1][1] - step[3][1] for step in (second, third)]
+        assert 0 < behind[0] < behind[1] and third[3][1] > first[3][1], output
     if words == "network-partition":
         assert re.search(r"broker 1  leader .*\n   broker 2  leader ", output), output
 
