@@ -4,5 +4,6 @@ mod failed_writes;
 mod isolated;
 mod local_cluster;
 mod log_dump;
+mod metadata_dump;
 mod notices;
 mod usage;

@@ -122,24 +122,32 @@ fn payload(record: &Record) -> Vec<u8> {
 /// # Errors
 /// An unknown type or version, or bytes that were cut or damaged. Nothing is skipped.
 pub fn decode_records(bytes: &Bytes) -> Result<Vec<Record>, CodecError> {
-    let mut rest: &[u8] = bytes;
-    let mut records = Vec::new();
-    while !rest.is_empty() {
+    decode_each(bytes).collect()
+}
+
+/// Decodes one record at a time, and continues after one that it cannot decode. Only tools that print records may
+/// do that. [`CodecError::Truncated`] is always the last item.
+pub fn decode_each(bytes: &[u8]) -> impl Iterator<Item = Result<Record, CodecError>> {
+    let mut rest = bytes;
+    std::iter::from_fn(move || {
+        if rest.is_empty() {
+            return None;
+        }
         let position = bytes.len() - rest.len();
-        if rest.len() < HEADER {
-            return Err(CodecError::Truncated { position });
-        }
-        let number = rest.get_u16();
-        let version = rest.get_u8();
-        let length = rest.get_u32() as usize;
-        if rest.len() < length {
-            return Err(CodecError::Truncated { position });
-        }
-        let (payload, after) = rest.split_at(length);
-        rest = after;
-        records.push(decode_one(number, version, payload, position)?);
-    }
-    Ok(records)
+        let Some((number, version, payload)) = take_frame(&mut rest) else {
+            rest = &[];
+            return Some(Err(CodecError::Truncated { position }));
+        };
+        Some(decode_one(number, version, payload, position))
+    })
+}
+
+/// Takes the type, the version and the payload of the next record.
+fn take_frame<'a>(rest: &mut &'a [u8]) -> Option<(u16, u8, &'a [u8])> {
+    let number = rest.try_get_u16().ok()?;
+    let version = rest.try_get_u8().ok()?;
+    let length = rest.try_get_u32().ok()? as usize;
+    Some((number, version, rest.split_off(..length)?))
 }
 
 fn decode_one(number: u16, version: u8, payload: &[u8], position: usize) -> Result<Record, CodecError> {

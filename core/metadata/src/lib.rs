@@ -30,7 +30,7 @@ mod used_ids;
 
 pub use authorizer::{Acls, Denial, Requester};
 pub use broker::{BrokerRegistration, FormerDirectory, Listener};
-pub use codec::{CodecError, MAX_RECORD_BYTES, decode_records, encode_records, encoded_len};
+pub use codec::{CodecError, MAX_RECORD_BYTES, decode_each, decode_records, encode_records, encoded_len};
 pub use contradiction::contradiction;
 pub use cordon::STATIC_CORDON;
 pub use delta::{BrokerDelta, Delta, PartitionDelta};
@@ -47,5 +47,7 @@ pub use record::{
     TRANSACTION_TOPIC, TRANSACTION_VERSION,
 };
 pub use replication_config::ReplicationConfig;
-pub use snapshot::{SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot, snapshot_len};
+pub use snapshot::{
+    SNAPSHOT_FORMAT, SnapshotError, decode_snapshot, encode_snapshot, snapshot_len, split_snapshot,
+};
 pub use used_ids::{BrokerHistory, MetadataLoss, SKIPPED_PRODUCER_IDS, UsedIds};

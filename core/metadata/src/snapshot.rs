@@ -72,6 +72,17 @@ pub fn snapshot_len(image: &Image) -> usize {
 /// # Errors
 /// Bytes that are cut, changed, foreign or from a newer program.
 pub fn decode_snapshot(bytes: &Bytes) -> Result<Image, SnapshotError> {
+    let (cluster, position, records) = split_snapshot(bytes)?;
+    let mut image = Image::empty(cluster);
+    image.apply(position, &decode_records(&records)?)?;
+    Ok(image)
+}
+
+/// Verifies a snapshot, and returns its cluster, its position and its encoded records.
+///
+/// # Errors
+/// As [`decode_snapshot`], except that the records are not read.
+pub fn split_snapshot(bytes: &Bytes) -> Result<(ClusterId, Position, Bytes), SnapshotError> {
     let mut rest: &[u8] = bytes.strip_prefix(MAGIC.as_slice()).ok_or(SnapshotError::NotASnapshot)?;
     if rest.len() < FIXED - MAGIC.len() + CHECKSUM {
         return Err(SnapshotError::Damaged);
@@ -92,10 +103,7 @@ pub fn decode_snapshot(bytes: &Bytes) -> Result<Image, SnapshotError> {
     if from > covered.len() {
         return Err(SnapshotError::Damaged);
     }
-    let records = decode_records(&bytes.slice(from..covered.len()))?;
-    let mut image = Image::empty(cluster);
-    image.apply(position, &records)?;
-    Ok(image)
+    Ok((cluster, position, bytes.slice(from..covered.len())))
 }
 
 /// Visits the records that make this image out of an empty one.

@@ -42,13 +42,12 @@ use crate::files::FORCE_RECOVERY_FILE;
 use crate::metadata_log::MetadataLog;
 use crate::recovery::Recovery;
 use crate::seeded::SeededBug;
+use crate::snapshot::MAX_SNAPSHOT_BYTES;
 use crate::store::Store;
 use crate::takeover::Takeover;
 pub use pauses::Pulse;
 use voters::Peers;
 
-/// The largest snapshot accepted from a leader.
-const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
 /// The wait before a failed write or a recovery probe is repeated.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 /// The wait before a failed snapshot is repeated.

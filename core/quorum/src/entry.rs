@@ -14,7 +14,7 @@ use minikafka_storage::{LogReader, ReadLimit};
 
 /// Why bytes are not the expected entry.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EntryError {
+pub enum EntryError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(transparent)]

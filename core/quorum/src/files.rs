@@ -11,7 +11,7 @@ use crate::error::{At, MetadataLogError};
 /// An operator creates this file in the metadata directory to restart a lost quorum from that directory.
 pub const FORCE_RECOVERY_FILE: &str = "force-recovery";
 /// The directory of the log and its snapshots.
-pub(crate) const LOG_DIR: &str = "__cluster_metadata-0";
+pub const LOG_DIR: &str = "__cluster_metadata-0";
 /// Damaged files are kept in directories with this prefix and a number. A broker ignores such names.
 const DAMAGED_PREFIX: &str = "metadata-damaged.";
 /// Has the last metadata that a leader's snapshot replaced although it lacked some of its topics.

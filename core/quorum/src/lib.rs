@@ -9,12 +9,14 @@
 //! - `takeover` replaces an active controller that brokers cannot reach.
 //! - `claims` and `superseded` judge the nodes of other foundings, and replaced hosts.
 //! - `engine` connects all of them to Raft.
+//! - [`dump`] reads single files for the tools that print them.
 
 mod checkpoint;
 mod claims;
 mod committed;
 mod config;
 mod directory;
+pub mod dump;
 mod engine;
 mod entry;
 mod error;

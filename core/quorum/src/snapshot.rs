@@ -13,6 +13,8 @@ use crate::files;
 
 /// The last byte is the format version.
 const MAGIC: &[u8; 8] = b"mkquor\n\x01";
+/// The largest snapshot accepted from a leader.
+pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
@@ -48,30 +50,15 @@ impl Snapshot {
     ) -> Result<(Snapshot, Image), MetadataLogError> {
         let path = dir.join(file_name(end, last_term));
         let damaged =
-            |what| MetadataLogError::damaged(&path, format!("the snapshot up to offset {end} {what}"));
-        let (covered, checksum) = bytes
-            .split_last_chunk()
-            .filter(|(covered, _)| covered.len() >= MAGIC.len() + 12)
-            .ok_or_else(|| damaged("is truncated"))?;
-        if crc32fast::hash(covered) != u32::from_be_bytes(*checksum) {
-            return Err(damaged("does not match its checksum"));
-        }
-        let mut rest = covered.strip_prefix(MAGIC).ok_or_else(|| {
-            MetadataLogError::unsupported(&path, "it is not a metadata snapshot that this version reads")
-        })?;
-        let offset = MetadataOffset(rest.get_i64());
-        let length = rest.get_u32() as usize;
-        let (set, image) = rest.split_at_checked(length).ok_or_else(|| damaged("is truncated"))?;
-        let voters = VoterSet::decode(set).map_err(|error| MetadataLogError::unsupported(&path, error))?;
-        let image = bytes.slice_ref(image);
+            |what: &str| MetadataLogError::damaged(&path, format!("the snapshot up to offset {end} {what}"));
+        let (voters, image) = split(&path, &bytes, damaged)?;
         let decoded = decode_snapshot(&image).map_err(|error| MetadataLogError::unsupported(&path, error))?;
         let last = Position { offset: MetadataOffset(end.0.saturating_sub(1)), term: last_term };
         // An image to which nothing was applied has no position to compare.
         if !decoded.features().is_empty() && decoded.position() != Some(last) {
             return Err(damaged("does not match its name"));
         }
-        let info =
-            SnapshotInfo { end, last_term, size: bytes.len() as u64, voters: VotersAt { offset, voters } };
+        let info = SnapshotInfo { end, last_term, size: bytes.len() as u64, voters };
         Ok((Snapshot { info, bytes, image }, decoded))
     }
 
@@ -96,11 +83,34 @@ impl Snapshot {
     }
 }
 
+/// Verifies the checksum of a snapshot file, and returns its voters and its encoded image.
+pub(crate) fn split(
+    path: &Path,
+    bytes: &Bytes,
+    damaged: impl Fn(&str) -> MetadataLogError,
+) -> Result<(VotersAt, Bytes), MetadataLogError> {
+    let (covered, checksum) = bytes
+        .split_last_chunk()
+        .filter(|(covered, _)| covered.len() >= MAGIC.len() + 12)
+        .ok_or_else(|| damaged("is truncated"))?;
+    if crc32fast::hash(covered) != u32::from_be_bytes(*checksum) {
+        return Err(damaged("does not match its checksum"));
+    }
+    let mut rest = covered.strip_prefix(MAGIC).ok_or_else(|| {
+        MetadataLogError::unsupported(path, "it is not a metadata snapshot that this version reads")
+    })?;
+    let offset = MetadataOffset(rest.get_i64());
+    let length = rest.get_u32() as usize;
+    let (set, image) = rest.split_at_checked(length).ok_or_else(|| damaged("is truncated"))?;
+    let voters = VoterSet::decode(set).map_err(|error| MetadataLogError::unsupported(path, error))?;
+    Ok((VotersAt { offset, voters }, bytes.slice_ref(image)))
+}
+
 fn file_name(end: MetadataOffset, term: Term) -> String {
     format!("{:020}-{:010}.checkpoint", end.0, term.0)
 }
 
-fn parse_name(name: &str) -> Option<(Term, MetadataOffset)> {
+pub(crate) fn parse_name(name: &str) -> Option<(Term, MetadataOffset)> {
     let (end, term) = name.strip_suffix(".checkpoint")?.split_once('-')?;
     Some((Term(term.parse().ok()?), MetadataOffset(end.parse().ok()?)))
 }

@@ -1,7 +1,7 @@
 //! `kafka-dump-log.sh`.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -15,11 +15,14 @@ use minikafka_storage::dump::{BatchDump, DumpError, FileDump, dump_file, dump_lo
 use crate::dump_text::{RecordText, batch_text, dump_text};
 use crate::internal_records::{DecodeError, Style, to_json};
 use crate::java::{Exception, number_format};
+use crate::metadata_dump::{
+    MetadataSegment, RecordLine, SnapshotDump, WHERE_THE_LOG_IS, is_metadata_segment,
+};
 use crate::options::{Opt, ParsedOptions, Takes, flag, value};
 use crate::tool::{Stop, err, finish, help_or_version, out, out_lines, require};
 
 const OPTIONS: &[Opt] = &[
-    flag("cluster-metadata-decoder", "Not supported: records of Kafka's own metadata log."),
+    flag("cluster-metadata-decoder", "Print the records of a metadata log or snapshot as JSON."),
     flag("deep-iteration", "Include the records of each batch."),
     value("files", "String: file1, file2, ...", "REQUIRED: the files to dump."),
     flag("index-sanity-check", "Only validate the index."),
@@ -45,13 +48,8 @@ const OPTIONS: &[Opt] = &[
 ];
 
 /// Unsupported options, which need Kafka's internal record formats or Java classes.
-const DECODERS: &[&str] = &[
-    "cluster-metadata-decoder",
-    "key-decoder-class",
-    "remote-log-metadata-decoder",
-    "share-group-state-decoder",
-    "value-decoder-class",
-];
+const DECODERS: &[&str] =
+    &["key-decoder-class", "remote-log-metadata-decoder", "share-group-state-decoder", "value-decoder-class"];
 
 /// Runs the tool and returns its exit code.
 pub(crate) fn main(arguments: &[String]) -> u8 {
@@ -84,6 +82,7 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
         out(format_args!("Dumping {file}"));
         match file.rsplit_once('.').map(|(_, suffix)| suffix) {
             Some("log") => log(args, file)?,
+            Some("checkpoint") => metadata_snapshot(args, file)?,
             Some("index" | "timeindex" | "txnindex" | "snapshot") => other(args, file)?,
             _ => err(format_args!("Ignoring unknown file {file}")),
         }
@@ -93,22 +92,110 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
 
 fn failed(file: &str, error: &DumpError) -> Exception {
     match error {
-        DumpError::Missing { .. } => Exception::new("java.nio.file.NoSuchFileException", file),
+        DumpError::Missing { path } => {
+            if is_in_metadata_log(path) {
+                err(WHERE_THE_LOG_IS);
+            }
+            Exception::new("java.nio.file.NoSuchFileException", file)
+        }
         _ => Exception::new("org.apache.kafka.common.KafkaException", error.to_string()),
     }
 }
 
-/// Calls [`dump_log`] so that it also recognizes a metadata log behind a relative path or a link.
-pub fn dump_segment(file: &Path, records: bool, each: impl FnMut(BatchDump)) -> Result<u64, DumpError> {
-    let resolved = file.canonicalize().ok().filter(|path| is_in_metadata_log(path));
-    dump_log(&OsDisk, resolved.as_deref().unwrap_or(file), records, each)
+/// Calls [`dump_log`], and also hides the payloads of a metadata log that its path does not give away.
+pub fn dump_segment(file: &Path, records: bool, mut each: impl FnMut(BatchDump)) -> Result<u64, DumpError> {
+    let has_secrets = is_metadata_segment(file)?;
+    dump_log(&OsDisk, file, records, |mut batch| {
+        if has_secrets {
+            batch.hide_payloads();
+        }
+        each(batch);
+    })
+}
+
+/// The offsets that do not follow the one before them.
+struct Gaps {
+    last: i64,
+    found: Vec<(i64, i64)>,
+}
+
+impl Gaps {
+    fn check(&mut self, batch: &BatchDump) {
+        for record in batch.records.iter().flatten() {
+            if self.last.checked_add(1) != Some(record.offset) {
+                self.found.push((self.last, record.offset));
+            }
+            self.last = record.offset;
+        }
+    }
 }
 
 fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     let name = Path::new(file).file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
     let first: i64 = name.parse().map_err(|_| number_format(name))?;
     out(format_args!("Log starting offset: {first}"));
+
     let limit: Option<u64> = args.number("max-bytes")?;
+    let mut gaps = Gaps { last: -1, found: Vec::new() };
+    let print = if args.has("cluster-metadata-decoder") { print_entries } else { print_batches };
+    let invalid = print(args, file, limit, &mut gaps)?;
+
+    if invalid > 0 && limit.is_none() {
+        let name = Path::new(file).file_name().and_then(|name| name.to_str()).unwrap_or(file);
+        out(format_args!("Found {invalid} invalid bytes at the end of {name}"));
+    }
+    if !gaps.found.is_empty() {
+        err(format_args!("Non-consecutive offsets in {file}"));
+        for (before, after) in gaps.found {
+            err(format_args!("  {before} is followed by {after}"));
+        }
+    }
+    Ok(())
+}
+
+fn is_beyond(limit: Option<u64>, batch: &BatchDump) -> bool {
+    limit.is_some_and(|limit| batch.position + batch.size as u64 > limit)
+}
+
+fn record_line(args: &ParsedOptions) -> RecordLine {
+    if args.has("skip-record-metadata") { RecordLine::PayloadOnly } else { RecordLine::Kafka }
+}
+
+/// Prints a segment of the metadata log, and returns the number of invalid bytes at its end.
+fn print_entries(args: &ParsedOptions, file: &str, limit: Option<u64>, gaps: &mut Gaps) -> Result<u64, Stop> {
+    let segment = MetadataSegment::open(Path::new(file)).map_err(|error| failed(file, &error))?;
+    let mut segment = segment
+        .ok_or_else(|| Stop::Terse(format!("{file} is not part of a metadata log. {WHERE_THE_LOG_IS}")))?;
+
+    let mut stdout = BufWriter::new(io::stdout());
+    while let Some(entry) = segment.next_entry().map_err(|error| failed(file, &error))? {
+        if is_beyond(limit, &entry.batch) {
+            break;
+        }
+        gaps.check(&entry.batch);
+        let _ = entry.write_text(&mut stdout, record_line(args));
+    }
+    let _ = stdout.flush();
+
+    if let Some(warning) = segment.commit_warning() {
+        err(warning);
+    }
+    Ok(segment.remaining())
+}
+
+fn metadata_snapshot(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
+    let snapshot = SnapshotDump::read(Path::new(file)).map_err(|error| failed(file, &error))?;
+    out(snapshot.title());
+    if args.has("cluster-metadata-decoder") {
+        let _ = snapshot.write_text(&mut BufWriter::new(io::stdout()), record_line(args));
+    } else {
+        err("The snapshot has no batches. Add --cluster-metadata-decoder to print its records");
+    }
+    Ok(())
+}
+
+/// Prints any other segment, and returns the number of invalid bytes at its end.
+fn print_batches(args: &ParsedOptions, file: &str, limit: Option<u64>, gaps: &mut Gaps) -> Result<u64, Stop> {
     let decoders = [("offsets-decoder", CONSUMER_OFFSETS), ("transaction-log-decoder", TRANSACTIONS)];
     let types = decoders.into_iter().find(|(option, _)| args.has(option)).map(|(_, types)| types);
     let prints_data = args.has("print-data-log") || types.is_some();
@@ -120,18 +207,12 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     // Skip the records if neither their data nor their metadata is printed.
     let shown = prints_data || !args.has("skip-record-metadata");
     let records = shown && (show != RecordText::Metadata || args.has("deep-iteration"));
-    let (mut last, mut gaps) = (-1, Vec::new());
     let mut decoded = Ok(());
     let invalid = dump_segment(Path::new(file), records, |mut batch| {
-        if decoded.is_err() || limit.is_some_and(|limit| batch.position + batch.size as u64 > limit) {
+        if decoded.is_err() || is_beyond(limit, &batch) {
             return;
         }
-        for record in batch.records.iter().flatten() {
-            if record.offset != last + 1 {
-                gaps.push((last, record.offset));
-            }
-            last = record.offset;
-        }
+        gaps.check(&batch);
         decoded = types.map_or(Ok(()), |types| decode(types, file, &mut batch));
         // Kafka's tool fails in the middle of a line.
         let end = if decoded.is_ok() { "\n" } else { "" };
@@ -140,17 +221,7 @@ fn log(args: &ParsedOptions, file: &str) -> Result<(), Stop> {
     })
     .map_err(|error| failed(file, &error))?;
     decoded?;
-    if invalid > 0 && limit.is_none() {
-        let name = Path::new(file).file_name().and_then(|name| name.to_str()).unwrap_or(file);
-        out(format_args!("Found {invalid} invalid bytes at the end of {name}"));
-    }
-    if !gaps.is_empty() {
-        err(format_args!("Non-consecutive offsets in {file}"));
-        for (before, after) in gaps {
-            err(format_args!("  {before} is followed by {after}"));
-        }
-    }
-    Ok(())
+    Ok(invalid)
 }
 
 /// Replaces the keys and values of a batch with their JSON. A record without a key ends the batch and the dump.
@@ -165,7 +236,7 @@ fn decode(types: &[RecordType], file: &str, batch: &mut BatchDump) -> Result<(),
     for (index, record) in records.take(dumps.len()).enumerate() {
         let dump = &mut dumps[index];
         let offset = dump.offset;
-        if dump.payload.as_deref() == Some(HIDDEN) {
+        if [&dump.key, &dump.payload].iter().any(|text| text.as_deref() == Some(HIDDEN)) {
             continue;
         }
         let Some(key) = &record.key else {

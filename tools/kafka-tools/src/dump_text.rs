@@ -20,22 +20,27 @@ pub enum RecordText {
     Data,
 }
 
-/// Formats a batch and its records.
-pub fn batch_text(batch: &BatchDump, show: RecordText) -> String {
+/// Formats a batch without its records.
+pub(crate) fn batch_line(batch: &BatchDump) -> String {
     let BatchDump { base_offset, last_offset, count, base_sequence, last_sequence, .. } = batch;
     let BatchDump { producer_id, producer_epoch, partition_leader_epoch, is_transactional, .. } = batch;
     let BatchDump { is_control, position, timestamp_type, timestamp, size, magic, .. } = batch;
     let BatchDump { compresscodec, crc, isvalid, .. } = batch;
     let horizon = optional(batch.delete_horizon_ms);
-    let mut text = format!(
+    format!(
         "baseOffset: {base_offset} lastOffset: {last_offset} count: {count} baseSequence: {base_sequence} \
          lastSequence: {last_sequence} producerId: {producer_id} producerEpoch: {producer_epoch} \
          partitionLeaderEpoch: {partition_leader_epoch} isTransactional: {is_transactional} isControl: \
          {is_control} deleteHorizonMs: {horizon} position: {position} {timestamp_type}: {timestamp} size: \
          {size} magic: {magic} compresscodec: {compresscodec} crc: {crc} isvalid: {isvalid}\n"
-    );
+    )
+}
+
+/// Formats a batch and its records.
+pub fn batch_text(batch: &BatchDump, show: RecordText) -> String {
+    let mut text = batch_line(batch);
     for record in batch.records.iter().flatten() {
-        text.push_str(&record_text(record, timestamp_type, show));
+        text.push_str(&record_text(record, batch.timestamp_type, show));
     }
     if let Some(error) = &batch.records_error {
         writeln!(text, "| {error}").expect("writing to a String cannot fail");
@@ -43,17 +48,20 @@ pub fn batch_text(batch: &BatchDump, show: RecordText) -> String {
     text
 }
 
-fn record_text(record: &RecordDump, timestamp_type: &str, show: RecordText) -> String {
+/// Formats what precedes a record's key and value.
+pub(crate) fn record_metadata(record: &RecordDump, timestamp_type: &str) -> String {
     let RecordDump { offset, timestamp, key_size, value_size, sequence, header_keys, .. } = record;
+    format!(
+        " offset: {offset} {timestamp_type}: {timestamp} keySize: {key_size} valueSize: {value_size} \
+         sequence: {sequence} headerKeys: [{}]",
+        header_keys.join(",")
+    )
+}
+
+fn record_text(record: &RecordDump, timestamp_type: &str, show: RecordText) -> String {
     let mut text = "|".to_owned();
     if show != RecordText::Data {
-        write!(
-            text,
-            " offset: {offset} {timestamp_type}: {timestamp} keySize: {key_size} valueSize: {value_size} \
-             sequence: {sequence} headerKeys: [{}]",
-            header_keys.join(",")
-        )
-        .expect("writing to a String cannot fail");
+        text.push_str(&record_metadata(record, timestamp_type));
     }
     if let Some(control) = &record.control {
         let (marker, epoch) = (control.end_txn_marker, control.coordinator_epoch);

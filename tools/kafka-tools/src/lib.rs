@@ -30,6 +30,7 @@ mod java;
 mod kafka_cli;
 mod leader_election;
 mod log_dirs;
+pub mod metadata_dump;
 mod metadata_quorum;
 mod new_controller;
 mod options;

@@ -283,7 +283,7 @@ fn dump_record(header: &BatchHeader, record: &Record) -> RecordDump {
         end_txn_marker: if marker.commit { "COMMIT" } else { "ABORT" },
         coordinator_epoch: marker.coordinator_epoch,
     });
-    let delta = record.offset.since(header.base_offset) as i32;
+    let delta = record.offset.0.wrapping_sub(header.base_offset.0) as i32;
     RecordDump {
         offset: record.offset.0,
         timestamp: record.timestamp,

@@ -9,7 +9,9 @@ pub use contents::{
 };
 pub use deprecated::*;
 
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use minikafka_model::Offset;
@@ -23,7 +25,7 @@ use crate::checkpoint::{
     offsets_from_text, partition_metadata_from_text, read_small, read_text,
 };
 use crate::directory::{KAFKA_METADATA_TOPIC, is_kafka_metadata};
-use crate::disk::{Disk, OpenMode, read_full};
+use crate::disk::{Disk, File, OpenMode, read_full};
 use crate::error::{At, DiskOp, LogError};
 use crate::producer::{SnapshotError, snapshot_from_bytes};
 use crate::segment::index::{offsets_from_bytes, times_from_bytes};
@@ -125,39 +127,85 @@ pub fn dump_log(
     records: bool,
     mut each: impl FnMut(BatchDump),
 ) -> Result<u64, DumpError> {
-    refuse_kafka_metadata(disk, path)?;
-    let file = match disk.open(path, OpenMode::Read) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return Err(DumpError::Missing { path: path.to_owned() });
-        }
-        opened => opened.at(DiskOp::Open, path)?,
-    };
-    let size = file.size().at(DiskOp::Read, path)?;
+    let mut segment = SegmentReader::open(disk, path)?;
     let has_secrets = is_in_metadata_log(path);
-    let mut position = 0;
-    loop {
-        let left = size - position;
-        let mut head = [0; HEADER_BYTES];
-        if left < HEADER_BYTES as u64 {
-            return Ok(left);
-        }
-        read_full(&*file, &mut head, position).at(DiskOp::Read, path)?;
-        let Ok(header) = BatchHeader::parse_prefix(&head) else { return Ok(left) };
-        if header.size as u64 > left {
-            return Ok(left);
-        }
-        let bytes = file.read_bytes_at(position, header.size).at(DiskOp::Read, path)?;
-        if bytes.len() < header.size {
-            return Ok(left);
-        }
-        let mut batch = BatchDump::of(position, &header, &bytes, records);
+    while let Some(stored) = segment.next_batch()? {
+        let mut batch = BatchDump::of(stored.position, &stored.header, &stored.bytes, records);
         if has_secrets {
-            for payload in batch.records.iter_mut().flatten().filter_map(|record| record.payload.as_mut()) {
-                HIDDEN.clone_into(payload);
-            }
+            batch.hide_payloads();
         }
         each(batch);
-        position += header.size as u64;
+    }
+    Ok(segment.remaining())
+}
+
+/// A batch as it is in a `.log` file. Its checksum has not been verified.
+pub struct StoredBatch {
+    pub position: u64,
+    pub header: BatchHeader,
+    pub bytes: Bytes,
+}
+
+/// Omits the bytes, which may hold passwords.
+impl fmt::Debug for StoredBatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoredBatch").field("position", &self.position).finish_non_exhaustive()
+    }
+}
+
+/// Reads a `.log` file one batch at a time, up to the size that it had when it was opened.
+#[derive(Debug)]
+pub struct SegmentReader {
+    path: PathBuf,
+    file: Arc<dyn File>,
+    size: u64,
+    position: u64,
+}
+
+impl SegmentReader {
+    /// Opens a segment for reading.
+    ///
+    /// # Errors
+    /// A disk operation fails, the file is missing, or it is in a metadata log of Apache Kafka.
+    pub fn open(disk: &dyn Disk, path: &Path) -> Result<SegmentReader, DumpError> {
+        refuse_kafka_metadata(disk, path)?;
+        let file = match disk.open(path, OpenMode::Read) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                return Err(DumpError::Missing { path: path.to_owned() });
+            }
+            opened => opened.at(DiskOp::Open, path)?,
+        };
+        let size = file.size().at(DiskOp::Read, path)?;
+        Ok(SegmentReader { path: path.to_owned(), file, size, position: 0 })
+    }
+
+    /// Returns the next batch, or `None` if the remaining bytes do not begin with a complete one.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub fn next_batch(&mut self) -> Result<Option<StoredBatch>, DumpError> {
+        if self.remaining() < HEADER_BYTES as u64 {
+            return Ok(None);
+        }
+        let position = self.position;
+        let mut head = [0; HEADER_BYTES];
+        read_full(&*self.file, &mut head, position).at(DiskOp::Read, &self.path)?;
+        let Ok(header) = BatchHeader::parse_prefix(&head) else { return Ok(None) };
+        if header.size as u64 > self.remaining() {
+            return Ok(None);
+        }
+
+        let bytes = self.file.read_bytes_at(position, header.size).at(DiskOp::Read, &self.path)?;
+        if bytes.len() < header.size {
+            return Ok(None);
+        }
+        self.position += header.size as u64;
+        Ok(Some(StoredBatch { position, header, bytes }))
+    }
+
+    /// The number of bytes after the last batch that was returned.
+    pub fn remaining(&self) -> u64 {
+        self.size - self.position
     }
 }
 
@@ -249,5 +297,16 @@ impl BatchDump {
     /// Describes the batch that begins at `position` in its file.
     pub fn of(position: u64, header: &BatchHeader, batch: &Bytes, records: bool) -> BatchDump {
         contents::dump_batch(position, header, batch, records)
+    }
+
+    /// Hides the payloads. In a damaged batch, a wrong length can move a payload into a key or a header, so
+    /// those are hidden too.
+    pub fn hide_payloads(&mut self) {
+        for record in self.records.iter_mut().flatten() {
+            record.payload.iter_mut().for_each(|payload| HIDDEN.clone_into(payload));
+            if !self.isvalid {
+                record.key.iter_mut().chain(&mut record.header_keys).for_each(|key| HIDDEN.clone_into(key));
+            }
+        }
     }
 }

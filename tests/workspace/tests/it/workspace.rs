@@ -95,7 +95,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "kafka-tools",
         &[
             "model", "security", "wire", "storage", "metadata", "control", "node", "client", "cluster",
-            "command", "codec", "bench", "explain",
+            "command", "codec", "bench", "explain", "raft", "quorum",
         ],
     ),
     ("codec", &["model", "wire", "security"]),

@@ -1,0 +1,25 @@
+//! Prints the controllers' metadata log and its snapshots, for `log dump` and `kafka-dump-log.sh`.
+//!
+//! The log holds passwords and SCRAM keys. So no stored byte is printed as it is: `json` names each field that may
+//! be shown, and an entry is decoded only if its checksum matches.
+
+mod directory;
+mod json;
+mod segment;
+mod snapshot;
+
+pub(crate) use directory::is_metadata_segment;
+pub use directory::{WHERE_THE_LOG_IS, metadata_files, metadata_logs_in};
+pub use segment::{EntryDump, MetadataSegment};
+pub use snapshot::SnapshotDump;
+
+/// What a record's line has besides the record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecordLine {
+    /// The offset, time and sizes, as in Kafka.
+    Kafka,
+    /// The same, and whether the record is committed.
+    WithCommit,
+    /// Nothing, as with `--skip-record-metadata`. Raft's own entries are then empty lines.
+    PayloadOnly,
+}

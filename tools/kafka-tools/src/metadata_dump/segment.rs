@@ -1,0 +1,162 @@
+//! Prints a segment of the metadata log, one entry at a time.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use minikafka_command::printable;
+use minikafka_metadata::decode_each;
+use minikafka_model::{MetadataOffset, Term};
+use minikafka_node::OsDisk;
+use minikafka_quorum::dump::{EntryError, decode_entry};
+use minikafka_raft::Payload;
+use minikafka_storage::dump::{BatchDump, DumpError, SegmentReader};
+use serde::{Serialize, Serializer};
+
+use super::RecordLine;
+use super::directory::{TopicNames, committed_end, is_metadata_segment};
+use super::json::Item;
+use crate::dump_text::{batch_line, record_metadata};
+
+/// An open segment of a metadata log.
+#[derive(Debug)]
+pub struct MetadataSegment {
+    reader: SegmentReader,
+    names: TopicNames,
+    /// Entries below this offset are committed. The error says why the files cannot tell.
+    committed_end: Result<MetadataOffset, String>,
+    /// The offset that the next entry should have. No checksum covers it.
+    next_offset: Option<i64>,
+    /// The first entry that was returned without being known as committed.
+    first_unconfirmed: Option<i64>,
+}
+
+impl MetadataSegment {
+    /// Opens a segment. Returns `None` if it belongs to a topic.
+    ///
+    /// # Errors
+    /// The file cannot be read, or Apache Kafka wrote it.
+    pub fn open(file: &Path) -> Result<Option<MetadataSegment>, DumpError> {
+        if !is_metadata_segment(file)? {
+            return Ok(None);
+        }
+
+        // The commit offset is read first. A running controller may replace later entries, but none below it.
+        let committed_end = committed_end(file);
+        Ok(Some(MetadataSegment {
+            reader: SegmentReader::open(&OsDisk, file)?,
+            names: TopicNames::before(file),
+            committed_end,
+            next_offset: file.file_stem().and_then(|stem| stem.to_str()?.parse().ok()),
+            first_unconfirmed: None,
+        }))
+    }
+
+    /// Returns the next entry, which may be damaged.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn next_entry(&mut self) -> Result<Option<EntryDump<'_>>, DumpError> {
+        let Some(stored) = self.reader.next_batch()? else { return Ok(None) };
+        let mut batch = BatchDump::of(stored.position, &stored.header, &stored.bytes, true);
+        batch.hide_payloads();
+        let payload = decode_entry(&stored.bytes).map(|entry| entry.payload);
+        if let Ok(Payload::Command(records)) = &payload {
+            self.names.learn(records);
+        }
+
+        let offset = batch.base_offset;
+        let expected = self.next_offset.unwrap_or(offset);
+        self.next_offset = expected.checked_add(1);
+        let is_committed = offset == expected && self.committed_end.as_ref().is_ok_and(|end| offset < end.0);
+        if !is_committed {
+            self.first_unconfirmed.get_or_insert(expected);
+        }
+        Ok(Some(EntryDump { batch, is_committed, payload, names: &self.names }))
+    }
+
+    /// The number of bytes after the last entry that was returned.
+    pub fn remaining(&self) -> u64 {
+        self.reader.remaining()
+    }
+
+    /// Says which of the returned entries may not be committed, if there are any.
+    pub fn commit_warning(&self) -> Option<String> {
+        let first = self.first_unconfirmed?;
+        Some(match &self.committed_end {
+            Err(why) => format!("The files cannot tell which entries are committed: {why}"),
+            Ok(end) if first < end.0 => {
+                format!("The entry at offset {first} is missing or has a damaged offset")
+            }
+            Ok(_) => format!(
+                "This controller has not seen the entries from offset {first} on committed. They take effect only if \
+                 a majority of the controllers stores them"
+            ),
+        })
+    }
+}
+
+/// One entry, which is a batch of one record. That record holds all metadata records of one decision.
+#[derive(Debug)]
+pub struct EntryDump<'a> {
+    /// The batch, with its payload hidden.
+    pub batch: BatchDump,
+    /// If not, it may still be committed: this controller can have missed the news.
+    is_committed: bool,
+    payload: Result<Payload, EntryError>,
+    names: &'a TopicNames,
+}
+
+impl EntryDump<'_> {
+    fn items(&self) -> Box<dyn Iterator<Item = Item> + '_> {
+        let only = match &self.payload {
+            Ok(Payload::Command(records)) => {
+                return Box::new(decode_each(records).map(|record| Item::of(record, self.names)));
+            }
+            Ok(Payload::NoOp) => Item::leader_change(Term(self.batch.partition_leader_epoch)),
+            Ok(Payload::Voters(voters)) => Item::voters(voters),
+            Err(EntryError::Payload(error)) => Item::Error { error: error.to_string() },
+            Err(error) => Item::Error { error: format!("the entry is damaged: {error}") },
+        };
+        Box::new(std::iter::once(only))
+    }
+
+    /// Writes the line of the batch, and a line for each metadata record.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn write_text(&self, out: &mut impl Write, line: RecordLine) -> io::Result<()> {
+        out.write_all(batch_line(&self.batch).as_bytes())?;
+
+        let mut prefix = "|".to_owned();
+        let record = self.batch.records.iter().flatten().next();
+        if let Some(record) = record.filter(|_| line != RecordLine::PayloadOnly) {
+            prefix += &printable(&record_metadata(record, self.batch.timestamp_type));
+        }
+        if line == RecordLine::WithCommit {
+            prefix += if self.is_committed { " committed: true" } else { " committed: unknown" };
+        }
+
+        self.items().try_for_each(|item| item.write_line(out, &prefix, self.batch.base_offset, line))
+    }
+}
+
+/// The fields of any batch, then `committed` (true or null) and the decoded records in `metadata`.
+impl Serialize for EntryDump<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            #[serde(flatten)]
+            batch: &'a BatchDump,
+            committed: Option<bool>,
+            #[serde(serialize_with = "items")]
+            metadata: &'a EntryDump<'a>,
+        }
+
+        fn items<S: Serializer>(entry: &&EntryDump<'_>, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq(entry.items())
+        }
+
+        Fields { batch: &self.batch, committed: self.is_committed.then_some(true), metadata: self }
+            .serialize(serializer)
+    }
+}
