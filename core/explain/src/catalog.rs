@@ -11,6 +11,7 @@ pub(crate) struct Entry {
     pub(crate) effect: &'static str,
     pub(crate) fix: &'static str,
     pub(crate) chinese_summary: &'static str,
+    pub(crate) chinese_effect: &'static str,
     pub(crate) chinese_fix: &'static str,
 }
 
@@ -21,6 +22,7 @@ macro_rules! catalog {
         effect: $effect:literal,
         fix: $fix:literal,
         zh: $chinese_summary:literal,
+        zh_effect: $chinese_effect:literal,
         zh_fix: $chinese_fix:literal,
     })*) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +43,7 @@ macro_rules! catalog {
                         effect: $effect,
                         fix: $fix,
                         chinese_summary: $chinese_summary,
+                        chinese_effect: $chinese_effect,
                         chinese_fix: $chinese_fix,
                     },)*
                 }
@@ -63,6 +66,7 @@ catalog! {
         fix: "Set advertised.listeners to a host and port that your clients reach, such as the published \
               port of a container. Clients elsewhere need a listener of their own.",
         zh: "从本机无法连接 broker 公布的地址",
+        zh_effect: "这里的客户端可以完成引导，但访问该 broker 的分区和消费者组时会超时。",
         zh_fix: "把 advertised.listeners 设为客户端能访问的主机和端口，例如容器发布的端口。位于其他网络的客户端需要单独的监听器。",
     }
     AddressShared = "address_shared" in Connect for Cause::AddressShared {
@@ -72,6 +76,7 @@ catalog! {
         fix: "Give each broker its own host or port in advertised.listeners. A load balancer may serve only \
               the bootstrap address.",
         zh: "公布的地址指向了另一个 broker",
+        zh_effect: "请求会到达错误的 broker，并以 NOT_LEADER_OR_FOLLOWER 或 NOT_COORDINATOR 被拒绝。",
         zh_fix: "在 advertised.listeners 中为每个 broker 设置各自的主机或端口。负载均衡器只能用于引导地址。",
     }
     SecondCluster = "second_cluster" in Nodes for Cause::SecondCluster {
@@ -80,6 +85,7 @@ catalog! {
         fix: "Stop the nodes that were started by mistake; see \"A second cluster\" in \
               docs/operating/lost-quorum.md.",
         zh: "两个集群使用同一个集群 ID",
+        zh_effect: "两边的节点互相拒绝，客户端也可能连到错误的集群。",
         zh_fix: "停止误启动的节点；参见 docs/operating/lost-quorum.md 中的“A second cluster”。",
     }
     DuplicateNode = "duplicate_node" in Nodes for Cause::DuplicateNode {
@@ -87,6 +93,7 @@ catalog! {
         effect: "The second is refused.",
         fix: "Stop one of them, or give it a node.id of its own.",
         zh: "两个进程使用同一个节点 ID",
+        zh_effect: "第二个进程会被拒绝。",
         zh_fix: "停止其中一个，或为它设置独立的 node.id。",
     }
     DnsFailure = "dns_failure" in Nodes for Cause::DnsFailure {
@@ -94,6 +101,7 @@ catalog! {
         effect: "Other nodes cannot connect to it.",
         fix: "Correct the name in advertised.listeners or controller.quorum.voters, or repair DNS.",
         zh: "节点的主机名无法解析",
+        zh_effect: "其他节点无法连接它。",
         zh_fix: "更正 advertised.listeners 或 controller.quorum.voters 中的名称，或修复 DNS。",
     }
     WrongPeer = "wrong_peer" in Nodes for Cause::WrongPeer {
@@ -101,6 +109,7 @@ catalog! {
         effect: "Other nodes cannot connect to the right one.",
         fix: "Correct DNS, advertised.listeners or controller.quorum.voters.",
         zh: "节点的地址上响应的是另一个节点",
+        zh_effect: "其他节点无法连接到正确的节点。",
         zh_fix: "更正 DNS、advertised.listeners 或 controller.quorum.voters。",
     }
     NoQuorum = "no_quorum" in Nodes for Cause::NoQuorum {
@@ -108,6 +117,7 @@ catalog! {
         effect: "Leaders, ISRs, topics and settings cannot change.",
         fix: "Start a majority of the controllers, and let them reach each other.",
         zh: "控制器没有形成多数",
+        zh_effect: "Leader、ISR、主题和配置都无法变更。",
         zh_fix: "启动过半数的控制器，并确保它们互相可达。",
     }
     CoordinatorUnavailable = "coordinator_unavailable" in BeAssigned {
@@ -116,6 +126,7 @@ catalog! {
         fix: "Start the broker that has those partitions of __consumer_offsets. More replicas of that topic \
               prevent this.",
         zh: "部分消费者组没有协调者",
+        zh_effect: "这些组的消费者既不能加入，也不能提交。",
         zh_fix: "启动持有这些 __consumer_offsets 分区的 broker。增加该主题的副本数可避免这种情况。",
     }
     BrokerSilent = "broker_silent" in Nodes for Cause::BrokerSilent {
@@ -123,6 +134,7 @@ catalog! {
         effect: "Its partitions need other leaders, and have one replica fewer.",
         fix: "Start the broker or restore its network. Its log says why it stopped.",
         zh: "有 broker 没有响应",
+        zh_effect: "它的分区需要新的 leader，而且少了一个副本。",
         zh_fix: "启动该 broker 或恢复它的网络。停止的原因见它的日志。",
     }
     DiskHung = "disk_hung" in Nodes for Cause::DiskHung {
@@ -130,6 +142,7 @@ catalog! {
         effect: "Writes to its replicas wait until others take over.",
         fix: "Repair or replace the disk; see docs/operating/damage.md.",
         zh: "磁盘没有响应",
+        zh_effect: "对其副本的写入会一直等待，直到其他副本接手。",
         zh_fix: "修复或更换磁盘；参见 docs/operating/damage.md。",
     }
     DiskFull = "disk_full" in Nodes for Cause::DiskFull {
@@ -137,6 +150,7 @@ catalog! {
         effect: "It cannot append, so writes fail or lose a replica.",
         fix: "Free space, lower retention or raise the limit; see docs/operating/full-disk.md.",
         zh: "节点的磁盘空间或文件描述符不足",
+        zh_effect: "它无法追加记录，所以写入会失败或少一个副本。",
         zh_fix: "释放空间、缩短保留期或提高限额；参见 docs/operating/full-disk.md。",
     }
     HeartbeatsLost = "heartbeats_lost" in Nodes for Cause::HeartbeatsLost {
@@ -144,6 +158,7 @@ catalog! {
         effect: "It is fenced when its session expires, and loses its leaderships.",
         fix: "Restore the network from the broker to the controllers.",
         zh: "broker 的心跳到不了控制器",
+        zh_effect: "会话过期后它会被隔离，并失去 leader 身份。",
         zh_fix: "恢复该 broker 到控制器的网络。",
     }
     MetadataStale = "metadata_stale" in Nodes for Cause::MetadataStale {
@@ -151,6 +166,7 @@ catalog! {
         effect: "It misses elections and new topics.",
         fix: "Restore the network between the broker and the controllers.",
         zh: "broker 收不到元数据",
+        zh_effect: "它得不到选举和新主题的消息。",
         zh_fix: "恢复该 broker 与控制器之间的网络。",
     }
     OffsetsTopicMissing = "offsets_topic_missing" in Nodes for Cause::OffsetsTopicMissing {
@@ -158,6 +174,7 @@ catalog! {
         effect: "No consumer can join a group or commit.",
         fix: "Start more brokers, or lower offsets.topic.replication.factor.",
         zh: "无法创建 offset 主题",
+        zh_effect: "所有消费者都无法加入消费者组或提交。",
         zh_fix: "启动更多 broker，或调低 offsets.topic.replication.factor。",
     }
     TransactionTopicMissing = "transaction_topic_missing" in Nodes for Cause::TransactionTopicMissing {
@@ -166,6 +183,7 @@ catalog! {
         fix: "Start more brokers, or lower transaction.state.log.replication.factor and \
               transaction.state.log.min.isr.",
         zh: "无法创建事务主题",
+        zh_effect: "事务生产者都无法启动。",
         zh_fix: "启动更多 broker，或调低 transaction.state.log.replication.factor 和 transaction.state.log.min.isr。",
     }
     NodeNotReady = "node_not_ready" in Nodes for Cause::NodeNotReady {
@@ -173,6 +191,7 @@ catalog! {
         effect: "It serves no clients.",
         fix: "Wait for it. If this lasts, its log and /health/ready say why.",
         zh: "有节点正在启动、正在停止或已被隔离",
+        zh_effect: "它不为任何客户端服务。",
         zh_fix: "请等待。如果一直如此，原因见它的日志和 /health/ready。",
     }
     NoLeader = "no_leader" in Write for Cause::NoLeader {
@@ -181,6 +200,7 @@ catalog! {
         fix: "Start a broker that has one of its in-sync or eligible replicas. With more replicas, it would \
               outlast such a failure.",
         zh: "有分区没有 leader",
+        zh_effect: "该分区既不能写，也不能读。",
         zh_fix: "启动持有该分区同步副本或合格副本的 broker。增加副本数可承受这类故障。",
     }
     LeaderSilent = "leader_silent" in Write for Cause::LeaderSilent {
@@ -188,6 +208,7 @@ catalog! {
         effect: "Clients wait until it returns or is replaced.",
         fix: "Start that broker or restore its network, or wait for the election.",
         zh: "leader 没有响应",
+        zh_effect: "客户端会一直等待，直到它恢复或被替换。",
         zh_fix: "启动该 broker 或恢复它的网络，或等待选举。",
     }
     ReplicaOffline = "replica_offline" in Write for Cause::ReplicaOffline {
@@ -195,6 +216,7 @@ catalog! {
         effect: "Writes fail with KAFKA_STORAGE_ERROR.",
         fix: "Remove the cause that the broker names; see docs/operating/damage.md.",
         zh: "leader 的日志已离线",
+        zh_effect: "写入会以 KAFKA_STORAGE_ERROR 失败。",
         zh_fix: "排除 broker 给出的原因；参见 docs/operating/damage.md。",
     }
     IsrTooSmall = "isr_too_small" in Write for Cause::IsrTooSmall {
@@ -203,6 +225,7 @@ catalog! {
         fix: "Bring a missing replica back. Lowering min.insync.replicas also helps, but risks acknowledged \
               records.",
         zh: "同步副本太少",
+        zh_effect: "acks=all 的写入会以 NOT_ENOUGH_REPLICAS 失败，其他新记录则保持不可见。",
         zh_fix: "恢复缺失的副本。调低 min.insync.replicas 也有效，但已确认的记录可能丢失。",
     }
     IsrFrozen = "isr_frozen" in Write for Cause::IsrFrozen {
@@ -210,6 +233,7 @@ catalog! {
         effect: "Writes with acks=all fail with REQUEST_TIMED_OUT.",
         fix: "Start that follower, or a majority of the controllers.",
         zh: "失联的 follower 无法移出 ISR",
+        zh_effect: "acks=all 的写入会以 REQUEST_TIMED_OUT 失败。",
         zh_fix: "启动该 follower，或启动过半数的控制器。",
     }
     IsrChangeStuck = "isr_change_stuck" in Write for Cause::IsrChangeStuck {
@@ -217,6 +241,7 @@ catalog! {
         effect: "The ISR stays as it is, and writes may time out.",
         fix: "Restore the network from the leader to the active controller.",
         zh: "ISR 变更没有得到响应",
+        zh_effect: "ISR 保持不变，写入可能超时。",
         zh_fix: "恢复 leader 到活动控制器的网络。",
     }
     LeaderDeposed = "leader_deposed" in Write for Cause::LeaderDeposed {
@@ -224,6 +249,7 @@ catalog! {
         effect: "Writes to the old leader fail, and clients retry at the new one.",
         fix: "Wait a moment. If this lasts, restore that broker's network to the controllers.",
         zh: "leader 正在切换",
+        zh_effect: "发往旧 leader 的写入会失败，客户端会向新 leader 重试。",
         zh_fix: "请稍候。如果一直如此，恢复该 broker 到控制器的网络。",
     }
     Unknown = "unknown" in Write for Cause::Unknown {
@@ -232,6 +258,7 @@ catalog! {
         fix: "Check the spelling, and that your client uses this cluster. A topic has to be created; a \
               group appears when a consumer subscribes and polls.",
         zh: "主题、分区或消费者组不存在",
+        zh_effect: "使用它的客户端会等待、失败或从零开始。",
         zh_fix: "检查拼写，并确认客户端连接的是本集群。主题需要先创建；消费者订阅并调用 poll 后才会出现消费者组。",
     }
     InternalTopic = "internal_topic" in Write for Cause::InternalTopic {
@@ -239,6 +266,7 @@ catalog! {
         effect: "Producers get INVALID_TOPIC_EXCEPTION.",
         fix: "Write to a topic of your own.",
         zh: "这是内部主题",
+        zh_effect: "生产者会收到 INVALID_TOPIC_EXCEPTION。",
         zh_fix: "请写入自己的主题。",
     }
     TooLarge = "too_large" in Write for Cause::TooLarge {
@@ -248,6 +276,7 @@ catalog! {
               topic's max.message.bytes. Above 1 MB, also raise the producer's max.request.size (librdkafka: \
               message.max.bytes).",
         zh: "写入超过大小限制",
+        zh_effect: "写入会被拒绝。",
         zh_fix: "减小记录或批次、启用压缩，或调高所示的限制，通常是主题的 max.message.bytes。超过 1 MB 时，还要调高生产者的 max.request.size（librdkafka：message.max.bytes）。",
     }
     ProducerRefused = "producer_refused" in Write for Cause::ProducerRefused {
@@ -256,6 +285,7 @@ catalog! {
         fix: "Create a new producer. Give each running instance a transactional.id of its own, and end each \
               transaction within transaction.timeout.ms.",
         zh: "生产者的 epoch 或序列号被拒绝",
+        zh_effect: "在它重新启动之前，写入都会失败。",
         zh_fix: "重新创建生产者。每个运行中的实例使用各自的 transactional.id，并在 transaction.timeout.ms 内结束每个事务。",
     }
     ClientWritesFail = "client_writes_fail" in Write for Cause::ClientWritesFail {
@@ -264,6 +294,7 @@ catalog! {
         fix: "Change the records or the setting that the reason names, and check the delivery results in \
               the producer.",
         zh: "有客户端的写入被拒绝",
+        zh_effect: "这些记录不会被保存，客户端也不会重试。",
         zh_fix: "按所示原因修改记录或配置，并在生产者中检查发送结果。",
     }
     FollowerSilent = "follower_silent" in Replicate for Cause::FollowerSilent {
@@ -272,6 +303,7 @@ catalog! {
                  copy fewer.",
         fix: "Start that broker or restore its network.",
         zh: "follower 没有响应",
+        zh_effect: "它在 ISR 中时，acks=all 的写入要等待它；不在 ISR 中时，分区少一份副本。",
         zh_fix: "启动该 broker 或恢复它的网络。",
     }
     LinkCut = "link_cut" in Replicate for Cause::LinkCut {
@@ -279,6 +311,7 @@ catalog! {
         effect: "It cannot fetch, and leaves the ISR.",
         fix: "Restore the network between the two brokers.",
         zh: "follower 与 leader 之间的链路中断",
+        zh_effect: "它无法拉取，会离开 ISR。",
         zh_fix: "恢复这两个 broker 之间的网络。",
     }
     DeadlineTooShort = "deadline_too_short" in Write for Cause::DeadlineTooShort {
@@ -286,6 +319,7 @@ catalog! {
         effect: "It fails with REQUEST_TIMED_OUT, although the record commits.",
         fix: "Raise request.timeout.ms and delivery.timeout.ms in the producer.",
         zh: "写入的超时时间太短",
+        zh_effect: "写入会以 REQUEST_TIMED_OUT 失败，尽管记录最终会提交。",
         zh_fix: "调高生产者的 request.timeout.ms 和 delivery.timeout.ms。",
     }
     LeaderDiskSlow = "leader_disk_slow" in Write for Cause::LeaderDiskSlow {
@@ -293,6 +327,7 @@ catalog! {
         effect: "Every write to it waits.",
         fix: "Relieve or replace that disk, or move the leadership.",
         zh: "leader 的磁盘很慢",
+        zh_effect: "发往它的每次写入都要等待。",
         zh_fix: "为该磁盘减负或更换磁盘，或转移 leader。",
     }
     FollowerDiskSlow = "follower_disk_slow" in Replicate for Cause::FollowerDiskSlow {
@@ -300,6 +335,7 @@ catalog! {
         effect: "Writes with acks=all wait for it while it is in the ISR.",
         fix: "Relieve or replace that disk.",
         zh: "follower 的磁盘很慢",
+        zh_effect: "它在 ISR 中时，acks=all 的写入要等待它。",
         zh_fix: "为该磁盘减负或更换磁盘。",
     }
     HandshakeFailed = "handshake_failed" in Connect {
@@ -308,6 +344,7 @@ catalog! {
         fix: "Match the client's security.protocol, sasl.mechanism, credentials and trusted certificates to \
               the listener.",
         zh: "有客户端的 TLS 握手或登录失败",
+        zh_effect: "它无法连接，而且可能只报告超时或连接断开。",
         zh_fix: "使客户端的 security.protocol、sasl.mechanism、凭据和受信证书与监听器一致。",
     }
     AccessDenied = "access_denied" in Connect {
@@ -316,6 +353,7 @@ catalog! {
         fix: "Add the ACL that is named, or use a principal that has it. A consumer needs Read on its topic \
               and on its group.",
         zh: "ACL 拒绝了客户端的请求",
+        zh_effect: "这些请求会因授权错误而失败。",
         zh_fix: "添加所示的 ACL，或改用拥有该权限的主体。消费者需要主题和消费者组的 Read 权限。",
     }
     ConnectionLimit = "connection_limit" in Connect {
@@ -323,6 +361,7 @@ catalog! {
         effect: "New clients are disconnected.",
         fix: "Reuse and close clients, or raise the limit that is named.",
         zh: "broker 的连接数过多",
+        zh_effect: "新的客户端会被断开。",
         zh_fix: "复用并及时关闭客户端，或调高所示的限制。",
     }
     RequestRefused = "request_refused" in Connect {
@@ -331,6 +370,7 @@ catalog! {
         fix: "Use a Kafka client with the listener's security.protocol and a supported version, and keep \
               requests below socket.request.max.bytes.",
         zh: "broker 因请求不合法而关闭了连接",
+        zh_effect: "客户端看到的是连接断开，通常会重发该请求。",
         zh_fix: "使用版本受支持、security.protocol 与监听器一致的 Kafka 客户端，并使请求小于 socket.request.max.bytes。",
     }
     RecordsInvisible = "records_invisible" in BecomeReadable {
@@ -338,6 +378,7 @@ catalog! {
         effect: "Consumers do not get them, even if they were acknowledged with acks=1.",
         fix: "Bring the missing or slow replica back. With acks=all, the producer would learn of this.",
         zh: "有记录停留在高水位之上",
+        zh_effect: "即使已按 acks=1 确认，消费者也读不到它们。",
         zh_fix: "恢复缺失或缓慢的副本。使用 acks=all 时，生产者会得知这种情况。",
     }
     TransactionHanging = "transaction_hanging" in BecomeReadable {
@@ -345,6 +386,7 @@ catalog! {
         effect: "read_committed consumers stop at its first record, and it never times out.",
         fix: "If it is still there when you ask again, abort it with kafka-transactions.sh.",
         zh: "有事务悬挂",
+        zh_effect: "read_committed 消费者会停在它的第一条记录，而它永远不会超时。",
         zh_fix: "如果再次查询时仍然存在，用 kafka-transactions.sh 中止它。",
     }
     TransactionOpen = "transaction_open" in BecomeReadable {
@@ -353,6 +395,7 @@ catalog! {
         fix: "Commit or abort it in the producer, or start that transactional.id again. A lower \
               transaction.timeout.ms limits the wait.",
         zh: "未结束的事务挡住了记录",
+        zh_effect: "read_committed 消费者（librdkafka 默认如此）会停在它的第一条记录。",
         zh_fix: "在生产者中提交或中止它，或重新启动该 transactional.id。调低 transaction.timeout.ms 可缩短等待。",
     }
     ReplicaFallingBehind = "replica_falling_behind" in Replicate {
@@ -361,6 +404,7 @@ catalog! {
         fix: "Raise or remove a replication throttle. Without one, raise num.replica.fetchers, or relieve \
               its disk or link.",
         zh: "有副本越落越远",
+        zh_effect: "照这个速度，它回不到 ISR。",
         zh_fix: "调高或移除复制限流。如果没有限流，调高 num.replica.fetchers，或为它的磁盘和链路减负。",
     }
     FollowerSlow = "follower_slow" in Replicate for Cause::FollowerSlow {
@@ -368,6 +412,7 @@ catalog! {
         effect: "Writes with acks=all wait for it while it is in the ISR.",
         fix: "Remove the cause that is named. For a backlog or a slow link, raise num.replica.fetchers.",
         zh: "follower 落后",
+        zh_effect: "它在 ISR 中时，acks=all 的写入要等待它。",
         zh_fix: "排除所示的原因。如果是积压或链路慢，调高 num.replica.fetchers。",
     }
     ReplicaOutOfSync = "replica_out_of_sync" in Replicate for Cause::ReplicaOutOfSync {
@@ -375,6 +420,7 @@ catalog! {
         effect: "Its partition tolerates one failure fewer.",
         fix: "Start its broker, or let it catch up.",
         zh: "有副本不同步",
+        zh_effect: "该分区能容忍的故障少了一个。",
         zh_fix: "启动它所在的 broker，或等它追上。",
     }
     IsrFlapping = "isr_flapping" in Replicate {
@@ -383,6 +429,7 @@ catalog! {
         fix: "Look for pauses, restarts, a slow disk or a bad link at that broker. If it is only slow, \
               raise num.replica.fetchers or replica.lag.time.max.ms.",
         zh: "有副本反复离开 ISR",
+        zh_effect: "每一次，acks=all 的写入都要等到它被移出为止。",
         zh_fix: "检查该 broker 是否有停顿、重启、慢盘或链路问题。如果只是慢，调高 num.replica.fetchers 或 replica.lag.time.max.ms。",
     }
     StragglerHeld = "straggler_held" in Replicate {
@@ -390,6 +437,7 @@ catalog! {
         effect: "Writes do not wait for it, and its partition tolerates one failure fewer.",
         fix: "Find out why it is slow, or raise minikafka.replica.straggler.ms.",
         zh: "有 follower 因掉队被挡在 ISR 之外",
+        zh_effect: "写入不再等待它，该分区能容忍的故障少了一个。",
         zh_fix: "查明它变慢的原因，或调高 minikafka.replica.straggler.ms。",
     }
     SyncBacklog = "sync_backlog" in Replicate {
@@ -399,6 +447,7 @@ catalog! {
         fix: "Check the disk's latency and throughput limit, and what else uses it. Raise a small \
               segment.bytes, segment.ms or flush.ms, write less to this broker, or give it a faster disk.",
         zh: "broker 的磁盘同步出现积压",
+        zh_effect: "它有更多记录只在内存中。所有副本同时断电会丢失这些记录，崩溃后的恢复也更久。保留期清理可能推迟几次同步的时间。",
         zh_fix: "未同步的记录在所有副本同时断电时会丢失，崩溃后的恢复也会更久，按保留策略的删除也可能晚几次同步的时间。请检查磁盘的延迟和吞吐上限，以及还有什么在使用它。调高过小的 segment.bytes、segment.ms 或 flush.ms，减少对该 broker 的写入，或换用更快的磁盘。",
     }
     JoinRefused = "join_refused" in BeAssigned {
@@ -408,6 +457,7 @@ catalog! {
               common partition.assignment.strategy (KIP-848: a group.remote.assignor that the broker has). \
               Another application needs a group.id of its own.",
         zh: "有消费者无法加入消费者组",
+        zh_effect: "它分不到任何分区。",
         zh_fix: "修改所示的配置：它必须在 broker 允许的范围内，且所有成员须有共同的 partition.assignment.strategy（KIP-848 则为 broker 支持的 group.remote.assignor）。其他应用应使用各自的 group.id。",
     }
     InstanceIdShared = "instance_id_shared" in BeAssigned {
@@ -415,6 +465,7 @@ catalog! {
         effect: "One of them is fenced, and gets no partitions.",
         fix: "Give each running consumer a group.instance.id of its own.",
         zh: "两个消费者使用同一个 group.instance.id",
+        zh_effect: "其中一个会被隔离，分不到任何分区。",
         zh_fix: "为每个运行中的消费者设置各自的 group.instance.id。",
     }
     MembersKeepLeaving = "members_keep_leaving" in BeAssigned {
@@ -423,6 +474,7 @@ catalog! {
         fix: "If processing is slow, raise max.poll.interval.ms or lower max.poll.records. If the process \
               restarts, find out why in its log.",
         zh: "成员反复离开并重新加入消费者组",
+        zh_effect: "每次都会触发再均衡，上次提交之后的记录会被重新读取。",
         zh_fix: "如果处理太慢，调高 max.poll.interval.ms 或调低 max.poll.records。如果是进程在重启，请查看它的日志。",
     }
     GroupIdShared = "group_id_shared" in BeAssigned {
@@ -431,6 +483,7 @@ catalog! {
         fix: "Give the consumer that uses assign() another group.id. To reset offsets, stop the members \
               first.",
         zh: "使用 assign() 的消费者与订阅者共用一个组",
+        zh_effect: "它的提交会以 UNKNOWN_MEMBER_ID 失败。",
         zh_fix: "为使用 assign() 的消费者换一个 group.id。若要重置 offset，请先停止组内成员。",
     }
     MemberRemoved = "member_removed" in BeAssigned {
@@ -439,6 +492,7 @@ catalog! {
         fix: "Poll more often, or raise max.poll.interval.ms and session.timeout.ms. Commit before closing \
               the consumer.",
         zh: "仍在工作的成员被移出了消费者组",
+        zh_effect: "它的提交会失败，它的记录会被重新读取。",
         zh_fix: "更频繁地调用 poll，或调高 max.poll.interval.ms 和 session.timeout.ms。在关闭消费者之前提交。",
     }
     CoordinatorLoading = "coordinator_loading" in BeAssigned for Cause::CoordinatorLoading {
@@ -446,6 +500,7 @@ catalog! {
         effect: "Joins and commits are retried until it is done.",
         fix: "Wait for it. A large offsets topic loads faster once it is compacted.",
         zh: "消费者组的协调者正在加载",
+        zh_effect: "加入和提交会不断重试，直到加载完成。",
         zh_fix: "请等待。较大的 offset 主题在压实后加载得更快。",
     }
     MemberSilent = "member_silent" in BeAssigned for Cause::MemberSilent {
@@ -453,6 +508,7 @@ catalog! {
         effect: "Nobody reads its partitions until its session expires.",
         fix: "Look at that process. Close consumers when they stop, or lower session.timeout.ms.",
         zh: "有成员不再发送心跳",
+        zh_effect: "在它的会话过期之前，没有人读取它的分区。",
         zh_fix: "检查该进程。停止时关闭消费者，或调低 session.timeout.ms。",
     }
     WaitingForJoin = "waiting_for_join" in BeAssigned for Cause::WaitingForJoin {
@@ -460,6 +516,7 @@ catalog! {
         effect: "Partitions are not assigned until they do, or time out.",
         fix: "Look at the members that are named: each must poll. Close consumers when they stop.",
         zh: "再均衡正在等待成员加入",
+        zh_effect: "在它们加入或超时之前，分区不会被分配。",
         zh_fix: "检查所示的成员：每个成员都必须调用 poll。停止时关闭消费者。",
     }
     WaitingForRevocation = "waiting_for_revocation" in BeAssigned for Cause::WaitingForRevocation {
@@ -467,6 +524,7 @@ catalog! {
         effect: "Their new owners cannot start.",
         fix: "Look at the members that are named: each must poll, and return from its revocation callback.",
         zh: "再均衡正在等待成员交出分区",
+        zh_effect: "这些分区的新主人无法开始消费。",
         zh_fix: "检查所示的成员：每个成员都必须调用 poll，并从撤销回调中返回。",
     }
     WaitingForSync = "waiting_for_sync" in BeAssigned for Cause::WaitingForSync {
@@ -474,6 +532,7 @@ catalog! {
         effect: "Members do not have their new partitions yet.",
         fix: "Wait a moment. If this lasts, look at the members that are named.",
         zh: "再均衡正在等待分配结果",
+        zh_effect: "成员还没有拿到新的分区。",
         zh_fix: "请稍候。如果一直如此，检查所示的成员。",
     }
     SubscribedTopicMissing = "subscribed_topic_missing" in BeAssigned {
@@ -481,6 +540,7 @@ catalog! {
         effect: "Its members get nothing from it.",
         fix: "Correct the name or the pattern in subscribe(), or create the topic.",
         zh: "消费者组订阅的主题不存在",
+        zh_effect: "它的成员从该主题读不到任何记录。",
         zh_fix: "更正 subscribe() 中的名称或模式，或创建该主题。",
     }
     PartitionsUnassigned = "partitions_unassigned" in BeAssigned {
@@ -489,6 +549,7 @@ catalog! {
         fix: "Members notice new partitions after metadata.max.age.ms (librdkafka: \
               topic.metadata.refresh.interval.ms), or when one restarts. Otherwise check the assignor.",
         zh: "已订阅主题的分区没有分配给任何成员",
+        zh_effect: "组内没有人读取这些分区。",
         zh_fix: "成员在 metadata.max.age.ms（librdkafka 为 topic.metadata.refresh.interval.ms）之后或有成员重启时才会发现新分区。否则请检查分配器。",
     }
     RecordsDeletedUnread = "records_deleted_unread" in BeConsumed {
@@ -497,6 +558,7 @@ catalog! {
         fix: "Raise retention.ms and retention.bytes, or consume sooner. auto.offset.reset=earliest keeps \
               what is left.",
         zh: "记录在消费者组提交之前就被删除了",
+        zh_effect: "消费者在那里会收到 OFFSET_OUT_OF_RANGE，然后从 auto.offset.reset 指定的位置继续。",
         zh_fix: "调高 retention.ms 和 retention.bytes，或更及时地消费。auto.offset.reset=earliest 可读到剩余的记录。",
     }
     OffsetBeyondEnd = "offset_beyond_end" in BeConsumed {
@@ -505,6 +567,7 @@ catalog! {
         fix: "Stop the consumers and reset the offset. Check for an unclean election, or for offsets from \
               another cluster or partition.",
         zh: "已提交的 offset 超出了日志末尾",
+        zh_effect: "消费者在那里会收到 OFFSET_OUT_OF_RANGE，然后从 auto.offset.reset 指定的位置继续。",
         zh_fix: "停止消费者并重置 offset。检查是否发生过非完全选举，或 offset 是否来自其他集群或分区。",
     }
     OffsetsExpired = "offsets_expired" in BeConsumed {
@@ -512,6 +575,7 @@ catalog! {
         effect: "Its consumers start where auto.offset.reset says, so they repeat or skip records.",
         fix: "Raise offsets.retention.minutes, or keep a member in the group.",
         zh: "消费者组已提交的 offset 过期了",
+        zh_effect: "它的消费者会从 auto.offset.reset 指定的位置开始，因而重复或跳过记录。",
         zh_fix: "调高 offsets.retention.minutes，或让组内始终有成员。",
     }
     ConsumerStuck = "consumer_stuck" in BeConsumed {
@@ -520,6 +584,7 @@ catalog! {
         fix: "Look at the record at that offset, and at the consumer's log. It may fail on that record \
               or one soon after, have paused the partition, or no longer poll or commit.",
         zh: "消费者似乎卡住了",
+        zh_effect: "消费者组的积压保持不变或继续增长。",
         zh_fix: "查看该 offset 处的记录和消费者的日志。它可能在这条或随后的记录上出错、暂停了该分区，或不再调用 poll 或提交。",
     }
     HotPartition = "hot_partition" in BeConsumed {
@@ -527,6 +592,7 @@ catalog! {
         effect: "Only one member can read it, so more consumers cannot help.",
         fix: "Use keys with more distinct values, or none, or process that partition faster.",
         zh: "几乎所有记录和积压都在一个分区",
+        zh_effect: "只有一个成员能读取它，所以增加消费者没有帮助。",
         zh_fix: "使用取值更分散的键或不使用键，或加快该分区的处理。",
     }
     ConsumerSlow = "consumer_slow" in BeConsumed {
@@ -534,6 +600,7 @@ catalog! {
         effect: "The group's lag grows.",
         fix: "Process faster, or add consumers, up to one for each partition.",
         zh: "消费速度低于写入速度",
+        zh_effect: "消费者组的积压在增长。",
         zh_fix: "加快处理，或增加消费者，最多每个分区一个。",
     }
     ClientThrottled = "client_throttled" in Write for Cause::ClientThrottled {
@@ -541,6 +608,7 @@ catalog! {
         effect: "Its requests are delayed.",
         fix: "Raise the quota, or slow the client down.",
         zh: "有客户端被配额限流",
+        zh_effect: "它的请求会被延迟。",
         zh_fix: "调高配额，或降低客户端的速率。",
     }
     RemovalBacklog = "removal_backlog" in BeDeleted {
@@ -549,6 +617,7 @@ catalog! {
         fix: "Watch its free space, and check the disk's latency and what else uses it. Raise a small \
               segment.bytes or segment.ms, or replace the mount option discard with a periodic fstrim.",
         zh: "broker 的磁盘来不及移除已删除的文件",
+        zh_effect: "这些空间尚未释放，所以磁盘上的数据超出了保留策略的限度，可能写满。",
         zh_fix: "这些文件的空间尚未释放。请留意剩余空间，并检查磁盘的延迟以及还有什么在使用它。调高过小的 segment.bytes 或 segment.ms，或用定期的 fstrim 代替挂载选项 discard。",
     }
     FutureTimestamp = "future_timestamp" in BeDeleted {
@@ -557,6 +626,7 @@ catalog! {
         fix: "Correct the producer's clock or unit, and lower message.timestamp.after.max.ms or use \
               LogAppendTime. retention.bytes and kafka-delete-records.sh still delete.",
         zh: "未来的时间戳挡住了保留期清理",
+        zh_effect: "在那之前，retention.ms 不会删除该日志段及其后的任何日志段。",
         zh_fix: "更正生产者的时钟或时间单位，并调低 message.timestamp.after.max.ms 或改用 LogAppendTime。retention.bytes 和 kafka-delete-records.sh 仍可删除。",
     }
     AncientTimestamp = "ancient_timestamp" in BeDeleted {
@@ -565,6 +635,7 @@ catalog! {
         fix: "Give timestamps in milliseconds since 1970, or set message.timestamp.type=LogAppendTime. To \
               keep records that are really that old, set retention.ms=-1.",
         zh: "记录的时间戳在几十年前",
+        zh_effect: "retention.ms 从时间戳算起，所以它们会在下一次检查时被删除。",
         zh_fix: "请使用自 1970 年起的毫秒数作为时间戳，或设置 message.timestamp.type=LogAppendTime。如需保留确实如此久远的记录，请设置 retention.ms=-1。",
     }
     RetentionIgnored = "retention_ignored" in BeDeleted {
@@ -572,6 +643,7 @@ catalog! {
         effect: "The last record of every key stays, so the topic grows with its keys.",
         fix: "Set cleanup.policy=compact,delete, or write tombstones for keys that are no longer needed.",
         zh: "retention.bytes 对仅压实的主题无效",
+        zh_effect: "每个键的最后一条记录都会保留，所以主题随着键的增多而变大。",
         zh_fix: "设置 cleanup.policy=compact,delete，或为不再需要的键写入墓碑记录。",
     }
     ControllerSilent = "controller_silent" in Nodes for Cause::ControllerSilent {
@@ -579,6 +651,7 @@ catalog! {
         effect: "The quorum tolerates one failure fewer.",
         fix: "Start that controller or restore its network.",
         zh: "有控制器没有参与表决",
+        zh_effect: "控制器多数派能容忍的故障少了一个。",
         zh_fix: "启动该控制器或恢复它的网络。",
     }
     CommittedOneShort = "committed_one_short" in BeConsumed {
@@ -587,6 +660,7 @@ catalog! {
         fix: "Commit the offset of the last processed record plus one. Otherwise the consumer may be stuck \
               on that record.",
         zh: "消费者组提交的 offset 似乎少了 1",
+        zh_effect: "它的积压永远不会归零，每次重启后最后一条记录都会被重新读取。",
         zh_fix: "提交的应是最后处理的记录的 offset 加 1。否则，消费者可能卡在了这条记录上。",
     }
     OffsetNotMoving = "offset_not_moving" in BeConsumed {
@@ -595,6 +669,7 @@ catalog! {
         fix: "Ask again after its next commit is due. If the offset still stands, look at that record and \
               at the consumer's log.",
         zh: "已提交的 offset 有一段时间没有前进",
+        zh_effect: "消费者可能只是很少提交，也可能卡在了某条记录上。",
         zh_fix: "等到下一次提交时间之后再查询。如果 offset 仍不动，查看该记录和消费者的日志。",
     }
     NeverCommitted = "never_committed" in BeConsumed {
@@ -604,6 +679,7 @@ catalog! {
         fix: "With enable.auto.commit=false, call commit() after processing, because close() does not. \
               Otherwise it may be stuck on its first records, or waits for auto.commit.interval.ms.",
         zh: "消费者组的消费者还没有提交",
+        zh_effect: "工具不会显示积压。重启后又由 auto.offset.reset 决定位置，因而重复或跳过记录。",
         zh_fix: "若 enable.auto.commit=false，请在处理后调用 commit()，close() 不会提交。否则请等待 auto.commit.interval.ms。",
     }
     NoCommittedOffset = "no_committed_offset" in BeConsumed {
@@ -613,6 +689,7 @@ catalog! {
         fix: "To read them, set auto.offset.reset=earliest, or reset the offsets. If the consumer does read \
               them, it has yet to commit.",
         zh: "分区中有记录，但消费者组没有它的 offset",
+        zh_effect: "消费者会从 auto.offset.reset 指定的位置开始。默认值 latest 会跳过已有的记录。",
         zh_fix: "若要读取这些记录，设置 auto.offset.reset=earliest 或重置 offset。如果消费者确实在读，说明它尚未提交。",
     }
     StartedAtEnd = "started_at_end" in BeConsumed {
@@ -621,6 +698,7 @@ catalog! {
         fix: "If they are missing, stop the consumers and reset the offsets. auto.offset.reset=earliest \
               applies only without a committed offset.",
         zh: "消费者组可能是从末尾开始消费的",
+        zh_effect: "在默认的 auto.offset.reset=latest 下，它跳过了更早的记录。",
         zh_fix: "如果缺少早先的记录，停止消费者并重置 offset。auto.offset.reset=earliest 只在没有已提交 offset 时生效。",
     }
     IdleMembers = "idle_members" in BeAssigned {
@@ -629,6 +707,7 @@ catalog! {
         fix: "To use them, add partitions. Consumers that should each get every record need different group \
               ids.",
         zh: "有成员没有分到分区",
+        zh_effect: "它们收不到记录，只是待命。一个分区在组内只有一个读取者。",
         zh_fix: "若要用上它们，请增加分区。每个消费者都要收到全部记录时，应使用不同的 group.id。",
     }
     MixedSubscriptions = "mixed_subscriptions" in BeAssigned {
@@ -636,6 +715,7 @@ catalog! {
         effect: "When one of them joins or fails, the rebalance involves all of them.",
         fix: "Give each application a group.id of its own.",
         zh: "同一消费者组的成员订阅了不同的主题",
+        zh_effect: "其中任何一个加入或故障，再均衡都会波及全部成员。",
         zh_fix: "为每个应用设置各自的 group.id。",
     }
     LagIsMarkers = "lag_is_markers" in BeConsumed {
@@ -643,6 +723,7 @@ catalog! {
         effect: "Tools show a small lag, but no committed record is waiting.",
         fix: "Nothing needs fixing. Let lag alerts allow for it.",
         zh: "积压只是事务标记或已中止的记录",
+        zh_effect: "工具会显示少量积压，但没有已提交的记录在等待。",
         zh_fix: "无需处理。积压告警应为此留出余量。",
     }
     CommitsWithoutMembers = "commits_without_members" in BeConsumed {
@@ -650,6 +731,7 @@ catalog! {
         effect: "The group shows no members, but its offsets advance.",
         fix: "Nothing needs fixing if the consumer uses assign(). Let no subscriber use the same group.id.",
         zh: "有消费者不加入组而直接提交",
+        zh_effect: "消费者组不显示成员，但它的 offset 在前进。",
         zh_fix: "如果该消费者使用 assign()，则无需处理。不要让订阅者使用同一个 group.id。",
     }
     GroupEmpty = "group_empty" in BeAssigned for Cause::GroupEmpty {
@@ -657,6 +739,7 @@ catalog! {
         effect: "Its offsets stand still, and expire after offsets.retention.minutes.",
         fix: "Start a consumer that subscribes with this group.id and polls.",
         zh: "消费者组没有成员",
+        zh_effect: "它的 offset 停滞不动，并在 offsets.retention.minutes 之后过期。",
         zh_fix: "启动一个使用该 group.id 订阅并调用 poll 的消费者。",
     }
     TopicAbandoned = "topic_abandoned" in BeConsumed {
@@ -665,6 +748,7 @@ catalog! {
         fix: "Subscribe to it again, or delete those offsets with kafka-consumer-groups.sh \
               --delete-offsets.",
         zh: "消费者组保留着无人订阅的主题的 offset",
+        zh_effect: "工具会显示一份无人处理的积压。",
         zh_fix: "重新订阅该主题，或用 kafka-consumer-groups.sh --delete-offsets 删除这些 offset。",
     }
     CatchingUp = "catching_up" in BeConsumed {
@@ -672,6 +756,7 @@ catalog! {
         effect: "New records wait until it is through.",
         fix: "To be faster, add consumers, up to one for each partition.",
         zh: "消费者组正在处理积压",
+        zh_effect: "新记录要等它处理完积压。",
         zh_fix: "若要更快，可增加消费者，最多每个分区一个。",
     }
     TopicEmpty = "topic_empty" in Write {
@@ -681,6 +766,7 @@ catalog! {
               calls flush() or close() before it exits: send() only buffers. If you have deleted the topic, \
               a client may have created it again (auto.create.topics.enable).",
         zh: "主题中没有记录",
+        zh_effect: "消费者读不到任何记录。",
         zh_fix: "如果生产者本应写入，请确认它连接的是本集群和本主题，并在退出前调用 flush() 或 close()：send() 只是放入缓冲区。如果你删除过该主题，可能是某个客户端又创建了它（auto.create.topics.enable）。",
     }
     AllDeleted = "all_deleted" in BeDeleted {
@@ -689,6 +775,7 @@ catalog! {
         fix: "If the records were young, check that the producer gives timestamps in milliseconds, because \
               retention counts from them. Otherwise raise retention.ms and retention.bytes.",
         zh: "主题的所有记录都已被删除",
+        zh_effect: "消费者只能读到新记录。",
         zh_fix: "如果记录刚写入不久，请确认生产者的时间戳以毫秒为单位，因为保留期从时间戳算起。否则请调高 retention.ms 和 retention.bytes。",
     }
     UnevenPartitions = "uneven_partitions" in Write {
@@ -697,6 +784,7 @@ catalog! {
         fix: "Records with one key share a partition, and so does a burst without keys. Use keys with more \
               distinct values, and set no fixed partition.",
         zh: "几乎所有记录都在一个分区",
+        zh_effect: "工作都落在一个 broker 和每个组的一个成员上。",
         zh_fix: "键相同的记录会进入同一分区，没有键的突发写入也是如此。请使用取值更分散的键，且不要指定固定分区。",
     }
     UnusedPartitions = "unused_partitions" in Write {
@@ -705,6 +793,7 @@ catalog! {
         fix: "Running clients notice a new partition only after metadata.max.age.ms (librdkafka: \
               topic.metadata.refresh.interval.ms), or a restart. Few keys also leave partitions unused.",
         zh: "有分区从未收到过记录",
+        zh_effect: "它的消费者无事可做。",
         zh_fix: "运行中的客户端要等 metadata.max.age.ms（librdkafka：topic.metadata.refresh.interval.ms）过后或重启后才会发现新分区。键的取值太少也会让分区闲置。",
     }
     AddressPartlyReachable = "address_partly_reachable" in Connect {
@@ -712,6 +801,7 @@ catalog! {
         effect: "Clients that try that address first log a refused connection, and usually go on to the next.",
         fix: "Advertise an IP address, or listen on both. librdkafka also has broker.address.family.",
         zh: "公布的主机名还解析到了一个没有 broker 的地址",
+        zh_effect: "先尝试该地址的客户端会记录一次连接被拒绝，通常会接着尝试下一个地址。",
         zh_fix: "公布 IP 地址，或同时监听两个地址。librdkafka 还可设置 broker.address.family。",
     }
     IsrChanged = "isr_changed" in Replicate {
@@ -719,6 +809,7 @@ catalog! {
         effect: "Writes with acks=all may have waited or failed then.",
         fix: "Nothing needs fixing after a restart. Otherwise read that broker's log for the time.",
         zh: "有副本最近离开过 ISR",
+        zh_effect: "当时 acks=all 的写入可能有过等待或失败。",
         zh_fix: "如果是重启所致，则无需处理。否则请查看该 broker 当时的日志。",
     }
     PartitionMoving = "partition_moving" in Replicate {
@@ -726,6 +817,7 @@ catalog! {
         effect: "It ends when the new replicas are in sync.",
         fix: "Wait for it, or raise its throttle.",
         zh: "正在重新分配分区",
+        zh_effect: "新副本完成同步后，重新分配即告结束。",
         zh_fix: "请等待，或调高它的限流。",
     }
     ThrottleLeft = "throttle_left" in Replicate {
@@ -734,6 +826,7 @@ catalog! {
         fix: "Remove it with kafka-reassign-partitions.sh --verify, or delete the topic's \
               throttled.replicas settings.",
         zh: "没有分区在迁移，却仍设有复制限流",
+        zh_effect: "掉出 ISR 的副本可能因为太慢而无法返回。",
         zh_fix: "用 kafka-reassign-partitions.sh --verify 移除它，或删除主题的 throttled.replicas 配置。",
     }
     StrayDirectories = "stray_directories" in BeDeleted {
@@ -743,6 +836,7 @@ catalog! {
               running. After a repair or a restore they may hold the only copy; see \"Cleaning up\" in \
               docs/operating/damage.md.",
         zh: "broker 保留着不再提供服务的目录",
+        zh_effect: "它们占用磁盘空间，保留期清理和 broker 都不会删除它们。",
         zh_fix: "确认没有记录缺失后，删除这些 *-stray 目录，无需停止 broker。在修复或恢复之后，它们可能存有唯一的副本；参见 docs/operating/damage.md 中的“Cleaning up”。",
     }
     LargestTopic = "largest_topic" in BeDeleted {
@@ -751,6 +845,7 @@ catalog! {
         fix: "To shrink it, lower the topic's retention.ms or retention.bytes. A changed broker file \
               applies only after a restart, and only to topics without a value of their own.",
         zh: "最大的主题",
+        zh_effect: "它占用的磁盘空间最多。",
         zh_fix: "若要缩小它，调低该主题的 retention.ms 或 retention.bytes。修改 broker 配置文件后需重启才生效，且只影响没有单独设置的主题。",
     }
     RetentionWaits = "retention_waits" in BeDeleted {
@@ -759,6 +854,7 @@ catalog! {
         fix: "To delete sooner, lower retention.ms or retention.bytes, and segment.ms or segment.bytes with \
               them.",
         zh: "最旧的日志段仍在保留",
+        zh_effect: "保留期清理只删除完整的日志段，从最旧的开始。",
         zh_fix: "若要更早删除，调低 retention.ms 或 retention.bytes，并同时调低 segment.ms 或 segment.bytes。",
     }
     CompactionWaits = "compaction_waits" in BeDeleted {
@@ -767,6 +863,7 @@ catalog! {
         fix: "To compact sooner, set max.compaction.lag.ms, or lower segment.ms and \
               min.cleanable.dirty.ratio. Only tombstones or cleanup.policy=compact,delete remove a key.",
         zh: "压实尚未移除旧值",
+        zh_effect: "消费者仍可能读到同一个键的多条记录。",
         zh_fix: "若要更早压实，设置 max.compaction.lag.ms，或调低 segment.ms 和 min.cleanable.dirty.ratio。只有墓碑记录或 cleanup.policy=compact,delete 才会移除某个键。",
     }
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::Code;
 use crate::evidence::{EvidenceKind, Partition};
 use crate::explanation::Cause;
+use crate::text::Text;
 
 /// A step on a record's way. The nodes come first, because every step needs them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -79,6 +80,11 @@ pub struct Finding {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Translation {
     pub summary: String,
+    /// Where the English text is a node's own report, this only names what the report is about.
+    #[serde(default)]
+    pub seen: String,
+    #[serde(default)]
+    pub effect: String,
     pub fix: String,
 }
 
@@ -125,7 +131,7 @@ impl Findings {
 pub(crate) struct Observation {
     pub(crate) code: Code,
     pub(crate) severity: Severity,
-    pub(crate) seen: String,
+    pub(crate) seen: Text,
     command: Option<String>,
     group: Option<String>,
     topic: Option<String>,
@@ -134,7 +140,7 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
-    pub(crate) fn new(severity: Severity, code: Code, seen: String) -> Observation {
+    pub(crate) fn new(severity: Severity, code: Code, seen: Text) -> Observation {
         Observation {
             code,
             severity,
@@ -147,11 +153,11 @@ impl Observation {
         }
     }
 
-    pub(crate) fn problem(code: Code, seen: String) -> Observation {
+    pub(crate) fn problem(code: Code, seen: Text) -> Observation {
         Observation::new(Severity::Problem, code, seen)
     }
 
-    pub(crate) fn note(code: Code, seen: String) -> Observation {
+    pub(crate) fn note(code: Code, seen: Text) -> Observation {
         Observation::new(Severity::Note, code, seen)
     }
 
@@ -180,7 +186,7 @@ impl Observation {
             severity,
             step: entry.step,
             summary: entry.summary.to_owned(),
-            seen,
+            seen: seen.en,
             effect: entry.effect.to_owned(),
             fix: entry.fix.to_owned(),
             command,
@@ -188,7 +194,12 @@ impl Observation {
             topic,
             partition,
             partitions,
-            zh: Translation { summary: entry.chinese_summary.to_owned(), fix: entry.chinese_fix.to_owned() },
+            zh: Translation {
+                summary: entry.chinese_summary.to_owned(),
+                seen: seen.zh,
+                effect: entry.chinese_effect.to_owned(),
+                fix: entry.chinese_fix.to_owned(),
+            },
         }
     }
 }

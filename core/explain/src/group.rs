@@ -14,6 +14,7 @@ use crate::client_problems::ThrottledClient;
 use crate::explanation::{Cause, Diagnosis, Outcome, Source};
 use crate::query::PartitionQuery;
 use crate::report::NodeReport;
+use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::{ClusterView, some_names};
 
@@ -21,22 +22,39 @@ use crate::view::{ClusterView, some_names};
 const MAX_MEMBERS: usize = 20;
 
 /// What a rebalance may wait for. An earlier kind holds up the later ones.
-const WAITS: [(WaitKind, Cause, &str); 7] = [
-    (WaitKind::Join, Cause::WaitingForJoin, "to join. A consumer joins when its application polls"),
-    (WaitKind::InitialDelay, Cause::WaitingForJoin, "new members (group.initial.rebalance.delay.ms)"),
-    (WaitKind::Sync, Cause::WaitingForSync, "to send SyncGroup"),
+const WAITS: [(WaitKind, Cause, &str, &str); 7] = [
+    (
+        WaitKind::Join,
+        Cause::WaitingForJoin,
+        "to join. A consumer joins when its application polls",
+        "加入。消费者在应用调用 poll 时才会加入",
+    ),
+    (
+        WaitKind::InitialDelay,
+        Cause::WaitingForJoin,
+        "new members (group.initial.rebalance.delay.ms)",
+        "新成员（group.initial.rebalance.delay.ms）",
+    ),
+    (WaitKind::Sync, Cause::WaitingForSync, "to send SyncGroup", "发送 SyncGroup"),
     (
         WaitKind::Revocation,
         Cause::WaitingForRevocation,
         "to give up partitions. A consumer does so when its application polls",
+        "交出分区。消费者在应用调用 poll 时才会交出",
     ),
-    (WaitKind::StaticReturn, Cause::WaitingForJoin, "to return as a static member"),
+    (WaitKind::StaticReturn, Cause::WaitingForJoin, "to return as a static member", "以静态成员身份返回"),
     (
         WaitKind::AssignmentInterval,
         Cause::WaitingForSync,
         "the next assignment (group.consumer.assignment.interval.ms)",
+        "下一次分配（group.consumer.assignment.interval.ms）",
     ),
-    (WaitKind::Heartbeat, Cause::WaitingForSync, "to pick up the new assignment with a heartbeat"),
+    (
+        WaitKind::Heartbeat,
+        Cause::WaitingForSync,
+        "to pick up the new assignment with a heartbeat",
+        "通过心跳领取新的分配",
+    ),
 ];
 
 /// What one broker knows about a group.
@@ -128,8 +146,10 @@ fn coordinator_state(diagnostics: &CoordinatorDiagnostics, view: &ClusterView<'_
     if let Some(group) = &diagnostics.status.group {
         let (cause, text) = rebalance_wait(group).unwrap_or_else(|| membership(group));
         return match group.rebalances.last() {
-            Some(last) => (cause, format!("{text} The last change was {}", change(last, diagnostics.now))),
-            None => (cause, text),
+            Some(last) => {
+                (cause, format!("{} The last change was {}", text.en, change(last, diagnostics.now)))
+            }
+            None => (cause, text.en),
         };
     }
     let waits = format!("waits for its coordinator, broker {}, to load {}", diagnostics.broker, view.at());
@@ -173,8 +193,8 @@ fn throttled_member(group: &GroupStatus, brokers: &[CoordinatorDiagnostics]) -> 
     })
 }
 
-pub(crate) fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
-    WAITS.iter().find_map(|(kind, cause, what)| {
+pub(crate) fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, Text)> {
+    WAITS.iter().find_map(|(kind, cause, what, what_zh)| {
         let waits = || group.waits.iter().filter(|wait| wait.kind == *kind);
         let limit = waits().map(|wait| wait.remaining_ms).max()?;
         let describe = |id: &String| match group.members.binary_search_by(|it| it.member_id.cmp(id)) {
@@ -190,10 +210,22 @@ pub(crate) fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
             (_, []) => String::new(),
             _ => some_names(&members) + " ",
         };
+        let ids = Vec::from_iter(waits().filter_map(|wait| Some(wait.member_id.as_ref()?.escape_debug())));
+        let who_zh = match (kind, &ids[..]) {
+            (WaitKind::Join, []) => "某个成员".to_owned(),
+            (_, []) => String::new(),
+            _ => format!("成员 {} ", some_names_zh(&ids)),
+        };
         let rebalancing = if group.state == GroupState::Stable { "" } else { "is rebalancing and " };
-        let mut text = format!("{rebalancing}is waiting for {who}{what}.");
+        let mut text = Text::new(
+            format!("{rebalancing}is waiting for {who}{what}."),
+            format!("正在等待{who_zh}{what_zh}。"),
+        );
         if limit > 0 {
-            text += &format!(" At most {} remain.", Elapsed(limit));
+            text += Text::new(
+                format!(" At most {} remain.", Elapsed(limit)),
+                format!("最多还剩 {}。", Elapsed(limit).zh()),
+            );
         }
 
         let is_awaited =
@@ -201,31 +233,49 @@ pub(crate) fn rebalance_wait(group: &GroupStatus) -> Option<(Cause, String)> {
         let sessions = group.members.iter().take(MAX_MEMBERS).filter(is_awaited);
         let session_left = sessions.map(|it| it.session_timeout_ms.saturating_sub(it.silent_ms)).max();
         if let Some(ms) = session_left.filter(|ms| *ms < limit) {
-            text += &format!(
-                " A member that has died is dropped sooner, in {} (session.timeout.ms).",
-                Elapsed(ms)
+            text += Text::new(
+                format!(
+                    " A member that has died is dropped sooner, in {} (session.timeout.ms).",
+                    Elapsed(ms)
+                ),
+                format!("已终止的成员会更早被移除，即 {}后（session.timeout.ms）。", Elapsed(ms).zh()),
             );
         }
         Some((*cause, text))
     })
 }
 
-pub(crate) fn membership(group: &GroupStatus) -> (Cause, String) {
-    let silent: Vec<String> = group.members.iter().filter(|it| is_silent(it)).map(member).collect();
+pub(crate) fn membership(group: &GroupStatus) -> (Cause, Text) {
+    let silent = Vec::from_iter(group.members.iter().filter(|it| is_silent(it)));
     match (group.state, group.members.len()) {
-        (_, 0) => (Cause::GroupEmpty, "has no members.".to_owned()),
+        (_, 0) => (Cause::GroupEmpty, Text::new("has no members.", "没有成员。")),
         (GroupState::Stable, _) if !silent.is_empty() => (
             Cause::MemberSilent,
-            format!(
-                "gets no heartbeats from {}. A member keeps its partitions until its session expires.",
-                some_names(&silent)
+            Text::new(
+                format!(
+                    "gets no heartbeats from {}. A member keeps its partitions until its session expires.",
+                    some_names(&Vec::from_iter(silent.iter().copied().map(member)))
+                ),
+                format!(
+                    "收不到 {} 的心跳。成员在会话过期之前仍保留其分区。",
+                    some_names_zh(&Vec::from_iter(silent.iter().copied().map(member_zh)))
+                ),
             ),
         ),
-        (GroupState::Stable, 1) => (Cause::Nothing, "is stable with 1 member.".to_owned()),
-        (GroupState::Stable, count) => {
-            (Cause::Nothing, format!("is stable with {count} members. Each record goes to only one of them."))
+        (GroupState::Stable, 1) => {
+            (Cause::Nothing, Text::new("is stable with 1 member.", "处于稳定状态，有 1 个成员。"))
         }
-        _ => (Cause::WaitingForSync, "is rebalancing and waits for the new assignment.".to_owned()),
+        (GroupState::Stable, count) => (
+            Cause::Nothing,
+            Text::new(
+                format!("is stable with {count} members. Each record goes to only one of them."),
+                format!("处于稳定状态，有 {count} 个成员。每条记录只会交给其中一个。"),
+            ),
+        ),
+        _ => (
+            Cause::WaitingForSync,
+            Text::new("is rebalancing and waits for the new assignment.", "正在再均衡，等待新的分配结果。"),
+        ),
     }
 }
 
@@ -269,6 +319,46 @@ pub(crate) fn change(rebalance: &Rebalance, now: WallMs) -> String {
     let reason =
         rebalance.client_reason.as_ref().map_or_else(String::new, |reason| format!(", saying {reason:?}"));
     format!("{} ago: {what}{reason}.", Elapsed((now.0 - rebalance.at.0).max(0).unsigned_abs()))
+}
+
+pub(crate) fn member_zh(member: &MemberStatus) -> String {
+    let host = member.client_host.trim_start_matches('/');
+    let mut text = format!("位于 {host} 的客户端 {}", member.client_id.escape_debug());
+    if let Some(instance) = &member.instance_id {
+        text += &format!("，实例 {}", instance.escape_debug());
+    }
+    if is_silent(member) {
+        text += &format!(
+            "，已沉默 {}，会话时长为 {}",
+            Elapsed(member.silent_ms).zh(),
+            Elapsed(member.session_timeout_ms).zh()
+        );
+    }
+    format!("{}（{text}）", member.member_id.escape_debug())
+}
+
+pub(crate) fn change_zh(rebalance: &Rebalance, now: WallMs) -> String {
+    let who = rebalance
+        .member_id
+        .as_ref()
+        .map_or("一个成员".to_owned(), |id| format!("成员 {} ", id.escape_debug()));
+    let what = match rebalance.cause {
+        RebalanceCause::Joined => format!("{who}加入"),
+        RebalanceCause::Rejoined => format!("{who}重新加入"),
+        RebalanceCause::SubscriptionChanged => format!("{who}更改了订阅"),
+        RebalanceCause::Left => format!("{who}离开"),
+        RebalanceCause::SessionTimeout => format!("{who}因没有心跳而超时"),
+        RebalanceCause::RebalanceTimeout => format!("{who}在再均衡中超时（max.poll.interval.ms）"),
+        RebalanceCause::TopicsChanged => "订阅的主题被创建、删除或增加了分区".to_owned(),
+        RebalanceCause::Forced => "实验触发了再均衡".to_owned(),
+        RebalanceCause::Downgraded => "消费者组回到了经典协议".to_owned(),
+        RebalanceCause::TooLarge => "消费者组超过了 group.max.size 或 max.message.bytes".to_owned(),
+    };
+    let reason = rebalance
+        .client_reason
+        .as_ref()
+        .map_or_else(String::new, |reason| format!("，它给出的原因是 {reason:?}"));
+    format!("{}前：{what}{reason}。", Elapsed((now.0 - rebalance.at.0).max(0).unsigned_abs()).zh())
 }
 
 fn details(diagnostics: &CoordinatorDiagnostics) -> Vec<String> {

@@ -44,6 +44,7 @@ mod silence;
 mod stability;
 mod stalled_writes;
 mod stream_times;
+mod text;
 mod time;
 mod trace;
 mod view;

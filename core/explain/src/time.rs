@@ -27,6 +27,22 @@ impl fmt::Display for Elapsed {
     }
 }
 
+impl Elapsed {
+    /// The same in Chinese.
+    pub(crate) fn zh(self) -> String {
+        let english = self.to_string();
+        let words = english.split(' ').map(|word| match word {
+            "ms" => "毫秒",
+            "s" => "秒",
+            "min" => "分",
+            "h" => "小时",
+            "d" => "天",
+            number => number,
+        });
+        Vec::from_iter(words).join(" ")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,7 +10,8 @@ use crate::catalog::Code;
 use crate::evidence::{Evidence, Subject, Watch};
 use crate::explanation::Cause;
 use crate::finding::{Observation, Severity};
-use crate::group::{change, member, membership, rebalance_wait};
+use crate::group::{change, change_zh, member, member_zh, membership, rebalance_wait};
+use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::some_names;
 
@@ -26,6 +27,10 @@ pub(super) fn name(group: &str) -> String {
     format!("Group {}", group.escape_debug())
 }
 
+pub(super) fn name_zh(group: &str) -> String {
+    format!("消费者组 {}", group.escape_debug())
+}
+
 /// How long ago a group's membership changed.
 fn age_ms(group: &GroupProgress, rebalance: &Rebalance) -> u64 {
     group.now.0.saturating_sub(rebalance.at.0).max(0).unsigned_abs()
@@ -37,8 +42,14 @@ pub(super) fn missing_coordinators(evidence: &Evidence) -> Vec<Observation> {
         return Vec::new();
     }
     let partitions = counted(evidence.missing_coordinators, "partition");
-    let seen = format!(
-        "There is no leader for {partitions} of {OFFSETS_TOPIC}, which may store a group of this topic."
+    let seen = Text::new(
+        format!(
+            "There is no leader for {partitions} of {OFFSETS_TOPIC}, which may store a group of this topic."
+        ),
+        format!(
+            "{OFFSETS_TOPIC} 有 {} 个分区没有 leader，其中可能保存着此主题的消费者组。",
+            evidence.missing_coordinators
+        ),
     );
     vec![
         Observation::problem(Code::CoordinatorUnavailable, seen)
@@ -49,27 +60,48 @@ pub(super) fn missing_coordinators(evidence: &Evidence) -> Vec<Observation> {
 pub(super) fn refusals(evidence: &Evidence) -> Vec<Observation> {
     let observe = |refusal: &GroupRefusal| {
         let (code, what) = match refusal.kind {
-            GroupRefusalKind::Join => (Code::JoinRefused, "join"),
-            GroupRefusalKind::InstanceInUse => (Code::InstanceIdShared, "request"),
-            GroupRefusalKind::CommitWithoutMember => (Code::GroupIdShared, "commit"),
-            GroupRefusalKind::CommitOfFormerMember => (Code::MemberRemoved, "commit"),
+            GroupRefusalKind::Join => (Code::JoinRefused, Text::new("join", "加入")),
+            GroupRefusalKind::InstanceInUse => (Code::InstanceIdShared, Text::new("request", "请求")),
+            GroupRefusalKind::CommitWithoutMember => (Code::GroupIdShared, Text::new("commit", "提交")),
+            GroupRefusalKind::CommitOfFormerMember => (Code::MemberRemoved, Text::new("commit", "提交")),
             GroupRefusalKind::Other => return None,
         };
         let reason = match refusal.kind {
-            GroupRefusalKind::CommitWithoutMember => "The client is no member, while others are.".to_owned(),
-            GroupRefusalKind::CommitOfFormerMember => "The client was no longer a member.".to_owned(),
-            _ => refusal.detail.escape_debug().to_string(),
+            GroupRefusalKind::CommitWithoutMember => Text::new(
+                " The client is no member, while others are.",
+                "该客户端不是成员，而组内有其他成员。",
+            ),
+            GroupRefusalKind::CommitOfFormerMember => {
+                Text::new(" The client was no longer a member.", "该客户端当时已不再是成员。")
+            }
+            _ if refusal.detail.is_empty() => Text::default(),
+            _ => {
+                let detail = refusal.detail.escape_debug();
+                Text::new(format!(" {detail}").trim_end(), format!("协调者给出的原因：{detail}"))
+            }
         };
-        let seen = format!(
-            "{} refused {} of client {:?} at {} with {}, last {} ago. {reason}",
-            name(&refusal.group),
-            counted(refusal.count, what),
-            refusal.client_id,
-            refusal.host,
-            refusal.error,
-            Elapsed(refusal.ms_ago)
+        let seen = Text::new(
+            format!(
+                "{} refused {} of client {:?} at {} with {}, last {} ago.",
+                name(&refusal.group),
+                counted(refusal.count, &what.en),
+                refusal.client_id,
+                refusal.host,
+                refusal.error,
+                Elapsed(refusal.ms_ago)
+            ),
+            format!(
+                "{} 以 {} 拒绝了位于 {} 的客户端 {:?} 的 {} 次{}，最近一次在 {}前。",
+                name_zh(&refusal.group),
+                refusal.error,
+                refusal.host,
+                refusal.client_id,
+                refusal.count,
+                what.zh,
+                Elapsed(refusal.ms_ago).zh()
+            ),
         );
-        let observation = Observation::new(severity_after(refusal.ms_ago), code, seen.trim_end().to_owned());
+        let observation = Observation::new(severity_after(refusal.ms_ago), code, seen + reason);
         Some(observation.in_group(&refusal.group))
     };
     let refusals = evidence.groups.refusals.iter();
@@ -101,12 +133,20 @@ fn waiting(evidence: &Evidence, group: &GroupProgress) -> Option<Observation> {
         _ if watched_ms.is_some_and(|ms| *ms >= Watch::DEFAULT_MS) => Severity::Problem,
         _ => Severity::Note,
     };
-    Some(Observation::new(severity, Code::of(cause)?, format!("{} {text}", name(&group.id))))
+    Some(Observation::new(
+        severity,
+        Code::of(cause)?,
+        Text::new(name(&group.id) + " ", name_zh(&group.id) + " ") + text,
+    ))
 }
 
 fn mixed_subscriptions(group: &GroupProgress) -> Option<Observation> {
-    let seen =
-        || format!("{} has members with {} different subscriptions.", name(&group.id), group.subscriptions);
+    let seen = || {
+        Text::new(
+            format!("{} has members with {} different subscriptions.", name(&group.id), group.subscriptions),
+            format!("{} 的成员有 {} 种不同的订阅。", name_zh(&group.id), group.subscriptions),
+        )
+    };
     (group.subscriptions > 1).then(|| Observation::note(Code::MixedSubscriptions, seen()))
 }
 
@@ -182,30 +222,51 @@ fn keeps_leaving(evidence: &Evidence, group: &GroupProgress) -> Option<Observati
     let is_slow_poll = |it: &Rebalance| names_poll_timeout(it) || left_at_poll_timeout(group, it);
     let interval = group.max_poll_interval_ms.map_or_else(String::new, |ms| format!("={ms}"));
     let guess = if is_slow_poll(previous) && is_slow_poll(last) {
-        format!(
-            "The application probably takes longer than max.poll.interval.ms{interval} between two polls."
+        Text::new(
+            format!(
+                "The application probably takes longer than max.poll.interval.ms{interval} between two polls."
+            ),
+            format!("应用两次 poll 的间隔很可能超过了 max.poll.interval.ms{interval}。"),
         )
     } else if [previous, last].iter().all(|it| it.cause == RebalanceCause::SessionTimeout) && period_ms > 1000
     {
-        "Their sessions expired: they may crash, pause, or be stopped without closing (session.timeout.ms)."
-            .to_owned()
+        Text::new(
+            "Their sessions expired: they may crash, pause, or be stopped without closing (session.timeout.ms).",
+            "它们的会话已过期：可能是崩溃、暂停，或未关闭就被终止（session.timeout.ms）。",
+        )
     } else if departures.len() > REPEATED
         && has_made_no_progress(evidence, group, age_ms(group, previous).max(5000))
     {
-        format!(
-            "No offset has moved meanwhile. The application may restart on a record, or exceed \
+        Text::new(
+            format!(
+                "No offset has moved meanwhile. The application may restart on a record, or exceed \
              max.poll.interval.ms{interval}."
+            ),
+            format!(
+                "其间没有任何 offset 前进。应用可能因某条记录而反复重启，或超过了 max.poll.interval.ms{interval}。"
+            ),
         )
     } else {
         return None;
     };
 
-    let seen = format!(
-        "{} has lost a member {} times in {}. {guess} The last was {}",
-        name(&group.id),
-        departures.len(),
-        Elapsed(age_ms(group, departures[0])),
-        change(last, group.now)
+    let seen = Text::new(
+        format!(
+            "{} has lost a member {} times in {}. {} The last was {}",
+            name(&group.id),
+            departures.len(),
+            Elapsed(age_ms(group, departures[0])),
+            guess.en,
+            change(last, group.now)
+        ),
+        format!(
+            "{} 在 {}内 {} 次失去成员。{}最近一次在 {}",
+            name_zh(&group.id),
+            Elapsed(age_ms(group, departures[0])).zh(),
+            departures.len(),
+            guess.zh,
+            change_zh(last, group.now)
+        ),
     );
     Some(Observation::problem(Code::MembersKeepLeaving, seen))
 }
@@ -234,24 +295,43 @@ fn left_while_watched(evidence: &Evidence, group: &GroupProgress, watch: &Watch)
         (false, false) => return None,
     };
 
-    let seen = format!(
-        "{} has lost {} and gained {} in {}{}. The application may exceed max.poll.interval.ms, or restart. The last \
-         departure was {}{}",
-        name(&group.id),
-        counted(departures.len(), "member"),
-        joins.len(),
-        Elapsed(watch.ms),
-        if stands_still { ", and its offsets stand still" } else { "" },
-        change(last, group.now),
-        if severity == Severity::Note { " A longer --watch shows whether this repeats." } else { "" }
+    let mut seen = Text::new(
+        format!(
+            "{} has lost {} and gained {} in {}{}. The application may exceed max.poll.interval.ms, or restart. The last \
+         departure was {}",
+            name(&group.id),
+            counted(departures.len(), "member"),
+            joins.len(),
+            Elapsed(watch.ms),
+            if stands_still { ", and its offsets stand still" } else { "" },
+            change(last, group.now)
+        ),
+        format!(
+            "{} 在 {}内失去了 {} 个成员，又加入了 {} 个{}。应用可能超过了 max.poll.interval.ms，或在反复重启。最近一次离开在 {}",
+            name_zh(&group.id),
+            Elapsed(watch.ms).zh(),
+            departures.len(),
+            joins.len(),
+            if stands_still { "，且 offset 停滞不前" } else { "" },
+            change_zh(last, group.now)
+        ),
     );
+    if severity == Severity::Note {
+        seen += Text::new(
+            " A longer --watch shows whether this repeats.",
+            "用更长的 --watch 可以看出这是否反复发生。",
+        );
+    }
     Some(Observation::new(severity, Code::MembersKeepLeaving, seen))
 }
 
 /// A single departure, if it is known to be for a slow poll.
 fn removed_member(group: &GroupProgress) -> Option<Observation> {
     let last = group.status.rebalances.iter().rfind(|it| is_departure(it))?;
-    let said = format!("{} changed {}", name(&group.id), change(last, group.now));
+    let said = Text::new(
+        format!("{} changed {}", name(&group.id), change(last, group.now)),
+        format!("{} 的变动发生在 {}", name_zh(&group.id), change_zh(last, group.now)),
+    );
     if names_poll_timeout(last) {
         return Some(Observation::new(severity_after(age_ms(group, last)), Code::MemberRemoved, said));
     }
@@ -261,8 +341,11 @@ fn removed_member(group: &GroupProgress) -> Option<Observation> {
         return None;
     }
     let limit = group.max_poll_interval_ms?;
-    let seen =
-        format!("{said} It had stayed for about max.poll.interval.ms={limit}, so it may have exceeded that.");
+    let seen = said
+        + Text::new(
+            format!(" It had stayed for about max.poll.interval.ms={limit}, so it may have exceeded that."),
+            format!("它停留的时间约为 max.poll.interval.ms={limit}，因此可能超过了该限制。"),
+        );
     Some(Observation::note(Code::MemberRemoved, seen))
 }
 
@@ -287,11 +370,15 @@ fn missing_topics(evidence: &Evidence, group: &GroupProgress, subscribed: &[Stri
     };
     let missing = Vec::from_iter(subscribed.iter().filter(is_missing).map(|topic| format!("{topic:?}")));
     let seen = match (subscribed, &missing[..]) {
-        ([], _) => {
-            format!("{} subscribes to no existing topic: its pattern may match none.", name(&group.id))
-        }
+        ([], _) => Text::new(
+            format!("{} subscribes to no existing topic: its pattern may match none.", name(&group.id)),
+            format!("{} 没有订阅任何现有主题：它的模式可能一个也没有匹配。", name_zh(&group.id)),
+        ),
         (_, []) => return None,
-        _ => format!("{} subscribes to {}, which does not exist.", name(&group.id), some_names(&missing)),
+        _ => Text::new(
+            format!("{} subscribes to {}, which does not exist.", name(&group.id), some_names(&missing)),
+            format!("{} 订阅的 {} 不存在。", name_zh(&group.id), some_names_zh(&missing)),
+        ),
     };
 
     // A topic for retries may be created when it is first needed.
@@ -323,8 +410,12 @@ fn unassigned(evidence: &Evidence, group: &GroupProgress, subscribed: &[String])
 
     // A cooperative rebalance leaves partitions without an owner between its two rounds.
     let is_lasting = waited_ms.min(group.settled_ms) >= LONG_REBALANCE_MS;
-    let names = some_names(&Vec::from_iter(unowned.iter().map(|(partition, _)| partition)));
-    let seen = format!("{} is stable, but no member owns {names}.", name(&group.id));
+    let partitions = Vec::from_iter(unowned.iter().map(|(partition, _)| partition));
+    let names = some_names(&partitions);
+    let seen = Text::new(
+        format!("{} is stable, but no member owns {names}.", name(&group.id)),
+        format!("{} 处于稳定状态，但没有成员拥有 {}。", name_zh(&group.id), some_names_zh(&partitions)),
+    );
     let severity = if is_lasting { Severity::Problem } else { Severity::Note };
     Some(Observation::new(severity, Code::PartitionsUnassigned, seen).at(worst, unowned.len()))
 }
@@ -336,17 +427,30 @@ fn idle_members(group: &GroupProgress) -> Option<Observation> {
     let idle = Vec::from_iter(members.iter().enumerate().filter(|(index, _)| !owners.contains(index)));
     let (_, first) = idle.first()?;
 
-    let mut seen = format!(
-        "{} has {} for {}, and {} without one, such as {}.",
-        name(&group.id),
-        counted(members.len(), "member"),
-        counted(owned.len(), "partition"),
-        idle.len(),
-        member(first)
+    let mut seen = Text::new(
+        format!(
+            "{} has {} for {}, and {} without one, such as {}.",
+            name(&group.id),
+            counted(members.len(), "member"),
+            counted(owned.len(), "partition"),
+            idle.len(),
+            member(first)
+        ),
+        format!(
+            "{} 有 {} 个成员和 {} 个分区，其中 {} 个成员没有分区，例如 {}。",
+            name_zh(&group.id),
+            members.len(),
+            owned.len(),
+            idle.len(),
+            member_zh(first)
+        ),
     );
     if owned.len() >= members.len() {
-        seen += " There would be enough: the range assignor divides each topic alone, unlike roundrobin and \
-                 cooperative-sticky (partition.assignment.strategy).";
+        seen += Text::new(
+            " There would be enough: the range assignor divides each topic alone, unlike roundrobin and \
+                 cooperative-sticky (partition.assignment.strategy).",
+            "分区数量本来是够的：range 分配器对每个主题单独划分，roundrobin 和 cooperative-sticky 则不会（partition.assignment.strategy）。",
+        );
     }
     Some(Observation::note(Code::IdleMembers, seen))
 }

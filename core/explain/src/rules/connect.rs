@@ -7,6 +7,7 @@ use super::{counted, severity_after};
 use crate::catalog::Code;
 use crate::evidence::{AddressFailure, AdvertisedAddress, ClientRefusal, Evidence, RefusedClient, Subject};
 use crate::finding::{Observation, Severity};
+use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::some_names;
 
@@ -29,34 +30,55 @@ impl AdvertisedAddress {
 }
 
 pub(super) fn failed_addresses(evidence: &Evidence) -> Vec<Observation> {
-    let mut by_code = BTreeMap::<Code, Vec<String>>::new();
+    let mut by_code = BTreeMap::<Code, Vec<Text>>::new();
     for address in &evidence.addresses {
         let is_shared =
             evidence.addresses.iter().filter(|it| it.host_port() == address.host_port()).count() > 1;
         let (code, what) = match &address.failure {
-            Some(AddressFailure::Unreachable(reason)) => {
-                (Code::AddressUnreachable, format!("this machine cannot use it: {reason}"))
-            }
-            Some(AddressFailure::Rejected(reason)) => {
-                (Code::HandshakeFailed, format!("the handshake from this machine fails: {reason}"))
-            }
-            Some(AddressFailure::Partial(ip)) => {
-                (Code::AddressPartlyReachable, format!("does not listen at its address {ip}"))
-            }
-            Some(AddressFailure::OtherBroker) if !is_shared => {
-                (Code::AddressShared, "another broker responds there".to_owned())
-            }
+            Some(AddressFailure::Unreachable(reason)) => (
+                Code::AddressUnreachable,
+                Text::new(
+                    format!("this machine cannot use it: {reason}"),
+                    format!("本机无法使用该地址：{reason}"),
+                ),
+            ),
+            Some(AddressFailure::Rejected(reason)) => (
+                Code::HandshakeFailed,
+                Text::new(
+                    format!("the handshake from this machine fails: {reason}"),
+                    format!("从本机握手失败：{reason}"),
+                ),
+            ),
+            Some(AddressFailure::Partial(ip)) => (
+                Code::AddressPartlyReachable,
+                Text::new(
+                    format!("does not listen at its address {ip}"),
+                    format!("没有在其地址 {ip} 上监听"),
+                ),
+            ),
+            Some(AddressFailure::OtherBroker) if !is_shared => (
+                Code::AddressShared,
+                Text::new("another broker responds there", "在那里响应的是另一个 broker"),
+            ),
             // `shared_addresses` names all brokers at such an address.
             Some(AddressFailure::OtherBroker) | None => continue,
         };
-        let text = format!("Broker {} advertises {}, but {what}.", address.broker, address.host_port());
+        let text = Text::new(
+            format!("Broker {} advertises {}, but {}.", address.broker, address.host_port(), what.en),
+            format!("Broker {} 公布了 {}，但{}。", address.broker, address.host_port(), what.zh),
+        );
         by_code.entry(code).or_default().push(text);
     }
 
-    let observe = |(code, texts): (Code, Vec<String>)| {
-        let mut seen = texts[..texts.len().min(MAX_CLIENTS)].join(" ");
+    let observe = |(code, texts): (Code, Vec<Text>)| {
+        let listed = || texts.iter().take(MAX_CLIENTS);
+        let english = Vec::from_iter(listed().map(|text| text.en.as_str())).join(" ");
+        let mut seen = Text::new(english, String::from_iter(listed().map(|text| text.zh.as_str())));
         if texts.len() > MAX_CLIENTS {
-            seen += &format!(" The same holds for {}.", counted(texts.len() - MAX_CLIENTS, "other broker"));
+            seen += Text::new(
+                format!(" The same holds for {}.", counted(texts.len() - MAX_CLIENTS, "other broker")),
+                format!("另有 {} 个 broker 也是如此。", texts.len() - MAX_CLIENTS),
+            );
         }
         let severity = if code == Code::AddressPartlyReachable { Severity::Note } else { Severity::Problem };
         Observation::new(severity, code, seen)
@@ -72,10 +94,18 @@ pub(super) fn shared_addresses(evidence: &Evidence) -> Vec<Observation> {
     let is_one_machine = evidence.addresses.iter().all(AdvertisedAddress::is_loopback);
 
     let observe = |((listener, address), sharers): ((&Option<String>, String), Vec<&AdvertisedAddress>)| {
-        let brokers = some_names(&Vec::from_iter(sharers.iter().map(|it| it.broker)));
+        let ids = Vec::from_iter(sharers.iter().map(|it| it.broker));
+        let brokers = some_names(&ids);
+        let on_listener_zh = listener.as_ref().map_or_else(String::new, |name| format!("在监听器 {name} 上"));
         let on_listener = listener.as_ref().map_or_else(String::new, |name| format!(" on listener {name}"));
-        let seen = format!(
-            "Brokers {brokers} all advertise {address}{on_listener}, which can lead to only one of them."
+        let seen = Text::new(
+            format!(
+                "Brokers {brokers} all advertise {address}{on_listener}, which can lead to only one of them."
+            ),
+            format!(
+                "Broker {} 都{on_listener_zh}公布了 {address}，而它只能指向其中一个。",
+                some_names_zh(&ids)
+            ),
         );
 
         // Each container may have a loopback listener for its own health check. A client that came through it knows better.
@@ -130,12 +160,21 @@ pub(super) fn refused_clients(evidence: &Evidence) -> Vec<Observation> {
             continue;
         }
 
-        let seen = format!(
-            "A client at {} was refused {}, last {} ago: {}",
-            client.host,
-            counted(client.count, "time"),
-            Elapsed(client.ms_ago),
-            client.reason
+        let seen = Text::new(
+            format!(
+                "A client at {} was refused {}, last {} ago: {}",
+                client.host,
+                counted(client.count, "time"),
+                Elapsed(client.ms_ago),
+                client.reason
+            ),
+            format!(
+                "位于 {} 的客户端被拒绝了 {} 次，最近一次在 {}前。Broker 给出的原因：{}",
+                client.host,
+                client.count,
+                Elapsed(client.ms_ago).zh(),
+                client.reason
+            ),
         );
         // A monitor or a scanner may speak another protocol to the port all day.
         let may_be_unrelated = client.kind == ClientRefusal::Request && evidence.subject != Subject::Cluster;

@@ -10,15 +10,16 @@ use minikafka_model::acl::quoted;
 use minikafka_model::group::GroupState;
 use minikafka_model::group_progress::{CommitHistory, GroupProgress, Position};
 
-use super::assign::name;
+use super::assign::{name, name_zh};
 use super::write::dominant_partition;
 use super::{counted, others};
 use crate::catalog::Code;
 use crate::evidence::{Evidence, LogPosition, Partition, Subject, Watch};
 use crate::explanation::Cause;
 use crate::finding::{Observation, Severity};
-use crate::group::member;
+use crate::group::{member, member_zh};
 use crate::log_evidence::LogEvidence;
+use crate::text::Text;
 use crate::time::Elapsed;
 
 /// Consumers commit every five seconds by default.
@@ -181,11 +182,24 @@ pub(super) fn expired_offsets(evidence: &Evidence) -> Vec<Observation> {
         } else {
             format!(" in {}", expiry.topics.join(", "))
         };
-        let seen = format!(
-            "{} lost {}{topics} {} ago, because no member had subscribed or committed for offsets.retention.minutes.",
-            name(&expiry.group),
-            counted(expiry.offsets, "committed offset"),
-            Elapsed(expiry.ms_ago)
+        let topics_zh = if expiry.topics.is_empty() {
+            String::new()
+        } else {
+            format!("（{}）", expiry.topics.join("、"))
+        };
+        let seen = Text::new(
+            format!(
+                "{} lost {}{topics} {} ago, because no member had subscribed or committed for offsets.retention.minutes.",
+                name(&expiry.group),
+                counted(expiry.offsets, "committed offset"),
+                Elapsed(expiry.ms_ago)
+            ),
+            format!(
+                "{} 在 {}前失去了 {} 个已提交的 offset{topics_zh}，因为在 offsets.retention.minutes 内没有成员订阅或提交。",
+                name_zh(&expiry.group),
+                Elapsed(expiry.ms_ago).zh(),
+                expiry.offsets
+            ),
         );
         observations.push(Observation::new(severity, Code::OffsetsExpired, seen).in_group(&expiry.group));
     }
@@ -216,15 +230,24 @@ fn deleted_unread(evidence: &Evidence, group: &GroupProgress) -> Option<Observat
     let missed = |cursor: &Cursor<'_>| cursor.log.log_start - cursor.committed;
     let worst = overtaken.iter().rev().max_by_key(|cursor| (cursor.has_reader(), missed(cursor)))?;
 
-    let seen = format!(
-        "{} has committed offset {} in {}, but the log starts at {}: {} went before a commit.{}",
-        name(&group.id),
-        worst.committed,
-        worst.partition,
-        worst.log.log_start,
-        counted(missed(worst), "record"),
-        others(overtaken.len())
-    );
+    let seen = Text::new(
+        format!(
+            "{} has committed offset {} in {}, but the log starts at {}: {} went before a commit.",
+            name(&group.id),
+            worst.committed,
+            worst.partition,
+            worst.log.log_start,
+            counted(missed(worst), "record")
+        ),
+        format!(
+            "{} 在 {} 提交的 offset 是 {}，但日志从 {} 开始：{} 条记录在提交之前就被删除了。",
+            name_zh(&group.id),
+            worst.partition,
+            worst.committed,
+            worst.log.log_start,
+            missed(worst)
+        ),
+    ) + others(overtaken.len());
     let may_be_a_marker = missed(worst) == 1;
     let severity = if may_be_a_marker { Severity::Note } else { worst.severity(evidence) };
     Some(Observation::new(severity, Code::RecordsDeletedUnread, seen).at(worst.partition, overtaken.len()))
@@ -233,14 +256,22 @@ fn deleted_unread(evidence: &Evidence, group: &GroupProgress) -> Option<Observat
 fn beyond_end(evidence: &Evidence, group: &GroupProgress) -> Option<Observation> {
     let beyond = Vec::from_iter(cursors(evidence, group).filter(|it| it.committed > it.log.log_end));
     let first = beyond.iter().rev().max_by_key(|cursor| cursor.has_reader())?;
-    let seen = format!(
-        "{} has committed offset {} in {}, but the log ends at {}.{}",
-        name(&group.id),
-        first.committed,
-        first.partition,
-        first.log.log_end,
-        others(beyond.len())
-    );
+    let seen = Text::new(
+        format!(
+            "{} has committed offset {} in {}, but the log ends at {}.",
+            name(&group.id),
+            first.committed,
+            first.partition,
+            first.log.log_end
+        ),
+        format!(
+            "{} 在 {} 提交的 offset 是 {}，但日志在 {} 就结束了。",
+            name_zh(&group.id),
+            first.partition,
+            first.committed,
+            first.log.log_end
+        ),
+    ) + others(beyond.len());
     Some(
         Observation::new(first.severity(evidence), Code::OffsetBeyondEnd, seen)
             .at(first.partition, beyond.len()),
@@ -271,22 +302,31 @@ fn without_offset(evidence: &Evidence, group: &GroupProgress) -> Option<Observat
     if let Some(reading) =
         reading.filter(|it| it.first_offset <= log_start && it.latest_offset > it.first_offset)
     {
-        let seen = format!(
-            "{} has committed no offset in {worst}, although a client of it has fetched from offset {} to {}.{}",
-            name(&group.id),
-            reading.first_offset,
-            reading.latest_offset,
-            others(uncommitted.len())
-        );
+        let seen = Text::new(
+            format!(
+                "{} has committed no offset in {worst}, although a client of it has fetched from offset {} to {}.",
+                name(&group.id),
+                reading.first_offset,
+                reading.latest_offset
+            ),
+            format!(
+                "{} 在 {worst} 没有提交过 offset，但它的一个客户端已从 offset {} 拉取到 {}。",
+                name_zh(&group.id),
+                reading.first_offset,
+                reading.latest_offset
+            ),
+        ) + others(uncommitted.len());
         return Some(Observation::note(Code::NeverCommitted, seen).at(worst, uncommitted.len()));
     }
 
-    let seen = format!(
-        "{} has committed no offset in {worst}, which has {}.{}",
-        name(&group.id),
-        counted(records, "record"),
-        others(uncommitted.len())
-    );
+    let seen = Text::new(
+        format!(
+            "{} has committed no offset in {worst}, which has {}.",
+            name(&group.id),
+            counted(records, "record")
+        ),
+        format!("{} 在 {worst} 没有提交过 offset，该分区有 {records} 条记录。", name_zh(&group.id)),
+    ) + others(uncommitted.len());
     Some(Observation::note(Code::NoCommittedOffset, seen).at(worst, uncommitted.len()))
 }
 
@@ -302,13 +342,20 @@ fn started_at_end(evidence: &Evidence, group: &GroupProgress) -> Option<Observat
     let found = Vec::from_iter(cursors(evidence, group).filter_map(|it| Some((it, started_at_end(it)?))));
     let (cursor, offset) = found.first()?;
 
-    let seen = format!(
-        "{} had no offset in {}, and a client of it began to fetch at offset {offset}, after {}.{}",
-        name(&group.id),
-        cursor.partition,
-        counted(offset - cursor.log.log_start, "record"),
-        others(found.len())
-    );
+    let seen = Text::new(
+        format!(
+            "{} had no offset in {}, and a client of it began to fetch at offset {offset}, after {}.",
+            name(&group.id),
+            cursor.partition,
+            counted(offset - cursor.log.log_start, "record")
+        ),
+        format!(
+            "{} 在 {} 没有 offset，它的一个客户端从 offset {offset} 开始拉取，跳过了 {} 条记录。",
+            name_zh(&group.id),
+            cursor.partition,
+            offset - cursor.log.log_start
+        ),
+    ) + others(found.len());
     let observation = Observation::note(Code::StartedAtEnd, seen).at(cursor.partition, found.len());
     Some(observation.with_command(reset_command(group, cursor.partition.topic)))
 }
@@ -340,13 +387,22 @@ pub(super) fn progress(evidence: &Evidence) -> Vec<Observation> {
 fn only_markers(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> {
     let marked = Vec::from_iter(all.iter().filter(|it| it.lag() > 0 && it.has_records() == Some(false)));
     let first = marked.first()?;
-    let seen = format!(
-        "{} has a lag of {} in {} where it has read every committed record, such as {}. Each transaction ends with a \
+    let seen = Text::new(
+        format!(
+            "{} has a lag of {} in {} where it has read every committed record, such as {}. Each transaction ends with a \
          marker, which takes an offset.",
-        name(&group.id),
-        marked.iter().map(|it| it.lag()).sum::<i64>(),
-        counted(marked.len(), "partition"),
-        first.partition
+            name(&group.id),
+            marked.iter().map(|it| it.lag()).sum::<i64>(),
+            counted(marked.len(), "partition"),
+            first.partition
+        ),
+        format!(
+            "{} 在 {} 个分区（例如 {}）中已读完所有已提交的记录，却仍有 {} 的积压。每个事务都以一个标记结束，标记也占用 offset。",
+            name_zh(&group.id),
+            marked.len(),
+            first.partition,
+            marked.iter().map(|it| it.lag()).sum::<i64>()
+        ),
     );
     Some(Observation::note(Code::LagIsMarkers, seen).at(first.partition, marked.len()))
 }
@@ -368,12 +424,21 @@ fn one_short(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> {
 
     // Beside a partition that it has finished, a single one rather shows a consumer that is stuck.
     let has_finished_one = all.iter().any(|it| it.lag() == 0 && it.log.log_end > 0);
-    let seen = format!(
-        "{} stands before the last record in {}, such as at offset {} of {}.",
-        name(&group.id),
-        counted(lagging.len(), "partition"),
-        first.committed,
-        first.partition
+    let seen = Text::new(
+        format!(
+            "{} stands before the last record in {}, such as at offset {} of {}.",
+            name(&group.id),
+            counted(lagging.len(), "partition"),
+            first.committed,
+            first.partition
+        ),
+        format!(
+            "{} 在 {} 个分区中停在最后一条记录之前，例如 {} 的 offset {}。",
+            name_zh(&group.id),
+            lagging.len(),
+            first.partition,
+            first.committed
+        ),
     );
     (!has_finished_one)
         .then(|| Observation::note(Code::CommittedOneShort, seen).at(first.partition, lagging.len()))
@@ -387,20 +452,31 @@ fn without_members(evidence: &Evidence, group: &GroupProgress, all: &[Cursor<'_>
     let offsets =
         group.topics.iter().flat_map(|it| &it.positions).filter(|it| it.committed.is_some()).count();
     if offsets == 0 {
-        let seen = format!("{} has no members, and no committed offset in any partition.", name(&group.id));
+        let seen = Text::new(
+            format!("{} has no members, and no committed offset in any partition.", name(&group.id)),
+            format!("{} 没有成员，也没有在任何分区提交过 offset。", name_zh(&group.id)),
+        );
         return Some(Observation::note(Code::NeverCommitted, seen));
     }
 
     // A partition whose leader has not reported its log has no cursor.
     let lag = waiting_records(all);
-    let at_least = if all.len() < offsets { "at least " } else { "" };
+    let Text { en: at_least, zh: at_least_zh } = Text::at_least(all.len() < offsets);
     if let Some(cursor) = all.iter().find(|cursor| cursor.is_self_assigned()) {
-        let seen = format!(
-            "{} has no members, but its offset in {} advanced {} ago, as with a consumer that uses assign(). Its lag \
+        let seen = Text::new(
+            format!(
+                "{} has no members, but its offset in {} advanced {} ago, as with a consumer that uses assign(). Its lag \
              is {at_least}{lag}.",
-            name(&group.id),
-            cursor.partition,
-            Elapsed(cursor.position.history?.moved_ms_ago)
+                name(&group.id),
+                cursor.partition,
+                Elapsed(cursor.position.history?.moved_ms_ago)
+            ),
+            format!(
+                "{} 没有成员，但它在 {} 的 offset 于 {}前有所前进，像是使用 assign() 的消费者。它的积压为 {at_least_zh}{lag}。",
+                name_zh(&group.id),
+                cursor.partition,
+                Elapsed(cursor.position.history?.moved_ms_ago).zh()
+            ),
         );
         return Some(Observation::note(Code::CommitsWithoutMembers, seen));
     }
@@ -408,12 +484,21 @@ fn without_members(evidence: &Evidence, group: &GroupProgress, all: &[Cursor<'_>
     let has_valid_offsets = all.iter().all(|cursor| cursor.committed <= cursor.log.log_end);
     let is_about_group = matches!(evidence.subject, Subject::Group(_)) && has_valid_offsets;
     let mut seen = if lag == 0 && all.len() < offsets {
-        format!("{} has no members, and an unknown lag where it has offsets.", name(&group.id))
+        Text::new(
+            format!("{} has no members, and an unknown lag where it has offsets.", name(&group.id)),
+            format!("{} 没有成员，在有 offset 的分区中积压未知。", name_zh(&group.id)),
+        )
     } else {
-        format!("{} has no members, and a lag of {at_least}{lag} where it has offsets.", name(&group.id))
+        Text::new(
+            format!("{} has no members, and a lag of {at_least}{lag} where it has offsets.", name(&group.id)),
+            format!("{} 没有成员，在有 offset 的分区中积压为 {at_least_zh}{lag}。", name_zh(&group.id)),
+        )
     };
     if group.offsets_retention_ms > 0 {
-        seen += &format!(" They are kept for {} without members.", Elapsed(group.offsets_retention_ms));
+        seen += Text::new(
+            format!(" They are kept for {} without members.", Elapsed(group.offsets_retention_ms)),
+            format!("没有成员时，这些 offset 会保留 {}。", Elapsed(group.offsets_retention_ms).zh()),
+        );
     }
     (lag > 0 || is_about_group).then(|| Observation::note(Code::GroupEmpty, seen))
 }
@@ -424,11 +509,19 @@ fn abandoned(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> {
     let left = Vec::from_iter(all.iter().filter(is_abandoned).filter(|it| it.lag() > 0).copied());
     let first = left.first()?;
 
-    let seen = format!(
-        "{} has a lag of {} in topics that no member subscribes to, such as {}.",
-        name(&group.id),
-        waiting_records(&left),
-        first.partition.topic
+    let seen = Text::new(
+        format!(
+            "{} has a lag of {} in topics that no member subscribes to, such as {}.",
+            name(&group.id),
+            waiting_records(&left),
+            first.partition.topic
+        ),
+        format!(
+            "{} 在无人订阅的主题（例如 {}）中有 {} 的积压。",
+            name_zh(&group.id),
+            first.partition.topic,
+            waiting_records(&left)
+        ),
     );
     Some(Observation::note(Code::TopicAbandoned, seen).at(first.partition, left.len()))
 }
@@ -465,30 +558,53 @@ fn standstill(group: &GroupProgress, all: &[Cursor<'_>]) -> Option<Observation> 
         .max_by_key(|cursor| (is_stuck(cursor), has_old_record(cursor), cursor.standstill_ms(group)))?;
     let count = standing.iter().filter(|cursor| is_stuck(cursor) == is_stuck(worst)).count();
 
-    let mut seen = format!(
-        "{} has stood at offset {} of {} for {}{}, with a lag of {}. The owner is {}.",
-        name(&group.id),
-        worst.committed,
-        worst.partition,
-        if worst.watch.is_some() { "at least " } else { "" },
-        Elapsed(worst.standstill_ms(group)),
-        worst.lag(),
-        member(group.status.members.get(worst.position.owner?)?)
+    let owner = group.status.members.get(worst.position.owner?)?;
+    let at_least = Text::at_least(worst.watch.is_some());
+    let mut seen = Text::new(
+        format!(
+            "{} has stood at offset {} of {} for {}{}, with a lag of {}. The owner is {}.",
+            name(&group.id),
+            worst.committed,
+            worst.partition,
+            at_least.en,
+            Elapsed(worst.standstill_ms(group)),
+            worst.lag(),
+            member(owner)
+        ),
+        format!(
+            "{} 停在 {} 的 offset {} 已有 {}{}，积压为 {}。该分区属于 {}。",
+            name_zh(&group.id),
+            worst.partition,
+            worst.committed,
+            at_least.zh,
+            Elapsed(worst.standstill_ms(group)).zh(),
+            worst.lag(),
+            member_zh(owner)
+        ),
     );
     if busy_members.contains(&worst.position.owner) {
-        seen += " It advances in other partitions.";
+        seen += Text::new(" It advances in other partitions.", "它在其他分区仍在前进。");
     }
     if let Some(ms) = worst.record_age_ms(group) {
-        seen += &format!(
-            " By its timestamp, that record is {} old. A slow consumer also stands still between two \
+        seen += Text::new(
+            format!(
+                " By its timestamp, that record is {} old. A slow consumer also stands still between two \
              commits; --watch 3m tells which it is.",
-            Elapsed(ms)
+                Elapsed(ms)
+            ),
+            format!(
+                "按时间戳计算，该记录已存在 {}。缓慢的消费者在两次提交之间也会停滞；--watch 3m 可以区分这两种情况。",
+                Elapsed(ms).zh()
+            ),
         );
     }
     if worst.has_records().is_none() {
-        seen += " The log was not read there, so a small lag may be only transaction markers.";
+        seen += Text::new(
+            " The log was not read there, so a small lag may be only transaction markers.",
+            "没有读取该处的日志，所以少量积压可能只是事务标记。",
+        );
     }
-    seen += &others(count);
+    seen += others(count);
 
     let observation = if is_stuck(worst) {
         Observation::problem(Code::ConsumerStuck, seen)
@@ -538,13 +654,22 @@ fn unmeasured_backlog(group: &GroupProgress, cursors: &[Cursor<'_>]) -> Option<O
     }));
     let worst = behind.iter().rev().max_by_key(|cursor| cursor.lag())?;
 
-    let seen = format!(
-        "{} has a lag of {} in {}. It advances, but may be slower than the producers: that takes more commits to tell \
+    let seen = Text::new(
+        format!(
+            "{} has a lag of {} in {}. It advances, but may be slower than the producers: that takes more commits to tell \
          than there were in {}. Try --watch 3m.",
-        name(&group.id),
-        waiting_records(cursors),
-        worst.partition.topic,
-        Elapsed(worst.watch?.ms)
+            name(&group.id),
+            waiting_records(cursors),
+            worst.partition.topic,
+            Elapsed(worst.watch?.ms)
+        ),
+        format!(
+            "{} 在 {} 中积压为 {}。它在前进，但可能比生产者慢：{}内的提交次数还不足以判断。请试试 --watch 3m。",
+            name_zh(&group.id),
+            worst.partition.topic,
+            waiting_records(cursors),
+            Elapsed(worst.watch?.ms).zh()
+        ),
     );
     Some(Observation::note(Code::CatchingUp, seen).at(worst.partition, behind.len()))
 }
@@ -560,15 +685,25 @@ fn pace(evidence: &Evidence, group: &GroupProgress, cursors: &[Cursor<'_>]) -> O
     let lag: i64 = cursors.iter().map(Cursor::lag).sum();
     let consumed: f64 = behind.iter().map(|(_, pace)| pace.consumed_per_second).sum();
     let arriving: f64 = behind.iter().map(|(_, pace)| pace.arriving_per_second).sum();
-    let at_least = if worst.watch.is_some() { "at least " } else { "" };
-    let mut seen = format!(
-        "{} has a lag of {lag} in {}, {} of it in {}, where a record has waited for {at_least}{}. Where it is behind, it \
+    let Text { en: at_least, zh: at_least_zh } = Text::at_least(worst.watch.is_some());
+    let mut seen = Text::new(
+        format!(
+            "{} has a lag of {lag} in {}, {} of it in {}, where a record has waited for {at_least}{}. Where it is behind, it \
          consumes {consumed:.1} records a second, and {at_least}{arriving:.1} arrive.",
-        name(&group.id),
-        worst.partition.topic,
-        worst.lag(),
-        worst.partition,
-        Elapsed(worst.waited_ms())
+            name(&group.id),
+            worst.partition.topic,
+            worst.lag(),
+            worst.partition,
+            Elapsed(worst.waited_ms())
+        ),
+        format!(
+            "{} 在 {} 中积压为 {lag}，其中 {} 在 {}，那里有记录已等待 {at_least_zh}{}。在落后的分区中，它每秒消费 {consumed:.1} 条记录，而每秒到达 {at_least_zh}{arriving:.1} 条。",
+            name_zh(&group.id),
+            worst.partition.topic,
+            worst.lag(),
+            worst.partition,
+            Elapsed(worst.waited_ms()).zh()
+        ),
     );
 
     let has_most_records =
@@ -578,12 +713,18 @@ fn pace(evidence: &Evidence, group: &GroupProgress, cursors: &[Cursor<'_>]) -> O
     let is_growing = arriving > 1.1 * consumed;
     let is_burst = (consumed - arriving) * BURST_SECONDS > lag as f64;
     if !is_hot && group.status.members.len() >= topic.partition_count {
-        seen += " It has a member for each partition already, so more consumers need more partitions.";
+        seen += Text::new(
+            " It has a member for each partition already, so more consumers need more partitions.",
+            "每个分区都已有一个成员，所以增加消费者之前要先增加分区。",
+        );
     }
 
     let is_throttled = evidence.verdict.as_ref().is_some_and(|it| it.problem.cause == Cause::ClientThrottled);
     if is_throttled {
-        seen += " A quota may be the cause; more consumers with the same user or client id would share it.";
+        seen += Text::new(
+            " A quota may be the cause; more consumers with the same user or client id would share it.",
+            "原因可能是配额；使用同一用户或客户端 ID 的消费者会共用它。",
+        );
     }
 
     let observation = match (is_hot, is_growing) {

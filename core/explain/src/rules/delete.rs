@@ -1,10 +1,11 @@
 //! Why are a topic's oldest records still there, and when will they go?
 
-use super::{cleanup_settings, counted, others, size};
+use super::{cleanup_settings, counted, others, size, size_zh};
 use crate::catalog::Code;
 use crate::evidence::{Evidence, Partition, Subject, TopicEvidence};
 use crate::finding::Observation;
 use crate::log_evidence::{CleanupSettings, CompactionSettings, LogEvidence, RecordAges, Segments};
+use crate::text::Text;
 use crate::time::Elapsed;
 
 /// A producer's clock may be ahead by this much without anybody noticing it in retention.
@@ -51,24 +52,39 @@ pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
     let ahead = Vec::from_iter(deleting.iter().filter_map(|it| Some((it, it.blocking_future_ms()?))));
 
     if let Some((worst, ms)) = ahead.iter().rev().max_by_key(|(_, ms)| *ms) {
-        let seen = format!(
-            "{} segment of {} has a timestamp that is {} in the future, and retention.ms counts from then.{}",
-            if worst.segments.is_some() { "The oldest" } else { "By this machine's clock, a" },
-            worst.partition,
-            if *ms > CENTURY_MS {
-                "probably in microseconds, and so is centuries".to_owned()
-            } else {
-                elapsed(*ms).to_string()
-            },
-            others(ahead.len())
-        );
+        let which = if worst.segments.is_some() {
+            Text::new("The oldest", "最旧的")
+        } else {
+            Text::new("By this machine's clock, a", "某个（按本机时钟）")
+        };
+        let how_far = if *ms > CENTURY_MS {
+            Text::new("probably in microseconds, and so is centuries", "几个世纪（单位很可能是微秒）")
+        } else {
+            Text::new(elapsed(*ms).to_string(), elapsed(*ms).zh())
+        };
+        let seen = Text::new(
+            format!(
+                "{} segment of {} has a timestamp that is {} in the future, and retention.ms counts from then.",
+                which.en, worst.partition, how_far.en
+            ),
+            format!(
+                "{} {}日志段的时间戳比现在晚 {}，而 retention.ms 从那时才开始计算。",
+                worst.partition, which.zh, how_far.zh
+            ),
+        ) + others(ahead.len());
         return vec![Observation::problem(Code::FutureTimestamp, seen).at(worst.partition, ahead.len())];
     }
 
     if let Some(ancient) = deleting.iter().find(|it| it.is_expired_by_decades()) {
-        let seen = format!(
-            "The oldest segment of {} is dated over 50 years ago. Its producer may give timestamps in seconds.",
-            ancient.partition
+        let seen = Text::new(
+            format!(
+                "The oldest segment of {} is dated over 50 years ago. Its producer may give timestamps in seconds.",
+                ancient.partition
+            ),
+            format!(
+                "{} 最旧日志段的日期在 50 多年以前。它的生产者给出的时间戳可能以秒为单位。",
+                ancient.partition
+            ),
         );
         return vec![Observation::problem(Code::AncientTimestamp, seen).at(ancient.partition, 0)];
     }
@@ -84,8 +100,10 @@ pub(super) fn retention(evidence: &Evidence) -> Vec<Observation> {
     if let Some(kept) =
         stored_logs(evidence).find(|it| !it.settings.deletes && it.settings.compaction.is_none())
     {
-        let seen =
-            format!("{} keeps all records, because its cleanup.policy is empty.", kept.partition.topic);
+        let seen = Text::new(
+            format!("{} keeps all records, because its cleanup.policy is empty.", kept.partition.topic),
+            format!("{} 保留所有记录，因为它的 cleanup.policy 为空。", kept.partition.topic),
+        );
         return vec![Observation::note(Code::RetentionWaits, seen).at(kept.partition, 0)];
     }
     let oldest = deleting.iter().rev().max_by_key(|it| (is_oversized(it), it.ages().first_ms));
@@ -107,14 +125,24 @@ pub(super) fn compaction(evidence: &Evidence) -> Vec<Observation> {
 
     let mut seen = stored.why_not_compacted(settings);
     if let Some(ms) = stored.segments.and_then(|it| it.tombstones_left_ms) {
-        seen += &format!(
-            " Tombstones stay for another {} (delete.retention.ms={}).",
-            elapsed(ms),
-            settings.delete_retention_ms
+        seen += Text::new(
+            format!(
+                " Tombstones stay for another {} (delete.retention.ms={}).",
+                elapsed(ms),
+                settings.delete_retention_ms
+            ),
+            format!(
+                "墓碑记录还会保留 {}（delete.retention.ms={}）。",
+                elapsed(ms).zh(),
+                settings.delete_retention_ms
+            ),
         );
     }
     if !stored.settings.deletes {
-        seen += " The last record of each key stays, and retention.ms and retention.bytes do not apply (cleanup.policy=compact).";
+        seen += Text::new(
+            " The last record of each key stays, and retention.ms and retention.bytes do not apply (cleanup.policy=compact).",
+            "每个键的最后一条记录都会保留，retention.ms 和 retention.bytes 不起作用（cleanup.policy=compact）。",
+        );
     }
     vec![Observation::note(Code::CompactionWaits, seen).at(stored.partition, 0)]
 }
@@ -132,9 +160,15 @@ pub(super) fn sizes(evidence: &Evidence) -> Vec<Observation> {
             settings.filter(|it| !it.deletes && it.compaction.is_some()).and_then(|it| it.retention_bytes);
         // It is a note, because a broker's default reaches compacted topics too.
         if let Some(limit) = ignored.filter(|limit| log.bytes > *limit) {
-            let seen = format!(
-                "{partition} has {}, with retention.bytes={limit} and cleanup.policy=compact.",
-                size(log.bytes)
+            let seen = Text::new(
+                format!(
+                    "{partition} has {}, with retention.bytes={limit} and cleanup.policy=compact.",
+                    size(log.bytes)
+                ),
+                format!(
+                    "{partition} 有 {}，其设置为 retention.bytes={limit} 和 cleanup.policy=compact。",
+                    size_zh(log.bytes)
+                ),
             );
             observations.push(Observation::note(Code::RetentionIgnored, seen).at(partition, 0));
             break;
@@ -146,16 +180,28 @@ pub(super) fn sizes(evidence: &Evidence) -> Vec<Observation> {
         && let Some(settings) = &topic.cleanup
         && evidence.subject == Subject::Cluster
     {
-        let limits = if settings.deletes {
-            format!(
-                "retention.ms={}, and retention.bytes={} for each partition",
-                settings.retention_ms.map_or("-1".to_owned(), |ms| format!("{ms} ({})", elapsed(ms))),
-                settings.retention_bytes.map_or("-1".to_owned(), |bytes| bytes.to_string())
+        let Text { en: limits, zh: limits_zh } = if settings.deletes {
+            let bytes = settings.retention_bytes.map_or("-1".to_owned(), |bytes| bytes.to_string());
+            Text::new(
+                format!(
+                    "retention.ms={}, and retention.bytes={} for each partition",
+                    settings.retention_ms.map_or("-1".to_owned(), |ms| format!("{ms} ({})", elapsed(ms))),
+                    bytes
+                ),
+                format!(
+                    "retention.ms={}，每个分区 retention.bytes={bytes}",
+                    settings
+                        .retention_ms
+                        .map_or("-1".to_owned(), |ms| format!("{ms}（{}）", elapsed(ms).zh()))
+                ),
             )
         } else {
-            "no limit by time or size (cleanup.policy)".to_owned()
+            Text::new("no limit by time or size (cleanup.policy)", "没有时间或大小限制（cleanup.policy）")
         };
-        let seen = format!("Each copy of {name} has {}, with {limits}.", size(bytes_of(topic)));
+        let seen = Text::new(
+            format!("Each copy of {name} has {}, with {limits}.", size(bytes_of(topic))),
+            format!("{name} 的每份副本有 {}，{limits_zh}。", size_zh(bytes_of(topic))),
+        );
         observations.push(Observation::note(Code::LargestTopic, seen).in_topic(name, None));
     }
     observations
@@ -183,18 +229,28 @@ impl StoredLog<'_> {
         ages.is_some_and(|(age_ms, retention_ms)| age_ms > retention_ms.max(HALF_CENTURY_MS))
     }
 
-    fn when_active_closes(&self, segments: &Segments) -> String {
+    fn when_active_closes(&self, segments: &Segments) -> Text {
         let CleanupSettings { segment_ms, segment_bytes, .. } = self.settings;
         let left_ms = segment_ms.saturating_sub(segments.active_age_ms);
-        let by_time = if left_ms > 0 {
-            format!("the first write after {}", elapsed(left_ms))
+        let Text { en: by_time, zh: by_time_zh } = if left_ms > 0 {
+            Text::new(
+                format!("the first write after {}", elapsed(left_ms)),
+                format!(" {}后的第一次写入", elapsed(left_ms).zh()),
+            )
         } else {
-            "the next write".to_owned()
+            Text::new("the next write", "下一次写入")
         };
-        format!("It closes with {by_time} (segment.ms={segment_ms}), or at segment.bytes={segment_bytes}.")
+        Text::new(
+            format!(
+                "It closes with {by_time} (segment.ms={segment_ms}), or at segment.bytes={segment_bytes}."
+            ),
+            format!(
+                "它在{by_time_zh}时关闭（segment.ms={segment_ms}），或在达到 segment.bytes={segment_bytes} 时关闭。"
+            ),
+        )
     }
 
-    fn why_retained(&self) -> String {
+    fn why_retained(&self) -> Text {
         let StoredLog { partition, log, segments, topic, settings } = *self;
         let Some(segments) = segments else {
             return cleanup_settings::why_retained(partition, log, settings);
@@ -207,56 +263,85 @@ impl StoredLog<'_> {
 
         if left_ms.is_some_and(|ms| ms <= 0) || (excess > 0 && excess >= segments.oldest_bytes) {
             return if segments.oldest_end > log.high_watermark {
-                format!(
-                    "The oldest segment of {partition} has expired, but stays until all its records are replicated."
+                Text::new(
+                    format!(
+                        "The oldest segment of {partition} has expired, but stays until all its records are replicated."
+                    ),
+                    format!("{partition} 最旧的日志段已过期，但要等其中所有记录完成复制才会删除。"),
                 )
             } else {
-                format!(
-                    "The oldest segment of {partition} has expired, and goes at the next check ({next_check})."
+                Text::new(
+                    format!(
+                        "The oldest segment of {partition} has expired, and goes at the next check ({next_check})."
+                    ),
+                    format!("{partition} 最旧的日志段已过期，将在下一次检查时删除（{next_check}）。"),
                 )
             };
         }
 
         let mut text = match settings.retention_ms.zip(left_ms) {
-            Some((retention_ms, left_ms)) => format!(
-                "The oldest segment of {partition} goes in {} at the earliest, when its newest record is older than \
+            Some((retention_ms, left_ms)) => Text::new(
+                format!(
+                    "The oldest segment of {partition} goes in {} at the earliest, when its newest record is older than \
                  retention.ms={retention_ms}.",
-                elapsed(left_ms)
+                    elapsed(left_ms)
+                ),
+                format!(
+                    "{partition} 最旧的日志段最早在 {}后删除，届时其中最新的记录会超过 retention.ms={retention_ms}。",
+                    elapsed(left_ms).zh()
+                ),
             ),
-            None if settings.retention_ms.is_none() => {
-                format!("{partition} keeps records of any age (retention.ms=-1).")
-            }
-            None => format!("The age of the oldest segment of {partition} is unknown."),
+            None if settings.retention_ms.is_none() => Text::new(
+                format!("{partition} keeps records of any age (retention.ms=-1)."),
+                format!("{partition} 保留任意久的记录（retention.ms=-1）。"),
+            ),
+            None => Text::new(
+                format!("The age of the oldest segment of {partition} is unknown."),
+                format!("{partition} 最旧日志段的时间未知。"),
+            ),
         };
         let overdue_ms =
             segments.first_age_ms.filter(|age| settings.retention_ms.is_some_and(|limit| *age > limit));
         if let Some(age_ms) = overdue_ms {
-            text += &format!(" Its first record is {} old already.", elapsed(age_ms));
+            text += Text::new(
+                format!(" Its first record is {} old already.", elapsed(age_ms)),
+                format!("它的第一条记录已存在 {}。", elapsed(age_ms).zh()),
+            );
         }
         if let Some(limit) = settings.retention_bytes {
-            text = format!(
-                "retention.bytes={limit} counts for each partition: {} has {} in {}. A segment goes only if that much \
-                 remains without it, and {partition} has {}. {text}",
-                partition.topic,
-                size(bytes_of(topic)),
-                counted(topic.partition_count, "partition"),
-                size(segments.bytes)
-            );
+            text = Text::new(
+                format!(
+                    "retention.bytes={limit} counts for each partition: {} has {} in {}. A segment goes only if that much \
+                 remains without it, and {partition} has {}. ",
+                    partition.topic,
+                    size(bytes_of(topic)),
+                    counted(topic.partition_count, "partition"),
+                    size(segments.bytes)
+                ),
+                format!(
+                    "retention.bytes={limit} 按分区计算：{} 的 {} 个分区共有 {}。只有删除后仍剩这么多，日志段才会被删除，而 {partition} 有 {}。",
+                    partition.topic,
+                    topic.partition_count,
+                    size_zh(bytes_of(topic)),
+                    size_zh(segments.bytes)
+                ),
+            ) + text;
         }
         if segments.count == 1 && (overdue_ms.is_some() || excess > 0) {
-            text += &format!(
-                " It is the active segment, so each write renews it. {}",
-                self.when_active_closes(segments)
-            );
+            text += Text::new(
+                " It is the active segment, so each write renews it. ",
+                "它是活跃日志段，所以每次写入都会刷新它。",
+            ) + self.when_active_closes(segments);
         }
         text
     }
 
-    fn why_not_compacted(&self, settings: &CompactionSettings) -> String {
+    fn why_not_compacted(&self, settings: &CompactionSettings) -> Text {
         let StoredLog { partition, log, segments, .. } = *self;
         if !settings.is_enabled {
-            return format!(
-                "{partition} is never compacted, because its leader has log.cleaner.enable=false."
+            return Text::new(
+                format!("{partition} is never compacted, because its leader has log.cleaner.enable=false."),
+                format!("{partition} 从不压实，因为它的 leader 设置了 log.cleaner.enable=false。"),
             );
         }
         let Some(segments) = segments else {
@@ -268,35 +353,64 @@ impl StoredLog<'_> {
         let too_young_ms =
             segments.dirty_age_ms.map_or(0, |age| settings.min_lag_ms.saturating_sub(age.max(0)));
         let by_max_lag = match settings.max_lag_ms {
-            i64::MAX => String::new(),
-            ms => format!(" max.compaction.lag.ms={ms} limits the wait."),
+            i64::MAX => Text::default(),
+            ms => Text::new(
+                format!(" max.compaction.lag.ms={ms} limits the wait."),
+                format!("max.compaction.lag.ms={ms} 限制了等待时间。"),
+            ),
         };
 
         if segments.dirty_bytes == 0 && segments.active_bytes == 0 {
-            format!("{partition} is compacted to its end.")
+            Text::new(format!("{partition} is compacted to its end."), format!("{partition} 已压实到末尾。"))
         } else if segments.dirty_bytes == 0 {
-            format!(
-                "The records of {partition} from offset {} on are in the active segment, which is never compacted. {}\
-                 {by_max_lag}",
-                segments.active_base,
-                self.when_active_closes(segments)
-            )
+            Text::new(
+                format!(
+                    "The records of {partition} from offset {} on are in the active segment, which is never compacted. ",
+                    segments.active_base
+                ),
+                format!(
+                    "{partition} 中从 offset {} 起的记录位于活跃日志段，该段从不压实。",
+                    segments.active_base
+                ),
+            ) + self.when_active_closes(segments)
+                + by_max_lag
         } else if log.last_stable < segments.active_base {
-            format!("{partition} is not compacted beyond its last stable offset, {}.", log.last_stable)
+            Text::new(
+                format!("{partition} is not compacted beyond its last stable offset, {}.", log.last_stable),
+                format!("{partition} 不会压实到最后稳定 offset {} 之后。", log.last_stable),
+            )
         } else if too_young_ms > 0 {
-            format!(
-                "The next segment of {partition} may be compacted in {} (min.compaction.lag.ms={}).",
-                elapsed(too_young_ms),
-                settings.min_lag_ms
+            Text::new(
+                format!(
+                    "The next segment of {partition} may be compacted in {} (min.compaction.lag.ms={}).",
+                    elapsed(too_young_ms),
+                    settings.min_lag_ms
+                ),
+                format!(
+                    "{partition} 的下一个日志段在 {}后才可以压实（min.compaction.lag.ms={}）。",
+                    elapsed(too_young_ms).zh(),
+                    settings.min_lag_ms
+                ),
             )
         } else if ratio <= settings.min_dirty_ratio {
-            format!(
-                "Only {ratio:.2} of the closed segments of {partition} is new, and compaction waits for \
-                 min.cleanable.dirty.ratio={}.{by_max_lag}",
-                settings.min_dirty_ratio
-            )
+            Text::new(
+                format!(
+                    "Only {ratio:.2} of the closed segments of {partition} is new, and compaction waits for \
+                 min.cleanable.dirty.ratio={}.",
+                    settings.min_dirty_ratio
+                ),
+                format!(
+                    "{partition} 已关闭的日志段中新数据只占 {ratio:.2}，压实要等到 min.cleanable.dirty.ratio={}。",
+                    settings.min_dirty_ratio
+                ),
+            ) + by_max_lag
         } else {
-            format!("{partition} is due for compaction in the cleaner's next round (log.cleaner.backoff.ms).")
+            Text::new(
+                format!(
+                    "{partition} is due for compaction in the cleaner's next round (log.cleaner.backoff.ms)."
+                ),
+                format!("{partition} 将在清理线程的下一轮被压实（log.cleaner.backoff.ms）。"),
+            )
         }
     }
 }

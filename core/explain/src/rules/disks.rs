@@ -1,10 +1,11 @@
 //! Does a broker's disk keep up with its background work, and what lies on it unused?
 
-use super::{counted, size};
+use super::{counted, size, size_zh};
 use crate::catalog::Code;
 use crate::disk_evidence::{DiskEvidence, WaitingWork};
 use crate::evidence::{Evidence, Subject};
 use crate::finding::Observation;
+use crate::text::Text;
 use crate::time::Elapsed;
 
 /// A healthy disk syncs a segment of 1 GiB in a third of this, even if none of it has been written back.
@@ -13,11 +14,19 @@ const BACKLOG_MS: u64 = 30_000;
 pub(super) fn sync_backlogs(evidence: &Evidence) -> Vec<Observation> {
     let behind = relevant_disks(evidence).filter(|disk| is_backlog(disk.syncs));
     let observe = |disk: &DiskEvidence| {
-        let seen = format!(
-            "Broker {} has yet to sync {}, and is {} behind.",
-            disk.broker,
-            counted(disk.syncs.count, "partition"),
-            Elapsed(disk.syncs.oldest_ms)
+        let seen = Text::new(
+            format!(
+                "Broker {} has yet to sync {}, and is {} behind.",
+                disk.broker,
+                counted(disk.syncs.count, "partition"),
+                Elapsed(disk.syncs.oldest_ms)
+            ),
+            format!(
+                "Broker {} 还有 {} 个分区尚未同步到磁盘，已落后 {}。",
+                disk.broker,
+                disk.syncs.count,
+                Elapsed(disk.syncs.oldest_ms).zh()
+            ),
         );
         Observation::problem(Code::SyncBacklog, seen)
     };
@@ -27,11 +36,19 @@ pub(super) fn sync_backlogs(evidence: &Evidence) -> Vec<Observation> {
 pub(super) fn removal_backlogs(evidence: &Evidence) -> Vec<Observation> {
     let behind = relevant_disks(evidence).filter(|disk| is_backlog(disk.removals));
     let observe = |disk: &DiskEvidence| {
-        let seen = format!(
-            "Broker {} has yet to remove the files of {}, and is {} behind.",
-            disk.broker,
-            counted(disk.removals.count, "deletion"),
-            Elapsed(disk.removals.oldest_ms)
+        let seen = Text::new(
+            format!(
+                "Broker {} has yet to remove the files of {}, and is {} behind.",
+                disk.broker,
+                counted(disk.removals.count, "deletion"),
+                Elapsed(disk.removals.oldest_ms)
+            ),
+            format!(
+                "Broker {} 还有 {} 次删除的文件尚未移除，已落后 {}。",
+                disk.broker,
+                disk.removals.count,
+                Elapsed(disk.removals.oldest_ms).zh()
+            ),
         );
         Observation::problem(Code::RemovalBacklog, seen)
     };
@@ -46,11 +63,20 @@ pub(super) fn strays(evidence: &Evidence) -> Vec<Observation> {
 
     let observe = |disk: &DiskEvidence| {
         let strays = disk.strays.as_ref().filter(|strays| strays.count > 0)?;
+        let size_zh = size_zh(strays.bytes);
         let (broker, size, largest) = (disk.broker, size(strays.bytes), &strays.largest);
         let seen = match strays.count {
-            1 => format!("Broker {broker} keeps 1 stray directory with {size}: {largest}."),
-            count => format!(
-                "Broker {broker} keeps {count} stray directories with {size}. The largest is {largest}."
+            1 => Text::new(
+                format!("Broker {broker} keeps 1 stray directory with {size}: {largest}."),
+                format!("Broker {broker} 保留着 1 个不再使用的目录，占用 {size_zh}：{largest}。"),
+            ),
+            count => Text::new(
+                format!(
+                    "Broker {broker} keeps {count} stray directories with {size}. The largest is {largest}."
+                ),
+                format!(
+                    "Broker {broker} 保留着 {count} 个不再使用的目录，共占用 {size_zh}。最大的是 {largest}。"
+                ),
             ),
         };
         Some(Observation::note(Code::StrayDirectories, seen))

@@ -21,6 +21,7 @@ use crate::evidence::EvidenceKind::{
 };
 use crate::evidence::{Evidence, EvidenceKind, Subject};
 use crate::finding::{Findings, NotChecked, Observation, Severity, Stage};
+use crate::text::Text;
 
 pub use consume::positions_to_read;
 
@@ -144,7 +145,9 @@ fn rank(subject: &Subject, code: Code) -> usize {
 fn put_verdict_first(evidence: &Evidence, observations: &mut Vec<Observation>) {
     let Some(mut verdict) = nodes::verdict(evidence) else { return };
     if let Some(index) = observations.iter().position(|it| it.code == verdict.code) {
-        verdict.partitions = observations.remove(index).partitions;
+        let replaced = observations.remove(index);
+        verdict.partitions = replaced.partitions;
+        verdict.seen.zh = replaced.seen.zh;
     }
 
     // A client that reaches the wrong broker does not get as far as the verdict.
@@ -196,10 +199,17 @@ fn size(bytes: u64) -> String {
     }
 }
 
+fn size_zh(bytes: u64) -> String {
+    size(bytes).replace("bytes", "字节")
+}
+
 /// Says how many more partitions than the one that was described have the same finding.
-fn others(count: usize) -> String {
+fn others(count: usize) -> Text {
     match count {
-        0 | 1 => String::new(),
-        _ => format!(" The same holds for {}.", counted(count - 1, "other partition")),
+        0 | 1 => Text::default(),
+        _ => Text::new(
+            format!(" The same holds for {}.", counted(count - 1, "other partition")),
+            format!("另有 {} 个分区也是如此。", count - 1),
+        ),
     }
 }

@@ -1,9 +1,11 @@
 //! The findings that the nodes' own reports have led to: the verdict on the subject, and the faults of nodes and links.
 
+use super::assign::name_zh;
 use crate::catalog::Code;
-use crate::evidence::{Evidence, Subject};
+use crate::evidence::{Evidence, Subject, SubjectVerdict};
 use crate::explanation::{Cause, Problem};
 use crate::finding::{Observation, Severity};
+use crate::text::{Text, some_names_zh};
 
 pub(super) fn verdict(evidence: &Evidence) -> Option<Observation> {
     let verdict = evidence.verdict.as_ref()?;
@@ -24,12 +26,18 @@ pub(super) fn verdict(evidence: &Evidence) -> Option<Observation> {
         _ => Severity::Problem,
     };
 
-    let mut seen = verdict.problem.text.clone();
+    let mut seen = Text::new(&verdict.problem.text, verdict_subject_zh(evidence, verdict));
     if verdict.problem.cause == Cause::Unknown && is_group(evidence) {
-        seen += " A consumer that uses assign() and never commits leaves no group, and the offsets of an empty one \
-                 expire after offsets.retention.minutes.";
+        seen += Text::new(
+            " A consumer that uses assign() and never commits leaves no group, and the offsets of an empty one \
+                 expire after offsets.retention.minutes.",
+            "使用 assign() 且从不提交的消费者不会留下消费者组；空组的 offset 会在 offsets.retention.minutes 之后过期。",
+        );
         if evidence.watch.is_some() {
-            seen += " A group also vanishes for a while if its consumer exceeds max.poll.interval.ms before its first commit.";
+            seen += Text::new(
+                " A group also vanishes for a while if its consumer exceeds max.poll.interval.ms before its first commit.",
+                "如果消费者在首次提交之前超过了 max.poll.interval.ms，消费者组也会暂时消失。",
+            );
         }
     }
     let observation = Observation::new(severity, Code::of(verdict.problem.cause)?, seen);
@@ -38,6 +46,23 @@ pub(super) fn verdict(evidence: &Evidence) -> Option<Observation> {
         Subject::Topic(topic) => observation.in_topic(topic, verdict.partition),
         Subject::Group(group) => observation.in_group(group),
     })
+}
+
+/// The nodes' reports are sentences in English. The Chinese text names what they are about, and the catalog says the rest.
+fn verdict_subject_zh(evidence: &Evidence, verdict: &SubjectVerdict) -> String {
+    let subject = match (&evidence.subject, verdict.partition) {
+        (Subject::Cluster, _) => "整个集群".to_owned(),
+        (Subject::Topic(topic), Some(index)) => format!("分区 {topic}-{index}"),
+        (Subject::Topic(topic), None) => format!("主题 {topic}"),
+        (Subject::Group(group), _) => name_zh(group),
+    };
+    let has_same_cause = |problem: &&Problem| problem.cause == verdict.problem.cause;
+    let nodes = evidence.problems.iter().filter(has_same_cause).filter_map(|problem| problem.node.as_deref());
+    format!("涉及：{}。", some_names_zh(&Vec::from_iter(nodes.map(node_zh).chain([subject]))))
+}
+
+fn node_zh(node: &str) -> String {
+    node.replacen("controller", "控制器", 1)
 }
 
 fn is_group(evidence: &Evidence) -> bool {
@@ -52,11 +77,13 @@ fn has_refused_member(evidence: &Evidence) -> bool {
 
 /// Leaves out what the verdict has said already.
 pub(super) fn problems(evidence: &Evidence) -> Vec<Observation> {
-    let said = verdict(evidence).map(|it| it.seen).unwrap_or_default();
+    let said = verdict(evidence).map(|it| it.seen.en).unwrap_or_default();
     let observe = |problem: &Problem| {
         let is_brief = evidence.brief_delay.as_ref().is_some_and(|delay| delay.text.contains(&problem.text));
         let severity = if is_brief { Severity::Note } else { Severity::Problem };
-        Some(Observation::new(severity, Code::of(problem.cause)?, problem.text.clone()))
+        let subject = problem.node.as_deref().map_or_else(|| "整个集群".to_owned(), node_zh);
+        let seen = Text::new(&problem.text, format!("涉及：{subject}。"));
+        Some(Observation::new(severity, Code::of(problem.cause)?, seen))
     };
     evidence.problems.iter().filter(|problem| !said.contains(&problem.text)).filter_map(observe).collect()
 }

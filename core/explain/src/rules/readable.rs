@@ -5,7 +5,8 @@ use crate::catalog::Code;
 use crate::evidence::{Evidence, Partition};
 use crate::finding::{Observation, Severity};
 use crate::log_evidence::LogEvidence;
-use crate::stability::TransactionStatus;
+use crate::stability::{BlockingTransaction, LoggedTransaction, TransactionStatus};
+use crate::text::Text;
 use crate::time::Elapsed;
 
 /// Every record waits for a moment. These times are long enough for somebody to wonder.
@@ -25,31 +26,55 @@ pub(super) fn above_high_watermark(evidence: &Evidence) -> Vec<Observation> {
     };
 
     let until = if is_below_minimum(partition, log) {
-        format!(
-            "They stay invisible until the ISR has {} members (min.insync.replicas); it has {}.",
-            log.min_isr,
-            partition.state.isr.len()
+        Text::new(
+            format!(
+                "They stay invisible until the ISR has {} members (min.insync.replicas); it has {}.",
+                log.min_isr,
+                partition.state.isr.len()
+            ),
+            format!(
+                "在 ISR 达到 {} 个成员（min.insync.replicas）之前，它们不可见；目前只有 {} 个。",
+                log.min_isr,
+                partition.state.isr.len()
+            ),
         )
     } else {
-        format!("They have waited {} for a member of the ISR to fetch them.", Elapsed(log.unreplicated_ms))
+        Text::new(
+            format!(
+                "They have waited {} for a member of the ISR to fetch them.",
+                Elapsed(log.unreplicated_ms)
+            ),
+            format!("它们等待 ISR 成员拉取已有 {}。", Elapsed(log.unreplicated_ms).zh()),
+        )
     };
-    let seen = format!(
-        "{partition} has {} above its high watermark, {}. {until}{}",
-        counted(log.log_end - log.high_watermark, "record"),
-        log.high_watermark,
-        others(held.len())
-    );
+    let seen = Text::new(
+        format!(
+            "{partition} has {} above its high watermark, {}. ",
+            counted(log.log_end - log.high_watermark, "record"),
+            log.high_watermark
+        ),
+        format!(
+            "{partition} 有 {} 条记录在高水位 {} 之上。",
+            log.log_end - log.high_watermark,
+            log.high_watermark
+        ),
+    ) + until
+        + others(held.len());
     vec![Observation::problem(Code::RecordsInvisible, seen).at(*partition, held.len())]
 }
 
 fn unavailable_ends(evidence: &Evidence) -> Vec<Observation> {
     let held = Vec::from_iter(evidence.partitions().filter(|it| it.state.is_end_unavailable));
     let Some(first) = held.first() else { return Vec::new() };
-    let seen = format!(
-        "The new leader of {first} has records above its high watermark. Until the ISR reaches min.insync.replicas they \
-         stay invisible, and a consumer that looks for the end gets OFFSET_NOT_AVAILABLE.{}",
-        others(held.len())
-    );
+    let seen = Text::new(
+        format!(
+            "The new leader of {first} has records above its high watermark. Until the ISR reaches min.insync.replicas they \
+         stay invisible, and a consumer that looks for the end gets OFFSET_NOT_AVAILABLE."
+        ),
+        format!(
+            "{first} 的新 leader 有记录在高水位之上。在 ISR 达到 min.insync.replicas 之前它们不可见，查询末尾位置的消费者会收到 OFFSET_NOT_AVAILABLE。"
+        ),
+    ) + others(held.len());
     vec![Observation::problem(Code::RecordsInvisible, seen).at(*first, held.len())]
 }
 
@@ -68,18 +93,59 @@ pub(super) fn transactions(evidence: &Evidence) -> Vec<Observation> {
         let is_long = |log: &LogEvidence| log.unstable_ms >= LONG_UNSTABLE_MS;
         let severity = if is_long(log) { Severity::Problem } else { Severity::Note };
         let count = open.iter().filter(|(_, other)| is_long(other) == is_long(log)).count();
-        let seen = describe(*partition, log) + &others(count);
+        let seen = describe(*partition, log) + others(count);
         observations.push(Observation::new(severity, Code::TransactionOpen, seen).at(*partition, count));
     }
     observations
 }
 
-fn describe(partition: Partition<'_>, log: &LogEvidence) -> String {
-    match partition.state.stability.as_ref().filter(|it| it.transaction.is_some()) {
-        Some(stability) => stability.text.clone(),
-        None => format!(
-            "The last stable offset of {partition} is {}, below the high watermark {}.",
-            log.last_stable, log.high_watermark
+fn describe(partition: Partition<'_>, log: &LogEvidence) -> Text {
+    match partition.state.stability.as_ref().and_then(|it| Some((it, it.transaction.as_ref()?))) {
+        Some((stability, transaction)) => Text::new(
+            &stability.text,
+            format!(
+                "{partition} 的最后稳定 offset 是 {}，低于高水位 {}。{}",
+                stability.last_stable_offset,
+                stability.high_watermark,
+                describe_zh(transaction, partition)
+            ),
+        ),
+        None => Text::new(
+            format!(
+                "The last stable offset of {partition} is {}, below the high watermark {}.",
+                log.last_stable, log.high_watermark
+            ),
+            format!(
+                "{partition} 的最后稳定 offset 是 {}，低于高水位 {}。",
+                log.last_stable, log.high_watermark
+            ),
         ),
     }
+}
+
+fn describe_zh(transaction: &BlockingTransaction, partition: Partition<'_>) -> String {
+    let LoggedTransaction { producer_id, first_offset, idle_ms, .. } = transaction.logged;
+    let owner = match transaction.transactional_id.as_ref().zip(transaction.coordinator) {
+        Some((id, broker)) => format!(" {id:?}（生产者 {producer_id}，由 broker {broker} 协调）"),
+        None => format!("生产者 {producer_id} "),
+    };
+    let outlook = match transaction.status {
+        TransactionStatus::Open => format!(
+            "它尚未结束，最近一次写入是在 {}前，将在 {}后超时。",
+            Elapsed(idle_ms.try_into().unwrap_or(0)).zh(),
+            Elapsed(transaction.times_out_in_ms.unwrap_or(0)).zh()
+        ),
+        TransactionStatus::Ending => "它已结束，但事务标记尚未到达。".to_owned(),
+        TransactionStatus::Replicating => "它已结束，但事务标记尚未完成复制。".to_owned(),
+        TransactionStatus::CoordinatorUnavailable => {
+            "它的协调者没有报告它，可能已宕机或正在加载。".to_owned()
+        }
+        TransactionStatus::NotChecked => "未检查它是仍在进行还是已经悬挂。".to_owned(),
+        TransactionStatus::Hanging => format!(
+            "没有协调者知道它，所以它不会超时。如果一直如此，请运行 `kafka-transactions.sh --bootstrap-server HOST:PORT \
+             abort --topic {} --partition {} --start-offset {first_offset}`。",
+            partition.topic, partition.index
+        ),
+    };
+    format!("挡住消费者的是{owner}的事务，它从 offset {first_offset} 开始。{outlook}")
 }

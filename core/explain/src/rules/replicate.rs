@@ -8,7 +8,8 @@ use super::{counted, others};
 use crate::catalog::Code;
 use crate::evidence::{Evidence, Partition, Subject};
 use crate::finding::{Observation, Stage};
-use crate::log_evidence::IsrDepartures;
+use crate::log_evidence::{IsrDepartures, ReplicationThrottle};
+use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::some_names;
 
@@ -37,24 +38,48 @@ pub(super) fn out_of_sync(evidence: &Evidence) -> Vec<Observation> {
     }
 
     let brokers = Vec::from_iter(BTreeSet::from_iter(affected.iter().copied().flat_map(missing)));
-    let seen = format!("The ISR of {} lacks broker {}.", some_names(&affected), some_names(&brokers));
+    let seen = Text::new(
+        format!("The ISR of {} lacks broker {}.", some_names(&affected), some_names(&brokers)),
+        format!("{} 的 ISR 缺少 broker {}。", some_names_zh(&affected), some_names_zh(&brokers)),
+    );
     vec![Observation::problem(Code::ReplicaOutOfSync, seen).at(*first, affected.len())]
 }
 
 /// One finding for each broker and reason, from the first partition that shows it.
 pub(super) fn followers(evidence: &Evidence) -> Vec<Observation> {
-    let mut found = BTreeMap::<(Code, BrokerId), (Partition<'_>, String, usize)>::new();
+    let mut found = BTreeMap::<(Code, BrokerId), (Partition<'_>, Text, usize)>::new();
     for (partition, log) in evidence.logs() {
         for follower in &log.followers {
             let id = follower.id;
             let (code, seen) = if let Some(ms) = follower.held_for_ms {
-                let text = format!(
-                    "minikafka.replica.straggler.ms holds broker {id} out of the ISR of {partition} for another {}.",
-                    Elapsed(ms)
+                let text = Text::new(
+                    format!(
+                        "minikafka.replica.straggler.ms holds broker {id} out of the ISR of {partition} for another {}.",
+                        Elapsed(ms)
+                    ),
+                    format!(
+                        "minikafka.replica.straggler.ms 让 broker {id} 暂缓加入 {partition} 的 ISR，还剩 {}。",
+                        Elapsed(ms).zh()
+                    ),
                 );
                 (Code::StragglerHeld, text)
-            } else if let Some(growth) = follower.describe_growing_lag() {
-                (Code::ReplicaFallingBehind, format!("Broker {id}, a follower of {partition}, {growth}."))
+            } else if let Some((growth, trend)) = follower.describe_growing_lag().zip(follower.trend) {
+                let limit = follower
+                    .throttle
+                    .as_ref()
+                    .map_or_else(String::new, |it| format!("它受 {} 限制。", throttle_zh(it)));
+                (
+                    Code::ReplicaFallingBehind,
+                    Text::new(
+                        format!("Broker {id}, a follower of {partition}, {growth}."),
+                        format!(
+                            "Broker {id} 是 {partition} 的 follower，它的落后量在 {}内从 {} 条增长到 {} 条。{limit}",
+                            Elapsed(trend.over_ms).zh(),
+                            trend.from,
+                            trend.to
+                        ),
+                    ),
+                )
             } else {
                 continue;
             };
@@ -64,7 +89,7 @@ pub(super) fn followers(evidence: &Evidence) -> Vec<Observation> {
     }
 
     let observations = found.into_iter().map(|((code, _), (partition, seen, count))| {
-        Observation::problem(code, seen + &others(count)).at(partition, count)
+        Observation::problem(code, seen + others(count)).at(partition, count)
     });
     observations.collect()
 }
@@ -84,10 +109,20 @@ pub(super) fn isr_changes(evidence: &Evidence) -> Vec<Observation> {
         let seen = match worst.count {
             // It is still out, which `out_of_sync` reports.
             1 if !partition.state.isr.contains(&id) => return None,
-            1 => format!("Broker {id} left the ISR of {partition} {last} ago, and is back."),
-            count => format!(
-                "Broker {id} has left the ISR of {partition} {count} times in {}, last {last} ago.",
-                Elapsed(worst.first_ms_ago)
+            1 => Text::new(
+                format!("Broker {id} left the ISR of {partition} {last} ago, and is back."),
+                format!("Broker {id} 在 {}前离开了 {partition} 的 ISR，现已返回。", last.zh()),
+            ),
+            count => Text::new(
+                format!(
+                    "Broker {id} has left the ISR of {partition} {count} times in {}, last {last} ago.",
+                    Elapsed(worst.first_ms_ago)
+                ),
+                format!(
+                    "Broker {id} 在 {}内 {count} 次离开 {partition} 的 ISR，最近一次在 {}前。",
+                    Elapsed(worst.first_ms_ago).zh(),
+                    last.zh()
+                ),
             ),
         };
         let observation = if worst.count >= FLAPPING_DEPARTURES && worst.last_ms_ago < FLAPPING_ENDS_MS {
@@ -107,16 +142,34 @@ pub(super) fn moves_and_throttles(evidence: &Evidence) -> Vec<Observation> {
     match (moving.first(), throttle) {
         (Some(first), _) => {
             let limit = throttle.map_or_else(String::new, |(_, throttle)| format!(", limited by {throttle}"));
-            let seen =
-                format!("New replicas are being copied for {}{limit}.", counted(moving.len(), "partition"));
+            let limit_zh = throttle
+                .map_or_else(String::new, |(_, throttle)| format!("，受 {} 限制", throttle_zh(throttle)));
+            let seen = Text::new(
+                format!("New replicas are being copied for {}{limit}.", counted(moving.len(), "partition")),
+                format!("正在为 {} 个分区复制新副本{limit_zh}。", moving.len()),
+            );
             vec![Observation::note(Code::PartitionMoving, seen).at(*first, moving.len())]
         }
         (None, Some((partition, throttle))) => {
             vec![
-                Observation::note(Code::ThrottleLeft, format!("{throttle} applies to {partition}."))
-                    .at(partition, 0),
+                Observation::note(
+                    Code::ThrottleLeft,
+                    Text::new(
+                        format!("{throttle} applies to {partition}."),
+                        format!("{} 作用于 {partition}。", throttle_zh(throttle)),
+                    ),
+                )
+                .at(partition, 0),
             ]
         }
         (None, None) => Vec::new(),
+    }
+}
+
+fn throttle_zh(throttle: &ReplicationThrottle) -> String {
+    let ReplicationThrottle { key, broker, .. } = throttle;
+    match throttle.bytes_per_second {
+        ReplicationThrottle::HIDDEN_RATE => format!("broker {broker} 上的 {key}"),
+        rate => format!("broker {broker} 上的 {key}={rate}"),
     }
 }

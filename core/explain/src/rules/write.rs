@@ -6,8 +6,10 @@ use minikafka_model::ErrorCode;
 
 use super::{counted, others, severity_after};
 use crate::catalog::Code;
+use crate::client_problems::FailedWrites;
 use crate::evidence::{ClientEvidence, Evidence, Partition, Subject, TopicEvidence};
 use crate::finding::Observation;
+use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::some_names;
 
@@ -26,14 +28,24 @@ pub(super) fn no_leader(evidence: &Evidence) -> Vec<Observation> {
     let leaderless = Vec::from_iter(evidence.partitions().filter(|it| it.state.leader.is_none()));
     let Some(first) = leaderless.first() else { return Vec::new() };
 
-    let mut seen = format!(
-        "There is no leader for {}. The replicas of {first} are on broker {}.",
-        some_names(&leaderless),
-        some_names(&first.state.replicas)
+    let mut seen = Text::new(
+        format!(
+            "There is no leader for {}. The replicas of {first} are on broker {}.",
+            some_names(&leaderless),
+            some_names(&first.state.replicas)
+        ),
+        format!(
+            "{} 没有 leader。{first} 的副本位于 broker {}。",
+            some_names_zh(&leaderless),
+            some_names_zh(&first.state.replicas)
+        ),
     );
     let eligible = if first.state.elr.is_empty() { &first.state.isr } else { &first.state.elr };
     if !eligible.is_empty() {
-        seen += &format!(" Broker {} can be elected without a loss.", some_names(eligible));
+        seen += Text::new(
+            format!(" Broker {} can be elected without a loss.", some_names(eligible)),
+            format!("Broker {} 可以当选而不丢失记录。", some_names_zh(eligible)),
+        );
     }
     vec![with_command(
         Observation::problem(Code::NoLeader, seen).at(*first, leaderless.len()),
@@ -48,9 +60,12 @@ pub(super) fn isr_too_small(evidence: &Evidence) -> Vec<Observation> {
     }));
     let Some(first) = small.first() else { return Vec::new() };
 
-    let seen = format!(
-        "The ISR of {} is below min.insync.replicas, so writes with acks=all fail.",
-        some_names(&small)
+    let seen = Text::new(
+        format!(
+            "The ISR of {} is below min.insync.replicas, so writes with acks=all fail.",
+            some_names(&small)
+        ),
+        format!("{} 的 ISR 小于 min.insync.replicas。", some_names_zh(&small)),
     );
     vec![with_command(
         Observation::problem(Code::IsrTooSmall, seen).at(*first, small.len()),
@@ -87,7 +102,9 @@ pub(super) fn failed_writes(evidence: &Evidence) -> Vec<Observation> {
     failures.retain(|failure| known.insert((&failure.client_id, &failure.topic, &failure.error)));
 
     let observations = failures.into_iter().take(MAX_FAILED_WRITES).map(|failure| {
-        Observation::new(severity_after(failure.ms_ago), code_of(&failure.error), failure.to_string())
+        let FailedWrites { client_id, topic, partition, error, why, count, ms_ago } = failure;
+        let chinese = format!("客户端 {client_id:?} 对 {topic}-{partition} 的 {count} 次写入以 {error} 失败，最近一次在 {}前。Broker 给出的原因：{why}", Elapsed(*ms_ago).zh());
+        Observation::new(severity_after(*ms_ago), code_of(error), Text::new(failure.to_string(), chinese))
             .in_topic(&failure.topic, Some(failure.partition))
     });
     observations.collect()
@@ -110,12 +127,21 @@ pub(super) fn fenced_producers(evidence: &Evidence) -> Vec<Observation> {
         let ids = BTreeSet::from_iter(
             reports.iter().flat_map(|it| &it.transactional_ids).map(|id| format!("{id:?}")),
         );
-        let seen = format!(
-            "Client {id:?} at {host} was fenced {}, last {} ago. Another producer may have started with its \
+        let ids = Vec::from_iter(ids);
+        let fencings: u64 = reports.iter().map(|it| it.fencings).sum();
+        let seen = Text::new(
+            format!(
+                "Client {id:?} at {host} was fenced {}, last {} ago. Another producer may have started with its \
              transactional.id ({}), or its transaction has timed out.",
-            counted(reports.iter().map(|it| it.fencings).sum::<u64>(), "time"),
-            Elapsed(ms_ago),
-            some_names(&Vec::from_iter(ids))
+                counted(fencings, "time"),
+                Elapsed(ms_ago),
+                some_names(&ids)
+            ),
+            format!(
+                "位于 {host} 的客户端 {id:?} 被隔离了 {fencings} 次，最近一次在 {}前。可能有另一个生产者使用了它的 transactional.id（{}），或者它的事务已超时。",
+                Elapsed(ms_ago).zh(),
+                some_names_zh(&ids)
+            ),
         );
         Some(Observation::new(severity_after(ms_ago), Code::ProducerRefused, seen))
     };
@@ -129,10 +155,20 @@ pub(super) fn empty_topics(evidence: &Evidence) -> Vec<Observation> {
             return None;
         }
         let observation = match logs.iter().fold(0_i64, |sum, log| sum.saturating_add(log.log_end)) {
-            0 => Observation::note(Code::TopicEmpty, format!("No record has ever been stored in {name}.")),
-            stored => {
-                Observation::note(Code::AllDeleted, format!("{name} had {}.", counted(stored, "record")))
-            }
+            0 => Observation::note(
+                Code::TopicEmpty,
+                Text::new(
+                    format!("No record has ever been stored in {name}."),
+                    format!("{name} 中从未存入过记录。"),
+                ),
+            ),
+            stored => Observation::note(
+                Code::AllDeleted,
+                Text::new(
+                    format!("{name} had {}.", counted(stored, "record")),
+                    format!("{name} 曾有 {stored} 条记录。"),
+                ),
+            ),
         };
         Some(observation.in_topic(name, None))
     };
@@ -160,8 +196,13 @@ pub(super) fn uneven_partitions(evidence: &Evidence) -> Vec<Observation> {
             return unused_partitions(name, topic);
         };
         let partitions = counted(topic.partitions.len(), "partition");
-        let seen =
-            format!("{name}-{index} has {largest} of the {total} records in the {partitions} of {name}.");
+        let seen = Text::new(
+            format!("{name}-{index} has {largest} of the {total} records in the {partitions} of {name}."),
+            format!(
+                "{name} 的 {} 个分区共有 {total} 条记录，其中 {largest} 条在 {name}-{index}。",
+                topic.partitions.len()
+            ),
+        );
         Some(Observation::note(Code::UnevenPartitions, seen).in_topic(name, Some(index)))
     });
     observations.collect()
@@ -176,10 +217,12 @@ fn unused_partitions(name: &str, topic: &TopicEvidence) -> Option<Observation> {
     }
     let first = *unused.first()?;
 
-    let seen = format!(
-        "{name} has got {stored} records in {}, but none in {name}-{first}.{}",
-        counted(logs.len(), "partition"),
-        others(unused.len())
-    );
+    let seen = Text::new(
+        format!(
+            "{name} has got {stored} records in {}, but none in {name}-{first}.",
+            counted(logs.len(), "partition")
+        ),
+        format!("{name} 的 {} 个分区共收到 {stored} 条记录，但 {name}-{first} 一条也没有。", logs.len()),
+    ) + others(unused.len());
     Some(Observation::note(Code::UnusedPartitions, seen).in_topic(name, Some(first)))
 }

@@ -1,9 +1,11 @@
 //! The rules, each with its fault and with an innocent cause of the same symptom.
 
+use std::collections::BTreeSet;
+
 use minikafka_explain::{
     AddressFailure, AdvertisedAddress, CleanupSettings, DiskEvidence, Evidence, EvidenceKind, FINDING_CODES,
-    IsrDepartures, LogEvidence, LogPosition, OffsetSample, PartitionEvidence, Segments, Severity, Stage,
-    StrayDirectories, Subject, TopicEvidence, WaitingWork, evaluate, positions_to_read,
+    Findings, IsrDepartures, LogEvidence, LogPosition, OffsetSample, PartitionEvidence, Segments, Severity,
+    Stage, StrayDirectories, Subject, TopicEvidence, WaitingWork, positions_to_read,
 };
 use minikafka_model::group::{GroupState, GroupStatus, GroupType, MemberStatus, Rebalance, RebalanceCause};
 use minikafka_model::group_progress::{Commit, CommitHistory, GroupProgress, Position, TopicPositions};
@@ -115,6 +117,25 @@ fn consuming(interval_s: u64, idle_s: u64, lag: i64, pace: i64) -> Evidence {
 fn read_logs(evidence: &mut Evidence, has_records: bool) {
     let next = |position: LogPosition| (position.clone(), if has_records { position.offset } else { END });
     evidence.next_records = positions_to_read(evidence).into_iter().map(next).collect();
+}
+
+/// Also checks that the Chinese text of each finding is Chinese, and has the numbers of the English one.
+fn evaluate(evidence: &Evidence) -> Findings {
+    let numbers =
+        |text: &str| BTreeSet::from_iter(text.split(|c: char| !c.is_ascii_digit()).map(str::to_owned));
+    let findings = minikafka_explain::evaluate(evidence);
+    for finding in &findings.findings {
+        let zh = &finding.zh;
+        for text in [&zh.summary, &zh.seen, &zh.effect, &zh.fix] {
+            assert!(text.contains(|c| ('\u{4e00}'..='\u{9fff}').contains(&c)), "{finding:?}");
+            assert!(
+                ![" the ", " has ", " is ", " and "].iter().any(|word| text.contains(word)),
+                "{finding:?}"
+            );
+        }
+        assert!(numbers(&zh.seen).is_superset(&numbers(&finding.seen)), "{finding:?}");
+    }
+    findings
 }
 
 /// The codes, with `?` after those of notes.

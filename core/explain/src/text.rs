@@ -1,0 +1,47 @@
+//! What a rule has seen, in both languages. An observation takes nothing else, so no rule can omit one.
+
+use std::fmt::Display;
+use std::ops::{Add, AddAssign};
+
+/// Some sentences, or a part of one.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Text {
+    pub(crate) en: String,
+    pub(crate) zh: String,
+}
+
+impl Text {
+    pub(crate) fn new(en: impl Into<String>, zh: impl Into<String>) -> Text {
+        Text { en: en.into(), zh: zh.into() }
+    }
+
+    /// What precedes a number that may be only a lower limit.
+    pub(crate) fn at_least(is_lower_limit: bool) -> Text {
+        if is_lower_limit { Text::new("at least ", "至少 ") } else { Text::default() }
+    }
+}
+
+impl AddAssign for Text {
+    fn add_assign(&mut self, next: Text) {
+        self.en += &next.en;
+        self.zh += &next.zh;
+    }
+}
+
+impl Add for Text {
+    type Output = Text;
+
+    fn add(mut self, next: Text) -> Text {
+        self += next;
+        self
+    }
+}
+
+/// Like [`some_names`](crate::some_names), in Chinese.
+pub(crate) fn some_names_zh<T: Display>(list: &[T]) -> String {
+    let listed = Vec::from_iter(list.iter().take(5).map(ToString::to_string));
+    match list.len() - listed.len() {
+        0 => listed.join("、"),
+        others => format!("{} 及另外 {others} 个", listed.join("、")),
+    }
+}
