@@ -37,8 +37,11 @@ fn initialize(args: &Role, roles: Roles) -> Outcome<Resolved> {
     if let Some(path) = std::env::var_os(minikafka_node::ROTATED_LOG_VARIABLE) {
         minikafka_node::rotate_log(path.into());
     }
-    let loaded = load_config(Some(&args.config), minikafka_node::environment(), &args.set)
-        .map_err(|problems| Failure::usage(problems.0.join("\n       ")))?;
+    let loaded = match &args.mounted {
+        Some(file_name) => crate::container::load_passed_config(&args.config, file_name, &args.set),
+        None => load_config(Some(&args.config), minikafka_node::environment(), &args.set),
+    };
+    let loaded = loaded.map_err(|problems| Failure::usage(problems.0.join("\n       ")))?;
     let config = loaded.resolved;
     if config.roles() != roles {
         return Err(Failure::usage(format!(

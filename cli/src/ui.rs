@@ -21,6 +21,7 @@ use minikafka_security::tls::TlsSettings;
 use minikafka_ui::{Options, Server};
 
 use crate::args::{DEFAULT_LISTEN, LabAddress, Ui};
+use crate::container::web_ui::{self, KEY_VARIABLE};
 use crate::lab::LabServer;
 
 /// The most that the page opens.
@@ -37,7 +38,16 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     }
 
     let mut signals = StopSignals::install()?;
-    let launcher = if args.agents.is_some() { Launcher::Compose } else { Launcher::External };
+    let launcher = match (args.container, &args.agents) {
+        (Some(_), _) => Launcher::Container,
+        (None, Some(_)) => Launcher::Compose,
+        (None, None) => Launcher::External,
+    };
+    let fixed_key =
+        if args.container.is_some() { web_ui::fixed_key().map_err(Failure::usage)? } else { None };
+    if args.container.is_none() && std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty()) {
+        errln!("warning: ignoring {KEY_VARIABLE}, which applies only to the web UI of `minikafka container`");
+    }
     let token = http_token();
     let secure = token.is_some() || args.command_config.is_some();
     if secure && args.agents.is_some() {
@@ -76,7 +86,11 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
         assets: None,
         codec: args.schemas.codec()?,
     };
-    let server = Server::start(listener, options);
+    let port = listener.address().port();
+    let server = match &fixed_key {
+        Some(key) => Server::start_with_edits(listener, options, key.clone()),
+        None => Server::start(listener, options),
+    };
     for (id, address) in &args.node {
         let http = node_client(address, &settings)?.with_token(token.as_deref());
         // The node's first report has its real role.
@@ -88,11 +102,17 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     if let Some(path) = &args.address_file {
         write_address(path, server.url())?;
     }
-    let url = if secure && args.address_file.is_some() { server.public_url() } else { server.url() };
+    if args.container.is_some() && fixed_key.is_none() {
+        // In a read-only container, only the log has the address.
+        let _ = write_address(&web_ui::address_file(port), server.url());
+    }
+    let hides_key = fixed_key.is_some() || (secure && args.address_file.is_some());
+    let url = if hides_key { server.public_url() } else { server.url() };
     let page = if recording.is_some() { "?replay" } else { "" };
     recording.into_iter().for_each(|it| server.replay(it));
     let (base, key) = url.split_at(url.find('#').unwrap_or(url.len()));
-    print_line(&format!("web UI: {base}{page}{key}"))?;
+    let note = if fixed_key.is_some() { format!(" (its key is {KEY_VARIABLE})") } else { String::new() };
+    print_line(&format!("web UI: {base}{page}{key}{note}"))?;
     tokio::select! {
         () = signals.recv() => {}
         Err(failure) = discover(&server, args, &settings), if args.container.is_some() => return Err(failure),
@@ -101,7 +121,7 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     Ok(())
 }
 
-/// Prints the address of the web UI of this directory's cluster, or of `minikafka run`.
+/// Prints the address of the web UI of this directory's cluster, of `minikafka run`, or of this container.
 fn print_running_ui(args: &Ui) -> Outcome {
     let has_server_flags = args.lab || args.listen != DEFAULT_LISTEN || !args.allow_host.is_empty();
     let address = LabAddress {

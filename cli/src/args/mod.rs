@@ -33,7 +33,7 @@ pub(crate) use cluster::{Cluster, ClusterBalance, ClusterDrain, ClusterInfo, Clu
 pub(crate) use explain::{Clients, Explain, QueryTarget};
 pub(crate) use group::{Group, GroupDelete, GroupReset};
 pub(crate) use lab::{
-    DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, LabScenario, Language, LinkEnd, Loss,
+    DEFAULT_LISTEN, Down, Fail, Lab, LabAddress, LabCommand, LabDisk, LabScenario, Language, Loss, NodeName,
     Target, Ui,
 };
 pub(crate) use partition::{Partition, PartitionReassign};
@@ -244,6 +244,9 @@ pub(crate) struct Role {
     /// Exit when the supervisor with this process id exits
     #[arg(long, value_name = "PID", hide = true)]
     pub(crate) supervisor: Option<u32>,
+    /// The configuration comes from a container's entry point, and begins with this file
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub(crate) mounted: Option<String>,
 }
 
 /// Run a node as a container's entry point.
@@ -484,19 +487,21 @@ pub(crate) struct ApiVersions {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Log {
-    /// Print the batches, index entries, epochs or producer state in a file
+    /// Print the batches, index entries, epochs or producer state in a file, or the metadata log
     Dump(LogDump),
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   minikafka log dump minikafka-data/broker-1/orders-0/00000000000000000000.log
-  minikafka log dump --json minikafka-data/broker-1/orders-0/leader-epoch-checkpoint")]
+  minikafka log dump --json minikafka-data/broker-1/orders-0/leader-epoch-checkpoint
+  minikafka log dump minikafka-data/controller-101")]
 pub(crate) struct LogDump {
-    /// .log, .index, .timeindex, .txnindex, .snapshot, a checkpoint, partition.metadata, meta.properties
+    /// .log, .index, .timeindex, .txnindex, .snapshot, a checkpoint, partition.metadata, meta.properties, or a
+    /// controller's directory for its metadata log
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Include the records of each batch
+    /// Include the records of each batch; those of the metadata log are always printed
     #[arg(long)]
     pub(crate) records: bool,
     /// Print one JSON object per line (one per batch for a .log file)

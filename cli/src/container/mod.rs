@@ -11,7 +11,8 @@ mod role;
 mod secret_files;
 mod settings;
 mod sources;
-mod web_ui;
+mod variables;
+pub(crate) mod web_ui;
 mod zookeeper;
 
 use std::collections::BTreeMap;
@@ -27,8 +28,8 @@ use minikafka_lab::view;
 use minikafka_lab_engine::{Agent, Supervisor, serve_agent};
 use minikafka_model::config::{Resolved, broker_key, check_pem_value, is_secret, keys};
 use minikafka_model::properties;
-use minikafka_node::load_config_text;
 use minikafka_node::platform::host_name;
+use minikafka_node::{ConfigProblems, LoadedConfig, load_config_text, load_config_texts};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::Container;
@@ -44,7 +45,7 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
     let env: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    let file = mounted(args.config.as_deref())?;
+    let (file_name, file) = mounted(args.config.as_deref())?.unzip();
     let settings =
         settings::complete(&env, file.as_deref(), &host_name(), Path::new("/")).map_err(Failure::usage)?;
     for warning in &settings.warnings {
@@ -65,10 +66,26 @@ pub(crate) fn run(args: &Container) -> Outcome<u8> {
 
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
-    let code = runtime.block_on(supervise(settings, lab));
+    let code = runtime.block_on(supervise(NodeProcess::new(settings, file_name.unwrap_or_default()), lab));
     // Do not wait for a DNS lookup of the agent.
     runtime.shutdown_background();
     code.map_err(|error| Failure::error(format!("cannot supervise the node: {error}")))
+}
+
+/// Loads the text that the entry point has passed to its node. Errors cite the mounted file, and for a derived setting
+/// the line that `minikafka container --print` shows.
+pub(crate) fn load_passed_config(
+    input: &Path,
+    file_name: &str,
+    command_line: &[(String, String)],
+) -> Result<LoadedConfig, ConfigProblems> {
+    let text = read_text(input)
+        .map_err(|error| ConfigProblems(vec![format!("{} cannot be read: {error}", input.display())]))?;
+    // The mounted file may be the output of `--print`, and have that heading too.
+    let (file, derived) = text.split_at(text.rfind(settings::DERIVED_HEADING).unwrap_or(0));
+    let derived = "\n".repeat(file.lines().count()) + derived;
+    let texts = [(file_name, file), ("container --print", &derived)];
+    load_config_texts(&texts, minikafka_node::environment(), command_line)
 }
 
 /// What the node will load, with the values of config providers. If that is invalid, the node itself reports it.
@@ -107,12 +124,13 @@ fn without_secrets(text: &str) -> Outcome<String> {
     Ok(lines.concat())
 }
 
-fn mounted(path: Option<&Path>) -> Outcome<Option<String>> {
+/// The name and the text of the mounted configuration.
+fn mounted(path: Option<&Path>) -> Outcome<Option<(String, String)>> {
     let directories = [MOUNTED].into_iter().chain(bitnami::CONFIG_DIRECTORIES);
     let found = directories.map(|it| Path::new(it).join("server.properties")).find(|it| it.is_file());
     let Some(path) = path.or(found.as_deref()) else { return Ok(None) };
     read_text(path)
-        .map(Some)
+        .map(|text| Some((path.display().to_string(), text)))
         .map_err(|error| Failure::error(format!("configuration {}: {error}", path.display())))
 }
 
@@ -147,14 +165,14 @@ impl LabLink {
     }
 }
 
-async fn supervise(settings: Settings, lab: Option<LabLink>) -> io::Result<u8> {
+async fn supervise(node: NodeProcess, lab: Option<LabLink>) -> io::Result<u8> {
     // Signal handlers are installed before the child starts, so that no signal is lost.
     let mut child_exited = signal(SignalKind::child())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hang_up = signal(SignalKind::hangup())?;
     let mut quit = signal(SignalKind::quit())?;
-    let node = Arc::new(NodeProcess::new(settings));
+    let node = Arc::new(node);
     node.start()?;
     let agent = lab.map(|LabLink { server, id, role, http }| {
         let agent = Agent::new(http, Some(node.clone()));

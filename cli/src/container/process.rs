@@ -15,6 +15,8 @@ const STOPPED_BY_LAB: &str =
 
 pub(super) struct NodeProcess {
     settings: Settings,
+    /// The name of the mounted configuration, or empty.
+    file_name: String,
     state: Mutex<State>,
 }
 
@@ -28,8 +30,8 @@ struct State {
 }
 
 impl NodeProcess {
-    pub(super) fn new(settings: Settings) -> Self {
-        Self { settings, state: Mutex::default() }
+    pub(super) fn new(settings: Settings, file_name: String) -> Self {
+        Self { settings, file_name, state: Mutex::default() }
     }
 
     /// Passes on a signal that the container received.
@@ -90,6 +92,7 @@ impl Supervisor for NodeProcess {
     fn start(&self) -> io::Result<()> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args([self.settings.role.name(), "--config", "/dev/stdin"]);
+        command.arg(format!("--mounted={}", self.file_name));
         // When process 1 dies, the kernel kills the whole container. A SIGTERM just before that would let the
         // node request a controlled shutdown, and `docker kill` would not look like a crash.
         if std::process::id() != 1 {

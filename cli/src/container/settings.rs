@@ -16,9 +16,11 @@ use minikafka_security::sasl::JaasFile;
 use super::role::Role;
 use super::sources::{CLUSTER_NAMES, DATA, HTTP_LISTEN, SERVERS, Sources, VOTERS};
 use super::web_ui::{self, WebUi};
-use super::{bitnami, listeners, secret_files, zookeeper};
+use super::{bitnami, listeners, secret_files, variables, zookeeper};
 use crate::args::CONTAINER_HTTP;
 
+/// Separates the mounted file from what is derived.
+pub(super) const DERIVED_HEADING: &str = "# The image's defaults, completed from the environment.\n";
 /// The default cluster id, which is the same as in Apache's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Where the image's `kafka-storage format` leaves the cluster id and the first SCRAM users.
@@ -71,6 +73,8 @@ pub(crate) fn complete(
     root: &Path,
 ) -> Result<Settings, String> {
     let mut sources = Sources::new(env, file.unwrap_or_default(), root);
+    sources.warnings.extend(variables::warnings(env, file.unwrap_or_default()));
+    let has_ui_key = web_ui::take_key(&mut sources)?;
     bitnami::read_indirect_variables(&mut sources)?;
     let role = Role::parse(&sources.or("process.roles", "broker,controller"))?;
     let has_id = sources.key("node.id").or(sources.key("broker.id")).is_some_and(|id| id != "-1");
@@ -108,13 +112,12 @@ pub(crate) fn complete(
     let client_properties = bitnami::secure(&mut sources)?;
     listeners::isolate_single_node(&mut sources, role, &id);
     skip_wait_for_brokers(&mut sources, role);
-    let web_ui = web_ui::configure(&mut sources, role, &id);
+    let web_ui = web_ui::configure(&mut sources, role, &id, has_ui_key);
     pass_on_topics(&mut sources);
     drop_unused_variables(&mut sources);
     // The mounted file comes first, so that errors cite its line numbers and derived values override it.
     let file = file.map_or_else(String::new, |file| format!("{file}\n"));
-    let properties =
-        format!("{file}# The image's defaults, completed from the environment.\n{}", sources.derived_text());
+    let properties = format!("{file}{DERIVED_HEADING}{}", sources.derived_text());
     let consumed_variables = sources.consumed.into_iter().collect();
     Ok(Settings {
         role,
@@ -157,7 +160,10 @@ fn skip_wait_for_brokers(sources: &mut Sources, role: Role) {
 
 /// Translates the variables of wurstmeister's image.
 fn pass_on_topics(sources: &mut Sources) {
-    let separator = sources.take("KAFKA_CREATE_TOPICS_SEPARATOR").unwrap_or_default();
+    const SEPARATOR: &str = "KAFKA_CREATE_TOPICS_SEPARATOR";
+    // Elsewhere, a variable with only a space counts as unset.
+    let separator =
+        sources.take(SEPARATOR).or_else(|| sources.env.get(SEPARATOR).cloned()).unwrap_or_default();
     if let Some(list) = sources.take("KAFKA_CREATE_TOPICS") {
         // That image takes a shell's notation, and a line break separates topics here anyway.
         let list =

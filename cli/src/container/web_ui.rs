@@ -1,10 +1,17 @@
 //! The web UI that `MINIKAFKA_UI_PORT` asks for. It is a child process, so its failure stops no node.
 //!
-//! It polls the HTTP servers of all nodes, which is why each node of a cluster needs the variable. It has no lab.
+//! It polls the HTTP servers of all nodes, which is why each node of a cluster needs the variable. It has no lab,
+//! and is read-only unless `MINIKAFKA_UI_KEY` is set.
 
 use std::io;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
+
+use minikafka_command::read_text;
+use minikafka_ui::page_url;
 
 use super::listeners;
 use super::role::Role;
@@ -12,6 +19,8 @@ use super::sources::{HTTP_LISTEN, Sources, split};
 use crate::args::CONTAINER_HTTP;
 
 pub(super) const PORT_VARIABLE: &str = "MINIKAFKA_UI_PORT";
+pub(crate) const KEY_VARIABLE: &str = "MINIKAFKA_UI_KEY";
+const KEY_LENGTHS: RangeInclusive<usize> = 16..=256;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WebUi {
@@ -20,10 +29,60 @@ pub(crate) struct WebUi {
     node: String,
 }
 
+/// Checks the fixed key, and keeps it from the node. Returns whether there is one.
+pub(super) fn take_key(sources: &mut Sources) -> Result<bool, String> {
+    sources.take(KEY_VARIABLE).map_or(Ok(false), |key| check_key(&key).map(|()| true))
+}
+
+/// The key is part of an address, so it has only characters that need no escape there.
+fn check_key(key: &str) -> Result<(), String> {
+    let problem = if !key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
+        "has a character that is not allowed"
+    } else if key.len() < *KEY_LENGTHS.start() {
+        "is too short"
+    } else if key.len() > *KEY_LENGTHS.end() {
+        "is too long"
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "{KEY_VARIABLE} {problem}: it needs {} to {} letters, digits, - or _, as from `openssl rand -hex 16`",
+        KEY_LENGTHS.start(),
+        KEY_LENGTHS.end()
+    ))
+}
+
+/// The fixed key in this process's environment. There is no flag for it, because other users can see a command line.
+pub(crate) fn fixed_key() -> Result<Option<String>, String> {
+    let key = std::env::var(KEY_VARIABLE).unwrap_or_default().trim().to_owned();
+    if key.is_empty() { Ok(None) } else { check_key(&key).map(|()| Some(key)) }
+}
+
+/// Where a web UI with a random key leaves its address for the commands in its container.
+pub(crate) fn address_file(port: u16) -> PathBuf {
+    std::env::temp_dir().join(format!("minikafka-ui-{port}.address"))
+}
+
+/// The address and key of the web UI, for a command that runs with the container's environment.
+pub(crate) fn own_address() -> Option<String> {
+    let port = std::env::var(PORT_VARIABLE).ok()?.trim().parse().ok()?;
+    match fixed_key().ok()? {
+        Some(key) => Some(page_url((Ipv4Addr::LOCALHOST, port).into(), Some(&key))),
+        None => Some(read_text(address_file(port)).ok()?.trim().to_owned()),
+    }
+}
+
 /// Completes the node's settings for a web UI, if the environment asks for one.
-pub(super) fn configure(sources: &mut Sources, role: Role, id: &str) -> Option<WebUi> {
+pub(super) fn configure(sources: &mut Sources, role: Role, id: &str, has_key: bool) -> Option<WebUi> {
     // Kubernetes sets the variable to a URL if there is a Service named minikafka-ui.
-    let text = sources.variable(PORT_VARIABLE).filter(|text| !text.starts_with("tcp://"))?;
+    let Some(text) = sources.variable(PORT_VARIABLE).filter(|text| !text.starts_with("tcp://")) else {
+        if has_key {
+            sources
+                .warnings
+                .push(format!("no web UI: {KEY_VARIABLE} also needs a port, as in {PORT_VARIABLE}=9442"));
+        }
+        return None;
+    };
     let Some(port) = text.parse().ok().filter(|port: &u16| *port > 0) else {
         sources
             .warnings

@@ -75,6 +75,7 @@ fn url(args: &LabAddress) -> Outcome<String> {
         (Some(url), _) => return Ok(url.clone()),
         (None, Some(path)) => path.clone(),
         _ if supervisor_pid(&args.data_dir)?.is_some() => ui_address_file(&args.data_dir),
+        _ if let Some(url) = crate::container::web_ui::own_address() => return Ok(url),
         _ => {
             let message = format!("no cluster is running in {}", args.data_dir.display());
             return Err(Failure::of(Kind::CannotConnect, message).hint(START_HINT));

@@ -22,6 +22,7 @@ mod http_thread;
 mod idle_timeout;
 mod io_monitor;
 mod lazy_timer;
+mod link_rate;
 mod load_config;
 mod log_output;
 mod log_rotation;
@@ -61,7 +62,8 @@ pub use idle_timeout::IdleTimeout;
 pub use io_monitor::{IoKind, IoMonitor, IoOperation, in_background, with_hang_handler};
 pub use lazy_timer::LazyTimer;
 pub use load_config::{
-    ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text, may_be_empty,
+    ConfigProblems, LoadedConfig, environment, key_of_variable, load_config, load_config_text,
+    load_config_texts, may_be_empty,
 };
 pub use log_output::{flush_log, rotate_log};
 pub use log_rotation::{ROTATED_LOG_VARIABLE, rotate_if_full, rotated_logs};

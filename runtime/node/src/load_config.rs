@@ -82,11 +82,25 @@ pub fn load_config_text(
     environment: impl IntoIterator<Item = (String, String)>,
     command_line: &[(String, String)],
 ) -> Result<LoadedConfig, ConfigProblems> {
-    let path: Arc<str> = name.into();
-    let mut given: Vec<Given> = properties::parse(text)
-        .into_iter()
-        .map(|(line, key, value)| Given { key, value, source: Source::File { path: path.clone(), line } })
-        .collect();
+    load_config_texts(&[(name, text)], environment, command_line)
+}
+
+/// Like [`load_config_text`], for the names and contents of several files. A later one overrides an earlier one.
+///
+/// # Errors
+/// All problems, each with its source.
+pub fn load_config_texts(
+    files: &[(&str, &str)],
+    environment: impl IntoIterator<Item = (String, String)>,
+    command_line: &[(String, String)],
+) -> Result<LoadedConfig, ConfigProblems> {
+    let mut given = Vec::new();
+    for &(name, text) in files {
+        let path: Arc<str> = name.into();
+        for (line, key, value) in properties::parse(text) {
+            given.push(Given { key, value, source: Source::File { path: path.clone(), line } });
+        }
+    }
     let mut environment: Vec<(String, String)> = environment.into_iter().collect();
     // `KAFKA_X` overrides `KAFKA_CFG_X`.
     environment.sort_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));

@@ -7,13 +7,15 @@ import re
 import subprocess
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import pytest
-from cluster import BINARY, eventually, probe
+from cluster import BINARY, ROOT, eventually, probe
 from crashes import await_exit, node_process
 from namespaces import in_namespaces
 
 UI = "http://127.0.0.1:9442"
+KEY = "a-fixed_key-0123456789"
 
 
 class Containers(contextlib.ExitStack):
@@ -46,10 +48,11 @@ def minikafka(words):
     return subprocess.run([BINARY, *words.split()], capture_output=True, text=True, check=False).stdout
 
 
-def call(path, body=None, **headers):
+def call(path, body=None, method=None, **headers):
     data = None if body is None else json.dumps(body).encode()
     try:
-        sent = urllib.request.Request(UI + path, data, {"Content-Type": "application/json", **headers})
+        headers = {"Content-Type": "application/json", **headers}
+        sent = urllib.request.Request(UI + path, data, headers, method=method)
         with urllib.request.urlopen(sent, timeout=20) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
@@ -130,6 +133,93 @@ def test_the_web_ui_of_a_secured_node_finds_its_token_and_its_listener(request, 
     key = key_of(containers, "a")
     eventually("it reads the topic", lambda: reads_orders(key), 30)
     assert call("/v1/snapshot")[0] == 401
+
+
+@in_namespaces()
+def test_without_a_fixed_key_the_web_ui_is_read_only(request, containers, monkeypatch, tmp_path):
+    monkeypatch.setenv("MINIKAFKA_UI_PORT", "9442")
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    containers.start("a")
+    key = key_of(containers, "a")
+
+    status, body = call("/v1/topics", {"name": "t"}, **key)
+    assert status == 403 and "MINIKAFKA_UI_KEY" in body and "--lab" not in body
+    assert minikafka("ui") == f"web UI: {UI}/#key={key['Authorization'].removeprefix('Bearer ')}\n"
+
+
+@in_namespaces()
+def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch):
+    monkeypatch.setenv("MINIKAFKA_UI_PORT", "9442")
+    monkeypatch.setenv("MINIKAFKA_UI_KEY", KEY)
+    entry_point = containers.start("a", KAFKA_MINIKAFKA_LAB_FAULTS_ENABLE="true")
+    containers.wait_for("a", "web UI:")
+    assert minikafka("health --wait 60s") == "ready\n"
+    assert minikafka("ui") == f"web UI: {UI}/#key={KEY}\n"
+    key = {"Authorization": f"Bearer {KEY}"}
+
+    def edit(method, path, body):
+        for wrong in ({}, {"Authorization": f"Bearer {KEY[:-1]}"}):
+            assert json.loads(call(path, body, method, **wrong)[1])["code"] == "bad_key"
+        status, response = call(path, body, method, **key)
+        assert status == 200, response
+
+    edit("POST", "/v1/topics", {"name": "t"})
+    edit("PATCH", "/v1/topic?name=t", {"partitions": 2})
+    edit("POST", "/v1/topic/records?name=t", {"value": "aGVsbG8=", "partition": 0})
+    assert minikafka("consume t --group g --from beginning --exit-eof") == "hello\n"
+    edit("POST", "/v1/group/offsets?name=g", {"apply": {"topic": "t", "offsets": [[0, 0]]}})
+    assert minikafka("consume t --group g --exit-eof") == "hello\n"
+    for path in ("/v1/group?name=g", "/v1/topic/records?name=t", "/v1/topic?name=t"):
+        edit("DELETE", path, {})
+
+    routes = (ROOT / "tools/ui/src/http/mod.rs").read_text()
+    lab_paths = re.findall(r'"(/v1/lab/.*?)"', routes)
+    assert len(lab_paths) >= 10
+    for path in lab_paths:
+        for method in ("POST", "PUT", "DELETE"):
+            status, body = call(re.sub("{.*}", "1", path), {"action": "kill", "node": 1}, method, **key)
+            assert status == 403 and "container has no lab" in body, (method, path)
+
+    children = Path(f"/proc/{entry_point.pid}/task/{entry_point.pid}/children").read_text().split()
+    arguments = [Path(f"/proc/{pid}/cmdline").read_text() for pid in children]
+    assert len(arguments) == 2
+    assert KEY not in "".join([*arguments, containers.log("a"), minikafka("container --print")])
+
+
+def test_a_short_key_is_refused(containers):
+    assert await_exit(containers.start("a", MINIKAFKA_UI_KEY="hunter2", PROCESS_ROLES="neither"), 60) == 2
+    assert "MINIKAFKA_UI_KEY is too short" in containers.log("a") and "hunter2" not in containers.log("a")
+
+
+def test_a_variable_without_an_effect_gets_a_warning():
+    variables = {"MINIKAFKA_UI": "true", "MINIKAFKA_UI_PROT": "1", "MINIKAFKA_PORT": "tcp://127.0.0.1:9092"}
+    command = [BINARY, "container", "--print"]
+    ui, typo = subprocess.run(
+        command, env=variables, capture_output=True, text=True, check=True
+    ).stderr.splitlines()
+    assert "set MINIKAFKA_UI_PORT=9442" in ui and typo.endswith("did you mean MINIKAFKA_UI_PORT?")
+
+
+@in_namespaces()
+def test_an_error_names_the_mounted_file_or_the_derived_line(request, tmp_path):
+    mounted = tmp_path / "server.properties"
+    mounted.write_text("num.partitions=2\nnum.io.threads=many\n")
+    variables = {"KAFKA_LOG_DIRS": str(tmp_path / "data"), "KAFKA_MAX_MESSAGE_BYTES": "large"}
+    command = [BINARY, "container", "--config", mounted]
+    errors = subprocess.run(
+        command, env=variables, capture_output=True, text=True, timeout=60, check=False
+    ).stderr
+    assert f"{mounted}:2: " in errors and "/dev/stdin" not in errors
+
+    printed = subprocess.check_output([*command, "--print"], env=variables, text=True).splitlines()
+    assert f"container --print:{printed.index('message.max.bytes=large') + 1}: " in errors
+
+
+@in_namespaces()
+def test_a_space_separates_topics(request, containers):
+    containers.start("a", CREATE_TOPICS="a:1:1  b:2:1:compact c:1:1", CREATE_TOPICS_SEPARATOR=" ")
+    assert minikafka("health --wait 60s") == "ready\n"
+    assert minikafka("topic list") == "a\nb\nc\n"
 
 
 def key_of(containers, name):

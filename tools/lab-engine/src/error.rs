@@ -13,10 +13,18 @@ use serde::Serialize;
 pub enum Error {
     #[error("{0}")]
     Forbidden(&'static str),
-    #[error("the lab key is missing or wrong; use the complete address that was printed at start-up")]
+    #[error(
+        "the lab key is missing or wrong; use the complete address that was printed at start-up, or that `minikafka ui` prints"
+    )]
     BadKey,
     #[error("the lab is off; start the cluster with `minikafka up --lab`")]
     NoLab,
+    #[error("the web UI of a container has no lab; use the project's Compose files, or `minikafka up --lab`")]
+    NoLabInContainer,
+    #[error(
+        "the web UI is read-only; to edit, start the container with MINIKAFKA_UI_KEY set to a key of 16 or more characters"
+    )]
+    ReadOnlyContainer,
     #[error("invalid request: {0}")]
     Invalid(String),
     #[error("{0} does not exist")]
@@ -62,7 +70,9 @@ impl IntoResponse for Error {
         let (status, code) = match self {
             Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden"),
             Self::BadKey => (StatusCode::FORBIDDEN, "bad_key"),
-            Self::NoLab => (StatusCode::FORBIDDEN, "no_lab"),
+            Self::NoLab | Self::NoLabInContainer | Self::ReadOnlyContainer => {
+                (StatusCode::FORBIDDEN, "no_lab")
+            }
             Self::NotFound(_) | Self::Action(ActionError::UnknownNode(..)) => {
                 (StatusCode::NOT_FOUND, "not_found")
             }

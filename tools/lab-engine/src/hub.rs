@@ -48,6 +48,8 @@ pub enum Launcher {
     Up,
     /// Container entry points, which connect as agents.
     Compose,
+    /// The entry point of the container that the server runs in.
+    Container,
     /// Something else.
     External,
 }
@@ -66,8 +68,10 @@ struct ClusterRow<'a> {
 /// What the server lets a browser do.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct Access {
-    /// Whether changes are accepted, with the key.
+    /// Whether faults, request rules and scenarios are accepted, with the key.
     pub lab: bool,
+    /// Whether changes of topics, records and groups are accepted, with the key.
+    pub edits: bool,
     /// Whether viewing needs the key.
     pub secure: bool,
     pub records_need_key: bool,

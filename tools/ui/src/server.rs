@@ -63,20 +63,30 @@ impl Server {
 
     /// Like [`Server::start`], with the key to use if the options call for one.
     pub fn start_with_key(listener: Listener, options: Options, key: String) -> Self {
+        let edits = options.lab;
+        Self::serve(listener, options, key, edits)
+    }
+
+    /// Like [`Server::start_with_key`]. Even without the lab, the key allows changes of topics, records and groups.
+    pub fn start_with_edits(listener: Listener, options: Options, key: String) -> Self {
+        Self::serve(listener, options, key, true)
+    }
+
+    fn serve(listener: Listener, options: Options, key: String, edits: bool) -> Self {
         let Options { lab, secure, client, launcher, allowed_hosts, assets, codec } = options;
         // Another name for the server means that a proxy or a forwarded port lets others in.
         let records_need_key = secure || !listener.address().ip().is_loopback() || !allowed_hosts.is_empty();
-        let key = (lab || records_need_key).then_some(key);
+        let key = (edits || records_need_key).then_some(key);
         let url = page_url(listener.address(), key.as_deref());
-        let permitted = Access { lab, secure, records_need_key };
+        let permitted = Access { lab, edits, secure, records_need_key };
         let access = key.as_deref().filter(|_| secure).map(HttpAccess::with_token).unwrap_or_default();
-        let guard = Guard { access: permitted, key: key.map(Secret::new), allowed_hosts };
+        let guard = Guard { access: permitted, launcher, key: key.map(Secret::new), allowed_hosts };
         let lab = Lab::new(permitted, launcher, client);
         let routes = HttpRoutes {
             router: http::routes(Arc::clone(&lab), guard, assets, codec),
             is_public: http::is_public,
-            refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints, or the \
-                      one in the container's log",
+            refusal: "the key is missing or wrong; open the address that `minikafka lab status` prints, or \
+                      `minikafka ui` in a container",
         };
         lab.hub().spawn(access.serve(listener, routes, Shutdown::new()));
         Self { lab, url }

@@ -356,3 +356,30 @@ fn keys_from_before_kafka_3_choose_the_id_and_the_address() {
     let alone = container("CFG_PROCESS_ROLES=broker,controller", &[]).unwrap();
     assert_eq!(line(&alone, "advertised.listeners"), Some("PLAINTEXT://localhost:9092"));
 }
+
+#[test]
+fn a_fixed_key_is_checked_and_does_not_reach_the_node() {
+    let key = "0123456789abcdef";
+    let settings = completed(&[("MINIKAFKA_UI_PORT", "9442"), ("MINIKAFKA_UI_KEY", key)], None);
+    assert!(settings.consumed_variables.contains(&"MINIKAFKA_UI_KEY".to_owned()));
+    assert!(settings.warnings.is_empty() && !format!("{settings:?}").contains(key));
+    assert!(completed(&[("MINIKAFKA_UI_KEY", key)], None).warnings[0].contains("MINIKAFKA_UI_PORT=9442"));
+
+    let long = key.repeat(17);
+    for (bad, problem) in
+        [(&key[1..], "too short"), (&long, "too long"), ("0123456789abcdef+/=", "character")]
+    {
+        let env = [("MINIKAFKA_UI_KEY".to_owned(), bad.to_owned())].into();
+        let error = complete(&env, None, "box", Path::new("/nonexistent")).unwrap_err();
+        assert!(error.contains(problem) && !error.contains(bad), "{error}");
+    }
+}
+
+#[test]
+fn any_character_may_separate_topics() {
+    for separator in [" ", "\t", ";"] {
+        let list = format!("a:1:1{separator}b:2:1");
+        let env = [("KAFKA_CREATE_TOPICS", &*list), ("KAFKA_CREATE_TOPICS_SEPARATOR", separator)];
+        assert_eq!(line(&completed(&env, None), "minikafka.create.topics"), Some("a:1:1,b:2:1"));
+    }
+}

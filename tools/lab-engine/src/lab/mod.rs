@@ -73,7 +73,11 @@ impl Lab {
     /// Starts a lab for a local cluster that has no web UI. See [`Lab::add_cluster`].
     pub fn of_cluster(cluster: &Arc<Cluster>, client: ClientBuilder) -> Arc<Self> {
         let secure = cluster.has_http_token();
-        let lab = Self::new(Access { lab: false, secure, records_need_key: secure }, Launcher::Up, client);
+        let lab = Self::new(
+            Access { lab: false, edits: false, secure, records_need_key: secure },
+            Launcher::Up,
+            client,
+        );
         lab.add_cluster(cluster);
         lab
     }

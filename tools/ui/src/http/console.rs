@@ -24,6 +24,9 @@ use crate::console::{Listing, clients, groups, produce, records, topics};
 
 /// The one POST that changes nothing. Filters may quote records, so they stay out of addresses and logs.
 pub(super) const RECORDS_PATH: &str = "/v1/records";
+/// The routes that change topics, records and groups. Any other change needs the lab.
+pub(super) const EDIT_PATHS: [&str; 5] =
+    ["/v1/topics", "/v1/topic", "/v1/topic/records", "/v1/group", "/v1/group/offsets"];
 /// Enough for a record of 10 MiB in base64, and for the position in each partition of a large topic.
 const MAX_BODY_BYTES: usize = 16 << 20;
 const MAX_SCANS: usize = 4;

@@ -8,11 +8,11 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::IntoResponse;
 use minikafka_cluster::LAB_KEY_HEADER;
-use minikafka_lab_engine::{Access, Error};
+use minikafka_lab_engine::{Access, Error, Launcher};
 use minikafka_node::request_host;
 use minikafka_security::Secret;
 
-use super::console::RECORDS_PATH;
+use super::console::{EDIT_PATHS, RECORDS_PATH};
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
@@ -20,6 +20,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 pub(crate) struct Guard {
     pub(crate) access: Access,
+    pub(crate) launcher: Launcher,
     pub(crate) key: Option<Secret>,
     pub(crate) allowed_hosts: Vec<String>,
 }
@@ -29,6 +30,17 @@ impl Guard {
         host == "localhost"
             || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
             || self.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))
+    }
+
+    /// Whether the server accepts this kind of change from anybody.
+    fn check_change(&self, path: &str) -> Result<(), Error> {
+        let is_edit = EDIT_PATHS.contains(&path);
+        match self.launcher {
+            _ if self.access.lab || (is_edit && self.access.edits) => Ok(()),
+            Launcher::Container if is_edit => Err(Error::ReadOnlyContainer),
+            Launcher::Container => Err(Error::NoLabInContainer),
+            _ => Err(Error::NoLab),
+        }
     }
 
     fn check(&self, request: &Request) -> Result<(), Error> {
@@ -45,8 +57,8 @@ impl Guard {
             return Ok(());
         }
         let is_change = request.uri().path() != RECORDS_PATH;
-        if is_change && !self.access.lab {
-            return Err(Error::NoLab);
+        if is_change {
+            self.check_change(request.uri().path())?;
         }
         let bearer = get("authorization")
             .and_then(|it| it.split_once(' '))
