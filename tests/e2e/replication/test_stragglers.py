@@ -1,5 +1,6 @@
 """minikafka.replica.straggler.ms on real processes. No other timer can remove a follower during these tests."""
 
+import json
 import signal
 import subprocess
 import threading
@@ -86,6 +87,23 @@ def test_explain_the_events_and_the_metrics_name_the_straggler(c):
     assert (first["broker"], first["hold_ms"]) == (3, 5000)
     assert events(log, "isr_shrink")[0]["reason"] == "straggler"
     assert Metrics(log.broker)("minikafka_straggler_holds_total") >= 1
+
+
+def test_lab_status_counts_the_hold_down(c):
+    log = written_log(c)
+    inject(c.brokers[3], "disk", "slow", delay_ms=5 * WAIT_MS)
+    command = [BINARY, "lab", "status", "--data-dir", str(c.data)]
+
+    def holds():
+        # This renews a hold that has ended.
+        log.append(acks=-1)
+        text = subprocess.check_output(command, text=True)
+        assert f"straggler: broker 3 is held out of the ISR of {log.name}-0 for another" in text
+        return json.loads(subprocess.check_output([*command, "-o", "json"]))["holds"]
+
+    [hold] = eventually("the hold is listed", holds, 30)
+    assert (hold["topic"], hold["partition"], hold["broker"]) == (log.name, 0, 3)
+    assert hold["remaining_ms"] <= 31_000
 
 
 @pytest.mark.parametrize("config", [{}, {"cleanup.policy": "compact", "flush.messages": 1}], ids=str)

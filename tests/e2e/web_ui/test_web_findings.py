@@ -54,6 +54,41 @@ def run(*words: str) -> str:
     return subprocess.check_output([BINARY, *words], text=True, timeout=90)
 
 
+def assert_chinese(page: Any) -> None:
+    shown = page.locator("#why, #findings").all_inner_texts()
+    assert shown and not re.search(r"\b(has|is|the|did)\b", " ".join(shown)), shown
+
+
+@pytest.mark.slow
+def test_thirty_topics_and_a_dead_broker_on_a_laptop(browser: Any, c: Cluster) -> None:
+    for number in range(30):
+        c.create(f"orders-{number:02}", [[1, 2], [2, 1]])
+    lab = Lab.of(c)
+    for action in ("kill", "start", "kill"):
+        lab.decided(lab.act(action, 2))
+
+    for locale, cause in {"en": "Broker 2 is down.", "zh": "Broker 2 已退出。"}.items():
+        with web.visit(browser, lab.url, REJECTED, locale=locale, viewport=LAPTOP) as page:
+            expect(page.locator(".lane[data-broker]")).to_have_count(2)
+            fold = page.locator("footer").bounding_box()["y"]
+            for selector in (".map", "#events li"):
+                box = page.locator(selector).first.bounding_box()
+                assert box["y"] + box["height"] <= fold, selector
+            expect(page.locator(".action:visible")).to_have_count(1)
+            web.assert_accessible(page)
+            page.click(".earlier summary")
+            expect(page.locator(".action:visible")).to_have_count(3)
+
+            go(page, "/topics")
+            expect(page.locator("#cluster")).to_contain_text(cause)
+            web.assert_accessible(page)
+            if locale == "zh":
+                go(page, "/topics/orders-00")
+                expect(page.locator("#why.bad p").first).to_contain_text("broker 2")
+                assert_chinese(page)
+                web.assert_accessible(page)
+
+
 @pytest.mark.slow
 def test_the_pages_show_what_the_command_finds(browser: Any, c: Cluster) -> None:
     c.create("t", [[1, 2], [2, 1]])
@@ -78,6 +113,9 @@ def test_the_pages_show_what_the_command_finds(browser: Any, c: Cluster) -> None
                     expect(page.locator(".page-title h2")).to_have_text(route.split("/")[2])
                     expect(page.locator("#why.bad strong")).to_have_text(texts["summary"])
                     expect(page.locator("#why")).to_contain_text(f"Group {GROUP} has stood at offset 5")
+                    expect(page.locator("#why p").first).to_contain_text(texts["effect"])
+                    if locale == "zh":
+                        assert_chinese(page)
                     expect(page.locator("#why")).to_contain_text(texts["fix"].replace("`", ""))
                     expect(page.locator("#why code").last).to_contain_text(f"--max 1 -b {c.bootstrap}")
                     expect(page.locator("[data-code=never_committed]").first).to_be_visible()
@@ -207,6 +245,31 @@ def test_a_container_behind_a_published_port_has_findings(request: Any, tmp_path
 
     with node_process([BINARY, "container"], env=os.environ | variables):
         eventually("everything is checked", is_clean, 60, 0.5)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["", "a-fixed_key-0123456789"])
+@in_namespaces()
+def test_a_container_offers_edits_only_with_a_fixed_key(request: Any, tmp_path: Path, key: str) -> None:
+    variables = {"MINIKAFKA_UI_PORT": "9442", "MINIKAFKA_UI_KEY": key, "TMPDIR": str(tmp_path)}
+    env = os.environ | variables | {"KAFKA_LOG_DIRS": str(tmp_path / "data")}
+    with node_process([BINARY, "container"], env=env), web.chromium() as chromium:
+        run("health", "--wait", "60s")
+        eventually("the page is served", Lab("http://127.0.0.1:9442").tables, 60)
+        address = subprocess.check_output([BINARY, "ui"], env=env, text=True).split()[-1]
+        with web.visit(chromium, address, viewport=LAPTOP) as page:
+            expect(page.locator("#locked")).to_contain_text("cannot break nodes")
+            expect(web.button(page, "Break Broker 1")).to_be_disabled()
+            go(page, "/topics")
+            if not key:
+                expect(page.locator("#locked")).to_contain_text("MINIKAFKA_UI_KEY")
+                expect(web.button(page, "Create topic")).to_be_disabled()
+                return
+            web.button(page, "Create topic").click()
+            page.fill("dialog [name=name]", "t")
+            web.button(page, "Create").click()
+            expect(page.locator(".page-title h2")).to_have_text("t")
+            expect(page.locator("#locked, .page-title button:disabled")).to_have_count(0)
 
 
 def test_the_lab_is_healthy_after_a_broker_was_removed() -> None:

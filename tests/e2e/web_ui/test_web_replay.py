@@ -128,6 +128,29 @@ def test_a_follower_sampled_before_its_leader_is_not_drawn_below_the_high_waterm
     expect(page.locator(".leo b")).to_have_text(["50", "50", "20"])
 
 
+def test_a_held_straggler_counts_down(page):
+    held = rec.replica(3, 48, 48, cause="held", held_until_ms=rec.START + 5000)
+    details = {"orders:0": {"replicas": [rec.replica(1, 48, 48), rec.replica(2, 48, 48), held]}}
+    partitions = {"orders:0": rec.partition(status="under_replicated", isr=[1, 2])}
+    load(page, [rec.snapshot(partitions=partitions, details=details), *map(rec.update, range(1, 5))])
+    expect(lane(page, 3).locator(".badge")).to_have_text("Held out")
+    expect(lane(page, 3).locator(".status")).to_have_text("StragglerHold ends in 5.0 s")
+    seek(page, 4)
+    expect(page.locator(".countdown")).to_have_text("Hold ends in 4.0 s")
+
+
+def test_the_explain_dialog_is_chinese_until_the_original_is_opened(visit):
+    details = verdict("isr_too_small", "refused")
+    details["verdict"] |= {"text": "The write is refused.", "details": ["The leader is broker 1."]}
+    with visit(locale="zh") as page:
+        load(page, [rec.snapshot(details={"orders:0": details})])
+        button(page, "诊断").click()
+        expect(page.locator("dialog")).to_contain_text("写入会立即被拒绝")
+        assert "The " not in page.inner_text("dialog")
+        page.click("dialog summary")
+        assert "The leader is broker 1." in page.inner_text("dialog")
+
+
 def verdict(cause, outcome):
     row = {"cause": cause, "outcome": outcome, "text": cause, "details": [], "clients": [], "commands": []}
     return {"replicas": [rec.replica(1, 48, 48)], "verdict": row}
@@ -316,6 +339,13 @@ def test_both_languages_cover_every_message_and_server_code(page):
     assert en.keys() == zh.keys()
     for key in en:
         assert set(re.findall(r"{(\w+)}", en[key])) == set(re.findall(r"{(\w+)}", zh[key])), key
+    assert zh["page.replication"] != zh["copy"]
+
+    rules = (ROOT / "core/explain/src/client_activity.rs").read_text().split("fn warnings")[1].split("\n}")[0]
+    warnings = re.findall(r'"([a-z0-9_]+)",', rules)
+    assert len(warnings) >= 9
+    assert {f"{group}.{code}" for code in warnings for group in ("warning", "advice")} <= zh.keys()
+
     for path, name, groups in [
         ("broker/src/event.rs", "NodeEvent", ["event"]),
         ("core/control/src/event.rs", "ControlEvent", ["event", "change"]),
@@ -326,6 +356,8 @@ def test_both_languages_cover_every_message_and_server_code(page):
         ("core/lab/src/view.rs", "LagCause", ["lag"]),
         ("core/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
         ("core/explain/src/finding.rs", "Stage", ["record_step"]),
+        ("core/explain/src/evidence.rs", "EvidenceKind", ["evidence"]),
+        ("core/explain/src/explanation.rs", "Outcome", ["verdict"]),
     ]:
         codes = variants(path, name)
         missing = [code for code in codes if not any(f"{group}.{code}" in en for group in groups)]

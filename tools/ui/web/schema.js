@@ -53,6 +53,7 @@ export const META = {
   cluster: object({
     id: optional(string),
     lab: boolean,
+    edits: optional(boolean),
     secure: optional(boolean),
     bootstrap: optional(list(list(string))),
     launcher: string,
@@ -136,6 +137,7 @@ const replica = object({
 const verdict = object({
   cause: string,
   outcome: string,
+  after_ms: optional(number),
   error: optional(string),
   text: string,
   details: list(string),
@@ -176,7 +178,14 @@ export const TABLES = {
         busy_percent: number,
       }),
     ),
-    faults: list(object({ kind: string, peer: optional(string), delay_ms: optional(number) })),
+    faults: list(
+      object({
+        kind: string,
+        peer: optional(string),
+        delay_ms: optional(number),
+        bytes_per_s: optional(number),
+      }),
+    ),
   }),
   partitions: object({
     topic: string,
@@ -258,8 +267,9 @@ export const TABLES = {
  * @typedef {ReturnType<typeof TABLES.actions>} Action
  * @typedef {ReturnType<typeof META.trace>} Trace
  * @typedef {{action: string, node?: number | null, peer?: number | null, controller?: number | null,
- *   delay_ms?: number}} ActionRequest
- * @typedef {{name: string, title: Text, summary: Text, steps: Text[], conclusion: Text}} Scenario
+ *   delay_ms?: number | null, bytes_per_s?: number | null}} ActionRequest
+ * @typedef {{name: string, chapter?: number | null, title: Text, summary: Text, steps: Text[],
+ *   conclusion: Text}} Scenario
  * @typedef {{[K in keyof typeof META]?: ReturnType<(typeof META)[K]>}} Meta
  * @typedef {{[K in keyof typeof TABLES]: Map<string, ReturnType<(typeof TABLES)[K]>>}} Tables
  * @typedef {{time: number, meta: Meta} & Tables} State The cluster at one moment. Never modified.

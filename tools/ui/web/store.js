@@ -170,14 +170,23 @@ export function shownPartitions(state) {
   return [...new Set([selected, ...ui.pinned])].filter((key) => state.partitions.has(key));
 }
 
-/** Returns the reason that the lab's controls are disabled, or null. */
-export function labLock() {
+/** Returns the reason that topics, records and groups cannot be changed, or null. */
+export function editLock() {
   const { cluster } = ui.live.latest.meta;
+  const inContainer = cluster?.launcher === "container";
   if (ui.cursor !== null) return "past";
   if (ui.connection !== "live") return "offline";
-  if (!cluster?.lab) return "no_lab";
+  if (!cluster?.lab && !cluster?.edits) return inContainer ? "read_only_container" : "no_lab";
+  if (!ui.key && inContainer) return "no_key_container";
   if (!ui.key) return cluster.launcher === "compose" ? "no_key_compose" : "no_key";
   return null;
+}
+
+/** Returns the reason that the lab's controls are disabled, or null. */
+export function labLock() {
+  const lock = editLock();
+  const isLive = lock !== "past" && lock !== "offline";
+  return isLive && ui.live.latest.meta.cluster?.launcher === "container" ? "no_lab_container" : lock;
 }
 
 /**

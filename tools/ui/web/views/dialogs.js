@@ -3,11 +3,12 @@
 /** @import { State } from "../schema.js" */
 import { nodeName, verdictTone } from "../describe.js";
 import { h } from "../dom.js";
-import { printable, t, term } from "../i18n.js";
+import { duration, printable, t, term } from "../i18n.js";
 import { settings } from "../settings.js";
 import { prefer, ui, update } from "../store.js";
 import { formView } from "./console/form.js";
 import { actionDialog } from "./predictions.js";
+import { membership } from "./replicas.js";
 import { scenariosDialog } from "./scenarios.js";
 import {
   badge,
@@ -18,6 +19,7 @@ import {
   errorView,
   iconButton,
   nodeText,
+  original,
 } from "./widgets.js";
 
 const KEYS = {
@@ -32,11 +34,37 @@ const KEYS = {
   help: "?",
 };
 
+/**
+ * The outcome and the replicas behind it, for a reader who does not get the nodes' English sentences.
+ * @param {State} state
+ * @param {{outcome: string, after_ms?: number | null}} verdict
+ */
+function translatedVerdict(state, { outcome, after_ms: delay }) {
+  const partition = state.partitions.get(ui.explained);
+  const result = delay ? t("verdict.delayed", { time: duration(delay) }) : term("verdict", outcome);
+  if (!partition) return h("p", {}, result);
+  const replicas = state.details
+    .get(ui.explained)
+    ?.replicas.map(({ broker, cause, held_until_ms: heldUntil }) => {
+      const facts = [
+        term("member", heldUntil ? "held" : membership(partition, broker)),
+        cause && term("lag", cause),
+      ];
+      return [nodeName(state, broker), facts.filter(Boolean).join(" · ")];
+    });
+  return [h("p", {}, result, " ", t("explain.isr", partition)), definitions(replicas ?? [])];
+}
+
 /** @param {State} state */
 function explainDialog(state) {
   const verdict = state.details.get(ui.explained)?.verdict;
   if (!verdict) return empty(t("writes.unknown"));
   const tone = verdictTone(verdict);
+  const english = [
+    h("p", {}, nodeText(verdict.text)),
+    ...verdict.details.map((detail) => h("p.muted", {}, nodeText(detail))),
+  ];
+  const folded = original(...english);
   return h(
     "div.panel-body",
     {},
@@ -46,8 +74,8 @@ function explainDialog(state) {
       h("p", {}, h("b", {}, term("cause", verdict.cause))),
       verdict.error && badge(tone, printable(verdict.error)),
     ),
-    h("p", {}, nodeText(verdict.text)),
-    verdict.details.map((detail) => h("p.muted", {}, nodeText(detail))),
+    folded ? translatedVerdict(state, verdict) : english,
+    folded,
     verdict.clients.length > 0 && [
       h("h3", {}, t("explain.clients")),
       definitions(verdict.clients.map((pair) => pair.map(nodeText))),

@@ -32,7 +32,7 @@ const PREDICTIONS = /** @type {const} */ ({
 });
 
 /** @param {State} state @returns {Headline} */
-function clusterHeadline(state) {
+export function clusterHeadline(state) {
   if (outdated()) {
     const detail = state.time ? t("health.lost_since", { time: clock(state.time) }) : t("health.retrying");
     return {

@@ -8,7 +8,7 @@ import { goLive } from "../playback.js";
 import { GAP_MS } from "../recording.js";
 import { route } from "../route.js";
 import { settings } from "../settings.js";
-import { labLock, outdated, prefer, ui, update } from "../store.js";
+import { editLock, labLock, outdated, prefer, ui, update } from "../store.js";
 import { bootstrapView, keyForm } from "./access.js";
 import { clientsPage } from "./console/clients.js";
 import { groupPage } from "./console/group.js";
@@ -18,7 +18,7 @@ import { topicsPage } from "./console/topics.js";
 import { eventsView } from "./events.js";
 import { healthView } from "./health.js";
 import { nodesView } from "./nodes.js";
-import { partitionsView } from "./partitions.js";
+import { mapView, partitionsView } from "./partitions.js";
 import { predictionsView } from "./predictions.js";
 import { producerView } from "./producer.js";
 import { replicasView } from "./replicas.js";
@@ -106,7 +106,7 @@ function notice(state) {
     const text = h("p", {}, gap, " ", t(ui.file ? "past.file" : "past.live", values));
     return h("div.notice.info", { id: "past" }, icon("info"), text, button(t("past.leave"), goLive));
   }
-  const lock = labLock();
+  const lock = route().page ? editLock() : labLock();
   return (
     lock &&
     lock !== "offline" &&
@@ -127,7 +127,7 @@ function dashboard(state) {
       {},
       nodesView(state),
       trafficFirst && traffic,
-      replicasView(state),
+      h("div.stack", { id: "logs" }, replicasView(state), mapView(state)),
       producerView(state),
       state.groups.size > 0 && groupsView(state),
       partitionsView(state),

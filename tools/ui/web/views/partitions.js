@@ -66,7 +66,7 @@ function topicMap(partitions, maxMarks) {
       "p.small",
       {},
       h("a", { href: href(["topics", topic]) }, printable(topic, 32)),
-      h("span.muted", {}, ` ${partitions.length}`),
+      partitions.length > MAP_COLUMNS && h("span.muted", {}, ` ${partitions.length}`),
     ),
     h(
       "svg",
@@ -76,15 +76,23 @@ function topicMap(partitions, maxMarks) {
   );
 }
 
-/** @param {Partition[]} partitions @param {Partition[]} worstFirst */
-function mapView(partitions, worstFirst) {
+/** @param {Partition[]} partitions */
+function worstFirst(partitions) {
+  const troubled = partitions.filter((it) => it.status !== "healthy").sort(bySeverity);
+  return troubled.length ? [...troubled, ...partitions.filter((it) => it.status === "healthy")] : partitions;
+}
+
+/** @param {State} state A few partitions need no map while the lab's producer has the attention. */
+export function mapView(state) {
+  const partitions = visiblePartitions(state);
+  if (partitions.length <= (state.meta.producer?.running ? MAX_ROWS : 1)) return null;
   const byTopic = Map.groupBy(partitions, (it) => it.topic);
-  const names = [...new Set(worstFirst.map((it) => it.topic))];
+  const names = [...new Set(worstFirst(partitions).map((it) => it.topic))];
   const maxMarks = names.length > 6 ? MAP_COLUMNS : MAX_MARKS;
   const others = names.length - MAP_TOPICS;
   return h(
-    "ul.map",
-    {},
+    "ul.panel.map",
+    { id: "map", "aria-label": t("partitions.by_topic") },
     names.slice(0, MAP_TOPICS).map((name) => topicMap(byTopic.get(name) ?? [], maxMarks)),
     others > 0 &&
       h("li.small", {}, h("a", { href: "#/topics" }, t("partitions.other_topics", { n: others }))),
@@ -122,13 +130,9 @@ export function partitionsView(state) {
   const matches = visiblePartitions(state)
     .filter((it) => !ui.problemsOnly || it.status !== "healthy")
     .filter((it) => !search || partitionName(it).toLowerCase().includes(search));
-  const troubled = matches.filter((it) => it.status !== "healthy").sort(bySeverity);
-  const worstFirst = troubled.length
-    ? [...troubled, ...matches.filter((it) => it.status === "healthy")]
-    : matches;
   const pages = Math.ceil(matches.length / MAX_ROWS);
   const page = Math.max(0, Math.min(ui.partitionPage, pages - 1));
-  const rows = worstFirst
+  const rows = worstFirst(matches)
     .slice(page * MAX_ROWS, (page + 1) * MAX_ROWS)
     .map((it) => partitionRow(it, shown.includes(keyOf(it))));
   const tools = [
@@ -143,7 +147,6 @@ export function partitionsView(state) {
     "partitions",
     t("column.partitions"),
     tools,
-    matches.length > MAX_ROWS && mapView(matches, worstFirst),
     rows.length ? scrollable(t("column.partitions"), table(columns, rows)) : empty(t("partitions.none")),
     pager({ page, pages, total: matches.length }, (partitionPage) => update({ partitionPage })),
   );

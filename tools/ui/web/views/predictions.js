@@ -70,7 +70,8 @@ export function predictionsView(state) {
     const n = statuses.filter((it) => it === status).length;
     return n > 0 && badge(TONES.get(status) ?? "idle", `${term("prediction", status)} ${n}`);
   });
-  const items = actions.map((action) => {
+  /** @param {Action} action */
+  const item = (action) => {
     const age = state.time - action.time_ms;
     return h(
       "li.action",
@@ -88,8 +89,23 @@ export function predictionsView(state) {
         action.predictions.map((it) => predictionRow(it, age)),
       ),
     );
-  });
-  return panel("predictions", t("predictions"), totals, scrollable(t("predictions"), h("ol", {}, items)));
+  };
+
+  // What is decided folds away at the next action, so that the events stay in view.
+  const current = actions.filter(
+    (action, index) => index === 0 || action.predictions.some((it) => it.status === "pending"),
+  );
+  const decided = actions.filter((action) => !current.includes(action));
+  const earlier =
+    decided.length > 0 &&
+    h(
+      "details.earlier",
+      {},
+      h("summary", {}, t("predictions.earlier", { n: decided.length })),
+      h("ol", {}, decided.map(item)),
+    );
+  const lists = h("div", {}, h("ol", {}, current.map(item)), earlier);
+  return panel("predictions", t("predictions"), totals, scrollable(t("predictions"), lists));
 }
 
 function preview() {
@@ -113,6 +129,21 @@ function preview() {
     h("div.answers", {}, answers),
     ui.guess !== null && list,
   ];
+}
+
+/** The delay and the rate of a slow link. An empty field, or 0, leaves that out. */
+function linkFields() {
+  /** @param {"delay_ms" | "bytes_per_s"} name */
+  const field = (name) => {
+    /** @param {Event} event */
+    const oninput = ({ target }) => {
+      if (target instanceof HTMLInputElement)
+        previewAction({ ...ui.draft, [name]: target.valueAsNumber || null });
+    };
+    const input = h("input", { type: "number", name, min: 0, value: ui.draft[name] ?? "", oninput });
+    return h("label.field", {}, h("span", {}, term("link", name)), input);
+  };
+  return h("div.fields", {}, field("delay_ms"), field("bytes_per_s"));
 }
 
 /** @param {State} state */
@@ -146,6 +177,7 @@ export function actionDialog(state) {
       "div.preview",
       { "aria-live": "polite" },
       h("p.muted", {}, term("effect", code, ui.draft)),
+      ui.draft.action === "slow_link" && linkFields(),
       h("h3", {}, t("predictions.preview")),
       preview(),
     ),

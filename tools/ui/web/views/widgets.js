@@ -3,8 +3,8 @@
 /** @import { Child, Props, VNode } from "../dom.js" */
 /** @import { Tone } from "../describe.js" */
 import { h } from "../dom.js";
-import { count, printable, t, term } from "../i18n.js";
-import { labLock, ui, update } from "../store.js";
+import { count, language, printable, t, term } from "../i18n.js";
+import { editLock, labLock, ui, update } from "../store.js";
 
 const CIRCLE = "M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18z";
 /** Each tone has its own shape, so that no state depends on colour alone. */
@@ -47,6 +47,10 @@ export const badge = (tone, label) => h("span.badge", { class: tone }, icon(tone
 /** @param {string} text English text from a node, which may quote user input. */
 export const nodeText = (text) => h("bdi", { lang: "en" }, printable(text, 800));
 
+/** @param {Child[]} content A node's English text, which is a click away where the page shows Chinese instead. */
+export const original = (...content) =>
+  language() === "zh" && h("details.original", {}, h("summary", {}, t("original")), content);
+
 /**
  * A command that a node suggests, with this cluster's address if it needs one.
  * @param {import("../schema.js").State} state
@@ -74,15 +78,16 @@ export function iconButton(name, label, onclick, props) {
   return button(icon(name), onclick, { class: "quiet", title: label, "aria-label": label, ...props });
 }
 
-/**
- * A button that changes the cluster. While it is disabled, its tooltip says why.
- * @type {typeof button}
- */
-export function labButton(label, onclick, props) {
-  const lock = labLock();
-  const disabled = lock && { disabled: true, title: term("lock", lock).replaceAll("`", "") };
-  return button(label, onclick, { ...props, ...disabled });
-}
+/** @param {string | null} lock The tooltip of a disabled button says why it is. */
+const lockedBy = (lock) => lock && { disabled: true, title: term("lock", lock).replaceAll("`", "") };
+
+/** @type {typeof button} A button that uses the lab. */
+export const labButton = (label, onclick, props) =>
+  button(label, onclick, { ...props, ...lockedBy(labLock()) });
+
+/** @type {typeof button} A button that changes a topic, its records or a group. */
+export const editButton = (label, onclick, props) =>
+  button(label, onclick, { ...props, ...lockedBy(editLock()) });
 
 /** @param {string} label @param {boolean} checked @param {(checked: boolean) => void} set */
 export function checkbox(label, checked, set) {

@@ -4,7 +4,7 @@
 import { load } from "../../api.js";
 import { partitionName } from "../../describe.js";
 import { h } from "../../dom.js";
-import { byteRate, count, printable, seconds, t, term } from "../../i18n.js";
+import { byteRate, count, language, printable, seconds, t, term } from "../../i18n.js";
 import { href, query, route, setParams } from "../../route.js";
 import { ui } from "../../store.js";
 import { badge, checkbox, empty, icon, nodeText } from "../widgets.js";
@@ -95,6 +95,16 @@ function stallView(stalled) {
   );
 }
 
+/** @param {{code: string, text: string}} warning The Chinese advice lacks the numbers, so they are in its tooltip. */
+function warningView({ code, text }) {
+  const english = `It ${text}.`;
+  const advice =
+    language() === "zh"
+      ? h("span", { title: printable(english, 800) }, term("advice", code))
+      : nodeText(english);
+  return h("p", {}, badge("warn", term("warning", code)), h("span.small", {}, " ", advice));
+}
+
 /** @param {Client} it */
 function clientView(it) {
   const { requests, bytes_in: sent, bytes_out: received } = it.per_second;
@@ -167,9 +177,7 @@ function clientView(it) {
           h("span.small.muted", {}, " ", t("client.error", { ...error, age: seconds(error.ms_ago) })),
         ),
       ),
-      it.warnings.map(({ code, text }) =>
-        h("p", {}, badge("warn", term("warning", code)), h("span.small", {}, " ", nodeText(`It ${text}.`))),
-      ),
+      it.warnings.map(warningView),
       !it.stalled_writes.length && !errors.length && !it.warnings.length && badge("ok", t("client.fine")),
     ),
   );

@@ -5,7 +5,7 @@
 import { h } from "../../dom.js";
 import { count, language, printable, t, term } from "../../i18n.js";
 import { ui } from "../../store.js";
-import { commandLine, icon, nodeText, withCode } from "../widgets.js";
+import { commandLine, icon, nodeText, original, withCode } from "../widgets.js";
 
 /**
  * @typedef {object} Finding
@@ -19,7 +19,7 @@ import { commandLine, icon, nodeText, withCode } from "../widgets.js";
  * @property {string | null} group
  * @property {string | null} topic
  * @property {number | null} partition
- * @property {{summary: string, fix: string}} zh
+ * @property {{summary: string, seen?: string, effect?: string, fix: string}} zh
  */
 /**
  * @typedef {object} Diagnosis The response of `/v1/explain`. A node before 0.5.0 has none of the optional fields.
@@ -40,6 +40,12 @@ const translated = (finding) => (language() === "zh" ? finding.zh : finding);
 
 /** @param {Finding} finding */
 export const summaryOf = (finding) => printable(translated(finding).summary);
+
+/** @param {Finding} finding @param {"seen" | "effect"} part */
+export function bodyOf(finding, part) {
+  const chinese = language() === "zh" && finding.zh[part];
+  return chinese ? h("bdi", {}, printable(chinese, 800)) : nodeText(finding[part]);
+}
 
 /** @param {Finding} finding */
 const isProblem = (finding) => finding.severity === "problem";
@@ -66,6 +72,7 @@ function remedy(finding) {
   return [
     h("p.reason", {}, h("b", {}, t("findings.fix")), ...fix),
     finding.command && h("p.reason", {}, commandLine(ui.live.latest, finding.command)),
+    original(h("p.muted", {}, nodeText(finding.seen))),
   ];
 }
 
@@ -75,15 +82,16 @@ const headline = (tone, title, ...body) =>
 
 /** @param {Diagnosis} diagnosis */
 function headlineOf(diagnosis) {
-  const text = h("p", {}, nodeText(diagnosis.text));
+  const english = h("p", {}, nodeText(diagnosis.text));
+  const text = original(english) || english;
   if (!diagnosis.findings) {
     const tone = diagnosis.cause === "nothing" ? "idle" : "warn";
-    return headline(tone, t("findings.partly"), text, h("p", {}, t("findings.old_node")));
+    return headline(tone, t("findings.partly"), english, h("p", {}, t("findings.old_node")));
   }
 
   const [worst] = problems(diagnosis);
   if (worst) {
-    const seen = h("p", {}, nodeText(worst.seen), " ", nodeText(worst.effect));
+    const seen = h("p", {}, bodyOf(worst, "seen"), " ", bodyOf(worst, "effect"));
     return headline("bad", summaryOf(worst), seen, ...remedy(worst));
   }
 
@@ -113,31 +121,28 @@ function findingView(finding) {
       " ",
       h("b", {}, summaryOf(finding)),
       " ",
-      h("span.muted", {}, nodeText(finding.seen)),
+      h("span.muted", {}, bodyOf(finding, "seen")),
     ),
-    h("p.muted", {}, nodeText(finding.effect)),
+    h("p.muted", {}, bodyOf(finding, "effect")),
     remedy(finding),
   );
 }
 
 /** @param {Diagnosis} diagnosis One line for each reason. */
 function gapViews(diagnosis) {
-  /** @type {Map<string, string[]>} */
-  const stepsByReason = new Map();
-  for (const { reason, steps } of gaps(diagnosis)) {
-    stepsByReason.set(reason, [...(stepsByReason.get(reason) ?? []), ...steps]);
-  }
-  return [...stepsByReason].map(([reason, steps]) =>
-    h(
-      "p.finding.gap",
+  return [...Map.groupBy(gaps(diagnosis), (it) => it.reason)].map(([reason, missing]) => {
+    const kinds = [...new Set(missing.map((it) => term("evidence", it.evidence)))].join(t("findings.comma"));
+    return h(
+      "div.finding.gap",
       {},
       h("span.badge.idle", {}, t("findings.not_checked")),
       " ",
-      h("b", {}, stepNames(new Set(steps))),
+      h("b", {}, stepNames(new Set(missing.flatMap((it) => it.steps)))),
       " ",
-      h("span.muted", {}, nodeText(reason)),
-    ),
-  );
+      h("span.muted", {}, language() === "zh" ? t("findings.missing", { kinds }) : nodeText(reason)),
+      original(h("p.muted", {}, nodeText(reason))),
+    );
+  });
 }
 
 /** @param {Diagnosis} diagnosis All that the headline does not say. */

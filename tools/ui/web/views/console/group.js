@@ -9,7 +9,7 @@ import { partitionName } from "../../describe.js";
 import { h } from "../../dom.js";
 import { clock, count, duration, lagCount, printable, seconds, t, term } from "../../i18n.js";
 import { href, query, route } from "../../route.js";
-import { badge, empty, icon, labButton, nodeText, panel, scrollable, table } from "../widgets.js";
+import { badge, editButton, empty, icon, nodeText, panel, scrollable, table } from "../widgets.js";
 import { lagChart } from "./chart.js";
 import { findingsView, isClean, problems, summaryOf } from "./findings.js";
 import { confirmByName } from "./form.js";
@@ -177,7 +177,7 @@ export function groupPage(id) {
   const loaded = load(path(id), query({ sort, page }));
   /** @type {Group | undefined} */
   const group = loaded.data?.group;
-  const reset = group && labButton([icon("rewind"), t("reset.open")], () => resetOffsets(group));
-  const remove = group && labButton(t("group.delete"), () => deleteGroup(id), { class: "destructive" });
+  const reset = group && editButton([icon("rewind"), t("reset.open")], () => resetOffsets(group));
+  const remove = group && editButton(t("group.delete"), () => deleteGroup(id), { class: "destructive" });
   return [pageTitle("groups", id, reset, remove), whenLoaded(loaded, detailsView)];
 }

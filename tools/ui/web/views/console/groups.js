@@ -6,9 +6,9 @@ import { load } from "../../api.js";
 import { h } from "../../dom.js";
 import { count, lagCount, t, term } from "../../i18n.js";
 import { query, route } from "../../route.js";
-import { badge, empty, nodeText, table } from "../widgets.js";
+import { badge, empty, table } from "../widgets.js";
 import { sparkline } from "./chart.js";
-import { summaryOf } from "./findings.js";
+import { bodyOf, summaryOf } from "./findings.js";
 import {
   figures,
   groupLink,
@@ -49,7 +49,7 @@ export const uncommittedNote = ({ uncommitted: { partitions, records } }) =>
 
 /** @param {Groups} list Says why no group is green. */
 function listNotice({ checked, shared_problem: problem }) {
-  if (problem) return notice("warn", h("b", {}, summaryOf(problem)), " ", nodeText(problem.seen));
+  if (problem) return notice("warn", h("b", {}, summaryOf(problem)), " ", bodyOf(problem, "seen"));
   return !checked && notice("idle", t("groups.not_checked"));
 }
 

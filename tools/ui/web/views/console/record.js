@@ -13,9 +13,9 @@ import {
   button,
   copyButton,
   definitions,
+  editButton,
   empty,
   iconButton,
-  labButton,
   nodeText,
 } from "../widgets.js";
 import { notice } from "./parts.js";
@@ -248,7 +248,7 @@ function resendButton(topic, record, onStored) {
       (full) => resendRecord(topic, full, onStored),
       (error) => update({ error: t("error.rejected", { problem: error.message }) }),
     );
-  return !record.marker && !record.decoded && h("div", {}, labButton(t("resend.open"), open));
+  return !record.marker && !record.decoded && h("div", {}, editButton(t("resend.open"), open));
 }
 
 /**

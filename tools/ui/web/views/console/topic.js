@@ -11,7 +11,7 @@ import { href, query, route } from "../../route.js";
 import { isInternal, keyOf } from "../../store.js";
 import { watch } from "../../stream.js";
 import { replicaChips } from "../partitions.js";
-import { badge, empty, icon, labButton, table } from "../widgets.js";
+import { badge, editButton, empty, icon, table } from "../widgets.js";
 import { findingsView, isClean } from "./findings.js";
 import { confirmByName, input, openForm } from "./form.js";
 import { groupList } from "./groups.js";
@@ -122,7 +122,7 @@ function configsTab(topic) {
     /** @param {Config} it @param {boolean} resets */
     const action = (it, resets) => {
       const label = t(resets ? "config.reset" : "config.edit");
-      return labButton(label, () => editConfig(topic, it, resets), {
+      return editButton(label, () => editConfig(topic, it, resets), {
         class: "link",
         "aria-label": `${label} ${it.name}`,
       });
@@ -177,7 +177,7 @@ function partitionsTab(list, clean) {
     "bytes",
     "actions",
   ];
-  const add = labButton([icon("add"), t("topic.add")], () => addPartitions(list.topic));
+  const add = editButton([icon("add"), t("topic.add")], () => addPartitions(list.topic));
   return h(
     "section.panel",
     { id: "topic-partitions", "aria-label": t("tab.partitions") },
@@ -196,9 +196,9 @@ export function topicPage(subject) {
   const topic = loaded.data?.topic;
   const tools = topic &&
     !isInternal({ topic: subject }) && [
-      labButton([icon("add"), t("produce.open")], () => produceRecord(topic), { class: "primary" }),
-      labButton(t("topic.empty"), () => emptyTopic(topic), { class: "destructive" }),
-      labButton(t("topic.delete"), () => deleteTopic(topic), { class: "destructive" }),
+      editButton([icon("add"), t("produce.open")], () => produceRecord(topic), { class: "primary" }),
+      editButton(t("topic.empty"), () => emptyTopic(topic), { class: "destructive" }),
+      editButton(t("topic.delete"), () => deleteTopic(topic), { class: "destructive" }),
     ];
   const links = TABS.map((it) =>
     h("a", { href: href(["topics", subject, it]), "aria-current": it === tab && "page" }, term("tab", it)),

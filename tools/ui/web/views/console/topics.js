@@ -7,9 +7,20 @@ import { h } from "../../dom.js";
 import { count, size, t, term } from "../../i18n.js";
 import { href, query, route } from "../../route.js";
 import { ui, update } from "../../store.js";
-import { badge, checkbox, empty, icon, labButton, table } from "../widgets.js";
+import { badge, checkbox, editButton, empty, icon, table } from "../widgets.js";
+import { clusterHeadline } from "../health.js";
 import { input, openForm, optionalNumber, pairs, row, textArea } from "./form.js";
-import { figures, listPager, listSearch, pageTitle, sortable, topicLink, whenLoaded, wide } from "./parts.js";
+import {
+  figures,
+  listPager,
+  listSearch,
+  notice,
+  pageTitle,
+  sortable,
+  topicLink,
+  whenLoaded,
+  wide,
+} from "./parts.js";
 
 /**
  * @typedef {object} Topic
@@ -143,14 +154,24 @@ function listView(list) {
   ];
 }
 
+/** Names the node that is behind the warnings of the topics. */
+function clusterNotice() {
+  const state = ui.live.latest;
+  if (!state.meta.health || state.meta.health.status === "healthy") return null;
+  const { tone, title, detail } = clusterHeadline(state);
+  const link = h("a", { href: "#/" }, t("topics.see_nodes"));
+  return notice(tone, h("b", {}, title), " · ", detail, " ", link);
+}
+
 export function topicsPage() {
   const { search, sort, page } = route().params;
   return [
     pageTitle(
       "topics",
       null,
-      labButton([icon("add"), t("topics.create")], createTopic, { class: "primary" }),
+      editButton([icon("add"), t("topics.create")], createTopic, { class: "primary" }),
     ),
+    h("div", { id: "cluster" }, clusterNotice()),
     whenLoaded(load("topics", query({ search, sort, page, internal: ui.internal })), listView),
   ];
 }
