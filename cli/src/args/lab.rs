@@ -18,6 +18,7 @@ pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:9442";
   minikafka lab fail produce --topic orders --error NOT_ENOUGH_REPLICAS --count 3
   minikafka lab restart --all
   minikafka lab cut 2 --from 1 --for 1m
+  minikafka lab slow-link 3 --delay 50ms --rate 1MB
   minikafka lab heal")]
 pub(crate) struct Lab {
     #[command(subcommand)]
@@ -76,6 +77,20 @@ pub(crate) enum LabCommand {
         #[arg(long, value_name = "TIME", value_parser = duration)]
         delay: Option<Duration>,
     },
+    /// Delay or limit replication between a broker and the others
+    SlowLink {
+        #[command(flatten)]
+        fault: Temporary,
+        /// The broker at the other end [default: all other brokers]
+        #[arg(long, value_name = "NODE", value_parser = broker_id)]
+        from: Option<i32>,
+        /// Added time in each direction [default: 200ms, or none with --rate]
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        delay: Option<Duration>,
+        /// Bytes per second in each direction, such as 500, 64kB or 1MiB. All fetcher threads share them
+        #[arg(long, value_name = "BYTES", value_parser = bytes_per_second)]
+        rate: Option<u64>,
+    },
     /// Stop the fetcher threads of a broker
     StopFetching(Temporary),
     /// Cut a broker off from the controllers, from one of them or from another broker
@@ -84,8 +99,8 @@ pub(crate) enum LabCommand {
         fault: Temporary,
         /// The broker or controller at the other end, such as 2, 101, or controller-2 for the controller of a
         /// combined node [default: all controllers]
-        #[arg(long, value_name = "NODE", value_parser = link_end)]
-        from: Option<LinkEnd>,
+        #[arg(long, value_name = "NODE", value_parser = node_name)]
+        from: Option<NodeName>,
     },
     /// Resume or start nodes and clear their faults; for all nodes, also end the rules, wait for health and
     /// restore the preferred leaders
@@ -115,7 +130,7 @@ pub(crate) enum LabCommand {
         /// Group id
         group: String,
         /// The new coordinator [default: the next in-sync replica]
-        #[arg(long, value_name = "NODE", value_parser = node_id)]
+        #[arg(long, value_name = "NODE", value_parser = broker_id)]
         to: Option<i32>,
     },
     /// Limit the disk of a local node, or drop what a killed node has not synced
@@ -151,7 +166,7 @@ pub(crate) enum Language {
   minikafka lab disk minikafka-data/broker-1 --unlimited
   minikafka lab kill 1 && minikafka lab disk minikafka-data/broker-1 --power-loss all")]
 pub(crate) struct LabDisk {
-    /// Data directory of the node (log.dirs)
+    /// Data directory of the node (log.dirs), or a node of `up` such as 1 or kafka1
     #[arg(value_name = "NODE_DIR")]
     pub(crate) directory: PathBuf,
     /// Limit the disk to this size
@@ -181,18 +196,19 @@ pub(crate) enum Loss {
     Random,
 }
 
-/// What `lab cut` separates a broker from.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum LinkEnd {
+/// A node as the user has named it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeName {
     Node(i32),
+    /// The number in `controller-101` or `controller1`. Only the cluster shows which id it stands for.
     Controller(i32),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// Node ids; several are affected at the same moment
-    #[arg(value_name = "NODE", value_parser = node_id)]
-    pub(crate) nodes: Vec<i32>,
+    /// Node ids or names, such as 2, kafka2 or controller1; several are affected at the same moment
+    #[arg(value_name = "NODE", value_parser = node_name)]
+    pub(crate) nodes: Vec<NodeName>,
     /// Select the leader of this partition
     #[arg(long, value_name = "TOPIC:PARTITION", conflicts_with = "nodes", value_parser = partition)]
     pub(crate) leader_of: Option<String>,
@@ -240,7 +256,7 @@ pub(crate) struct Fail {
     #[arg(long, value_name = "ID", help_heading = "Selectors")]
     pub(crate) client_id: Option<String>,
     /// Only requests to this broker
-    #[arg(long, value_name = "NODE", value_parser = node_id, help_heading = "Selectors")]
+    #[arg(long, value_name = "NODE", value_parser = broker_id, help_heading = "Selectors")]
     pub(crate) broker: Option<i32>,
     /// Respond with this Kafka error, by name or number, and do not execute the request
     #[arg(long, value_name = "ERROR", allow_negative_numbers = true, help_heading = "Fault")]
@@ -333,15 +349,56 @@ pub(crate) struct Down {
     pub(crate) data_dir: PathBuf,
 }
 
-/// Also accepts the names of the nodes' directories, such as `broker-2`.
-fn node_id(text: &str) -> Result<i32, &'static str> {
-    let id = ["broker", "controller", "node"].iter().find_map(|role| text.strip_prefix(role));
-    let id = id.map_or(text, |id| id.trim_start_matches('-'));
-    id.parse().map_err(|_| "expected a node id such as 2; `minikafka lab status` lists them")
+impl NodeName {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        node_name(text).ok()
+    }
+
+    /// The ids that the name may stand for, in order of preference. Compose's `controller1` is node 101.
+    pub(crate) fn possible_ids(self) -> Vec<i32> {
+        match self {
+            Self::Node(id) => vec![id],
+            Self::Controller(number) => vec![number, number.saturating_add(100)],
+        }
+    }
 }
 
-fn link_end(text: &str) -> Result<LinkEnd, &'static str> {
-    node_id(text).map(if text.starts_with("controller") { LinkEnd::Controller } else { LinkEnd::Node })
+/// Accepts an id, the name of a node's directory such as `broker-2`, or of a Compose service such as `kafka2`.
+fn node_name(text: &str) -> Result<NodeName, &'static str> {
+    let (role, number) = text.split_at(text.find(|it: char| it.is_ascii_digit()).unwrap_or(text.len()));
+    let role = role.strip_suffix('-').filter(|role| !role.is_empty()).unwrap_or(role);
+    match (role, number.parse()) {
+        ("" | "kafka" | "broker" | "node", Ok(id)) => Ok(NodeName::Node(id)),
+        ("controller", Ok(number)) => Ok(NodeName::Controller(number)),
+        _ => Err(
+            "expected a node such as 2, kafka2, broker-2 or controller1; `minikafka lab status` lists the ids",
+        ),
+    }
+}
+
+fn broker_id(text: &str) -> Result<i32, &'static str> {
+    match node_name(text)? {
+        NodeName::Node(id) => Ok(id),
+        NodeName::Controller(_) => Err("expected a broker such as 2 or kafka2, not a controller"),
+    }
+}
+
+fn bytes_per_second(text: &str) -> Result<u64, &'static str> {
+    const EXPECTED: &str = "expected bytes per second, such as 500, 64kB or 1.5MiB; bits are not accepted";
+    let text = text.strip_suffix("/s").unwrap_or(text);
+    let (number, unit) = text.split_at(text.find(|it: char| it.is_alphabetic()).unwrap_or(text.len()));
+    let factor: u32 = match unit {
+        "" | "B" => 1,
+        "k" | "K" | "kB" | "KB" => 1000,
+        "M" | "MB" => 1_000_000,
+        "G" | "GB" => 1_000_000_000,
+        "KiB" => 1 << 10,
+        "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
+        _ => return Err(EXPECTED),
+    };
+    let number: f64 = number.trim().parse().map_err(|_| EXPECTED)?;
+    Ok((number * f64::from(factor)).round() as u64)
 }
 
 fn partition(text: &str) -> Result<String, &'static str> {

@@ -1,12 +1,13 @@
 //! `minikafka lab disk`: fills the disk of a node, or drops what the node has not synced.
 
 use std::io;
+use std::path::{Path, PathBuf};
 
 use minikafka_command::{Failure, Outcome, Output, print_line};
 use minikafka_node::{DiskFaults, PowerLoss, PowerLossReport};
 use serde::Serialize;
 
-use crate::args::{LabDisk, Loss};
+use crate::args::{LabDisk, Loss, NodeName};
 
 #[derive(Serialize)]
 struct Status {
@@ -16,9 +17,10 @@ struct Status {
     lost: Option<PowerLossReport>,
 }
 
-pub(crate) fn run(args: &LabDisk, output: Output) -> Outcome {
-    let status = apply(args).map_err(|error| {
-        Failure::error(format!("cannot inject a disk fault in {}: {error}", args.directory.display()))
+pub(crate) fn run(args: &LabDisk, data_dir: &Path, output: Output) -> Outcome {
+    let directory = directory_of_node(&args.directory, data_dir).unwrap_or_else(|| args.directory.clone());
+    let status = apply(args, &directory).map_err(|error| {
+        Failure::error(format!("cannot inject a disk fault in {}: {error}", directory.display()))
     })?;
     if output == Output::Json {
         return print_line(&serde_json::to_string(&status).map_err(Failure::error)?);
@@ -32,8 +34,22 @@ pub(crate) fn run(args: &LabDisk, output: Output) -> Outcome {
     })
 }
 
-fn apply(args: &LabDisk) -> io::Result<Status> {
-    let disk = DiskFaults::open(&args.directory)?;
+/// The directory that `up` has given to the node of this name, unless the name is a directory itself.
+fn directory_of_node(name: &Path, data_dir: &Path) -> Option<PathBuf> {
+    if name.is_dir() {
+        return None;
+    }
+    let node = NodeName::parse(name.to_str()?)?;
+    let roles: &[&str] = match node {
+        NodeName::Node(_) => &["broker", "node", "controller"],
+        NodeName::Controller(_) => &["node", "controller"],
+    };
+    let directories_of = |id| roles.iter().map(move |role| data_dir.join(format!("{role}-{id}")));
+    node.possible_ids().into_iter().flat_map(directories_of).find(|directory| directory.is_dir())
+}
+
+fn apply(args: &LabDisk, directory: &Path) -> io::Result<Status> {
+    let disk = DiskFaults::open(directory)?;
     let loss = args.power_loss.map(|loss| match loss {
         Loss::All => PowerLoss::All,
         Loss::ZeroedPage => PowerLoss::ZeroedPage,

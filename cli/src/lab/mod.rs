@@ -18,7 +18,7 @@ pub(crate) use server::LabServer;
 pub(crate) async fn run(args: &Lab) -> Outcome {
     let (server, output) = (|| LabServer::find(&args.address), args.output);
     let action = match &args.command {
-        LabCommand::Disk(disk) => return disk::run(disk, output),
+        LabCommand::Disk(disk) => return disk::run(disk, &args.address.data_dir, output),
         LabCommand::Scenario(flags) => return scenario::run(flags, &args.address, output).await,
         LabCommand::Fail(rule) => return rules::add(&server()?, rule, output).await,
         LabCommand::Rules => return rules::print(&server()?.rules().await?, "no rules", output),

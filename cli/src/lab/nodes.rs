@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::server::LabServer;
-use crate::args::{Lab, LabCommand, LinkEnd, Target};
+use crate::args::{Lab, LabCommand, NodeName, Target};
 use crate::table::Table;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -86,16 +86,19 @@ pub(super) async fn run(server: &LabServer, args: &Lab) -> Outcome {
         let text = "restarted all nodes; the cluster is healthy".to_owned();
         return print_line(&if args.output == Output::Json { done.to_string() } else { text });
     }
-    let Some((action, target)) = action(&args.command) else {
+    let Some((mut action, target)) = action(&args.command) else {
         return print_status(&server.url, &server.get("/v1/snapshot").await?, args.output);
     };
+    if let Some(number) = action.controller {
+        action.controller = Some(node_id(server, NodeName::Controller(number)).await?);
+    }
     let actions: Vec<Action> =
         nodes(server, target).await?.into_iter().map(|id| Action { node: Some(id), ..action }).collect();
     let result: Value = match &actions[..] {
         [] if action.action == ActionKind::Heal => return heal(server, args).await,
         [] => {
             return Err(Failure::usage(
-                "pass a node id, --leader-of TOPIC:PARTITION or --coordinator-of GROUP",
+                "pass a node such as 2 or kafka2, --leader-of TOPIC:PARTITION or --coordinator-of GROUP",
             ));
         }
         [action] => {
@@ -142,7 +145,13 @@ async fn nodes(server: &LabServer, target: &Target) -> Outcome<Vec<i32>> {
     if let Some(partition) = &target.leader_of {
         return Ok(vec![leader(&tables(server).await?, partition)?]);
     }
-    let Some(group) = &target.coordinator_of else { return Ok(target.nodes.clone()) };
+    let Some(group) = &target.coordinator_of else {
+        let mut ids = Vec::new();
+        for name in &target.nodes {
+            ids.push(node_id(server, *name).await?);
+        }
+        return Ok(ids);
+    };
     let tables = tables(server).await?;
     match tables.partitions.values().filter(|row| row["topic"] == OFFSETS_TOPIC).count() {
         0 => Err(Failure::of(Kind::NotFound, "there is no coordinator yet, because no group has been used")),
@@ -152,10 +161,26 @@ async fn nodes(server: &LabServer, target: &Target) -> Outcome<Vec<i32>> {
     }
 }
 
+/// The server checks a plain id. The name of a controller must not select a broker with the same number.
+async fn node_id(server: &LabServer, name: NodeName) -> Outcome<i32> {
+    let number = match name {
+        NodeName::Node(id) => return Ok(id),
+        NodeName::Controller(number) => number,
+    };
+    let nodes = tables(server).await?.nodes;
+    let controllers: Vec<i32> =
+        nodes.iter().filter(|(_, node)| node["role"] != "broker").map(|(id, _)| *id).collect();
+    name.possible_ids().into_iter().find(|id| controllers.contains(id)).ok_or_else(|| {
+        let problem = format!("the cluster has no controller {number}; its controllers are {controllers:?}");
+        Failure::of(Kind::NotFound, problem)
+    })
+}
+
 fn action(command: &LabCommand) -> Option<(Action, &Target)> {
     let mut peer = None;
     let mut controller = None;
     let mut delay_ms = None;
+    let mut bytes_per_s = None;
     let (action, target, duration) = match command {
         LabCommand::Kill(outage) => (ActionKind::Kill, &outage.target, outage.duration),
         LabCommand::Stop(outage) => (ActionKind::Stop, &outage.target, outage.duration),
@@ -169,10 +194,16 @@ fn action(command: &LabCommand) -> Option<(Action, &Target)> {
             delay_ms = delay.map(|it| it.as_millis() as u64);
             (ActionKind::SlowDisk, &fault.target, fault.duration)
         }
+        LabCommand::SlowLink { fault, from, delay, rate } => {
+            peer = *from;
+            delay_ms = delay.map(|it| it.as_millis() as u64);
+            bytes_per_s = *rate;
+            (ActionKind::SlowLink, &fault.target, fault.duration)
+        }
         LabCommand::Cut { fault, from } => {
             match *from {
-                Some(LinkEnd::Node(id)) => peer = Some(id),
-                Some(LinkEnd::Controller(id)) => controller = Some(id),
+                Some(NodeName::Node(id)) => peer = Some(id),
+                Some(NodeName::Controller(id)) => controller = Some(id),
                 None => {}
             }
             (ActionKind::Cut, &fault.target, fault.duration)
@@ -180,7 +211,7 @@ fn action(command: &LabCommand) -> Option<(Action, &Target)> {
         _ => return None,
     };
     let for_ms = duration.map(|it| it.as_millis() as u64);
-    Some((Action { action, node: None, peer, controller, delay_ms, for_ms }, target))
+    Some((Action { action, node: None, peer, controller, delay_ms, bytes_per_s, for_ms }, target))
 }
 
 async fn tables(server: &LabServer) -> Outcome<Tables> {
@@ -216,8 +247,15 @@ fn cell(value: &Value) -> String {
 
 fn fault_name(fault: &Value) -> String {
     let kind = cell(&fault["kind"]);
+    let delay = fault["delay_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| format!("{ms} ms"));
+    let rate = fault["bytes_per_s"].as_u64().map(|bytes| format!("{bytes} B/s"));
+    let slowness: Vec<String> = delay.into_iter().chain(rate).collect();
     match fault["peer"].as_str() {
         Some(peer) if peer.starts_with(Fault::CONTROLLER_PREFIX) => format!("{kind} ({peer})"),
+        Some(peer) if kind == "replication" && !slowness.is_empty() => {
+            let peer = if peer == "*" { "all" } else { peer };
+            format!("slow link to {peer} ({})", slowness.join(", "))
+        }
         _ => kind,
     }
 }

@@ -274,3 +274,27 @@ def test_a_broker_is_cut_from_one_controller(combined: bool) -> None:
         lab.act("stop", active)
         tables = lab.until("the broker is back", lambda t: broker not in fenced(t))
         assert tables["nodes"][str(broker)]["faults"]
+
+
+def test_nodes_have_the_names_of_composes_services(c, lab):
+    def acted_on(*words):
+        return run("lab", *words, "--data-dir", c.data).splitlines()[0]
+
+    for name in ["kafka2", "kafka-2", "broker-2", "node2"]:
+        assert acted_on("heal", name) == "heal: node 2"
+    for name in ["controller1", "controller-101"]:
+        assert acted_on("heal", name) == "heal: node 101"
+
+    assert acted_on("cut", "kafka3", "--from", "controller1") == "cut: node 3"
+    assert {it["peer"] for it in c.brokers[3].get("/v1/faults")["faults"]} == {"controller-101"}
+    assert "to broker 2" in run("lab", "fail", "--broker=kafka2", "--hold", "--data-dir", c.data)
+    assert acted_on("disk", "kafka1", "--capacity=1000000000").endswith("of 1000000000 bytes are used")
+    assert acted_on("disk", c.brokers[1].data).endswith("of 1000000000 bytes are used")
+
+    for words, code, problem in [
+        (["kill", "controller2"], 3, "no controller 2; its controllers are [101]"),
+        (["kill", "kafka9"], 3, "no node 9"),
+        (["kill", "kafka"], 2, "such as 2, kafka2"),
+        (["fail", "--hold", "--broker=controller1"], 2, "not a controller"),
+    ]:
+        assert problem in run("lab", *words, "--data-dir", c.data, code=code)
