@@ -1,15 +1,19 @@
 //! Applies the lab's faults to one direction of a replication stream.
 //!
-//! The delays of consecutive messages overlap, as on a long link. If each waited for the one before it, eight
-//! fetches in flight would take eight times as long.
+//! A message is first transmitted at the link's rate, after those before it, and then delayed. The delays of
+//! consecutive messages overlap, as on a long link. If each waited for the one before it, eight fetches in flight would
+//! take eight times as long.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::Buf;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use minikafka_model::BrokerId;
 use minikafka_node::{Blocked, Direction, FaultKind, Faults};
+use minikafka_wire::Frame;
+use tokio::sync::Mutex;
 
 /// A message has about 1 MiB at most, unless it is a single batch.
 const MAX_MESSAGES: usize = 64;
@@ -18,25 +22,40 @@ pub(crate) struct FaultyLink<T> {
     faults: Arc<Faults>,
     peer: BrokerId,
     direction: Direction,
+    /// Locked by the message that is being transmitted.
+    wire: Arc<Mutex<()>>,
     delayed: FuturesOrdered<BoxFuture<'static, Result<T, Blocked>>>,
 }
 
 impl<T: Send + 'static> FaultyLink<T> {
     pub(crate) fn new(faults: &Arc<Faults>, peer: BrokerId, direction: Direction) -> FaultyLink<T> {
-        FaultyLink { faults: Arc::clone(faults), peer, direction, delayed: FuturesOrdered::new() }
+        let faults = Arc::clone(faults);
+        FaultyLink { faults, peer, direction, wire: Arc::default(), delayed: FuturesOrdered::new() }
     }
 
     /// Returns the message if it passes at once. Otherwise it comes from [`FaultyLink::poll_next`].
-    pub(crate) fn pass(&mut self, message: T) -> Option<T> {
+    pub(crate) fn pass(&mut self, message: T, size_of: fn(&T) -> usize) -> Option<T> {
         if self.delayed.is_empty() && !self.faults.is_active() {
             return Some(message);
         }
+
         let FaultyLink { peer, direction, .. } = *self;
         let faults = Arc::clone(&self.faults);
+        let wire = Arc::clone(&self.wire);
+        let bytes = size_of(&message) as u64;
         self.delayed.push_back(Box::pin(async move {
+            let transmitting = wire.lock().await;
+            faults.transmit(peer.0, direction, bytes).await;
+            drop(transmitting);
+
             faults.pass(FaultKind::Replication, peer.0, direction).await.map(|()| message)
         }));
         None
+    }
+
+    /// Whether a message is on its way at a limited rate. On a real link, its bytes would be arriving.
+    pub(crate) fn is_transmitting(&self) -> bool {
+        self.wire.try_lock().is_err()
     }
 
     /// While it is full, the caller makes no further messages.
@@ -53,6 +72,21 @@ impl<T: Send + 'static> FaultyLink<T> {
     }
 }
 
+impl FaultyLink<Frame> {
+    /// Takes what the link carries in one second off the front of the frame, or all of it. A follower that received
+    /// nothing until a large response was complete would give up on the stream, and start that response again forever.
+    pub(crate) fn next_piece(&self, frame: &mut Frame) -> Frame {
+        match self.faults.link_rate(self.peer.0, self.direction) {
+            Some(bytes_per_s) if bytes_per_s < frame.len() as u64 => {
+                let mut piece = Frame::default();
+                piece.push(frame.copy_to_bytes(bytes_per_s as usize));
+                piece
+            }
+            _ => std::mem::take(frame),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::poll_fn;
@@ -63,14 +97,36 @@ mod tests {
     async fn delays_overlap_and_keep_the_order() {
         let faults = Arc::new(Faults::new());
         let mut link = FaultyLink::new(&faults, BrokerId(2), Direction::Out);
-        assert_eq!(link.pass(0), Some(0));
+        assert_eq!(link.pass(0, |_| 1), Some(0));
         let spec = r#"{"kind": "replication", "action": "delay", "delay_ms": 1000, "for_ms": 600000}"#;
         faults.set(serde_json::from_str(spec).expect("a fault")).expect("valid");
         let started = tokio::time::Instant::now();
-        assert_eq!([1, 2, 3].map(|message| link.pass(message)), [None; 3]);
+        assert_eq!([1, 2, 3].map(|message| link.pass(message, |_| 1)), [None; 3]);
         for message in 1..=3 {
             assert_eq!(poll_fn(|context| link.poll_next(context)).await.ok(), Some(message));
         }
         assert_eq!(started.elapsed().as_secs(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_frame_arrives_piece_by_piece_at_the_rate_and_after_the_delay() {
+        let faults = Arc::new(Faults::new());
+        let spec = r#"{"kind": "replication", "action": "delay", "delay_ms": 5000, "for_ms": 600000}"#;
+        faults.set_with_rate(serde_json::from_str(spec).expect("a fault"), 100).expect("valid");
+        let mut link = FaultyLink::new(&faults, BrokerId(2), Direction::Out);
+        let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(300).collect();
+        let mut frame = Frame::default();
+        frame.push(bytes.clone().into());
+
+        let started = tokio::time::Instant::now();
+        while !frame.is_empty() {
+            assert!(link.pass(link.next_piece(&mut frame), Frame::len).is_none());
+        }
+        for (second, expected) in (6..).zip(bytes.chunks(100)) {
+            let piece = poll_fn(|context| link.poll_next(context)).await.expect("nothing is dropped");
+            assert_eq!(&piece.to_bytes()[..], expected);
+            assert_eq!(started.elapsed().as_secs_f64().round(), f64::from(second));
+        }
+        assert!(!link.is_transmitting());
     }
 }

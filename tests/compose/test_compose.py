@@ -83,6 +83,8 @@ def test_the_web_ui_stops_and_starts_a_node(c):
     ui.heal()
     ui.call("PUT", "/v1/lab/producer", {})
     ui.act("cut", 2, peer=1)
+    c.inside("lab", "minikafka", "lab", "slow-link", "kafka1", "--rate", "1MB")
+    ui.until("the link is slow", lambda t: [it["bytes_per_s"] for it in t["nodes"]["1"]["faults"]] == [10**6])
     ui.act("stop", 3)
     ui.until("the fault is set and the node is gone", lambda t: t["nodes"]["2"]["faults"] and t["nodes"]["3"]["state"] == "exited")
     assert "no response" in c.inside("kafka3", "minikafka", "health", check=False)

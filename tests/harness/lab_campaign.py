@@ -11,6 +11,7 @@ from cluster import Cluster
 from lab_client import TIMERS, Lab
 
 MAX_BROKEN_NODES = 3
+SLOW_LINKS = [{"delay_ms": 50}, {"delay_ms": 200}, {"bytes_per_s": 150}, {"bytes_per_s": 100_000}]
 
 
 def choose(rng, nodes):
@@ -27,6 +28,7 @@ def choose(rng, nodes):
         actions += [
             {"action": "stop_fetching"},
             {"action": "slow_disk", "delay_ms": rng.choice([50, 400, 1000])},
+            {"action": "slow_link", **rng.choice(SLOW_LINKS)},
             {"action": "cut"},
             {"action": "cut", "peer": rng.choice([peer for peer in (1, 2, 3) if peer != node["id"]])},
         ]

@@ -13,6 +13,7 @@ use minikafka_proto::replica::replica_client::ReplicaClient;
 use minikafka_proto::replica::{FetchRequest, FetchResponse, Hello, PartitionKey, ReplicaOffsetsRequest};
 use minikafka_proto::{Malformed, PROTOCOL_LEVEL, PeerBroker, Target};
 use minikafka_replication::{LeaderBounds, SessionRequest};
+use prost::Message;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::Request;
@@ -170,7 +171,8 @@ impl LeaderConnection {
     /// still arriving gets more time.
     pub(super) fn check(&mut self, fetcher: &Fetcher) -> Result<(), StreamEnd> {
         if Instant::now() >= self.stall_deadline(fetcher) {
-            if self.received.get() - self.progress.received < MIN_PROGRESS {
+            let is_arriving = self.received.get() - self.progress.received >= MIN_PROGRESS;
+            if !is_arriving && !self.inbound.is_transmitting() && !self.outbound.is_transmitting() {
                 return Err(StreamEnd::Lost(format!("no response for {STALL_TIMEOUT:?}")));
             }
             self.progress = Progress::now(&self.received);
@@ -190,7 +192,7 @@ impl LeaderConnection {
     /// Sends a request. If an injected fault delays it, `next_event` transmits it later.
     pub(super) fn send(&mut self, fetcher: &Fetcher, request: &SessionRequest) {
         fetcher.traffic.record_request(fetcher.context.clock.mono());
-        if let Some(request) = self.outbound.pass(request_message(request)) {
+        if let Some(request) = self.outbound.pass(request_message(request), Message::encoded_len) {
             self.transmit(fetcher, &request);
         }
     }
@@ -237,7 +239,7 @@ impl LeaderConnection {
                 response = poll_fn(|context| self.inbound.poll_next(context)) => break response?,
                 received = self.call.message(), if may_receive => {
                     let response = received.map_err(|error| StreamEnd::Lost(error.to_string()))?;
-                    if let Some(response) = self.inbound.pass(response) {
+                    if let Some(response) = self.inbound.pass(response, Message::encoded_len) {
                         break response;
                     }
                 }

@@ -14,6 +14,7 @@ use minikafka_proto::replica::FetchRequest;
 use minikafka_proto::{Malformed, PartitionFetch, PeerBroker};
 use minikafka_replication::{FetchState, LeaderSession, Served, SessionError, SessionRequest, StreamId};
 use minikafka_wire::Frame;
+use prost::Message;
 use tonic::Status;
 
 use super::chunks::messages;
@@ -117,7 +118,7 @@ impl FollowerStream {
         requests: &mut MessageReader,
     ) -> Result<std::convert::Infallible, StreamEnd> {
         self.times.set_window((first.max_outstanding as usize).min(LeaderSession::MAX_REQUESTS));
-        if let Some(first) = self.inbound.pass(first) {
+        if let Some(first) = self.inbound.pass(first, Message::encoded_len) {
             self.take(&first)?;
         }
         let mut timer = LazyTimer::default();
@@ -158,7 +159,8 @@ impl FollowerStream {
         while !self.inbound.is_full()
             && let Poll::Ready(request) = requests.poll_message(context)?
         {
-            if let Some(request) = self.inbound.pass(request.ok_or(StreamEnd::Closed)?) {
+            if let Some(request) = self.inbound.pass(request.ok_or(StreamEnd::Closed)?, Message::encoded_len)
+            {
                 return Poll::Ready(Ok(Event::Request(request)));
             }
         }
@@ -228,14 +230,22 @@ impl FollowerStream {
             self.times.set_responses_overlap(self.session.responses_overlap());
             self.times.record_response(self.context.clock.mono(), served, self.session.queued_partitions());
             for message in messages(sequence, responses) {
-                if let Some(frame) = self.outbound.pass(encode(message)) {
-                    self.send(frame).await?;
-                } else if self.outbound.is_full() {
-                    let oldest = poll_fn(|context| self.outbound.poll_next(context)).await?;
-                    self.send(oldest).await?;
-                }
+                self.send_through_faults(encode(message)).await?;
             }
         }
+    }
+
+    async fn send_through_faults(&mut self, mut frame: Frame) -> Result<(), StreamEnd> {
+        while !frame.is_empty() {
+            let piece = self.outbound.next_piece(&mut frame);
+            if let Some(piece) = self.outbound.pass(piece, Frame::len) {
+                self.send(piece).await?;
+            } else if self.outbound.is_full() {
+                let oldest = poll_fn(|context| self.outbound.poll_next(context)).await?;
+                self.send(oldest).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn send(&mut self, frame: Frame) -> Result<(), StreamEnd> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minikafka_cluster::{StopSignals, supervisor_pid};
 use minikafka_command::{Failure, Kind, Outcome, Output, errln, print_line, printable};
-use minikafka_lab::{StepResult, Text, scenarios};
+use minikafka_lab::{StepResult, Text, scenarios, text};
 use minikafka_lab_engine::{Lab, Progress, Status};
 use minikafka_model::text::nearest_name;
 use serde::{Deserialize, Serialize};
@@ -75,7 +75,12 @@ fn list(language: Language, output: Output) -> Outcome {
     if output == Output::Json {
         return print_line(&serde_json::to_string(&all).map_err(Failure::error)?);
     }
-    all.iter().try_for_each(|it| print_line(&format!("{:<20} {}", it.name, localized(&it.title, language))))
+    all.iter().try_for_each(|scenario| {
+        let title = localized(&scenario.title, language);
+        let chapter = scenario.chapter.map(|number| text!(" (chapter {number})", "（第 {number} 章）"));
+        let chapter = chapter.map(|text| localized(&text, language)).unwrap_or_default();
+        print_line(&format!("{:<20} {title}{chapter}", scenario.name))
+    })
 }
 
 /// Returns the lab that the flags name, or that of the data directory's cluster if it runs with `--lab`.

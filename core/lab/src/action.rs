@@ -8,6 +8,12 @@ const DEFAULT_DURATION_MS: u64 = 300_000;
 const MAX_DURATION_MS: u64 = 3_600_000;
 const DEFAULT_DELAY_MS: u64 = 1000;
 const MAX_DELAY_MS: u64 = 60_000;
+/// For a slow link without a rate.
+const DEFAULT_LINK_DELAY_MS: u64 = 200;
+/// A follower gives up on a fetch after 30 s, so a much longer link would be a cut one.
+const MAX_LINK_DELAY_MS: u64 = 10_000;
+/// A fetch without records has dozens of bytes, and must not time out either.
+const MIN_BYTES_PER_S: u64 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -19,6 +25,8 @@ pub enum ActionKind {
     Pause,
     Resume,
     SlowDisk,
+    /// Delays or limits replication between a broker and one or all others.
+    SlowLink,
     StopFetching,
     Cut,
     /// Resumes or starts a node and clears its faults.
@@ -37,13 +45,17 @@ pub struct Action {
     pub action: ActionKind,
     /// Only `heal` may omit the node, and then applies to all.
     pub node: Option<i32>,
-    /// For `cut`: the node at the other end of the link. The default is the controllers.
+    /// The node at the other end of the link. The default is the controllers for `cut`, and all other brokers for
+    /// `slow_link`.
     pub peer: Option<i32>,
     /// For `cut`: the one controller at the other end. As a `peer`, a combined node stands for its broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub controller: Option<i32>,
-    /// For `slow_disk`: the added time per append.
+    /// The added time per append for `slow_disk`, and in each direction for `slow_link`.
     pub delay_ms: Option<u64>,
+    /// For `slow_link`: the limit in each direction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_per_s: Option<u64>,
     /// How long a pause or a fault lasts, or how long a killed or stopped node stays down.
     pub for_ms: Option<u64>,
 }
@@ -60,6 +72,8 @@ pub enum ActionError {
     NotAController(i32, Vec<i32>),
     #[error("{0} must be between 1 and {1} ms")]
     OutOfRange(&'static str, u64),
+    #[error("the rate must be at least {0} bytes per second; to block a link, cut it")]
+    RateTooLow(u64),
     #[error("{0}")]
     Malformed(&'static str),
 }
@@ -71,12 +85,14 @@ impl Action {
         peer: None,
         controller: None,
         delay_ms: None,
+        bytes_per_s: None,
         for_ms: None,
     };
 
-    /// Turns a `peer` that is only a controller into the `controller`.
+    /// For a cut, turns a `peer` that is only a controller into the `controller`.
     pub fn resolved(self, view: &View) -> Action {
         match self.peer.and_then(|id| view.nodes.get(&id)) {
+            _ if self.action != ActionKind::Cut => self,
             Some(peer) if peer.role == Role::Controller && self.controller.is_none() => {
                 Action { peer: None, controller: self.peer, ..self }
             }
@@ -96,6 +112,10 @@ impl Action {
     pub fn faults(&self) -> Vec<Fault> {
         let (kinds, delay_ms): (&[&str], _) = match self.action {
             ActionKind::SlowDisk => (&["disk"], self.delay_ms.unwrap_or(DEFAULT_DELAY_MS)),
+            ActionKind::SlowLink if self.bytes_per_s.is_some() => {
+                (&["replication"], self.delay_ms.unwrap_or(0))
+            }
+            ActionKind::SlowLink => (&["replication"], self.delay_ms.unwrap_or(DEFAULT_LINK_DELAY_MS)),
             ActionKind::StopFetching => (&["fetching"], 0),
             ActionKind::Cut if self.peer.is_some() => (&["replication"], 0),
             ActionKind::Cut => (&["heartbeats", "isr", "metadata"], 0),
@@ -108,10 +128,17 @@ impl Action {
             (None, None) => "*".to_owned(),
         };
         let ends_at_ms = self.duration_ms();
+        let bytes_per_s = self.bytes_per_s;
         kinds
             .iter()
-            .map(|&kind| Fault { kind: kind.to_owned(), peer: peer(), delay_ms, ends_at_ms })
+            .map(|&kind| Fault { kind: kind.to_owned(), peer: peer(), delay_ms, bytes_per_s, ends_at_ms })
             .collect()
+    }
+
+    /// Whether the action ends this earlier fault of its node. A link that is slowed again has only the new delay and
+    /// rate, so that they can also be eased.
+    pub fn replaces(&self, earlier: &Fault) -> bool {
+        earlier.slows_link() && self.faults().iter().any(|new| new.slows_link() && new.peer == earlier.peer)
     }
 
     pub fn validate(&self, view: &View) -> Result<(), ActionError> {
@@ -142,24 +169,31 @@ impl Action {
     }
 
     fn validate_fields(&self) -> Result<(), ActionError> {
+        let is_slow_link = self.action == ActionKind::SlowLink;
+        let max_delay_ms = if is_slow_link { MAX_LINK_DELAY_MS } else { MAX_DELAY_MS };
         let limits =
-            [("the duration", self.for_ms, MAX_DURATION_MS), ("the delay", self.delay_ms, MAX_DELAY_MS)];
+            [("the duration", self.for_ms, MAX_DURATION_MS), ("the delay", self.delay_ms, max_delay_ms)];
         for (name, value, max) in limits {
             if value.is_some_and(|value| !(1..=max).contains(&value)) {
                 return Err(ActionError::OutOfRange(name, max));
             }
         }
+        if self.bytes_per_s.is_some_and(|rate| rate < MIN_BYTES_PER_S) {
+            return Err(ActionError::RateTooLow(MIN_BYTES_PER_S));
+        }
+
+        let is_cut = self.action == ActionKind::Cut;
+        let takes_delay = is_slow_link || self.action == ActionKind::SlowDisk;
         let expires = matches!(self.action, ActionKind::Pause | ActionKind::Kill | ActionKind::Stop)
             || !self.faults().is_empty();
         let problems = [
             (self.node.is_none() && self.action != ActionKind::Heal, "the action needs a node"),
-            (
-                self.peer.or(self.controller).is_some() && self.action != ActionKind::Cut,
-                "only cut takes a peer or a controller",
-            ),
+            (self.peer.is_some() && !is_cut && !is_slow_link, "only cut and slow_link take a peer"),
+            (self.controller.is_some() && !is_cut, "only cut takes a controller"),
             (self.peer.is_some() && self.controller.is_some(), "cut takes a peer or a controller, not both"),
-            (self.peer.is_some() && self.peer == self.node, "a broker cannot be cut from itself"),
-            (self.delay_ms.is_some() && self.action != ActionKind::SlowDisk, "only slow_disk takes a delay"),
+            (self.peer.is_some() && self.peer == self.node, "a broker has no link to itself"),
+            (self.delay_ms.is_some() && !takes_delay, "only slow_disk and slow_link take a delay"),
+            (self.bytes_per_s.is_some() && !is_slow_link, "only slow_link takes a rate"),
             (self.for_ms.is_some() && !expires, "only kill, stop, pause and faults take a duration"),
         ];
         problems

@@ -7,6 +7,7 @@
 mod action;
 #[cfg(test)]
 mod election_tests;
+mod link_load;
 mod observed;
 mod operation;
 mod predict;

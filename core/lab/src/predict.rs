@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use minikafka_watch::Partition;
 
 use crate::action::{Action, ActionKind};
+use crate::link_load::{LinkLoad, least_write_ms};
 use crate::observed::Process;
 use crate::prediction::{Condition, Prediction, Status};
 use crate::view::{Node, PartitionRow, State, Timers, View, Window};
@@ -80,6 +81,7 @@ fn apply(action: &Action, mut node: Node) -> Node {
         if matches!(action.action, ActionKind::Heal | ActionKind::Start | ActionKind::Restart) {
             node.faults.clear();
         }
+        node.faults.retain(|fault| !action.replaces(fault));
         node.faults.extend(action.faults());
     }
     node
@@ -218,7 +220,11 @@ impl Model<'_> {
         }
 
         let certain = !has_quorum || self.replicate(row, &mut next);
-        self.first_writes(before);
+        if self.action.action == ActionKind::SlowLink {
+            self.first_writes_over_slow_link(before);
+        } else {
+            self.first_writes(before);
+        }
         if certain {
             self.final_writes(&next);
         }
@@ -285,18 +291,23 @@ impl Model<'_> {
         for &broker in row.state.replicas.iter().filter(|id| **id != leader) {
             let node = &self.after[&broker];
             let in_isr = next.isr.contains(&broker);
-            let delay = disk_delay(node);
-            let may_straggle = row.state.removes_stragglers && delay > 0;
-            if !fetches(node, &self.after[&leader]) || delay > 2 * lag_ms {
+            let delay = self.fetch_delay(broker, leader);
+            let load = self.load(broker, leader);
+            let may_straggle = row.state.removes_stragglers && self.is_slowed(broker, leader);
+            let is_close_to_limit = 3 * delay > lag_ms || (!in_isr && delay > interval / 2);
+            if !fetches(node, &self.after[&leader]) || disk_delay(node) > 2 * lag_ms {
                 if in_isr && (falls_behind || row.waiting_for.contains(&broker)) {
-                    let kept_up =
-                        same_leader && fetches(&self.view.nodes[&broker], &self.view.nodes[&leader]);
-                    let earliest = if kept_up { self.earliest_removal(&row.state) } else { 0 };
-                    let latest = start + lag_ms + lag_ms / 2 + interval;
-                    self.lines.push((Condition::LeavesIsr { broker }, [earliest, latest]));
-                    next.isr.retain(|id| *id != broker);
+                    self.falls_out(&row.state, next, broker, start + lag_ms + interval);
                 }
-            } else if may_straggle || 3 * delay > lag_ms || (!in_isr && delay > interval / 2) {
+            } else if let LinkLoad::Overloaded { lag_per_s_ms } = load {
+                // One outside the ISR that has no backlog yet may still join once.
+                if in_isr && falls_behind && self.can_do_without(next, broker, leader) {
+                    let too_late_at = start + lag_ms * 1000 / lag_per_s_ms + delay + interval;
+                    self.falls_out(&row.state, next, broker, too_late_at);
+                } else {
+                    certain = false;
+                }
+            } else if load == LinkLoad::Unknown || may_straggle || is_close_to_limit {
                 certain = false;
             } else if !in_isr && self.sends_heartbeats(node) {
                 let joins = Condition::JoinsIsr { broker, since: next.partition_epoch };
@@ -306,6 +317,59 @@ impl Model<'_> {
             }
         }
         certain
+    }
+
+    /// Removes a follower that exceeds the lag limit by `too_late_at`. The leader checks every half lag limit.
+    fn falls_out(&mut self, before: &Partition, next: &mut Partition, broker: i32, too_late_at: u64) {
+        let kept_up = before.leader.filter(|_| before.leader == next.leader).is_some_and(|leader| {
+            let (follower, leader) = (&self.view.nodes[&broker], &self.view.nodes[&leader]);
+            fetches(follower, leader) && !follower.link_to(leader).is_slow()
+        });
+        let earliest = if kept_up { self.earliest_removal(before) } else { 0 };
+        self.lines.push((Condition::LeavesIsr { broker }, [earliest, too_late_at + self.timers.lag_ms / 2]));
+        next.isr.retain(|id| *id != broker);
+    }
+
+    /// Whether the high watermark runs away from a slow follower once it has left. Otherwise it reaches the high
+    /// watermark and joins again, and a race decides what the ISR is.
+    fn can_do_without(&self, partition: &Partition, slow: i32, leader: i32) -> bool {
+        let others = || partition.isr.iter().filter(|id| **id != slow);
+        let keeps_up =
+            |id: i32| fetches(&self.after[&id], &self.after[&leader]) && !self.is_slowed(id, leader);
+        others().count() >= partition.min_isr && others().all(|id| *id == leader || keeps_up(*id))
+    }
+
+    fn is_slowed(&self, follower: i32, leader: i32) -> bool {
+        let node = &self.after[&follower];
+        disk_delay(node) > 0 || node.link_to(&self.after[&leader]).is_slow()
+    }
+
+    /// What the faults add to each fetch that has records.
+    fn fetch_delay(&self, follower: i32, leader: i32) -> u64 {
+        let node = &self.after[&follower];
+        disk_delay(node) + node.link_to(&self.after[&leader]).round_trip_ms
+    }
+
+    fn load(&self, follower: i32, leader: i32) -> LinkLoad {
+        LinkLoad::of(&self.after[&follower], &self.after[&leader], self.producer)
+    }
+
+    /// Predicts how long a write takes once a link is slow.
+    fn first_writes_over_slow_link(&mut self, before: &Partition) -> Option<()> {
+        let producer = self.producer.filter(|it| it.acks == Acks::All)?;
+        let leader = &self.after[&before.leader?];
+        if !before.has_min_isr() || before.removes_stragglers || !is_up(leader) {
+            return None;
+        }
+
+        let followers = before.isr.iter().filter(|id| **id != leader.id);
+        let links = followers.map(|id| self.after[id].link_to(leader));
+        let at_least_ms = links.map(least_write_ms).max()?.min(producer.timeout_ms / 2);
+        if at_least_ms > 0 {
+            let latest = producer.timeout_ms + 2 * producer.interval_ms();
+            self.lines.insert(0, (Condition::SlowWrite { at_least_ms }, [0, latest]));
+        }
+        Some(())
     }
 
     /// Predicts what happens to writes before the cluster reacts.
@@ -342,6 +406,10 @@ impl Model<'_> {
         // Without a quorum, a new process cannot register and serves nothing.
         let serves =
             |it: &Node| is_up(it) && (it.state != State::Starting || self.arrivals.contains_key(&it.id));
+        let may_time_out = |follower, leader| {
+            3 * self.fetch_delay(follower, leader) > producer.timeout_ms
+                || self.load(follower, leader) != LinkLoad::Light
+        };
         let outcome = match next.leader.filter(|id| serves(&self.after[id])) {
             // Without a quorum, a controlled shutdown keeps serving until it gives up.
             _ if members().any(|it| it.state == State::Stopping) => return,
@@ -355,6 +423,7 @@ impl Model<'_> {
                 Write::TIMED_OUT
             }
             _ if members().any(|it| 3 * disk_delay(it) > producer.timeout_ms) => return,
+            Some(leader) if members().any(|it| it.id != leader && may_time_out(it.id, leader)) => return,
             _ => Write::OK,
         };
         // The write may queue behind one that times out.

@@ -57,6 +57,13 @@ pub enum Condition {
     Uncommitted {
         records: i64,
     },
+    /// The leader holds the broker out of the ISR as a straggler, for more than another `beyond_ms`.
+    Held {
+        broker: i32,
+        beyond_ms: u64,
+    },
+    /// All partitions of the topic have all their replicas in the ISR.
+    TopicInSync,
 }
 
 impl Condition {
@@ -93,6 +100,11 @@ impl Condition {
                 .get(key)
                 .and_then(|row| Some(row.log_end? - row.high_watermark?))
                 .is_some_and(|uncommitted| uncommitted >= records),
+            Self::Held { broker, beyond_ms } => view.hold_left_ms(key, broker) > Some(beyond_ms),
+            Self::TopicInSync => partition.is_some_and(|own| {
+                let all = view.partitions.values().map(|row| &row.state);
+                all.filter(|it| it.topic == own.topic).all(|it| it.isr.len() == it.replicas.len())
+            }),
         }
     }
 
@@ -146,6 +158,13 @@ impl Condition {
             Self::Uncommitted { records } => {
                 text!("{records} records of {name} are not committed", "{name} 有 {records} 条记录尚未提交")
             }
+            Self::Held { broker, .. } => {
+                text!(
+                    "Broker {broker} is held out of the ISR of {name}",
+                    "broker {broker} 暂缓加入 {name} 的 ISR"
+                )
+            }
+            Self::TopicInSync => text!("All replicas of the topic are in sync", "主题的所有副本都已同步"),
         }
     }
 }

@@ -32,6 +32,9 @@ pub struct ReplicaLog {
     pub high_watermark: i64,
     /// Each leader epoch with its start offset.
     pub epochs: Vec<(i32, i64)>,
+    /// For how long the leader still holds it out of the ISR as a straggler.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_for_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -55,7 +58,7 @@ impl StepResult {
             leader_epoch: partition.leader_epoch,
             isr: sorted(&partition.isr),
             elr: sorted(&partition.elr),
-            logs: detail.replicas.iter().map(|replica| ReplicaLog::of(view, replica)).collect(),
+            logs: detail.replicas.iter().map(|replica| ReplicaLog::of(view, key, replica)).collect(),
             write: write
                 .map(|it| WriteResult { outcome: it.outcome.to_owned(), took_ms: it.took_ms.unwrap_or(0) }),
         })
@@ -63,7 +66,7 @@ impl StepResult {
 }
 
 impl ReplicaLog {
-    fn of(view: &View, replica: &Replica) -> Self {
+    fn of(view: &View, key: &str, replica: &Replica) -> Self {
         let role = match (view.nodes.get(&replica.broker).map(|node| node.state), replica.role) {
             (None | Some(State::Exited | State::Stopping | State::Silent), _) => "down",
             (Some(State::Paused), _) => "paused",
@@ -77,6 +80,7 @@ impl ReplicaLog {
             log_end: replica.log_end.unwrap_or(0),
             high_watermark: replica.high_watermark.unwrap_or(0),
             epochs: replica.epochs.clone(),
+            held_for_ms: view.hold_left_ms(key, replica.broker),
         }
     }
 
@@ -114,6 +118,11 @@ impl fmt::Display for StepResult {
                 log.draw(first)
             )?;
         }
+        for log in &self.logs {
+            if let Some(ms) = log.held_for_ms {
+                write!(f, "\nhold on broker {}: {ms} ms", log.broker)?;
+            }
+        }
         match &self.write {
             Some(WriteResult { outcome, took_ms }) => write!(f, "\nwrite: {outcome} after {took_ms} ms"),
             None => Ok(()),
@@ -133,6 +142,7 @@ mod tests {
             log_end,
             high_watermark,
             epochs: vec![(0, 0), (12, 3)],
+            held_for_ms: None,
         };
         assert_eq!(log(4, 6).draw(0), "0002|22");
         assert_eq!(log(6, 6).draw(2), "..0222|");

@@ -7,7 +7,7 @@ use minikafka_watch::{
     BrokerReport, ControllerReport, Metadata, NodeCondition, Partition, Raft, Report, Roles, TopicOverrides,
 };
 
-use crate::ActionKind::{Cut, Kill, Pause, Resume, SlowDisk, Start, Stop, StopFetching};
+use crate::ActionKind::{Cut, Kill, Pause, Resume, SlowDisk, SlowLink, Start, Stop, StopFetching};
 use crate::Condition::{Fenced, Leader, LeavesIsr, NoQuorum, Unchanged};
 use crate::view::{Severity, State};
 use crate::{
@@ -257,6 +257,48 @@ fn a_stalled_follower_leaves_only_if_records_arrive() {
     assert_eq!(idle[0].condition, Unchanged { partition_epoch: 0 });
 }
 
+fn limit(broker: i32, bytes_per_s: u64) -> Action {
+    Action { bytes_per_s: Some(bytes_per_s), ..SlowLink.on(broker) }
+}
+
+#[test]
+fn a_long_link_slows_the_writes_that_cross_it_and_is_no_cut() {
+    let link = |node, peer| conditions(&cluster(SEPARATE), Action { peer, ..SlowLink.on(node) });
+    let unchanged = Unchanged { partition_epoch: 0 };
+    for (node, peer) in [(3, None), (3, Some(1)), (1, Some(3)), (1, None)] {
+        assert_eq!(link(node, peer), [Condition::SlowWrite { at_least_ms: 400 }, write("ok"), unchanged]);
+    }
+    assert_eq!(link(3, Some(2)), [write("ok"), unchanged]);
+}
+
+#[test]
+fn a_follower_leaves_if_its_link_carries_clearly_less_than_the_producer_writes() {
+    let observed = cluster(SEPARATE);
+    let predictions = record(&observed, limit(3, 140)).predictions;
+    let leaves = predictions.iter().find(|it| it.condition == LeavesIsr { broker: 3 });
+    // At half the rate, it is 30 s behind after 60 s.
+    assert_eq!(leaves.map(|it| it.window_ms), Some([29_000, 76_500]));
+
+    assert!(matches!(conditions(&observed, limit(3, 300))[..], [Condition::SlowWrite { .. }]), "too close");
+    assert_eq!(conditions(&observed, limit(3, u64::MAX)), [write("ok"), Unchanged { partition_epoch: 0 }]);
+}
+
+#[test]
+fn no_isr_is_predicted_where_a_slow_follower_can_reach_the_high_watermark() {
+    let mut observed = cluster(SEPARATE);
+    assert!(matches!(conditions(&observed, limit(1, 100))[..], [Condition::SlowWrite { .. }]));
+    observed.metadata.partitions[0].min_isr = 3;
+    assert!(matches!(conditions(&observed, limit(3, 100))[..], [Condition::SlowWrite { .. }]));
+}
+
+#[test]
+fn a_link_that_is_slowed_again_has_only_its_new_limit() {
+    let mut view = cluster(SEPARATE).view(0, &[]);
+    view.nodes.get_mut(&3).unwrap().faults = limit(3, 100).faults();
+    let eased = predict(&view, &limit(3, 1_000_000), "lab:0", Some(&ProducerConfig::default()));
+    assert_eq!(eased.last().map(|it| it.condition), Some(Unchanged { partition_epoch: 0 }));
+}
+
 #[test]
 fn a_cut_has_the_same_effect_from_either_end() {
     let cut = |node, peer| conditions(&cluster(SEPARATE), Action { peer: Some(peer), ..Cut.on(node) });
@@ -329,6 +371,11 @@ fn invalid_actions_say_what_is_wrong() {
         (Action { controller: Some(2), ..Cut.on(1) }, "the controllers are [101, 102, 103]"),
         (Action { controller: Some(101), ..Kill.on(1) }, "only cut"),
         (Action { controller: Some(101), peer: Some(2), ..Cut.on(1) }, "not both"),
+        (Action { peer: Some(101), ..SlowLink.on(1) }.resolved(&view), "node 101 is a controller"),
+        (Action { peer: Some(1), ..SlowLink.on(1) }, "itself"),
+        (Action { delay_ms: Some(10_001), ..SlowLink.on(1) }, "between 1 and 10000"),
+        (Action { bytes_per_s: Some(99), ..SlowLink.on(1) }, "at least 100"),
+        (Action { bytes_per_s: Some(100), ..SlowDisk.on(1) }, "only slow_link"),
         (Action { for_ms: Some(u64::MAX), ..Pause.on(1) }, "between 1 and"),
     ] {
         let error = action.validate(&view).unwrap_err().to_string();

@@ -38,6 +38,13 @@ impl View {
         Some((row.state.leader?, &row.state))
     }
 
+    /// For how long the leader of the watched partition `key` still holds a straggler, as of its last report.
+    pub fn hold_left_ms(&self, key: &str, broker: i32) -> Option<u64> {
+        let leader = self.nodes.get(&self.partitions.get(key)?.state.leader?)?;
+        let replica = self.details.get(key)?.replicas.iter().find(|it| it.broker == broker)?;
+        Some(replica.held_until_ms?.saturating_sub(leader.seen_at_ms?))
+    }
+
     pub fn voters(&self) -> impl Iterator<Item = i32> {
         self.nodes
             .values()
@@ -195,8 +202,40 @@ impl Node {
     }
 
     fn blocks(&self, peer: i32) -> bool {
-        let mut cuts = self.faults.iter().filter(|fault| fault.kind == "replication" && fault.delay_ms == 0);
-        cuts.any(|fault| fault.peer == "*" || fault.peer.parse() == Ok(peer))
+        self.faults_on_link_to(peer).any(|fault| !fault.slows_link())
+    }
+
+    /// How the faults of both nodes slow replication between them.
+    pub fn link_to(&self, other: &Node) -> Link {
+        // A node's own API takes any delay.
+        let delay_ms = |node: &Node, peer| {
+            let longest = node.faults_on_link_to(peer).map(|fault| fault.delay_ms).max();
+            longest.unwrap_or(0).min(u32::MAX.into())
+        };
+        let one_way_ms = delay_ms(self, other.id) + delay_ms(other, self.id);
+        let faults = self.faults_on_link_to(other.id).chain(other.faults_on_link_to(self.id));
+        Link {
+            round_trip_ms: 2 * one_way_ms,
+            bytes_per_s: faults.filter_map(|fault| fault.bytes_per_s).min(),
+        }
+    }
+
+    fn faults_on_link_to(&self, peer: i32) -> impl Iterator<Item = &Fault> {
+        let replication = self.faults.iter().filter(|fault| fault.kind == "replication");
+        replication.filter(move |fault| fault.peer == "*" || fault.peer.parse() == Ok(peer))
+    }
+}
+
+/// The injected slowness of replication between two brokers.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Link {
+    pub round_trip_ms: u64,
+    pub bytes_per_s: Option<u64>,
+}
+
+impl Link {
+    pub fn is_slow(self) -> bool {
+        self.round_trip_ms > 0 || self.bytes_per_s.is_some()
     }
 }
 
@@ -215,12 +254,31 @@ pub struct Fault {
     pub kind: String,
     pub peer: String,
     pub delay_ms: u64,
+    /// The limit of a slow link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_per_s: Option<u64>,
     pub ends_at_ms: u64,
 }
 
 impl Fault {
     /// Starts a `peer` that is one controller.
     pub const CONTROLLER_PREFIX: &str = "controller-";
+
+    /// The fault that a node has listed at the time `at_ms`.
+    pub fn reported(fault: &minikafka_watch::Fault, at_ms: u64) -> Fault {
+        Fault {
+            kind: fault.kind.clone(),
+            peer: fault.peer.clone(),
+            delay_ms: fault.delay_ms,
+            bytes_per_s: fault.bytes_per_s,
+            ends_at_ms: at_ms + fault.expires_in_ms,
+        }
+    }
+
+    /// Whether it delays or limits replication, and does not block it.
+    pub fn slows_link(&self) -> bool {
+        self.kind == "replication" && (self.delay_ms > 0 || self.bytes_per_s.is_some())
+    }
 
     /// The one controller that the fault is limited to.
     pub fn controller(&self) -> Option<i32> {
@@ -294,6 +352,7 @@ pub enum LagCause {
     Offline,
     FetchingStopped,
     LinkCut,
+    LinkSlow,
     DiskSlow,
     /// Nothing but its hold as a straggler keeps it out of the ISR.
     Held,

@@ -23,6 +23,10 @@ pub struct ProducerConfig {
     /// A new `min.insync.replicas` for the topic.
     #[serde(skip_serializing)]
     pub min_isr: Option<u16>,
+    /// Whether the records are padded to [`Self::BULK_RECORD_BYTES`], and divided among the first
+    /// [`Self::BULK_PARTITIONS`]. Only a scenario sets this.
+    #[serde(skip)]
+    pub is_bulk: bool,
 }
 
 impl Default for ProducerConfig {
@@ -34,17 +38,29 @@ impl Default for ProducerConfig {
             timeout_ms: 5000,
             per_second: 2,
             min_isr: None,
+            is_bulk: false,
         }
     }
 }
 
 impl ProducerConfig {
+    /// The producer skips writes while this many are waiting.
+    pub const MAX_IN_FLIGHT: usize = 64;
+    /// The least size of a write's batch, with its trace header.
+    pub const BATCH_BYTES: u64 = 140;
+    pub const BULK_PARTITIONS: i32 = 8;
+    pub const BULK_PER_SECOND: u64 = 4;
+    /// More than the default `replica.fetch.max.bytes`, so that a fetch response has only one record.
+    pub const BULK_RECORD_BYTES: usize = 1_100_000;
+
     pub fn key(&self) -> String {
         partition_key(&self.topic, self.partition)
     }
 
+    /// The time between two writes to the producer's own partition.
     pub fn interval_ms(&self) -> u64 {
-        1000 / self.per_second.max(1)
+        let partitions = if self.is_bulk { Self::BULK_PARTITIONS as u64 } else { 1 };
+        partitions * 1000 / self.per_second.max(1)
     }
 
     #[deprecated(note = "renamed to `query`")]

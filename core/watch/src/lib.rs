@@ -114,6 +114,8 @@ pub struct Fault {
     pub kind: String,
     pub peer: String,
     pub delay_ms: u64,
+    /// The limit of a slow link. Absent from 0.4.0.
+    pub bytes_per_s: Option<u64>,
     pub expires_in_ms: u64,
 }
 

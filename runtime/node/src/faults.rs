@@ -1,6 +1,7 @@
-//! Fault injection: delays, drops or holds traffic by peer and direction, stops fetching, slows or stalls the disk.
-//! Every fault expires. With no faults set, a check costs one atomic load.
+//! Fault injection: delays, limits, drops or holds traffic by peer and direction, stops fetching, slows or stalls the
+//! disk. Every fault expires. With no faults set, a check costs one atomic load.
 
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::disk_faults::{self, Volumes};
+use crate::link_rate::LinkRate;
 
 /// The activity that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +128,7 @@ pub struct Fault {
     pub id: u64,
     /// The fault's definition.
     pub spec: FaultSpec,
+    rate: Option<LinkRate>,
     until: Instant,
     bitten: u64,
 }
@@ -138,6 +141,9 @@ pub struct ListedFault {
     /// The fault's definition.
     #[serde(flatten)]
     pub spec: FaultSpec,
+    /// The limit of a slow link in each direction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_per_s: Option<u64>,
     /// Milliseconds until the fault expires.
     pub expires_in_ms: u64,
     /// The number of messages, appends or fetch rounds affected so far.
@@ -171,6 +177,15 @@ impl Table {
     fn is_active(&self) -> bool {
         !self.faults.is_empty() || self.panic_in.is_some()
     }
+
+    /// The lowest limit on replication with `peer`.
+    fn slowest_link(&mut self, peer: i32, direction: Direction) -> Option<&mut LinkRate> {
+        expire(self);
+        let peer = Some(Peer { id: peer, is_controller: false });
+        let faults = self.faults.iter_mut();
+        let on_link = faults.filter(|fault| hits(&fault.spec, FaultKind::Replication, peer, direction));
+        on_link.filter_map(|fault| fault.rate.as_mut()).min_by_key(|rate| rate.bytes_per_s())
+    }
 }
 
 impl Faults {
@@ -201,6 +216,27 @@ impl Faults {
     /// # Errors
     /// The definition is invalid, or too many faults are active.
     pub fn set(&self, spec: FaultSpec) -> Result<u64, String> {
+        if matches!(spec.action, Action::Delay | Action::Slow) && spec.delay_ms == 0 {
+            return Err("delay_ms is missing".to_owned());
+        }
+        self.add(spec, None)
+    }
+
+    /// Activates a delay of replication that also limits it to `bytes_per_s` in each direction, and returns its id.
+    /// All streams that the fault affects share that rate. The delay may be 0.
+    ///
+    /// # Errors
+    /// As for [`Faults::set`], or the fault is of another kind.
+    pub fn set_with_rate(&self, spec: FaultSpec, bytes_per_s: u64) -> Result<u64, String> {
+        if (spec.kind, spec.action) != (FaultKind::Replication, Action::Delay) {
+            return Err("only the kind replication with the action delay takes bytes_per_s".to_owned());
+        }
+        let bytes_per_s = NonZeroU64::new(bytes_per_s)
+            .ok_or("bytes_per_s must be at least 1; to block a link, use the action hold")?;
+        self.add(spec, Some(LinkRate::new(bytes_per_s)))
+    }
+
+    fn add(&self, spec: FaultSpec, rate: Option<LinkRate>) -> Result<u64, String> {
         let fits = match spec.kind {
             FaultKind::Fetching => spec.action == Action::Stop,
             FaultKind::Disk => matches!(spec.action, Action::Slow | Action::Hold),
@@ -226,9 +262,7 @@ impl Faults {
                 MAX_DURATION.as_millis()
             ));
         }
-        if matches!(spec.action, Action::Delay | Action::Slow) && spec.delay_ms == 0 {
-            return Err("delay_ms is missing".to_owned());
-        }
+
         let mut table = self.table.lock();
         expire(&mut table);
         if table.faults.len() == MAX_FAULTS {
@@ -240,6 +274,7 @@ impl Faults {
             id,
             until: Instant::now() + Duration::from_millis(spec.for_ms),
             spec,
+            rate,
             bitten: 0,
         });
         self.any.store(true, Ordering::Release);
@@ -275,12 +310,36 @@ impl Faults {
         let mut table = self.table.lock();
         expire(&mut table);
         let now = Instant::now();
-        let left = |fault: &Fault| fault.until.saturating_duration_since(now).as_millis() as u64;
-        table
-            .faults
-            .iter()
-            .map(|f| ListedFault { id: f.id, spec: f.spec.clone(), expires_in_ms: left(f), bitten: f.bitten })
-            .collect()
+        let listed = |fault: &Fault| ListedFault {
+            id: fault.id,
+            spec: fault.spec.clone(),
+            bytes_per_s: fault.rate.as_ref().map(LinkRate::bytes_per_s),
+            expires_in_ms: fault.until.saturating_duration_since(now).as_millis() as u64,
+            bitten: fault.bitten,
+        };
+        table.faults.iter().map(listed).collect()
+    }
+
+    /// The bytes per second to which a fault limits replication with `peer`.
+    pub fn link_rate(&self, peer: i32, direction: Direction) -> Option<u64> {
+        if !self.is_active() {
+            return None;
+        }
+        self.table.lock().slowest_link(peer, direction).map(|rate| rate.bytes_per_s())
+    }
+
+    /// Waits for as long as `bytes` of replication take at [`Faults::link_rate`], or until that limit ends.
+    pub async fn transmit(&self, peer: i32, direction: Direction, mut bytes: u64) {
+        while bytes > 0 {
+            let now = tokio::time::Instant::now();
+            let reserve = |rate: &mut LinkRate| rate.reserve(direction, bytes, now);
+            let Some(turn) = self.table.lock().slowest_link(peer, direction).map(reserve) else { return };
+
+            bytes -= turn.bytes;
+            if turn.ends_at > now {
+                tokio::time::sleep_until(turn.ends_at).await;
+            }
+        }
     }
 
     /// Applies the active faults to one message exchanged with `peer`, waiting if it is delayed or held.
@@ -308,20 +367,25 @@ impl Faults {
         if !self.any.load(Ordering::Acquire) {
             return Ok(());
         }
+
+        let sent_at = tokio::time::Instant::now();
         let mut counts = true;
         loop {
             let changed = self.changed.notified();
-            match self.strongest(kind, Some(peer), direction, std::mem::take(&mut counts)) {
+            let ends_at = match self.strongest(kind, Some(peer), direction, std::mem::take(&mut counts)) {
                 None => return Ok(()),
                 Some((Action::Drop, ..)) => return Err(Blocked),
-                Some((Action::Delay, delay, _)) => {
-                    tokio::time::sleep(delay).await;
-                    return Ok(());
+                Some((Action::Delay, delay, until)) => {
+                    let left = delay.saturating_sub(sent_at.elapsed());
+                    if left.is_zero() {
+                        return Ok(());
+                    }
+                    let expires_in = until.saturating_duration_since(Instant::now());
+                    tokio::time::Instant::now() + left.min(expires_in)
                 }
-                Some((_, _, until)) => {
-                    tokio::select! { () = changed => {} () = tokio::time::sleep_until(until.into()) => {} }
-                }
-            }
+                Some((_, _, until)) => until.into(),
+            };
+            tokio::select! { () = changed => {} () = tokio::time::sleep_until(ends_at) => {} }
         }
     }
 
@@ -502,6 +566,53 @@ mod tests {
         assert!(!waiting.is_finished());
         faults.clear(None);
         assert_eq!(waiting.await.expect("the task lives"), Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn streams_share_the_lowest_rate_of_their_link_and_direction() {
+        let faults = Faults::new();
+        let link = FaultSpec { direction: Direction::Both, ..spec(FaultKind::Replication, Action::Delay) };
+        for rate in [1000, 5000] {
+            faults.set_with_rate(FaultSpec { delay_ms: 0, ..link.clone() }, rate).expect("fits");
+        }
+
+        let begun = tokio::time::Instant::now();
+        let seconds = async |peer, direction, bytes| {
+            faults.transmit(peer, direction, bytes).await;
+            begun.elapsed().as_secs_f64().round()
+        };
+        let took = tokio::join!(
+            seconds(2, Direction::In, 9000),
+            seconds(2, Direction::In, 1000),
+            seconds(2, Direction::Out, 3000),
+            seconds(3, Direction::In, 9000),
+        );
+        assert_eq!(took, (10.0, 2.0, 3.0, 0.0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_a_slow_link_releases_the_messages_on_it() {
+        let faults = Faults::new();
+        let link = FaultSpec { delay_ms: 50_000, ..spec(FaultKind::Replication, Action::Delay) };
+        faults.set_with_rate(link, 100).expect("fits");
+
+        let begun = tokio::time::Instant::now();
+        let clear = async {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            faults.clear(None);
+        };
+        let delayed = faults.pass(FaultKind::Replication, 2, Direction::Out);
+        let (passed, (), ()) = tokio::join!(delayed, faults.transmit(2, Direction::Out, 1 << 20), clear);
+        assert_eq!((passed, begun.elapsed().as_secs()), (Ok(()), 3));
+    }
+
+    #[test]
+    fn only_a_delay_of_replication_takes_a_rate() {
+        let faults = Faults::new();
+        let refusal = |kind, action, rate| faults.set_with_rate(spec(kind, action), rate).unwrap_err();
+        assert!(refusal(FaultKind::Heartbeats, Action::Delay, 1).contains("only the kind replication"));
+        assert!(refusal(FaultKind::Replication, Action::Drop, 1).contains("the action delay"));
+        assert!(refusal(FaultKind::Replication, Action::Delay, 0).contains("at least 1"));
     }
 
     #[test]

@@ -344,17 +344,28 @@ async fn list_faults(State(shared): State<Shared>) -> Json<Value> {
 }
 
 async fn set_fault(State(shared): State<Shared>, body: String) -> (StatusCode, Json<Value>) {
-    let spec: FaultSpec = match serde_json::from_str(&body) {
-        Ok(spec) => spec,
+    let (spec, bytes_per_s) = match parse_fault(&body) {
+        Ok(fault) => fault,
         Err(error) => {
             return (StatusCode::BAD_REQUEST, Json(json!({"error": format!("not a fault: {error}")})));
         }
     };
-    match shared.faults.map(|faults| faults.set(spec)) {
+    let added = shared.faults.map(|faults| match bytes_per_s {
+        Some(bytes_per_s) => faults.set_with_rate(spec, bytes_per_s),
+        None => faults.set(spec),
+    });
+    match added {
         Some(Ok(id)) => (StatusCode::OK, Json(json!({"id": id}))),
         Some(Err(error)) => (StatusCode::BAD_REQUEST, Json(json!({"error": error}))),
         None => (StatusCode::NOT_FOUND, Json(json!({"error": "faults are not enabled"}))),
     }
+}
+
+/// The rate of a slow link stands among the fields of [`FaultSpec`], which refuses unknown ones.
+fn parse_fault(body: &str) -> serde_json::Result<(FaultSpec, Option<u64>)> {
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(body)?;
+    let bytes_per_s = serde_json::from_value(fields.remove("bytes_per_s").unwrap_or_default())?;
+    Ok((serde_json::from_value(fields.into())?, bytes_per_s))
 }
 
 async fn set_clock(body: String) -> (StatusCode, Json<Value>) {

@@ -234,3 +234,21 @@ def test_combined_nodes_give_both_errors_and_the_page_outlives_them(browser):
         expect(button(page, "Heal all")).to_be_disabled()
         rewind_to(page, '#writes:has-text("REQUEST_TIMED_OUT")')
         assert combined.supervisor.wait(60) == 0
+
+
+@pytest.mark.slow
+def test_a_slow_link_takes_a_delay_and_a_rate(page, c, topic):
+    start_writing(page, c, topic)
+    button(page, "Break Broker 3").click()
+    page.get_by_label("Slow the links").check()
+    expect(page.locator("dialog .prediction").first).to_contain_text("Writes take at least 400 ms")
+    page.get_by_label("Delay each way").fill("300")
+    page.get_by_label("Limit").fill("50000")
+    expect(page.locator("dialog .prediction").first).to_contain_text("Writes take at least 600 ms")
+    web.assert_accessible(page)
+
+    button(page, "Slow the links").click()
+    expect(page.locator('.broker[data-node="3"]')).to_contain_text("Slow link: 300 ms, 50 kB/s")
+    expect(lane(page, 3)).to_contain_text("Slow link")
+    [fault] = c.brokers[3].get("/v1/faults")["faults"]
+    assert (fault["delay_ms"], fault["bytes_per_s"]) == (300, 50_000)

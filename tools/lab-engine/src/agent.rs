@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_cluster::{Cluster, Http, HttpError, Node, Signal};
+use minikafka_lab::view::Fault;
 use minikafka_lab::{Action, ActionKind, Process};
 use minikafka_request_rules::{ClientFaults, ClientFaultsReport};
 use minikafka_watch::{Report, WatchRequest};
@@ -76,7 +77,22 @@ struct FaultRequest {
     peer: String,
     action: &'static str,
     delay_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes_per_s: Option<u64>,
     for_ms: u64,
+}
+
+/// The response to `GET /v1/faults`.
+#[derive(Deserialize)]
+struct FaultList {
+    faults: Vec<ListedFault>,
+}
+
+#[derive(Deserialize)]
+struct ListedFault {
+    id: u64,
+    #[serde(flatten)]
+    fault: minikafka_watch::Fault,
 }
 
 /// The lab's access to one node.
@@ -163,7 +179,9 @@ impl Agent {
     }
 
     async fn perform(self: &Arc<Self>, action: &Action) -> Result<(), AgentError> {
-        use ActionKind::{Cut, Heal, Kill, Pause, Restart, Resume, SlowDisk, Start, Stop, StopFetching};
+        use ActionKind::{
+            Cut, Heal, Kill, Pause, Restart, Resume, SlowDisk, SlowLink, Start, Stop, StopFetching,
+        };
         let is_running = self.process().is_some_and(|it| it.pid().is_some());
         let supervised = is_running || self.watch(&WatchRequest::default()).await.process.is_some();
         if self.state.lock().closed {
@@ -171,6 +189,10 @@ impl Agent {
         }
         match (action.action, self.process().filter(|_| supervised)) {
             (SlowDisk | StopFetching | Cut, _) => self.inject(action).await?,
+            (SlowLink, _) => {
+                self.inject(action).await?;
+                self.clear_replaced_faults(action).await?;
+            }
             (Start | Restart | Heal, Some(Process::Exited(_))) => self.start()?,
             (Start | Restart | Heal, Some(Process::Stopping(_))) => self.start_after_exit(0),
             (Heal, _) => {
@@ -243,6 +265,7 @@ impl Agent {
     async fn inject(&self, action: &Action) -> Result<(), AgentError> {
         let effect = match action.action {
             ActionKind::SlowDisk => "slow",
+            ActionKind::SlowLink => "delay",
             ActionKind::StopFetching => "stop",
             _ => "drop",
         };
@@ -252,6 +275,7 @@ impl Agent {
                 peer: fault.peer,
                 action: effect,
                 delay_ms: fault.delay_ms,
+                bytes_per_s: fault.bytes_per_s,
                 for_ms: action.duration_ms(),
             };
             match self.http.set_fault(&request).await {
@@ -259,6 +283,17 @@ impl Agent {
                 Err(HttpError::Status { status: 404, .. }) => return Err(AgentError::FaultsDisabled),
                 Err(error) => return Err(error.into()),
             }
+        }
+        Ok(())
+    }
+
+    /// Clears the faults that `action` replaces, except the newest, which is its own.
+    async fn clear_replaced_faults(&self, action: &Action) -> Result<(), AgentError> {
+        let FaultList { mut faults } = self.http.get("/v1/faults").await?;
+        faults.retain(|listed| action.replaces(&Fault::reported(&listed.fault, 0)));
+        faults.pop();
+        for listed in faults {
+            self.http.clear_faults(Some(listed.id)).await?;
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ export function actionsFor(state, target) {
   return [
     ...common,
     { action: "slow_disk", node, delay_ms: 1000 },
+    { action: "slow_link", node, delay_ms: 200 },
     ...plain("stop_fetching"),
     ...peers.map((peer) => ({ action: "cut", node, peer: peer.id })),
     ...(voters.length > 1 ? voters : []).map((voter) => ({ action: "cut", node, controller: voter.id })),

@@ -42,7 +42,9 @@ pub(super) fn of(nodes: &Nodes, view: &View, query: &PartitionQuery, now: u64) -
         let progress = leader_diagnostics.and_then(|it| it.followers.iter().find(|it| it.id.0 == broker));
         let held_until_ms = progress.and_then(|it| Some(leader?.seen_at?.saturating_add(it.held_for_ms?)));
         let cause = match node.map_or(Some(LagCause::Silent), |node| cause(view, node, diagnostics, row)) {
-            None | Some(LagCause::CatchingUp) if held_until_ms.is_some() => Some(LagCause::Held),
+            None | Some(LagCause::CatchingUp | LagCause::LinkSlow) if held_until_ms.is_some() => {
+                Some(LagCause::Held)
+            }
             cause => cause,
         };
         Replica {
@@ -112,17 +114,16 @@ fn cause(
     let behind =
         leader.is_some() && (row.waiting_for.contains(&node.id) || !row.state.isr.contains(&node.id));
     let fetching = diagnostics.and_then(|it| it.fetching.as_ref()).filter(|_| behind);
+    let leader_node = leader.and_then(|id| view.nodes.get(&id));
     let causes = [
         (!node.state.responds(), LagCause::Silent),
         (node.fenced, LagCause::Fenced),
         (diagnostics.is_some_and(|it| it.role == explain::Role::Offline), LagCause::Offline),
         (leader.is_some() && node.fault("fetching").is_some(), LagCause::FetchingStopped),
-        (
-            leader.and_then(|id| view.nodes.get(&id)).is_some_and(|leader| node.is_cut_from(leader)),
-            LagCause::LinkCut,
-        ),
+        (leader_node.is_some_and(|leader| node.is_cut_from(leader)), LagCause::LinkCut),
         (node.fault("disk").is_some(), LagCause::DiskSlow),
         (fetching.is_some_and(|it| it.trouble.is_some()), LagCause::LinkCut),
+        (leader_node.is_some_and(|leader| node.link_to(leader).is_slow()), LagCause::LinkSlow),
         (fetching.is_some_and(|it| it.append_ms > SLOW_APPEND_MS), LagCause::DiskSlow),
         (behind, LagCause::CatchingUp),
     ];

@@ -117,12 +117,8 @@ impl Observed {
         let node = &self.nodes[&id];
         let fenced = node.role != Role::Controller && !self.metadata.unfenced.contains(&id);
         let state = node.state(now, fenced);
-        let faults = node.report.faults.iter().map(|fault| Fault {
-            kind: fault.kind.clone(),
-            peer: fault.peer.clone(),
-            delay_ms: fault.delay_ms,
-            ends_at_ms: node.seen_at.unwrap_or(now) + fault.expires_in_ms,
-        });
+        let faults =
+            node.report.faults.iter().map(|fault| Fault::reported(fault, node.seen_at.unwrap_or(now)));
         Node {
             id,
             role: node.role,

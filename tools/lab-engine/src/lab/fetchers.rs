@@ -1,58 +1,167 @@
-//! Measures how the number of fetcher threads affects the latency of writes to many partitions.
+//! The scenarios' experiments with `num.replica.fetchers`.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use minikafka_client::{BrokerId, ConfigChange, ConfigResource, ConfigSource, MorePartitions, Record};
+use minikafka_client::{BrokerId, ConfigChange, ConfigResource, ConfigSource, Producer, Record};
+use minikafka_lab::ProducerConfig;
+use tokio::time::sleep;
 
-use super::topics::all_accepted;
+use super::topics;
 use crate::error::Error;
 use crate::hub::Hub;
 
 const KEY: &str = "num.replica.fetchers";
 const PARTITIONS: i32 = 12;
 const ROUNDS: usize = 7;
+const RESTORE_ATTEMPTS: usize = 60;
+const RESTORE_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Changes a broker's `num.replica.fetchers`. Dropping it restores the setting, as when its scenario is cancelled.
+pub(super) struct FetcherThreads {
+    hub: Arc<Hub>,
+    broker: ConfigResource,
+    original: Setting,
+    is_changed: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Setting {
+    threads: u32,
+    /// Whether it is set for this broker alone, and not inherited.
+    is_own: bool,
+}
+
+impl FetcherThreads {
+    pub(super) async fn of(hub: &Arc<Hub>, broker: i32) -> Result<Self, Error> {
+        let broker = ConfigResource::Broker(BrokerId(broker));
+        let original = read(hub, &broker).await?;
+        Ok(Self { hub: Arc::clone(hub), broker, original, is_changed: false })
+    }
+
+    pub(super) async fn set(&mut self, threads: u32) -> Result<(), Error> {
+        self.is_changed = true;
+        write(&self.hub, &self.broker, Setting { threads, is_own: true }).await
+    }
+
+    pub(super) async fn restore(mut self) -> Result<(), Error> {
+        write(&self.hub, &self.broker, self.original).await?;
+        self.is_changed = false;
+        Ok(())
+    }
+}
+
+impl Drop for FetcherThreads {
+    fn drop(&mut self) {
+        if !self.is_changed {
+            return;
+        }
+        let hub = Arc::clone(&self.hub);
+        let (broker, original) = (self.broker.clone(), self.original);
+        self.hub.spawn(async move {
+            // The scenario may have failed because nodes are down.
+            for attempt in 1..=RESTORE_ATTEMPTS {
+                match write(&hub, &broker, original).await {
+                    Ok(()) => return,
+                    Err(_) if attempt < RESTORE_ATTEMPTS => sleep(RESTORE_BACKOFF).await,
+                    Err(error) => {
+                        tracing::warn!("cannot restore {KEY}={} after a scenario: {error}", original.threads);
+                    }
+                }
+            }
+        });
+    }
+}
+
+async fn read(hub: &Hub, broker: &ConfigResource) -> Result<Setting, Error> {
+    let entry = hub.admin()?.describe_configs(broker, Some(&[KEY.to_owned()])).await?.pop();
+    Ok(Setting {
+        threads: entry.as_ref().and_then(|it| it.value.as_ref()?.parse().ok()).unwrap_or(1),
+        is_own: entry.is_some_and(|it| it.source == ConfigSource::DynamicBroker),
+    })
+}
+
+async fn write(hub: &Hub, broker: &ConfigResource, wanted: Setting) -> Result<(), Error> {
+    let admin = hub.admin()?;
+    let alter = async |change| admin.alter_configs(broker, &[(KEY.to_owned(), change)], false).await;
+
+    // A change may at most double or halve the count.
+    let mut threads = read(hub, broker).await?.threads.max(1);
+    while threads != wanted.threads {
+        threads = wanted.threads.clamp(threads.div_ceil(2), threads.saturating_mul(2));
+        alter(ConfigChange::Set(threads.to_string())).await?;
+    }
+    if !wanted.is_own {
+        alter(ConfigChange::Unset).await?;
+    }
+    Ok(())
+}
+
+/// Fails unless each of the broker's threads copies one bulk record per round trip.
+pub(super) async fn require_one_record_per_fetch(hub: &Hub, broker: i32) -> Result<(), Error> {
+    let limits = [
+        ("replica.fetch.max.bytes", ProducerConfig::BULK_RECORD_BYTES),
+        ("minikafka.replica.fetch.max.in.flight", 1),
+    ];
+    let keys = limits.map(|(key, _)| key.to_owned());
+    let entries =
+        hub.admin()?.describe_configs(&ConfigResource::Broker(BrokerId(broker)), Some(&keys)).await?;
+
+    for (key, limit) in limits {
+        let entry = entries.iter().find(|entry| entry.name == key);
+        let value = entry.and_then(|entry| entry.value.as_ref()?.parse::<usize>().ok());
+        if let Some(value) = value.filter(|value| *value > limit) {
+            return Err(Error::Conflict(format!(
+                "broker {broker} has {key}={value}, so one thread would keep up; start the cluster without that \
+                 setting, or pass --combined to `minikafka lab scenario` for a temporary one"
+            )));
+        }
+    }
+    Ok(())
+}
 
 /// Returns the thread count and the median latency in milliseconds, for the current count and four times it.
-pub(super) async fn compare(hub: Arc<Hub>, topic: String, broker: i32) -> Result<[(u32, u128); 2], Error> {
-    let (admin, resource) = (&hub.admin()?, &ConfigResource::Broker(BrokerId(broker)));
-    let assignment = Some((1..PARTITIONS).map(|_| [1, 2, 3].map(BrokerId).to_vec()).collect());
-    let more = MorePartitions { topic: topic.clone(), total: PARTITIONS, assignment };
-    all_accepted(admin.create_partitions(&[more], false).await?)?;
-    let current = admin.describe_configs(resource, Some(&[KEY.to_owned()])).await?.pop();
-    let threads = current.as_ref().and_then(|it| it.value.as_ref()?.parse().ok()).unwrap_or(1);
-    let set = |threads: Option<u32>| async move {
-        let change = threads.map_or(ConfigChange::Unset, |count| ConfigChange::Set(count.to_string()));
-        admin.alter_configs(resource, &[(KEY.to_owned(), change)], false).await
-    };
-    let before = latency(&hub, &topic).await?;
-    // A change may at most double or halve the count.
-    let measure = async {
-        set(Some(2 * threads)).await?;
-        set(Some(4 * threads)).await?;
-        latency(&hub, &topic).await
-    };
-    let after = measure.await;
-    // Only the result of the last step matters.
-    let _ = set(Some(2 * threads)).await;
-    set(current.is_some_and(|it| it.source == ConfigSource::DynamicBroker).then_some(threads)).await?;
-    Ok([(threads, before), (4 * threads, after?)])
+pub(super) async fn compare(hub: &Arc<Hub>, topic: &str, broker: i32) -> Result<[(u32, u128); 2], Error> {
+    topics::grow(hub, topic, PARTITIONS).await?;
+    let mut fetchers = FetcherThreads::of(hub, broker).await?;
+    let threads = fetchers.original.threads;
+    let before = latency(hub, topic).await?;
+
+    fetchers.set(4 * threads).await?;
+    let after = latency(hub, topic).await?;
+    fetchers.restore().await?;
+    Ok([(threads, before), (4 * threads, after)])
 }
 
 async fn latency(hub: &Hub, topic: &str) -> Result<u128, Error> {
-    let producer = &hub.client()?.set("delivery.timeout.ms", "15000")?.build()?.producer();
-    let write = |partition| async move {
-        producer.send(Record::to(topic).partition(partition).value("timed")).await.ok()?.await.ok()
-    };
+    let producer = new_producer(hub)?;
     let mut times = Vec::new();
     for _ in 0..ROUNDS {
         let started = Instant::now();
-        if join_all((0..PARTITIONS).map(write)).await.iter().any(Option::is_none) {
-            return Err(Error::Unmet("writes to all partitions succeed".to_owned()));
-        }
+        write_to_each(&producer, topic, PARTITIONS).await?;
         times.push(started.elapsed().as_millis());
     }
     times.sort_unstable();
     Ok(times[ROUNDS / 2])
+}
+
+/// Returns when all followers fetch all partitions of a topic that has just grown.
+pub(super) async fn await_followers(hub: &Hub, topic: &str, partitions: i32) -> Result<(), Error> {
+    write_to_each(&new_producer(hub)?, topic, partitions).await
+}
+
+fn new_producer(hub: &Hub) -> Result<Producer, Error> {
+    Ok(hub.client()?.set("delivery.timeout.ms", "15000")?.build()?.producer())
+}
+
+/// Writes one record to each partition at the same time, with `acks=all`.
+async fn write_to_each(producer: &Producer, topic: &str, partitions: i32) -> Result<(), Error> {
+    let write = |partition| async move {
+        producer.send(Record::to(topic).partition(partition).value("timed")).await.ok()?.await.ok()
+    };
+    if join_all((0..partitions).map(write)).await.iter().any(Option::is_none) {
+        return Err(Error::Unmet("writes to all partitions succeed".to_owned()));
+    }
+    Ok(())
 }

@@ -21,7 +21,6 @@ use crate::error::Error;
 use crate::hub::Hub;
 
 const MAX_WRITES: usize = 100;
-const MAX_IN_FLIGHT: usize = 64;
 const MAX_ACKNOWLEDGED: usize = 20_000;
 const MAX_LOST_OFFSETS: usize = 200;
 /// The interval between traces, and between checks for a new leader.
@@ -83,6 +82,7 @@ impl LabProducer {
             ("request.timeout.ms", timeout),
             ("delivery.timeout.ms", timeout),
             ("max.block.ms", timeout),
+            ("max.request.size", &(2 * ProducerConfig::BULK_RECORD_BYTES).to_string()),
         ];
         let client =
             settings.into_iter().try_fold(self.hub.client()?, |it, (key, value)| it.set(key, value))?;
@@ -108,6 +108,14 @@ impl LabProducer {
         self.set_running(&mut self.state.lock(), None);
     }
 
+    /// Stops a bulk load, which would fill the disks if it outlived its scenario.
+    pub(super) fn stop_bulk(&self) {
+        let state = &mut self.state.lock();
+        if state.totals.running && state.totals.config.is_bulk {
+            self.set_running(state, None);
+        }
+    }
+
     fn set_running(&self, state: &mut State, running: Option<DropGuard>) {
         (state.totals.running, state.running) = (running.is_some(), running);
         let mut hub = self.hub.lock();
@@ -124,10 +132,11 @@ impl LabProducer {
         let (mut in_flight, mut idle) = (FuturesUnordered::new(), Vec::new());
         loop {
             tokio::select! {
-                _ = ticks.tick(), if in_flight.len() < MAX_IN_FLIGHT => {
+                _ = ticks.tick(), if in_flight.len() < ProducerConfig::MAX_IN_FLIGHT => {
                     let producer = idle.pop().unwrap_or_else(|| client.producer());
                     in_flight.push(async move {
                         self.write(&producer, config).await;
+                        write_to_other_partitions(&producer, config).await;
                         producer
                     });
                 }
@@ -143,7 +152,7 @@ impl LabProducer {
 
     async fn write(&self, producer: &Producer, config: &ProducerConfig) {
         let mut write = self.begin();
-        let record = Record::to(&*config.topic).partition(config.partition).value(value(write.id));
+        let record = new_record(config, config.partition).value(value(write.id));
         match producer.send(record.header(TraceId::HEADER, self.trace_id(write.id).parent(write.id))).await {
             Err(error) => (write.outcome, write.reason) = (Write::NOT_SENT, Some(error.to_string())),
             Ok(delivery) => match delivery.await {
@@ -266,6 +275,25 @@ impl LabProducer {
         totals.lost_offsets.truncate(MAX_LOST_OFFSETS);
         self.hub.lock().recording.set("meta", &"producer", totals);
         result.complete.then_some(totals.lost)
+    }
+}
+
+fn new_record(config: &ProducerConfig, partition: i32) -> Record {
+    let record = Record::to(&*config.topic).partition(partition);
+    if config.is_bulk {
+        record.header("padding", vec![b'.'; ProducerConfig::BULK_RECORD_BYTES])
+    } else {
+        record
+    }
+}
+
+/// These writes are only load. Their outcomes are not shown.
+async fn write_to_other_partitions(producer: &Producer, config: &ProducerConfig) {
+    let partitions = if config.is_bulk { ProducerConfig::BULK_PARTITIONS } else { 0 };
+    for partition in (0..partitions).filter(|partition| *partition != config.partition) {
+        if let Ok(delivery) = producer.send(new_record(config, partition)).await {
+            delivery.await.ok();
+        }
     }
 }
 

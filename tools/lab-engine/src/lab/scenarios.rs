@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::actions::Actions;
+use super::fetchers::FetcherThreads;
 use super::producer::LabProducer;
 use super::rules::Rules;
 use super::{fetchers, follower_reads, topics};
@@ -26,6 +27,8 @@ const GRACE_MS: u64 = 30_000;
 /// Written quickly at the start, so that the logs have something to show.
 const INITIAL_RECORDS: i64 = 8;
 const READ_BACK_ATTEMPTS: usize = 40;
+/// A bulk load leaves hundreds of megabytes, which nobody needs for long.
+const BULK_RETENTION_MS: u64 = 600_000;
 
 /// Whether a scenario runs, or how it ended.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -66,6 +69,20 @@ pub(crate) struct Runner {
     progress: Mutex<Progress>,
     /// The topic that the latest scenario created. The next one deletes it.
     created: Mutex<Option<String>>,
+}
+
+/// A bulk load and the fetcher threads that it overloads. Dropping it ends the one and restores the other.
+struct Overload {
+    fetchers: FetcherThreads,
+    _load: BulkLoad,
+}
+
+struct BulkLoad(Arc<LabProducer>);
+
+impl Drop for BulkLoad {
+    fn drop(&mut self) {
+        self.0.stop_bulk();
+    }
 }
 
 impl Runner {
@@ -139,10 +156,11 @@ impl Runner {
     }
 
     async fn run(&self, scenario: &Scenario) -> Result<(), Error> {
+        let mut overload = None;
         for (index, step) in scenario.steps.iter().enumerate() {
             self.update(|it| it.step = index);
             for operation in &step.operations {
-                self.perform(*operation).await?;
+                self.perform(*operation, &mut overload).await?;
             }
             let waits = step.operations.iter().any(|it| matches!(it, Operation::Await(_)));
             let result = if waits { self.step_result().await } else { None };
@@ -158,7 +176,7 @@ impl Runner {
         StepResult::of(&self.hub.lock().view, &key, progress.write.take().as_ref())
     }
 
-    async fn perform(&self, operation: Operation) -> Result<(), Error> {
+    async fn perform(&self, operation: Operation, overload: &mut Option<Overload>) -> Result<(), Error> {
         let topic = self.progress.lock().topic.clone().unwrap_or_default();
         match operation {
             Operation::Prepare { replicas, min_isr, acks } => self.prepare(replicas, min_isr, acks).await,
@@ -175,9 +193,10 @@ impl Runner {
                 Ok(())
             }
             Operation::SetAcks(acks) => {
-                let config = self.hub.lock().producer.clone();
-                let config = config.ok_or_else(|| Error::Unmet("the producer keeps running".to_owned()))?;
-                self.producer.start(ProducerConfig { acks, ..config }).await
+                self.producer.start(ProducerConfig { acks, ..self.producer_config()? }).await
+            }
+            Operation::SetTopicConfig { key, value } => {
+                topics::configure(&self.hub, &topic, key, value).await
             }
             Operation::AwaitPredictions => {
                 let decided = |it: &mut hub::State| it.last_action.as_ref().is_none_or(|it| !it.is_pending());
@@ -195,16 +214,53 @@ impl Runner {
                 Ok(())
             }
             Operation::CompareFetchers(broker) => {
-                // In its own task, the measurement restores the setting even if the scenario is cancelled.
-                let task = tokio::spawn(fetchers::compare(Arc::clone(&self.hub), topic, broker));
-                let results = task.await.expect("the task is never aborted")?;
+                let results = fetchers::compare(&self.hub, &topic, broker).await?;
                 let note = |(n, ms)| {
                     text!("num.replica.fetchers={n}: {ms} ms", "num.replica.fetchers={n}：{ms} 毫秒")
                 };
                 self.update(|it| it.notes.extend(results.map(note)));
                 ensure(results[1].1 < results[0].1, "more threads are faster")
             }
+            Operation::PrepareOverload(broker) => {
+                *overload = Some(self.prepare_overload(&topic, broker).await?);
+                Ok(())
+            }
+            Operation::StartOverload => {
+                let per_second = ProducerConfig::BULK_PER_SECOND;
+                self.producer
+                    .start(ProducerConfig { is_bulk: true, per_second, ..self.producer_config()? })
+                    .await
+            }
+            Operation::SetFetchers(threads) => {
+                overload.as_mut().expect("the scenario has prepared an overload").fetchers.set(threads).await
+            }
+            Operation::EndOverload => {
+                let ProducerConfig { is_bulk, per_second, .. } = ProducerConfig::default();
+                self.producer
+                    .start(ProducerConfig { is_bulk, per_second, ..self.producer_config()? })
+                    .await?;
+                overload.take().expect("the scenario has prepared an overload").fetchers.restore().await
+            }
         }
+    }
+
+    fn producer_config(&self) -> Result<ProducerConfig, Error> {
+        let config = self.hub.lock().producer.clone();
+        config.ok_or_else(|| Error::Unmet("the producer keeps running".to_owned()))
+    }
+
+    async fn prepare_overload(&self, topic: &str, broker: i32) -> Result<Overload, Error> {
+        fetchers::require_one_record_per_fetch(&self.hub, broker).await?;
+        let mut fetchers = FetcherThreads::of(&self.hub, broker).await?;
+        fetchers.set(1).await?;
+
+        topics::configure(&self.hub, topic, "max.message.bytes", 2 * ProducerConfig::BULK_RECORD_BYTES)
+            .await?;
+        topics::configure(&self.hub, topic, "retention.ms", BULK_RETENTION_MS).await?;
+        topics::grow(&self.hub, topic, ProducerConfig::BULK_PARTITIONS).await?;
+        fetchers::await_followers(&self.hub, topic, ProducerConfig::BULK_PARTITIONS).await?;
+
+        Ok(Overload { fetchers, _load: BulkLoad(Arc::clone(&self.producer)) })
     }
 
     async fn prepare(&self, replicas: i32, min_isr: u16, acks: Acks) -> Result<(), Error> {

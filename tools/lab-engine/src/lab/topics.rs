@@ -1,6 +1,6 @@
 //! Creates and configures the topics that the lab writes to.
 
-use minikafka_client::{BrokerError, ConfigChange, ConfigResource, NewTopic};
+use minikafka_client::{BrokerError, BrokerId, ConfigChange, ConfigResource, MorePartitions, NewTopic};
 use minikafka_lab::ProducerConfig;
 use minikafka_watch::partition_key;
 
@@ -26,6 +26,18 @@ pub(super) async fn create(hub: &Hub, name: &str, replicas: Vec<i32>, min_isr: u
     Ok(())
 }
 
+/// Adds partitions to a topic with one. Broker 1 leads them, and brokers 2 and 3 follow.
+pub(super) async fn grow(hub: &Hub, topic: &str, total: i32) -> Result<(), Error> {
+    let assignment = Some((1..total).map(|_| [1, 2, 3].map(BrokerId).to_vec()).collect());
+    let more = MorePartitions { topic: topic.to_owned(), total, assignment };
+    all_accepted(hub.admin()?.create_partitions(&[more], false).await?)
+}
+
+pub(super) async fn configure(hub: &Hub, topic: &str, key: &str, value: impl ToString) -> Result<(), Error> {
+    let change = [(key.to_owned(), ConfigChange::Set(value.to_string()))];
+    Ok(hub.admin()?.alter_configs(&ConfigResource::Topic(topic.to_owned()), &change, false).await?)
+}
+
 /// Creates the producer's topic if it is missing, and applies the requested minimum ISR.
 pub(super) async fn prepare(hub: &Hub, config: &ProducerConfig) -> Result<(), Error> {
     hub.refresh(POLL_TIMEOUT).await;
@@ -38,11 +50,7 @@ pub(super) async fn prepare(hub: &Hub, config: &ProducerConfig) -> Result<(), Er
             create(hub, &config.topic, replicas, min_isr.unwrap_or(default)).await
         }
         (Some(current), Some(wanted)) if current != usize::from(wanted) => {
-            let change = [(MIN_ISR.to_owned(), ConfigChange::Set(wanted.to_string()))];
-            Ok(hub
-                .admin()?
-                .alter_configs(&ConfigResource::Topic(config.topic.clone()), &change, false)
-                .await?)
+            configure(hub, &config.topic, MIN_ISR, wanted).await
         }
         _ => Ok(()),
     }

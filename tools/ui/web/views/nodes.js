@@ -3,7 +3,7 @@
 /** @import { ClusterNode, State } from "../schema.js" */
 import { nodeName, staleness } from "../describe.js";
 import { h } from "../dom.js";
-import { interval, printable, seconds, t, term } from "../i18n.js";
+import { duration, interval, printable, seconds, size, t, term } from "../i18n.js";
 import { actionsFor, previewAction } from "../lab.js";
 import { visiblePartitions } from "../store.js";
 import { badge, icon, labButton } from "./widgets.js";
@@ -30,6 +30,13 @@ function opener(state, node) {
 
 /** @param {ClusterNode["faults"][number]} fault */
 function faultName(fault) {
+  if (fault.kind === "replication" && (fault.delay_ms || fault.bytes_per_s)) {
+    const slowness = [
+      fault.delay_ms && duration(fault.delay_ms),
+      fault.bytes_per_s && `${size(fault.bytes_per_s)}/s`,
+    ];
+    return t("fault.slow_link", { slowness: slowness.filter(Boolean) });
+  }
   const id = fault.peer?.match(/^controller-(\d+)$/)?.[1];
   return id ? t("fault.controller", { id }) : term("fault", fault.kind, fault);
 }

@@ -39,9 +39,10 @@ export function welcomeView(state) {
 export function scenariosDialog(state) {
   const timers = state.meta.cluster?.timers;
   const lock = labLock();
-  const cards = ui.scenarios.map((it) =>
-    card(localized(it.title), localized(it.summary), () => startScenario(it.name), it.name),
-  );
+  const cards = ui.scenarios.map(({ name, chapter, title, summary }) => {
+    const details = [chapter && t("scenarios.chapter", { chapter }), localized(summary)];
+    return card(localized(title), details.filter(Boolean).join(" · "), () => startScenario(name), name);
+  });
   return h(
     "div",
     {},

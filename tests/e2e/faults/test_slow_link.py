@@ -1,0 +1,99 @@
+"""`lab slow-link` on real processes. core/lab tests which predictions it makes."""
+
+import json
+import subprocess
+import time
+
+import clients
+import pytest
+from cluster import BINARY, Cluster, eventually
+from lab_client import TIMERS, Lab
+
+PATIENT = TIMERS | {"broker.session.timeout.ms": 9000, "replica.lag.time.max.ms": 120_000}
+
+
+@pytest.fixture
+def cluster():
+    with Cluster("--lab", "--controllers", "1", timers=PATIENT) as running:
+        yield running
+
+
+def lab(cluster, words):
+    command = [BINARY, "lab", "--ui", Lab.of(cluster).url, *words.split()]
+    return subprocess.run(command, check=False, capture_output=True, text=True, timeout=60)
+
+
+def slow(cluster, words):
+    result = lab(cluster, f"slow-link {words}")
+    assert result.returncode == 0, result.stderr
+
+
+def log_end(cluster, topic, broker):
+    return cluster.state(topic, 0, broker)["log_end_offset"]
+
+
+def seconds_to_commit(cluster, topic, value):
+    started = time.monotonic()
+    [(_, error, _)] = clients.produce_all(cluster.bootstrap, topic, [value], acks="all")
+    assert not error
+    return time.monotonic() - started
+
+
+@pytest.mark.parametrize("ends", ["3", "1 --from 3"])
+def test_a_write_waits_for_the_rate_and_the_round_trip(cluster, topic, ends):
+    cluster.create(topic, [[1, 2, 3]])
+    slow(cluster, f"{ends} --rate 100kB --delay 500ms")
+    assert seconds_to_commit(cluster, topic, b"x" * 200_000) > 2.9
+    assert "(500 ms, 100000 B/s)" in lab(cluster, "status").stdout
+
+
+def test_a_second_command_replaces_the_limit_and_spares_a_cut(cluster, topic):
+    cluster.create(topic, [[1, 2, 3]])
+    assert lab(cluster, "cut 3 --from 2").returncode == 0
+    slow(cluster, "3 --rate 100")
+    clients.produce_all(cluster.bootstrap, topic, [b"x" * 500_000], acks="1")
+    eventually("broker 2 has the record", lambda: log_end(cluster, topic, 2) == 1, 30)
+    assert log_end(cluster, topic, 3) == 0
+
+    slow(cluster, "3 --rate 1MiB/s")
+    eventually("broker 3 has the record", lambda: log_end(cluster, topic, 3) == 1, 30)
+    faults = cluster.brokers[3].get("/v1/faults")["faults"]
+    assert [(it["action"], it.get("bytes_per_s")) for it in faults] == [("drop", None), ("delay", 1 << 20)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ends", ["3", "1 --from 3"])
+def test_a_response_that_takes_longer_than_the_fetch_timeout_arrives(cluster, topic, ends):
+    cluster.create(topic, [[1, 2, 3]])
+    slow(cluster, f"{ends} --rate 20kB")
+    clients.produce_all(cluster.bootstrap, topic, [b"x" * 800_000], acks="1")
+    eventually("broker 3 has the record", lambda: log_end(cluster, topic, 3) == 1, 100)
+
+
+def test_bad_input_is_refused(cluster):
+    for words, expected in [
+        ("3 --rate 10Mbit", "expected bytes per second"),
+        ("3 --rate 0", "at least 100 bytes per second"),
+        ("3 --delay 11s", "between 1 and 10000 ms"),
+        ("3 --from 101", "node 101 is a controller"),
+        ("3 --from 3", "no link to itself"),
+    ]:
+        result = lab(cluster, f"slow-link {words}")
+        assert result.returncode != 0 and expected in result.stderr, result.stderr
+    assert not any(node["faults"] for node in json.loads(lab(cluster, "status -o json").stdout)["nodes"])
+
+
+@pytest.mark.slow
+def test_cancelling_the_long_link_scenario_ends_its_load_and_restores_the_threads():
+    def threads():
+        command = [BINARY, "configs", "describe", "--broker", "3", "-b", cluster.bootstrap]
+        return "num.replica.fetchers" in subprocess.check_output(command, text=True)
+
+    with Cluster("--lab", timers=TIMERS) as cluster:
+        ui = Lab.of(cluster)
+        ui.call("POST", "/v1/lab/scenarios/long-link", {})
+        eventually("the threads are raised", threads, 90)
+        ui.call("DELETE", "/v1/lab/scenarios")
+        ui.until("the load has ended", lambda tables: not tables["meta"]["producer"]["running"])
+        eventually("the threads are restored", lambda: not threads(), 30)
+        ui.heal()
