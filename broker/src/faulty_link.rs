@@ -4,7 +4,7 @@
 //! consecutive messages overlap, as on a long link. If each waited for the one before it, eight fetches in flight would
 //! take eight times as long.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Buf;
@@ -18,19 +18,45 @@ use tokio::sync::Mutex;
 /// A message has about 1 MiB at most, unless it is a single batch.
 const MAX_MESSAGES: usize = 64;
 
+/// Counts the messages that are on their way at a limited rate, over the links that share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Transmissions(Arc<()>);
+
+impl Transmissions {
+    pub(crate) fn any(&self) -> bool {
+        Arc::weak_count(&self.0) > 0
+    }
+
+    /// The message counts until the result is dropped.
+    fn begin(&self) -> Weak<()> {
+        Arc::downgrade(&self.0)
+    }
+}
+
 pub(crate) struct FaultyLink<T> {
     faults: Arc<Faults>,
     peer: BrokerId,
     direction: Direction,
     /// Locked by the message that is being transmitted.
     wire: Arc<Mutex<()>>,
+    transmissions: Transmissions,
     delayed: FuturesOrdered<BoxFuture<'static, Result<T, Blocked>>>,
 }
 
 impl<T: Send + 'static> FaultyLink<T> {
     pub(crate) fn new(faults: &Arc<Faults>, peer: BrokerId, direction: Direction) -> FaultyLink<T> {
-        let faults = Arc::clone(faults);
-        FaultyLink { faults, peer, direction, wire: Arc::default(), delayed: FuturesOrdered::new() }
+        FaultyLink {
+            faults: Arc::clone(faults),
+            peer,
+            direction,
+            wire: Arc::default(),
+            transmissions: Transmissions::default(),
+            delayed: FuturesOrdered::new(),
+        }
+    }
+
+    pub(crate) fn counted_in(self, transmissions: &Transmissions) -> FaultyLink<T> {
+        FaultyLink { transmissions: transmissions.clone(), ..self }
     }
 
     /// Returns the message if it passes at once. Otherwise it comes from [`FaultyLink::poll_next`].
@@ -42,20 +68,16 @@ impl<T: Send + 'static> FaultyLink<T> {
         let FaultyLink { peer, direction, .. } = *self;
         let faults = Arc::clone(&self.faults);
         let wire = Arc::clone(&self.wire);
+        let transmissions = self.transmissions.clone();
         let bytes = size_of(&message) as u64;
         self.delayed.push_back(Box::pin(async move {
-            let transmitting = wire.lock().await;
+            let transmitting = (wire.lock().await, transmissions.begin());
             faults.transmit(peer.0, direction, bytes).await;
             drop(transmitting);
 
             faults.pass(FaultKind::Replication, peer.0, direction).await.map(|()| message)
         }));
         None
-    }
-
-    /// Whether a message is on its way at a limited rate. On a real link, its bytes would be arriving.
-    pub(crate) fn is_transmitting(&self) -> bool {
-        self.wire.try_lock().is_err()
     }
 
     /// While it is full, the caller makes no further messages.
@@ -127,6 +149,6 @@ mod tests {
             assert_eq!(&piece.to_bytes()[..], expected);
             assert_eq!(started.elapsed().as_secs_f64().round(), f64::from(second));
         }
-        assert!(!link.is_transmitting());
+        assert!(!link.transmissions.any());
     }
 }

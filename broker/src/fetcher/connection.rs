@@ -99,7 +99,7 @@ pub(super) struct LeaderConnection {
     /// The changes of the inbox and of the lab's faults.
     changes: BoxStream<'static, Event>,
     timer: LazyTimer,
-    /// Bytes read from the connection.
+    /// Bytes read from the thread's connections.
     received: Arc<Count>,
     progress: Progress,
 }
@@ -129,7 +129,7 @@ impl LeaderConnection {
         }
 
         let fail = |why: String| StreamEnd::Open { address: address.clone(), why };
-        let received = Arc::new(Count::default());
+        let received = Arc::clone(&fetcher.traffic.received);
         let target = fetcher.context.target(fetcher.source, &address);
         let http2 = FetchCall::settings(settings.replica_fetch_outstanding);
         let watch = |stream| IdleTimeout::new(stream, IDLE_TIMEOUT).counting(Arc::clone(&received));
@@ -154,10 +154,12 @@ impl LeaderConnection {
 
         let offsets = Arc::new(OffsetsClient { target, hello, channel: Mutex::default() });
         let progress = Progress::now(&received);
+        let transmissions = &fetcher.traffic.transmissions;
+        fetcher.traffic.expect_message();
         Ok(LeaderConnection {
             call,
-            outbound: FaultyLink::new(faults, fetcher.source, Direction::Out),
-            inbound: FaultyLink::new(faults, fetcher.source, Direction::In),
+            outbound: FaultyLink::new(faults, fetcher.source, Direction::Out).counted_in(transmissions),
+            inbound: FaultyLink::new(faults, fetcher.source, Direction::In).counted_in(transmissions),
             offsets,
             bounds: FuturesUnordered::new(),
             changes: changes(fetcher),
@@ -172,7 +174,7 @@ impl LeaderConnection {
     pub(super) fn check(&mut self, fetcher: &Fetcher) -> Result<(), StreamEnd> {
         if Instant::now() >= self.stall_deadline(fetcher) {
             let is_arriving = self.received.get() - self.progress.received >= MIN_PROGRESS;
-            if !is_arriving && !self.inbound.is_transmitting() && !self.outbound.is_transmitting() {
+            if !is_arriving && !fetcher.traffic.transmissions.any() {
                 return Err(StreamEnd::Lost(format!("no response for {STALL_TIMEOUT:?}")));
             }
             self.progress = Progress::now(&self.received);
@@ -239,6 +241,7 @@ impl LeaderConnection {
                 response = poll_fn(|context| self.inbound.poll_next(context)) => break response?,
                 received = self.call.message(), if may_receive => {
                     let response = received.map_err(|error| StreamEnd::Lost(error.to_string()))?;
+                    fetcher.traffic.expect_message();
                     if let Some(response) = self.inbound.pass(response, Message::encoded_len) {
                         break response;
                     }
@@ -247,7 +250,9 @@ impl LeaderConnection {
             }
         };
 
-        fetcher.traffic.record_response();
+        fetcher
+            .traffic
+            .record_response(fetcher.context.clock.mono(), fetcher.context.settings.replica_fetch_wait);
         self.progress = Progress::now(&self.received);
         if response.error_code != 0 {
             return Err(StreamEnd::Lost(format!(

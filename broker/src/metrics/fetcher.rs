@@ -1,5 +1,6 @@
 //! Counters and timings of one fetcher thread.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -8,14 +9,28 @@ use minikafka_model::Mono;
 use minikafka_node::Count;
 use parking_lot::Mutex;
 
+use crate::faulty_link::Transmissions;
+
 /// How long the duration of the last append stays relevant.
 const APPEND_RELEVANCE_MS: u64 = 30_000;
+/// The most that a connection receives in a second without a response: pings, with the overhead of TLS.
+const PING_BYTES_PER_S: u64 = 80;
+/// A response that takes this much longer than the fetch wait has crossed a slow link.
+const SLOW_RESPONSE: Duration = Duration::from_millis(400);
 
 #[derive(Debug, Default)]
 pub(crate) struct FetcherMetrics {
     pub(crate) bytes: Count,
     pub(crate) requests: Count,
     pub(crate) busy_ns: Count,
+    /// The bytes read from all of the thread's connections.
+    pub(crate) received: Arc<Count>,
+    /// What `received` was before the first byte of the awaited message.
+    received_before: AtomicU64,
+    /// The messages that an injected rate is transmitting. On a real link, they would show in `received`.
+    pub(crate) transmissions: Transmissions,
+    /// How long the last response took in microseconds, or 0 if it was not slow.
+    slow_response: AtomicU64,
     /// Times in microseconds of the monotonic clock; 0 for never.
     last_request: AtomicU64,
     waiting_since: AtomicU64,
@@ -33,13 +48,31 @@ impl FetcherMetrics {
         // Keep the time of the first request since the last response. Only the fetcher thread writes it.
         if self.waiting_since.load(Ordering::Relaxed) == 0 {
             self.waiting_since.store(now.0, Ordering::Relaxed);
+            self.expect_message();
         }
     }
 
-    /// Records a response and clears the last error.
-    pub(crate) fn record_response(&self) {
-        self.waiting_since.store(0, Ordering::Relaxed);
+    /// Records that the bytes so far belong to no message that is still arriving.
+    pub(crate) fn expect_message(&self) {
+        self.received_before.store(self.received.get(), Ordering::Relaxed);
+    }
+
+    /// Records a response and clears the last error. The leader may have held the request for `fetch_wait`.
+    pub(crate) fn record_response(&self, now: Mono, fetch_wait: Duration) {
+        let requested = self.waiting_since.swap(0, Ordering::Relaxed);
+        let is_slow = requested > 0 && now.since(Mono(requested)) >= fetch_wait + SLOW_RESPONSE;
+        self.slow_response.store(if is_slow { now.0 - requested } else { 0 }, Ordering::Relaxed);
         *self.trouble.lock() = None;
+    }
+
+    /// Tells a slow link from a broken one, after a wait of `waited_ms`. On a narrow link, part of the response has
+    /// arrived. On a long one, the response before it took about as long.
+    fn is_response_under_way(&self, waited_ms: u64) -> bool {
+        let arrived = self.received.get().saturating_sub(self.received_before.load(Ordering::Relaxed));
+        let is_arriving = arrived > PING_BYTES_PER_S * (1 + waited_ms / 1000) || self.transmissions.any();
+
+        let previous_ms = self.slow_response.load(Ordering::Relaxed) / 1000;
+        is_arriving || waited_ms < previous_ms + previous_ms / 2
     }
 
     /// Records the start of an append.
@@ -73,12 +106,17 @@ impl FetcherMetrics {
         // An old append does not indicate the disk's current speed.
         let fresh = since(&self.append_ended).is_some_and(|ms| ms < APPEND_RELEVANCE_MS);
         let append = if fresh { self.append.load(Ordering::Relaxed) / 1000 } else { 0 };
+
+        let unheard_ms = since(&self.waiting_since);
+        let trouble = self.trouble.lock().clone();
         Fetching {
             asked_ms_ago: since(&self.last_request),
-            unheard_ms: since(&self.waiting_since),
+            unheard_ms,
+            response_under_way: trouble.is_none()
+                && unheard_ms.is_some_and(|ms| self.is_response_under_way(ms)),
             append_ms: since(&self.appending).map_or(append, |so_far| so_far.max(append)),
             stopped: self.stopped.load(Ordering::Relaxed),
-            trouble: self.trouble.lock().clone(),
+            trouble,
         }
     }
 

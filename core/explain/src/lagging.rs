@@ -342,6 +342,11 @@ fn why(
     if fetching.stopped {
         return (Cause::FollowerSlow, format!("has stopped fetching, {behind}"));
     }
+    if let Some(waited_ms) = fetching.unheard_ms.filter(|ms| fetching.response_under_way && *ms >= STOPPED_MS)
+    {
+        let text = format!("has a slow link to the leader, {} so far for one fetch", Elapsed(waited_ms));
+        return (Cause::FollowerSlow, format!("{text}, {behind}"));
+    }
     // This comes before the disk, because the last append may date from before the link failed.
     if let Some(way) = cut(member.stream, fetching) {
         let trouble = fetching.trouble.as_ref().map_or_else(String::new, |it| format!(" ({it})"));

@@ -343,6 +343,9 @@ pub struct Fetching {
     pub stopped: bool,
     /// The last connection error. Cleared by the next response.
     pub trouble: Option<String>,
+    /// Whether the awaited response is evidently on its way over a slow link. Absent from 0.4.0.
+    #[serde(default)]
+    pub response_under_way: bool,
 }
 
 /// The state of a controller.

@@ -47,6 +47,21 @@ def test_a_write_waits_for_the_rate_and_the_round_trip(cluster, topic, ends):
     assert "(500 ms, 100000 B/s)" in lab(cluster, "status").stdout
 
 
+@pytest.mark.parametrize("link", ["3 --rate 1000", "1 --from 3 --rate 1000", "3 --delay 2s"])
+def test_explain_tells_a_slow_link_from_a_cut_one(cluster, topic, link):
+    def waiting():
+        clients.produce_all(cluster.bootstrap, topic, [b"x" * 100_000], acks="1")
+        command = [BINARY, "explain", topic, "-p", "0", "-b", cluster.bootstrap]
+        output = subprocess.run(command, check=False, capture_output=True, text=True).stdout
+        assert "has a slow link to the leader" in output and "so far for one fetch" in output, output
+        return True
+
+    cluster.create(topic, [[1, 2, 3]])
+    seconds_to_commit(cluster, topic, b"first")
+    slow(cluster, link)
+    eventually("explain names the slow link", waiting, 60, every=0.5)
+
+
 def test_a_second_command_replaces_the_limit_and_spares_a_cut(cluster, topic):
     cluster.create(topic, [[1, 2, 3]])
     assert lab(cluster, "cut 3 --from 2").returncode == 0

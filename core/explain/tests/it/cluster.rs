@@ -74,6 +74,7 @@ impl Cluster {
             append_ms: 0,
             stopped: false,
             trouble: None,
+            response_under_way: false,
         };
         let following = ReplicaDiagnostics { fetching: Some(fetching), ..replica(Role::Follower) };
         let broker = |id, replica| BrokerDiagnostics {

@@ -108,6 +108,14 @@ fn both_ends_of_a_stream_identify_the_fault() {
     });
     assert_eq!(cause, Cause::LinkCut);
     has(&text, &["responses do not reach it"]);
+    // The same, while that response is arriving.
+    let (cause, text) = result(&|it| {
+        it.fetching().asked_ms_ago = Some(2500);
+        it.fetching().unheard_ms = Some(2500);
+        it.fetching().response_under_way = true;
+    });
+    assert_eq!(cause, Cause::FollowerSlow);
+    has(&text, &["has a slow link to the leader, 2.5 s so far"]);
     // The follower has sent a request that the leader does not have.
     let (cause, text) = result(&|it| {
         it.fetching().asked_ms_ago = Some(1100);

@@ -58,7 +58,7 @@ metrics! {
     RAFT_VOTERS = Gauge, "kafka_server_raft_metrics_number_of_voters" []
         "Voters of the quorum.";
     RAFT_OBSERVERS = Gauge, "kafka_server_raft_metrics_number_of_observers" []
-        "Brokers from which this controller has received heartbeats.";
+        "Brokers that are not voters, and from which this controller has received heartbeats.";
     RAFT_VOTER_LAG = Gauge, "minikafka_raft_voter_lag" ["voter"]
         "On the leader: entries that a voter does not have yet.";
 }
