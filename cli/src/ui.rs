@@ -27,6 +27,8 @@ use crate::lab::LabServer;
 /// The most that the page opens.
 const MAX_RECORDING_BYTES: u64 = 64 << 20;
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+const OPEN_WITHOUT_KEY: &str = "; records and changes need its key, but anyone who reaches it sees the nodes, \
+    topics, configs, groups and clients";
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(args: &Ui) -> Outcome {
@@ -73,8 +75,8 @@ pub(crate) async fn run(args: &Ui) -> Outcome {
     };
     let listener = listen(&args.listen).or_else(any_port)?;
     if !listener.address().ip().is_loopback() {
-        let lacking = if secure { "encryption" } else { "authentication" };
-        errln!("warning: the web UI on {} listens beyond loopback without {lacking}", args.listen);
+        let open = if secure { "" } else { OPEN_WITHOUT_KEY };
+        errln!("warning: the web UI on {} listens beyond loopback without encryption{open}", args.listen);
     }
     let allowed_hosts = args.allow_host.clone();
     let options = Options {

@@ -155,6 +155,8 @@ def test_a_fixed_key_allows_edits_and_no_faults(request, containers, monkeypatch
     containers.wait_for("a", "web UI:")
     assert minikafka("health --wait 60s") == "ready\n"
     assert minikafka("ui") == f"web UI: {UI}/#key={KEY}\n"
+    [warning] = re.findall("warning: the web UI on .*", containers.log("a"))
+    assert "records and changes need its key" in warning and "authentication" not in warning
     key = {"Authorization": f"Bearer {KEY}"}
 
     def edit(method, path, body):

@@ -493,6 +493,28 @@ def test_changes_need_the_key_and_so_do_records_beyond_loopback(browser, c, lab,
             server.terminate()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("locale", "rejected"), [("en", "the key was rejected"), ("zh", "密钥无效")])
+def test_a_rejected_key_disables_the_changes(browser, c, topic, locale, rejected):
+    c.create(topic, [[1]])
+    command = [BINARY, "ui", "--lab", "--listen", "127.0.0.1:0", "--allow-host", "console.invalid"]
+    command += [f"--node={node.id}@{node.http}" for node in c.nodes]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            url = re.search(r"http://\S+", server.stdout.readline())[0]
+            with web.visit(browser, f"{url}0", tolerate=REJECTED, locale=locale) as page:
+                page.evaluate("route => void (location.hash = route)", f"/topics/{topic}")
+                expect(page.locator("#locked")).to_contain_text(rejected)
+                expect(page.locator(".page-title button:disabled")).to_have_count(3)
+
+                page.locator("#key input").fill(url)
+                page.keyboard.press("Enter")
+                expect(page.locator("#records")).to_be_visible()
+                expect(page.locator(".page-title button:disabled")).to_have_count(0)
+        finally:
+            server.terminate()
+
+
 def test_the_actions_work_without_a_browser(c, lab):
     lab.call("POST", "/v1/topics", {"name": "orders", "partitions": 1, "replication_factor": 3})
     await_replicas(c)

@@ -87,6 +87,27 @@ def test_a_topic_is_emptied_and_a_group_is_deleted_unless_that_is_unsafe(c: Clus
     assert "nothing was deleted" in refusal(lab, "/v1/topic/records?name=t")
 
 
+def test_the_topics_of_the_coordinators_cannot_be_changed(c: Cluster) -> None:
+    lab = Lab.of(c)
+    c.create("t", [[1]])
+    produce_all(c.bootstrap, "t", [b"x"])
+    with reader(c) as consumer:
+        consumer.commit(asynchronous=False)
+
+    for name in ("__consumer_offsets", "__transaction_state"):
+        for method, path, body in [
+            ("POST", "/v1/topics", {"name": name}),
+            ("PATCH", f"/v1/topic?name={name}", {"configs": {"cleanup.policy": "delete"}}),
+            ("PATCH", f"/v1/topic?name={name}", {"partitions": 100}),
+            ("POST", f"/v1/topic/records?name={name}", {"value": "eA=="}),
+            ("DELETE", f"/v1/topic/records?name={name}", {}),
+            ("DELETE", f"/v1/topic?name={name}", {}),
+        ]:
+            with lab.open(method, path, body) as response:
+                assert response.status == 409, (method, path, body)
+                assert "coordinators" in json.load(response)["error"]
+
+
 @pytest.mark.slow
 def test_the_recording_keeps_the_partitions_with_the_most_lag(c: Cluster) -> None:
     c.create("t", [[1]] * 50)

@@ -22,7 +22,8 @@ export class RequestError extends Error {
  * @param {AbortSignal} [signal]
  */
 export async function send(method, path, body, signal = AbortSignal.timeout(TIMEOUT_MS)) {
-  const headers = { "Content-Type": "application/json", "X-Minikafka-Key": ui.key ?? "", ...authorization() };
+  const { key } = ui;
+  const headers = { "Content-Type": "application/json", "X-Minikafka-Key": key ?? "", ...authorization() };
   const response = await fetch(`v1/${path}`, { method, headers, body: JSON.stringify(body), signal }).catch(
     () => {
       throw new RequestError(t("error.network"), "network");
@@ -30,6 +31,7 @@ export async function send(method, path, body, signal = AbortSignal.timeout(TIME
   );
   if (response.ok) return response;
   const result = await response.json().catch(() => null);
+  if (result?.code === "bad_key") update({ rejectedKey: key });
   throw new RequestError(result?.error ?? `HTTP ${response.status}`, result?.code ?? "");
 }
 

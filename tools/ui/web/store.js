@@ -16,6 +16,8 @@ export const STATUSES = [
 
 export const ui = {
   key: takeKey(),
+  /** @type {string | null} The last key that the server has rejected. */
+  rejectedKey: null,
   /** Whether the server of a secured cluster has rejected the key, or its absence. */
   needsKey: false,
   /** @type {"connecting" | "live" | "lost"} */
@@ -179,6 +181,7 @@ export function editLock() {
   if (!cluster?.lab && !cluster?.edits) return inContainer ? "read_only_container" : "no_lab";
   if (!ui.key && inContainer) return "no_key_container";
   if (!ui.key) return cluster.launcher === "compose" ? "no_key_compose" : "no_key";
+  if (ui.key === ui.rejectedKey) return "bad_key";
   return null;
 }
 

@@ -83,6 +83,7 @@ fn decode(field: &str, base64: &str) -> Result<Bytes, Error> {
 }
 
 pub(crate) async fn send(hub: &Hub, codec: &Codec, topic: &str, new: NewRecord) -> Result<Written, Error> {
+    topics::protect_coordinators(topic)?;
     topics::find(hub, topic).await;
     let count = topics::partitions(&hub.lock(), topic)?.len();
     let mut record = Record::to(topic);

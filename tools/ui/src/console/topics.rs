@@ -229,6 +229,7 @@ pub(crate) async fn configs(hub: &Hub, name: &str) -> Result<Configs, Error> {
 }
 
 pub(crate) async fn create(hub: &Hub, creation: Creation) -> Result<(), Error> {
+    protect_coordinators(&creation.name)?;
     hub.ensure_view().await;
     let mut topic = NewTopic::new(creation.name);
     if let Some(count) = creation.partitions {
@@ -244,6 +245,7 @@ pub(crate) async fn create(hub: &Hub, creation: Creation) -> Result<(), Error> {
 }
 
 pub(crate) async fn alter(hub: &Hub, name: &str, alteration: Alteration) -> Result<(), Error> {
+    protect_coordinators(name)?;
     hub.ensure_view().await;
     let (admin, resource) = (hub.admin()?, ConfigResource::Topic(name.to_owned()));
     let change = |(key, value): (_, Option<_>)| (key, value.map_or(ConfigChange::Unset, ConfigChange::Set));
@@ -259,9 +261,12 @@ pub(crate) async fn alter(hub: &Hub, name: &str, alteration: Alteration) -> Resu
     Ok(())
 }
 
-fn protect_coordinators(name: &str) -> Result<(), Error> {
+/// Refuses any change to the coordinators' topics, since even a config can erase their state.
+pub(super) fn protect_coordinators(name: &str) -> Result<(), Error> {
     if [OFFSETS_TOPIC, TRANSACTION_TOPIC].contains(&name) {
-        return Err(Error::Conflict(format!("{name} holds the state of all coordinators, so it stays")));
+        return Err(Error::Conflict(format!(
+            "{name} holds the state of all coordinators, so the web UI does not change it"
+        )));
     }
     Ok(())
 }

@@ -29,6 +29,7 @@ export const en = {
     "Read-only. To edit topics, records and offsets, start the container with `MINIKAFKA_UI_KEY` set to a key of 16 or more characters.",
   "lock.no_key_container":
     "Read-only. To edit, add `#key=` and the value of `MINIKAFKA_UI_KEY` to the address.",
+  "lock.bad_key": "Read-only, because the key was rejected. Open the address with the right `#key=`.",
   "lock.no_lab_container":
     "A container's web UI cannot break nodes. For that, use the project's Compose files or `minikafka up --lab`.",
   "error.key":

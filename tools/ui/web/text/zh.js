@@ -27,6 +27,7 @@ export const zh = {
   "lock.read_only_container":
     "只读模式。如需修改主题、记录和 offset，请在启动容器时把 `MINIKAFKA_UI_KEY` 设为至少 16 个字符的密钥。",
   "lock.no_key_container": "只读模式。如需修改，请在地址后加上 `#key=` 和 `MINIKAFKA_UI_KEY` 的值。",
+  "lock.bad_key": "密钥无效，当前为只读模式。请打开带有正确 `#key=` 的地址。",
   "lock.no_lab_container":
     "容器的 Web UI 不能注入故障。如有需要，请使用项目的 Compose 文件或 `minikafka up --lab`。",
   "error.key": "密钥无效。随机密钥每次启动都会改变，请打开最新输出的地址。",
