@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use minikafka_explain::{
-    AutoCreation, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics, Fetching,
+    AutoCreation, BrokerDiagnostics, CoordinatedTransaction, CoordinatorDiagnostics, Elapsed, Fetching,
     FollowerDiagnostics, HungDisk, IsrChange, Limits, LoggedTransaction, Node, PartitionQuery, Query, Recent,
     ReplicaDiagnostics, Role, ServiceDiagnostics, StableOffsetDiagnostics, TransactionDiagnostics,
 };
@@ -19,7 +19,7 @@ use minikafka_model::{
     BrokerId, ErrorCode, Mono, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicPartition,
     TraceId,
 };
-use minikafka_node::{Clock, DiagnosticQuery, IoKind, Shutdown, spawn_named};
+use minikafka_node::{Action, Clock, DiagnosticQuery, IoKind, Shutdown, spawn_named};
 use minikafka_proto::{NodeConnections, Peer, decide_stop, describe_partition};
 use minikafka_replication::{Progress, ReplicaStatus, RoleName, fetches_to_log_end};
 use minikafka_storage::{LogReader, ProducerVerdict};
@@ -421,14 +421,20 @@ impl Explainer {
 
     /// Lists the injected faults as details. The diagnosis itself uses only their measured effects.
     fn injected_faults(&self) -> impl Iterator<Item = Recent> {
-        self.settings.fault_table.list().into_iter().map(|fault| Recent {
-            ms_ago: 0,
-            text: format!(
-                "Broker {} has an injected {} fault for another {} ms.",
+        self.settings.fault_table.list().into_iter().map(|fault| {
+            let delays = matches!(fault.spec.action, Action::Delay | Action::Slow) && fault.spec.delay_ms > 0;
+            let delay = delays.then(|| format!("a delay of {}", Elapsed(fault.spec.delay_ms)));
+            let rate = fault.bytes_per_s.map(|bytes| format!("a limit of {bytes} B/s"));
+            let effects = Vec::from_iter(delay.into_iter().chain(rate)).join(" and ");
+            let effects = if effects.is_empty() { effects } else { format!(" with {effects}") };
+
+            let text = format!(
+                "Broker {} has an injected {} fault{effects} for another {}. `minikafka lab heal` ends it.",
                 self.id,
                 fault.spec.kind.word(),
-                fault.expires_in_ms
-            ),
+                Elapsed(fault.expires_in_ms)
+            );
+            Recent { ms_ago: 0, text }
         })
     }
 

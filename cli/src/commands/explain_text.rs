@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minikafka_command::printable;
 use minikafka_explain::{Elapsed, Finding, Findings, Stage};
+use minikafka_model::ErrorCode;
 use serde::Deserialize;
 
 /// The JSON has all findings.
@@ -93,13 +94,23 @@ impl Answer {
 
     fn write_error(&self, page: &mut Page) {
         if let Some((code, error)) = self.code.zip(self.error.as_ref()) {
-            page.line(&format!("The response is error {code}, {error}."));
+            let opening = if self.predicts_timeout() { "On a timeout, the" } else { "The" };
+            page.line(&format!("{opening} response is error {code}, {error}."));
         }
+    }
+
+    /// A timeout is also predicted for a write that may just succeed.
+    fn predicts_timeout(&self) -> bool {
+        self.code == Some(ErrorCode::RequestTimedOut.code())
     }
 
     fn write_client_errors(&self, page: &mut Page) {
         page.section(
-            "Your client will print",
+            if self.predicts_timeout() {
+                "Your client will print on a timeout"
+            } else {
+                "Your client will print"
+            },
             self.clients.iter().map(|(client, text)| format!("{client}: {text}")),
         );
     }
@@ -204,6 +215,18 @@ mod tests {
     #[test]
     fn a_name_cannot_add_a_line() {
         assert_eq!(to_text(&json!({"text": "Transaction a\nb is open."})), r"Transaction a\nb is open.");
+    }
+
+    #[test]
+    fn a_timeout_is_not_called_certain() {
+        let response = json!({
+            "text": "It may fail.", "code": 7, "error": "REQUEST_TIMED_OUT", "clients": [["Java", "Expiring"]]
+        });
+        assert_eq!(
+            to_text(&response),
+            "It may fail.\nOn a timeout, the response is error 7, REQUEST_TIMED_OUT.\n\n\
+             Your client will print on a timeout\n  Java: Expiring"
+        );
     }
 
     #[test]

@@ -206,10 +206,11 @@ catalog! {
     LeaderSilent = "leader_silent" in Write for Cause::LeaderSilent {
         summary: "A leader does not respond",
         effect: "Clients wait until it returns or is replaced.",
-        fix: "Start that broker or restore its network, or wait for the election.",
+        fix: "Start that broker or restore its network. An election needs another replica and a majority \
+              of the controllers.",
         zh: "leader 没有响应",
         zh_effect: "客户端会一直等待，直到它恢复或被替换。",
-        zh_fix: "启动该 broker 或恢复它的网络，或等待选举。",
+        zh_fix: "启动该 broker 或恢复它的网络。选举需要有另一个副本，且多数控制器可用。",
     }
     ReplicaOffline = "replica_offline" in Write for Cause::ReplicaOffline {
         summary: "A leader's log is offline",
@@ -375,11 +376,12 @@ catalog! {
     }
     RecordsInvisible = "records_invisible" in BecomeReadable {
         summary: "Records wait above the high watermark",
-        effect: "Consumers do not get them, even if they were acknowledged with acks=1.",
-        fix: "Bring the missing or slow replica back. With acks=all, the producer would learn of this.",
+        effect: "Consumers do not get them. A write with acks=1 is acknowledged anyway, and one with \
+                 acks=all waits or fails.",
+        fix: "Bring the missing or slow replica back.",
         zh: "有记录停留在高水位之上",
-        zh_effect: "即使已按 acks=1 确认，消费者也读不到它们。",
-        zh_fix: "恢复缺失或缓慢的副本。使用 acks=all 时，生产者会得知这种情况。",
+        zh_effect: "消费者读不到它们。acks=1 的写入仍会得到确认，acks=all 的写入则会等待或失败。",
+        zh_fix: "恢复缺失或缓慢的副本。",
     }
     TransactionHanging = "transaction_hanging" in BecomeReadable {
         summary: "A transaction hangs",
@@ -401,19 +403,22 @@ catalog! {
     ReplicaFallingBehind = "replica_falling_behind" in Replicate {
         summary: "A replica is falling behind",
         effect: "It does not return to the ISR at this pace.",
-        fix: "Raise or remove a replication throttle. Without one, raise num.replica.fetchers, or relieve \
-              its disk or link.",
+        fix: "Raise or remove a replication throttle, or relieve its disk. Over a long link, raise \
+              num.replica.fetchers for several partitions, or minikafka.replica.fetch.max.in.flight for \
+              one. A narrow link needs more bandwidth or less load.",
         zh: "有副本越落越远",
         zh_effect: "照这个速度，它回不到 ISR。",
-        zh_fix: "调高或移除复制限流。如果没有限流，调高 num.replica.fetchers，或为它的磁盘和链路减负。",
+        zh_fix: "调高或移除复制限流，或为它的磁盘减负。链路延迟高时，多个分区可调高 num.replica.fetchers，单个分区可调高 minikafka.replica.fetch.max.in.flight。链路带宽不足时，需要增加带宽或降低负载。",
     }
     FollowerSlow = "follower_slow" in Replicate for Cause::FollowerSlow {
         summary: "A follower lags",
         effect: "Writes with acks=all wait for it while it is in the ISR.",
-        fix: "Remove the cause that is named. For a backlog or a slow link, raise num.replica.fetchers.",
+        fix: "Remove the cause that is named. Over a long link, raise num.replica.fetchers \
+              for several partitions, or minikafka.replica.fetch.max.in.flight for one. A narrow link \
+              needs more bandwidth or less load.",
         zh: "follower 落后",
         zh_effect: "它在 ISR 中时，acks=all 的写入要等待它。",
-        zh_fix: "排除所示的原因。如果是积压或链路慢，调高 num.replica.fetchers。",
+        zh_fix: "排除所示的原因。链路延迟高时，多个分区可调高 num.replica.fetchers，单个分区可调高 minikafka.replica.fetch.max.in.flight。链路带宽不足时，需要增加带宽或降低负载。",
     }
     ReplicaOutOfSync = "replica_out_of_sync" in Replicate for Cause::ReplicaOutOfSync {
         summary: "A replica is out of sync",
@@ -865,5 +870,30 @@ catalog! {
         zh: "压实尚未移除旧值",
         zh_effect: "消费者仍可能读到同一个键的多条记录。",
         zh_fix: "若要更早压实，设置 max.compaction.lag.ms，或调低 segment.ms 和 min.cleanable.dirty.ratio。只有墓碑记录或 cleanup.policy=compact,delete 才会移除某个键。",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Code;
+
+    fn assert_fix_has(code: Code, english: &str, chinese: &str) {
+        let entry = code.entry();
+        assert!(entry.fix.contains(english), "{}", entry.fix);
+        assert!(entry.chinese_fix.contains(chinese), "{}", entry.chinese_fix);
+    }
+
+    #[test]
+    fn more_threads_are_not_the_only_fix_for_a_slow_follower() {
+        let in_flight = "minikafka.replica.fetch.max.in.flight";
+        for code in [Code::FollowerSlow, Code::ReplicaFallingBehind] {
+            assert_fix_has(code, in_flight, in_flight);
+            assert_fix_has(code, "bandwidth", "带宽");
+        }
+    }
+
+    #[test]
+    fn the_fix_for_a_silent_leader_promises_no_election() {
+        assert_fix_has(Code::LeaderSilent, "An election needs", "选举需要");
     }
 }

@@ -236,24 +236,22 @@ impl ClusterView<'_> {
         let routine =
             leaving.iter().all(|it| it.cause == Cause::FollowerSilent && timeout <= MIN_FAILOVER_MS);
         let cause = if routine && needed <= DEFAULT_TIMEOUT_MS { Cause::DeadlineTooShort } else { cause };
+        let relation =
+            if waits > timeout { "but its timeout is" } else { "which is close to its timeout of" };
+        let needs = format!("The write needs about {}, {relation} {}.", Elapsed(waits), Elapsed(timeout));
+
         let append_ms = self.slow_leader_disk().map_or(0, |(_, ms)| ms);
         if append_ms > 0 && waits.saturating_sub(append_ms) <= timeout {
             let text = format!(
-                "The write needs about {}, but its timeout is {}. The broker does not count \
-                 the append. A client that limits the complete request, as Java's does, may still time out, \
-                 although the record is committed later.",
-                Elapsed(waits),
-                Elapsed(timeout)
+                "{needs} The broker does not count the append. A client that limits the complete request, as \
+                 Java's does, may still time out, although the record is committed later."
             );
             return Some((cause, text));
         }
         // A slow follower may be removed earlier, depending on when its backlog was written.
         let is_certain = waits > timeout && leaving.iter().all(|it| it.acknowledges_ms.is_none());
         let text = format!(
-            "The write needs about {}, but its timeout is {}. It {} with \
-             REQUEST_TIMED_OUT, although the record is committed later.",
-            Elapsed(waits),
-            Elapsed(timeout),
+            "{needs} It {} with REQUEST_TIMED_OUT, although the record is committed later.",
             if is_certain { "fails" } else { "may fail" }
         );
         Some((cause, text))

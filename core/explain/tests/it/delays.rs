@@ -27,7 +27,10 @@ fn a_write_waits_for_the_whole_backlog() {
     let mut cluster = with_backlog(35);
     assert_eq!(cluster.diagnose().outcome, after(10_800));
     has(&cluster.diagnose().text, &["100 records behind (35 fetches)"]);
-    for (timeout_ms, words) in [(1000, "It fails"), (11_000, "It may fail")] {
+    for (timeout_ms, words) in [
+        (1000, "10.8 s, but its timeout is 1.0 s. It fails"),
+        (11_000, "10.8 s, which is close to its timeout of 11.0 s. It may fail"),
+    ] {
         cluster.query.timeout_ms = timeout_ms;
         assert_eq!(cluster.diagnose().outcome, Outcome::TimesOut);
         has(&cluster.diagnose().text, &[words]);

@@ -301,6 +301,18 @@ fn no_committed_offset_overflows() {
 }
 
 #[test]
+fn invisible_records_do_not_assume_the_acks_of_their_producer() {
+    let mut evidence = healthy();
+    log(&mut evidence).log_end += 10;
+    partition(&mut evidence).isr.truncate(1);
+    let finding = evaluate(&evidence).findings.remove(0);
+    for (effect, fix) in [(finding.effect, finding.fix), (finding.zh.effect, finding.zh.fix)] {
+        assert!(effect.contains("acks=1") && effect.contains("acks=all"), "{effect}");
+        assert!(!fix.contains("acks"), "{fix}");
+    }
+}
+
+#[test]
 fn records_in_flight_and_a_short_transaction_are_no_problem() {
     let mut evidence = healthy();
     log(&mut evidence).log_end += 10;
