@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use minikafka_kafka_tools::metadata_dump::{MetadataSegment, RecordLine};
+use minikafka_kafka_tools::{RecordText, batch_text, dump_segment};
 use minikafka_metadata::quota::{EntityName, QuotaEntity, QuotaType, QuotaValue};
 use minikafka_metadata::{
     BrokerChange, CodecError, ConfigResource, FormerDirectory, Image, Listener, PartitionChange,
@@ -557,6 +559,160 @@ fn damaged_entries_are_reported_and_stay_hidden() {
             assert!(batch["metadata"][0]["error"].is_string() && batch["metadata"][1].is_null(), "{batch}");
         }
     }
+}
+
+/// What the tools print of a segment, as text and as JSON. A process for each flipped bit would take minutes.
+fn printed_in_process(file: &Path) -> String {
+    let mut out = Vec::new();
+    let each = |batch| {
+        out.extend(batch_text(&batch, RecordText::All).bytes());
+        serde_json::to_writer(&mut out, &batch).expect("JSON");
+    };
+    dump_segment(file, true, each).expect("dumped");
+    if let Some(mut segment) = MetadataSegment::open(file).expect("opened") {
+        while let Some(entry) = segment.next_entry().expect("read") {
+            entry.write_text(&mut out, RecordLine::WithCommit).expect("written");
+            serde_json::to_writer(&mut out, &entry).expect("JSON");
+        }
+    }
+    String::from_utf8(out).expect("UTF-8")
+}
+
+/// A batch of one record in a leader epoch.
+fn batch_of(epoch: i32, key: Option<&[u8]>, value: &[u8]) -> Vec<u8> {
+    let mut batch = BatchBuilder::new();
+    batch.push(1, key, Some(value), &[]);
+    let mut batch = batch.build(CompressionType::None, None).expect("a batch").to_vec();
+    batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+    batch
+}
+
+#[test]
+fn no_flipped_byte_reveals_the_secrets_of_a_copied_segment() {
+    let records = [config(ConfigResource::ClusterDefault, "ssl.key.password", PASSWORD), scram_user("alice")];
+    let secrets = secrets_of(&records);
+    let several = fs::read(Controller::with(&records).segment()).expect("read");
+    let mut segments = vec![several.clone()];
+    for records in [&records[..], &records[..1], &records[1..]] {
+        let payload = Payload::Command(encode_records(records));
+        let value = [&[payload.kind()][..], &payload.content()].concat();
+        // Entries of format version 1 have no key.
+        segments.extend([batch_of(2, Some(&2_i32.to_be_bytes()), &value), batch_of(2, None, &value)]);
+    }
+
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    let file = elsewhere.path().join(SEGMENT);
+    for (number, intact) in segments.iter().enumerate() {
+        for index in 0..intact.len() {
+            for bits in [0x01, 0x02, 0x08, 0x80, 0xff] {
+                let mut damaged = intact.clone();
+                damaged[index] ^= bits;
+                fs::write(&file, damaged).expect("written");
+                let text = printed_in_process(&file);
+                let is_hidden = !secrets.iter().any(|secret| reveals(&text, secret));
+                assert!(is_hidden, "segment {number}, byte {index} ^ {bits:#x}: {text}");
+            }
+        }
+    }
+
+    for (mut damaged, index) in [(several, 15), (segments[1].clone(), 15), (segments[1].clone(), 70)] {
+        damaged[index] ^= 1;
+        fs::write(&file, damaged).expect("written");
+        assert_hidden(&file, &secrets);
+    }
+}
+
+#[test]
+fn a_topic_is_printed_even_if_it_is_damaged_or_resembles_entries() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join(SEGMENT);
+    let term = 2_i32.to_be_bytes();
+    let order = batch_of(2, None, b"an order.");
+    let mut damaged = order.clone();
+    damaged[17] ^= 1;
+    let entry = batch_of(2, Some(&term), &[&[2][..], &encode_records(&[Record::NoOp])].concat());
+    for bytes in [
+        batch_of(2, Some(&term), b"an order."),
+        [&damaged[..], &order].concat(),
+        [&entry[..], &order, &order].concat(),
+        damaged,
+    ] {
+        fs::write(&file, bytes).expect("written");
+        let text = print("log dump --records", &file).stdout;
+        assert!(text.contains("payload: an order."), "{text}");
+    }
+}
+
+#[test]
+fn the_user_information_of_a_url_is_hidden() {
+    let key = "listener.name.plaintext.sasl.oauthbearer.jwks.endpoint.url";
+    for (url, shown) in [
+        (format!("https://u:{PASSWORD}@host/keys"), "https://[hidden]@host/keys"),
+        (format!("https://{PASSWORD}@host"), "https://[hidden]@host"),
+        (format!("https://u:a@/#,://{PASSWORD}@host"), "https://[hidden]@host"),
+        (format!("https://u:{PASSWORD}@a,https://u:{PASSWORD}@b"), "https://[hidden]@b"),
+        ("https://host:8443/keys".to_owned(), "https://host:8443/keys"),
+    ] {
+        let records = [config(ConfigResource::Broker(BrokerId(1)), key, &url)];
+        let mut controller = Controller::with(&records);
+        let snapshot = controller.snapshot(&encode_records(&records));
+        for file in [controller.segment(), snapshot] {
+            assert_eq!(items(&file).last().expect("a record")["data"]["value"], shown);
+            assert!(!reveals(&print(DECODER, &file).stdout, PASSWORD.as_bytes()));
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_was_copied_in_is_not_called_committed() {
+    let founding = |id| Founding::new(Uuid(id), WallMs(5));
+    let founded = |id| Controller::with(&[Record::Founding(founding(id))]);
+    let mut controller = founded(7);
+    let payload = || Payload::Command(encode_records(&[Record::NoOp]));
+    let append = |log: &mut MetadataLog, term| {
+        let entry = Entry { offset: MetadataOffset(3), term: Term(term), payload: payload() };
+        log.append(&[entry], WallMs(1)).and_then(|()| log.sync()).expect("appended");
+    };
+    append(&mut controller.log, 2);
+    let saved = fs::read(controller.segment()).expect("read");
+    controller.log.truncate(MetadataOffset(3), WallMs(1)).expect("truncated");
+    append(&mut controller.log, 3);
+    let own = fs::read(controller.segment()).expect("read");
+
+    let vote = json!({"term": 3, "voted": false, "voters_offset": 0, "checksum": 0});
+    let slot = json!({
+        "version": 1, "sequence": 1, "cluster_id": "cluster", "node_id": 101, "directory_id": 7, "voter_id": 7,
+        "synced_end": 4, "committed_end": 4, "founding": founding(7), "vote": vote, "formatting": false,
+    })
+    .to_string();
+    let line = format!("{:08x} {slot}\n", crc32fast::hash(slot.as_bytes()));
+    fs::write(controller.directory.path().join("quorum-checkpoint"), line).expect("written");
+
+    let log_dir = controller.directory.path().join(LOG_DIR);
+    let assert_committed = |name: &str, bytes: &[u8], expected: &[bool], warning: &str| {
+        let file = log_dir.join(name);
+        fs::write(&file, bytes).expect("written");
+        let stderr = print("log dump", &file).stderr;
+        assert!(stderr.contains(warning) && stderr.is_empty() == warning.is_empty(), "{stderr}");
+        assert_eq!(Vec::from_iter(objects(&file).iter().map(|batch| batch["committed"] == true)), expected);
+    };
+    let foreign = fs::read(founded(8).segment()).expect("read");
+    let mut damaged = own.clone();
+    damaged[15] ^= 2;
+    assert_committed(SEGMENT, &saved, &[true, true, true, false], "confirms the terms from offset 3 on");
+    assert_committed(SEGMENT, &foreign, &[false; 3], "is from another cluster");
+    assert_committed(SEGMENT, &damaged, &[false, true, true, true], "offset 0 is damaged");
+    assert_committed(SEGMENT, &own, &[true; 4], "");
+
+    // A snapshot drops the first terms from leader-epoch-checkpoint.
+    controller.snapshot(&[]);
+    assert_committed(SEGMENT, &own, &[true; 4], "");
+    assert_committed(SEGMENT, &saved, &[true, true, true, false], "confirms the terms from offset 3 on");
+    for name in ["backup.log", "0.log"] {
+        assert_committed(name, &saved, &[false; 4], "its name is not an offset");
+    }
+    fs::remove_file(log_dir.join("leader-epoch-checkpoint")).expect("removed");
+    assert_committed(SEGMENT, &own, &[false; 4], "leader-epoch-checkpoint: no such file");
 }
 
 #[test]

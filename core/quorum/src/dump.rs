@@ -5,7 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use minikafka_metadata::split_snapshot;
 use minikafka_model::batch::BatchHeader;
-use minikafka_model::{ClusterId, MetadataOffset, Term};
+use minikafka_model::{ClusterId, Founding, MetadataOffset, Term};
 use minikafka_raft::{Entry, VoterSet};
 use minikafka_storage::{Disk, DiskOp, OpenMode};
 
@@ -25,13 +25,23 @@ pub fn decode_entry(batch: &Bytes) -> Result<Entry, EntryError> {
     Ok(entry::decode(batch, offset)?.entry)
 }
 
-/// The offset below which the controller of this metadata directory has seen every entry committed. `None` if it has
-/// no checkpoint, or one of a release that did not store the offset.
+/// What a controller has seen committed.
+#[derive(Debug)]
+pub struct Commit {
+    /// The offset below which it has seen every entry committed.
+    pub end: MetadataOffset,
+    /// The founding of those entries, which tells them from another cluster's.
+    pub founding: Option<Founding>,
+}
+
+/// Reads the checkpoint of a metadata directory. `None` if it has none, or one of a release that did not store the
+/// commit offset.
 ///
 /// # Errors
 /// The checkpoint cannot be read.
-pub fn committed_end(disk: &dyn Disk, directory: &Path) -> Result<Option<MetadataOffset>, MetadataLogError> {
-    Ok(Checkpoint::read(disk, directory)?.and_then(|checkpoint| checkpoint.committed_end))
+pub fn read_commit(disk: &dyn Disk, directory: &Path) -> Result<Option<Commit>, MetadataLogError> {
+    let Some(checkpoint) = Checkpoint::read(disk, directory)? else { return Ok(None) };
+    Ok(checkpoint.committed_end.map(|end| Commit { end, founding: checkpoint.founding }))
 }
 
 /// A snapshot whose checksums match. Its records are still encoded, so they may be of a newer version.

@@ -3,13 +3,12 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-use minikafka_metadata::{CodecError, Record, decode_each};
-use minikafka_model::batch::Records;
-use minikafka_model::{MetadataOffset, TopicId};
+use minikafka_metadata::{Record, decode_each};
+use minikafka_model::TopicId;
 use minikafka_node::OsDisk;
-use minikafka_quorum::dump::{self, EntryError, LOG_DIR, SnapshotFile, decode_entry};
+use minikafka_quorum::dump::{LOG_DIR, SnapshotFile, decode_entry};
 use minikafka_raft::Payload;
-use minikafka_storage::dump::{DumpError, SegmentReader, StoredBatch, is_in_metadata_log};
+use minikafka_storage::dump::{SegmentReader, is_in_metadata_log};
 
 /// The advice for someone who looks in the wrong place. In Kafka, brokers have a copy too.
 pub const WHERE_THE_LOG_IS: &str = "Only controllers store the metadata log. Under `up`, print it with `minikafka log \
@@ -36,7 +35,7 @@ fn sorted_entries(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn files_in(directory: &Path, extension: &str) -> Vec<PathBuf> {
+pub(super) fn files_in(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files = sorted_entries(directory);
     files.retain(|file| file.extension().is_some_and(|own| own == extension) && file.is_file());
     files
@@ -45,49 +44,6 @@ fn files_in(directory: &Path, extension: &str) -> Vec<PathBuf> {
 /// The path without links and relative parts, if the file is in the directory of a metadata log.
 pub(super) fn resolve(file: &Path) -> Option<PathBuf> {
     file.canonicalize().ok().filter(|resolved| is_in_metadata_log(resolved))
-}
-
-/// Whether a segment belongs to a metadata log. One that was copied elsewhere is recognized by its first entries.
-pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
-    let resolved = resolve(file);
-    let mut reader = SegmentReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
-    if resolved.is_some() || is_in_metadata_log(file) {
-        return Ok(true);
-    }
-
-    // A topic's record can look like an empty entry by chance, but hardly like a list of records.
-    let mut is_likely = false;
-    while let Some(batch) = reader.next_batch()? {
-        let has_term = has_term_as_key(&batch);
-        match decode_entry(&batch.bytes).map(|entry| entry.payload) {
-            Ok(Payload::Command(records)) if is_list_of_records(&records) => return Ok(true),
-            Ok(Payload::Voters(_)) | Err(EntryError::Batch(_)) => is_likely |= has_term,
-            Ok(Payload::NoOp) => {}
-            _ if has_term => {}
-            _ => return Ok(false),
-        }
-    }
-    Ok(is_likely)
-}
-
-fn has_term_as_key(batch: &StoredBatch) -> bool {
-    let Some(term) = batch.header.leader_epoch.filter(|epoch| epoch.0 > 0) else { return false };
-    let record = Records::of(&batch.bytes).ok().and_then(|records| records.without_headers().next()?.ok());
-    record.and_then(|record| record.key).is_some_and(|key| key[..] == term.0.to_be_bytes())
-}
-
-fn is_list_of_records(bytes: &[u8]) -> bool {
-    decode_each(bytes).last().is_some_and(|last| !matches!(last, Err(CodecError::Truncated { .. })))
-}
-
-/// The offset below which the controller that owns a segment has seen every entry committed, or why it is unknown.
-pub(super) fn committed_end(segment: &Path) -> Result<MetadataOffset, String> {
-    let resolved = resolve(segment);
-    let Some(directory) = resolved.as_deref().and_then(|file| file.parent()?.parent()) else {
-        return Err("the segment is not in a controller's directory".to_owned());
-    };
-    let end = dump::committed_end(&OsDisk, directory).map_err(|error| error.to_string())?;
-    end.ok_or_else(|| format!("no quorum-checkpoint in {} has a commit offset", directory.display()))
 }
 
 /// The name of each topic id. Only the record that creates a topic has its name.

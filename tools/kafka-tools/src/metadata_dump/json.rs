@@ -357,7 +357,7 @@ fn config(resource: ConfigResource, key: &str, value: Option<&str>, names: &Topi
             .field("resourceType", resource_type)
             .field("resourceName", resource_name)
             .field("name", name)
-            .field("value", value.map(|value| redacted(key, value)))
+            .field("value", value.map(|value| without_user_information(redacted(key, value))))
     };
     match resource {
         ConfigResource::Topic(id) => fields(TOPIC, names.get(id), key).field("topicId", id.to_string()),
@@ -368,6 +368,13 @@ fn config(resource: ConfigResource, key: &str, value: Option<&str>, names: &Topi
             None => fields(BROKER, Some(""), key),
         },
     }
+}
+
+/// Hides the user and password of URLs. A password may have any character unescaped, so everything from the first
+/// `://` to the last `@` goes.
+fn without_user_information(value: &str) -> String {
+    let parts = value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
+    parts.map_or_else(|| value.to_owned(), |(scheme, host)| format!("{scheme}://{HIDDEN}@{host}"))
 }
 
 /// Kafka gives each ACL an id. Here its fields identify it, also in the record that removes it.

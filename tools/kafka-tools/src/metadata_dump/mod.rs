@@ -3,13 +3,15 @@
 //! The log holds passwords and SCRAM keys. So no stored byte is printed as it is: `json` names each field that may
 //! be shown, and an entry is decoded only if its checksum matches.
 
+mod commit;
 mod directory;
 mod json;
+mod recognize;
 mod segment;
 mod snapshot;
 
-pub(crate) use directory::is_metadata_segment;
 pub use directory::{WHERE_THE_LOG_IS, metadata_files, metadata_logs_in};
+pub(crate) use recognize::is_metadata_segment;
 pub use segment::{EntryDump, MetadataSegment};
 pub use snapshot::SnapshotDump;
 

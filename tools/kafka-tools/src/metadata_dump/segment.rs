@@ -5,7 +5,7 @@ use std::path::Path;
 
 use minikafka_command::printable;
 use minikafka_metadata::decode_each;
-use minikafka_model::{MetadataOffset, Term};
+use minikafka_model::Term;
 use minikafka_node::OsDisk;
 use minikafka_quorum::dump::{EntryError, decode_entry};
 use minikafka_raft::Payload;
@@ -13,8 +13,10 @@ use minikafka_storage::dump::{BatchDump, DumpError, SegmentReader};
 use serde::{Serialize, Serializer};
 
 use super::RecordLine;
-use super::directory::{TopicNames, committed_end, is_metadata_segment};
+use super::commit::{Committed, is_intact};
+use super::directory::TopicNames;
 use super::json::Item;
+use super::recognize::is_metadata_segment;
 use crate::dump_text::{batch_line, record_metadata};
 
 /// An open segment of a metadata log.
@@ -22,12 +24,12 @@ use crate::dump_text::{batch_line, record_metadata};
 pub struct MetadataSegment {
     reader: SegmentReader,
     names: TopicNames,
-    /// Entries below this offset are committed. The error says why the files cannot tell.
-    committed_end: Result<MetadataOffset, String>,
+    /// The error says why the files cannot tell.
+    committed: Result<Committed, String>,
     /// The offset that the next entry should have. No checksum covers it.
     next_offset: Option<i64>,
-    /// The first entry that was returned without being known as committed.
-    first_unconfirmed: Option<i64>,
+    /// Why the first entry that was returned without being known as committed is not.
+    commit_warning: Option<String>,
 }
 
 impl MetadataSegment {
@@ -40,14 +42,13 @@ impl MetadataSegment {
             return Ok(None);
         }
 
-        // The commit offset is read first. A running controller may replace later entries, but none below it.
-        let committed_end = committed_end(file);
+        let committed = Committed::of(file);
         Ok(Some(MetadataSegment {
             reader: SegmentReader::open(&OsDisk, file)?,
             names: TopicNames::before(file),
-            committed_end,
+            committed,
             next_offset: file.file_stem().and_then(|stem| stem.to_str()?.parse().ok()),
-            first_unconfirmed: None,
+            commit_warning: None,
         }))
     }
 
@@ -67,10 +68,9 @@ impl MetadataSegment {
         let offset = batch.base_offset;
         let expected = self.next_offset.unwrap_or(offset);
         self.next_offset = expected.checked_add(1);
-        let is_committed = offset == expected && self.committed_end.as_ref().is_ok_and(|end| offset < end.0);
-        if !is_committed {
-            self.first_unconfirmed.get_or_insert(expected);
-        }
+        let doubt = self.doubt(expected, offset, is_intact(&payload));
+        let is_committed = doubt.is_none();
+        self.commit_warning = self.commit_warning.take().or(doubt);
         Ok(Some(EntryDump { batch, is_committed, payload, names: &self.names }))
     }
 
@@ -81,16 +81,26 @@ impl MetadataSegment {
 
     /// Says which of the returned entries may not be committed, if there are any.
     pub fn commit_warning(&self) -> Option<String> {
-        let first = self.first_unconfirmed?;
-        Some(match &self.committed_end {
+        self.commit_warning.clone()
+    }
+
+    /// Why the entry that should have the offset `expected` is not known to be committed.
+    fn doubt(&self, expected: i64, offset: i64, is_intact: bool) -> Option<String> {
+        Some(match &self.committed {
             Err(why) => format!("The files cannot tell which entries are committed: {why}"),
-            Ok(end) if first < end.0 => {
-                format!("The entry at offset {first} is missing or has a damaged offset")
-            }
-            Ok(_) => format!(
-                "This controller has not seen the entries from offset {first} on committed. They take effect only if \
-                 a majority of the controllers stores them"
+            Ok(committed) if expected >= committed.end => format!(
+                "This controller has not seen the entries from offset {expected} on committed. They take effect only \
+                 if a majority of the controllers stores them"
             ),
+            Ok(_) if offset != expected => {
+                format!("The entry at offset {expected} is missing or has a damaged offset")
+            }
+            Ok(_) if !is_intact => format!("The entry at offset {offset} is damaged"),
+            Ok(committed) if offset >= committed.confirmed_end => format!(
+                "Neither leader-epoch-checkpoint nor a snapshot confirms the terms from offset {offset} on. The \
+                 segment may be a copy whose entries were replaced"
+            ),
+            Ok(_) => return None,
         })
     }
 }

@@ -1,0 +1,119 @@
+//! Finds out which entries of a segment are committed.
+//!
+//! The commit offset speaks only of the controller's own log, and a segment may have been copied into its directory.
+//! Two logs of a cluster that have the same term at an offset agree up to there. So an entry counts only if the
+//! directory's other files confirm its term, or that of a later entry.
+
+use std::path::Path;
+
+use minikafka_metadata::{Record, decode_each};
+use minikafka_node::OsDisk;
+use minikafka_quorum::dump::{Commit, EntryError, SnapshotFile, decode_entry, read_commit};
+use minikafka_raft::{Entry, Payload};
+use minikafka_storage::LEADER_EPOCH_CHECKPOINT;
+use minikafka_storage::dump::{EpochDump, FileDump, SegmentReader, dump_file};
+
+use super::directory::{files_in, resolve};
+
+/// How far a segment is known to be committed.
+#[derive(Debug)]
+pub(super) struct Committed {
+    /// The controller's commit offset.
+    pub(super) end: i64,
+    /// The segment is known to agree with the controller's log below this offset.
+    pub(super) confirmed_end: i64,
+}
+
+impl Committed {
+    /// Reads the segment and the files around it. The error says why they cannot tell.
+    pub(super) fn of(segment: &Path) -> Result<Committed, String> {
+        let elsewhere = "the segment is not in a controller's directory";
+        let segment = resolve(segment).ok_or(elsewhere)?;
+        let log_dir = segment.parent().ok_or(elsewhere)?;
+        let directory = log_dir.parent().ok_or(elsewhere)?;
+        let base = base_offset(&segment)
+            .ok_or("its name is not an offset of 20 digits, so the controller does not use it")?;
+
+        // The commit offset is read first. A running controller may replace later entries, but none below it.
+        let commit = read_commit(&OsDisk, directory).map_err(|error| error.to_string())?;
+        let commit = commit
+            .ok_or_else(|| format!("no quorum-checkpoint in {} has a commit offset", directory.display()))?;
+        let confirmed_end = confirmed_end(&segment, base, &commit, &Terms::read(log_dir)?)?;
+        Ok(Committed { end: commit.end.0, confirmed_end })
+    }
+}
+
+fn base_offset(segment: &Path) -> Option<i64> {
+    let digits = segment.file_name()?.to_str()?.strip_suffix(".log")?;
+    let is_offset = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    digits.parse().ok().filter(|_| is_offset)
+}
+
+/// Whether the batch's checksum and term are right, even if a newer release wrote its content.
+pub(super) fn is_intact<T>(entry: &Result<T, EntryError>) -> bool {
+    matches!(entry, Ok(_) | Err(EntryError::Payload(_)))
+}
+
+fn confirmed_end(segment: &Path, base: i64, commit: &Commit, terms: &Terms) -> Result<i64, String> {
+    let mut reader = SegmentReader::open(&OsDisk, segment).map_err(|error| error.to_string())?;
+    let mut confirmed_end = base;
+    let mut is_contradicted = false;
+    let mut founding = None;
+    for offset in base..i64::MAX {
+        let Some(batch) = reader.next_batch().map_err(|error| error.to_string())? else { break };
+        let entry = decode_entry(&batch.bytes);
+        if !is_intact(&entry) || batch.header.base_offset.0 != offset {
+            continue;
+        }
+
+        if let Some(term) = terms.at(offset) {
+            is_contradicted |= batch.header.leader_epoch.is_none_or(|epoch| epoch.0 != term);
+            if !is_contradicted {
+                confirmed_end = offset + 1;
+            }
+        }
+        if let Ok(Entry { payload: Payload::Command(records), .. }) = &entry
+            && offset < commit.end.0
+        {
+            for record in decode_each(records) {
+                if let Ok(Record::Founding(found)) = record {
+                    founding = Some(found);
+                }
+            }
+        }
+    }
+
+    // Two clusters often have the same terms at the same offsets.
+    if founding.zip(commit.founding.as_ref()).is_some_and(|(found, own)| found != *own) {
+        return Err(
+            "the segment is from another cluster: its founding is not that in quorum-checkpoint".to_owned()
+        );
+    }
+    Ok(confirmed_end)
+}
+
+/// The terms in the controller's log. A snapshot removes those before its last entry.
+struct Terms {
+    epochs: Vec<EpochDump>,
+    /// The end offset and the last term of each snapshot.
+    snapshots: Vec<(i64, i32)>,
+}
+
+impl Terms {
+    fn read(log_dir: &Path) -> Result<Terms, String> {
+        let dump = dump_file(&OsDisk, &log_dir.join(LEADER_EPOCH_CHECKPOINT), false);
+        let snapshots = files_in(log_dir, "checkpoint");
+        let snapshots = snapshots.iter().filter_map(|file| SnapshotFile::read(&OsDisk, file).ok());
+        let snapshots = snapshots.map(|snapshot| (snapshot.end.0, snapshot.last_term.0)).collect();
+        match dump.map_err(|error| error.to_string())? {
+            FileDump::LeaderEpochs { epochs } => Ok(Terms { epochs, snapshots }),
+            _ => Err(format!("{LEADER_EPOCH_CHECKPOINT} has no epochs")),
+        }
+    }
+
+    fn at(&self, offset: i64) -> Option<i32> {
+        let snapshot = self.snapshots.iter().find(|(end, _)| *end == offset + 1);
+        let started = self.epochs.partition_point(|epoch| epoch.start_offset <= offset);
+        snapshot.map(|(_, term)| *term).or_else(|| Some(self.epochs[..started].last()?.epoch))
+    }
+}

@@ -1,0 +1,105 @@
+//! Tells a copied segment of a metadata log from a topic's, so that its secrets stay hidden even if it is damaged.
+
+use std::path::Path;
+
+use bytes::Buf;
+use minikafka_metadata::{CodecError, decode_each};
+use minikafka_model::batch::{HEADER_BYTES, Records};
+use minikafka_node::OsDisk;
+use minikafka_raft::Payload;
+use minikafka_storage::dump::{DumpError, SegmentReader, StoredBatch, is_in_metadata_log};
+
+use super::directory::resolve;
+
+/// The lead in intact batches at which the rest of a segment is not read.
+const DECISIVE_LEAD: u64 = 16;
+/// An entry's key, its kind and the frame of its first metadata record are this close to the batch header.
+const ENTRY_START_BYTES: usize = 28;
+/// How an entry begins whose first record is a config or a SCRAM credential: kind, type, version, top of the length.
+const SECRET_STARTS: [[u8; 6]; 2] = [[2, 0, 4, 1, 0, 0], [2, 0, 11, 1, 0, 0]];
+
+/// What one batch says about its segment.
+enum Evidence {
+    Metadata,
+    Topic,
+    /// It counts only if no intact batch is a topic's.
+    HintOfMetadata,
+    None,
+}
+
+/// Whether a segment belongs to a metadata log. For one that was copied elsewhere, the majority of its batches decides.
+pub(crate) fn is_metadata_segment(file: &Path) -> Result<bool, DumpError> {
+    let resolved = resolve(file);
+    let mut reader = SegmentReader::open(&OsDisk, resolved.as_deref().unwrap_or(file))?;
+    if resolved.is_some() || is_in_metadata_log(file) {
+        return Ok(true);
+    }
+
+    let (mut metadata, mut topic, mut has_hint) = (0_u64, 0_u64, false);
+    while metadata.abs_diff(topic) < DECISIVE_LEAD
+        && let Some(batch) = reader.next_batch()?
+    {
+        let is_intact = batch.header.verify(&batch.bytes).is_ok();
+        match if is_intact { of_intact(&batch) } else { of_damaged(&batch) } {
+            Evidence::Metadata => metadata += 1,
+            Evidence::Topic => topic += 1,
+            Evidence::HintOfMetadata => has_hint = true,
+            Evidence::None => {}
+        }
+    }
+    Ok(metadata >= topic && (metadata > 0 || has_hint))
+}
+
+/// No checksum covers the leader epoch, so a list of metadata records counts whatever the epoch is.
+fn of_intact(batch: &StoredBatch) -> Evidence {
+    if batch.header.count != 1 || batch.header.producer_id.is_some() {
+        return Evidence::Topic;
+    }
+    let record = Records::of(&batch.bytes).ok().and_then(|records| records.without_headers().next()?.ok());
+    let Some(record) = record else { return Evidence::Topic };
+    let key_fits = record.key.as_ref().is_none_or(|key| key.len() == size_of::<i32>());
+    let Some(mut value) = record.value.filter(|value| key_fits && !value.is_empty()) else {
+        return Evidence::Topic;
+    };
+
+    match Payload::from_parts(value.get_u8(), value) {
+        Ok(Payload::Command(records)) if is_list_of_records(&records) => Evidence::Metadata,
+        Ok(Payload::Voters(_)) if has_term_as_key(batch) => Evidence::HintOfMetadata,
+        Ok(Payload::Voters(_) | Payload::NoOp) => Evidence::None,
+        // It may be a kind of entry that a newer release writes.
+        _ if has_term_as_key(batch) => Evidence::None,
+        _ => Evidence::Topic,
+    }
+}
+
+/// Any length in the batch may be wrong. So this searches the bytes for three marks, of which one is enough.
+fn of_damaged(batch: &StoredBatch) -> Evidence {
+    let starts_like_secret = entry_start(batch).windows(SECRET_STARTS[0].len()).any(is_nearly_secret_start);
+    let starts_record = |at: usize| decode_each(&batch.bytes[at..]).next().is_some_and(|first| first.is_ok());
+    if has_term_as_key(batch) || starts_like_secret || (HEADER_BYTES..batch.bytes.len()).any(starts_record) {
+        Evidence::HintOfMetadata
+    } else {
+        Evidence::None
+    }
+}
+
+fn entry_start(batch: &StoredBatch) -> &[u8] {
+    let records = batch.bytes.get(HEADER_BYTES..).unwrap_or_default();
+    &records[..records.len().min(ENTRY_START_BYTES)]
+}
+
+fn is_nearly_secret_start(bytes: &[u8]) -> bool {
+    SECRET_STARTS.iter().any(|start| start.iter().zip(bytes).filter(|(a, b)| a != b).count() <= 1)
+}
+
+fn has_term_as_key(batch: &StoredBatch) -> bool {
+    /// The length 4 as a varint.
+    const KEY_LENGTH: u8 = 8;
+    let Some(term) = batch.header.leader_epoch.filter(|epoch| epoch.0 > 0) else { return false };
+    entry_start(batch).windows(5).any(|key| key[0] == KEY_LENGTH && key[1..] == term.0.to_be_bytes())
+}
+
+fn is_list_of_records(bytes: &[u8]) -> bool {
+    decode_each(bytes).any(|record| record.is_ok())
+        || decode_each(bytes).last().is_some_and(|last| !matches!(last, Err(CodecError::Truncated { .. })))
+}
