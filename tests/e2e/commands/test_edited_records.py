@@ -1,5 +1,6 @@
 """`produce --input json` writes an edit to the output of `consume -o json`, or says that it does not."""
 
+import base64
 import json
 import struct
 import uuid
@@ -90,7 +91,7 @@ def test_another_layout_or_a_newer_schema_is_no_edit(c, topic, schemas):
     [
         ({"value_decoded": {"id": 2, "note": "a"}}, "raw", "there is no --value-format"),
         ({"value_decoded": {"id": 2, "note": "a"}}, "int", "they do not fit --value-format"),
-        ({"value_decoded": {"id": 2**60, "note": "a"}}, "id:1", "last digits of a large integer"),
+        ({"value_decoded": {"id": 2**60, "note": "a"}}, "id:1", "last digits of a number"),
         ({"value_schema_id": 2}, "id:1", "value_schema_id is ignored"),
         ({"value_format": "json"}, "id:1", "value_format is ignored"),
         ({"value_message": "A"}, "id:1", "value_message is ignored"),
@@ -122,8 +123,113 @@ def test_an_edit_keeps_the_protobuf_message(c, topic, schemas):
 
 def test_an_edited_text_comes_before_its_decoding(c, topic):
     line = printed(c, topic, b"1234", "--value-format=int")
-    value, said = produce(c, topic, line | {"value": 7}, "--value-format=int")
-    assert value == struct.pack(">i", 7) and "remove it to write value_decoded" in said
+    for edit in [{"value": 7}, {"value": "5678"}, {"value_decoded": 8}, {"value": 9, "value_decoded": 9}]:
+        [number] = {int(it) for it in edit.values()}
+        assert produce(c, topic, line | edit, "--value-format=int")[0] == struct.pack(">i", number)
 
-    for edit, problem in [({"value_decoded": 7}, "disagree"), ({"value": None}, "value is null")]:
+    for edit, problem in [
+        ({"value": 6, "value_decoded": 7}, "both edited"),
+        ({"value": None}, "value is null"),
+    ]:
         assert problem in produce(c, topic, line | edit, "--value-format=int", code=1)[1]
+
+
+def without(line, *names):
+    return {name: it for name, it in line.items() if name not in names}
+
+
+def with_bytes(line, value):
+    return without(line, "value") | {"value_base64": base64.b64encode(value).decode()}
+
+
+def test_edited_bytes_are_written(c, topic, schemas):
+    flags = [*schemas, "--value-format=id:4"]
+    line = printed(c, topic, framed(4, b'{"n":"a","id":9007199254740993}'), *flags)
+    after = framed(4, b'{"n":"EDIT","id":9007199254740993}')
+    line["value"] = after.decode()
+    assert produce(c, topic, line, *flags)[0] == after
+
+    line["value_decoded"]["id"] = 2**53
+    assert produce(c, topic, line, *flags)[0] == after
+
+
+def test_the_checksum_tells_which_side_was_edited(c, topic):
+    five, seven, flag = struct.pack(">q", 5), struct.pack(">q", 7), "--value-format=long"
+    line = printed(c, topic, five, flag)
+    for unchanged, flags, expected in [
+        (with_bytes(line, seven), [flag], seven),
+        (line, ["--value-format=double"], five),
+        (with_bytes(line, five), ["--value-format=double"], five),
+        (line, [], five),
+    ]:
+        value, said = produce(c, topic, unchanged, *flags)
+        assert value == expected and "line 1" not in said
+    assert "both edited" in produce(c, topic, with_bytes(line, seven) | {"value_decoded": 8}, flag, code=1)[1]
+
+    older = without(line, "value_checksum")
+    assert "line 1" not in produce(c, topic, older, flag)[1]
+    for edited, expected in [(with_bytes(older, seven), seven), (older | {"value_decoded": 7}, five)]:
+        value, said = produce(c, topic, edited, flag)
+        assert value == expected and said.count("remove value and value_base64") == 1
+
+
+def produce_decoded(c, topic, line, text, *flags, code=0):
+    """Puts `text` into value_decoded with all its digits."""
+    stdin = json.dumps(line | {"value_decoded": "HERE"}).replace('"HERE"', text)
+    said = run(c, "produce", topic, "--input=json", *flags, stdin=stdin, code=code)
+    return stored(objects(c, topic)[-1]), said.stderr
+
+
+@pytest.mark.parametrize(
+    ("before", "edit"),
+    [
+        ('{"id":9007199254740993,"n":"a"}', '{"id":9007199254740992,"n":"b"}'),
+        ("[1,1152921504606846977]", "[1152921504606847000]"),
+        ("[9007199254740992,9007199254740993]", "[9007199254740992,9007199254740992,1]"),
+        ("[0.12345678901234567891,1]", "[0.12345678901234568,2]"),
+    ],
+)
+def test_an_edit_that_rounds_another_number_is_refused(c, topic, schemas, before, edit):
+    flags = [*schemas, "--value-format=id:4"]
+    line = printed(c, topic, framed(4, before.encode()), *flags)
+    value, said = produce_decoded(c, topic, line, edit, *flags, code=1)
+    assert value == framed(4, before.encode()) and "would also round the number" in said
+
+
+def test_a_rounded_long_is_written_only_without_the_bytes(c, topic, schemas):
+    flags = [*schemas, "--value-format=id:1"]
+    line = printed(c, topic, framed(1, order(2**53 + 1)), *flags) | {
+        "value_decoded": {"id": 2**53, "note": "b"}
+    }
+    assert "round the number 9007199254740993" in produce(c, topic, line, *flags, code=1)[1]
+
+    value, said = produce(c, topic, without(line, "value", "value_base64"), *flags)
+    assert value == framed(1, order(2**53, "b")) and "may have rounded it" in said
+
+
+@pytest.mark.parametrize(
+    ("before", "edit", "after"),
+    [
+        ("123456789012345678901234", "123456789012345678901235", None),
+        ("0.12345678901234567891", "0.12345678901234567899", None),
+        ("9007199254740992", "9007199254740993", None),
+        ("0.0", "-0.0", None),
+        ('{"a":1,"b":2}', '{"a":2,"b":1}', None),
+        ("[[],1]", "[[1]]", None),
+        ("[1.0,-0.0,100000000000000000,1]", "[1,-0,1e+17,2]", "[1.0,-0.0,100000000000000000,2]"),
+    ],
+)
+def test_exactly_the_edited_numbers_change(c, topic, schemas, before, edit, after):
+    flags = [*schemas, "--value-format=id:4"]
+    line = printed(c, topic, framed(4, before.encode()), *flags)
+    assert produce_decoded(c, topic, line, edit, *flags)[0] == framed(4, (after or edit).encode())
+
+
+def test_the_sign_of_a_zero_is_an_edit(c, topic):
+    line = printed(c, topic, struct.pack(">d", 0), "--value-format=double") | {"value_decoded": -0.0}
+    assert produce(c, topic, line, "--value-format=double")[0] == struct.pack(">d", -0.0)
+
+
+def test_the_checksum_of_a_saved_line_stays_valid(c, topic, schemas):
+    line = printed(c, topic, framed(4, b'{"z":-0.0,"n":"a","x":[1.0,0.1,1e300]}'), *schemas)
+    assert line["value_checksum"] == "4de6087f-72c4bd5f384b55d1"

@@ -1,9 +1,6 @@
 //! The text of a key or value, and what is uncertain about it.
 
-use serde_json::Value;
-
 use crate::error::Error;
-use crate::json;
 use crate::scalar::Scalar;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,49 +49,6 @@ impl Decoded {
             (4, [0, ..] | [0xff, 0xff, ..]) => Self::scalar(Scalar::Int, bytes).ok(),
             (8, [0, ..] | [0xff, 0xff, ..]) => Self::scalar(Scalar::Long, bytes).ok(),
             _ => None,
-        }
-    }
-}
-
-/// How a text of [`Decoded`] compares with JSON that may have passed through an editor or `jq`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Likeness {
-    /// The same value, in any layout and order of fields.
-    Same,
-    /// The same, except for digits of an integer that a double does not keep.
-    Rounded,
-    Different,
-}
-
-impl Likeness {
-    pub fn of(original: &str, other: &str) -> Self {
-        if original == other {
-            return Self::Same;
-        }
-        let value = |text: &str| json::parse(text.as_bytes()).map_or_else(|_| text.into(), |it| it.value);
-        Self::of_values(&value(original), &value(other))
-    }
-
-    fn of_values(original: &Value, other: &Value) -> Self {
-        match (original, other) {
-            (Value::Array(original), Value::Array(other)) if original.len() == other.len() => {
-                let items =
-                    original.iter().zip(other).map(|(original, other)| Self::of_values(original, other));
-                items.max().unwrap_or(Self::Same)
-            }
-            (Value::Object(original), Value::Object(other)) if original.len() == other.len() => {
-                let fields = original.iter().map(|(name, original)| {
-                    other.get(name).map_or(Self::Different, |other| Self::of_values(original, other))
-                });
-                fields.max().unwrap_or(Self::Same)
-            }
-            _ if original == other => Self::Same,
-            (Value::Number(original), Value::Number(other)) if original.as_f64() == other.as_f64() => {
-                let exceeds_double =
-                    original.as_i128().is_some_and(|it| it.abs() >= 1 << f64::MANTISSA_DIGITS);
-                if exceeds_double { Self::Rounded } else { Self::Same }
-            }
-            _ => Self::Different,
         }
     }
 }

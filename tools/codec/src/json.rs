@@ -94,7 +94,7 @@ pub(crate) fn readable(bytes: &[u8]) -> Result<String, Error> {
 }
 
 /// Splits valid JSON into its strings, numbers and literals, and the single characters between them.
-fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let bytes = text.as_bytes();
         let mut last;

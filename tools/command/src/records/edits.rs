@@ -1,15 +1,19 @@
 //! Decides what to write for a line of JSON that has both a record's bytes and their decoding.
 //!
-//! The user may have edited either. So the bytes are decoded again, and compared with the line. Bytes that still
-//! agree with it are copied, since encoding their text again could change them. No edit is dropped without a warning.
+//! The user may have edited either, and the line's checksum tells which. The bytes are written unless it shows that
+//! only the decoding was edited. No edit is dropped without a warning.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use minikafka_codec::{Codec, Decoded, Encoder, Format, Likeness, Origin};
+use minikafka_codec::{
+    Codec, Decoded, Encoder, Fingerprint, Format, Likeness, Origin, lost_to_rounding, possibly_rounded,
+    respell,
+};
 use serde_json::json;
 
+use super::checksum::Checksum;
 use super::json::{Given, InvalidRecord, Part};
 use crate::errln;
 
@@ -32,7 +36,7 @@ impl Edit<'_> {
     /// Returns the bytes to write.
     pub(super) async fn apply(&self) -> Result<Option<Bytes>, InvalidRecord> {
         let Part { name, bytes, given, .. } = self.part;
-        if *given == Given::Text {
+        if matches!(given, Given::Text(_)) {
             self.check_framing()?;
         }
         if self.part.field("decoded").is_none() && self.part.field("branches").is_none() {
@@ -43,52 +47,126 @@ impl Edit<'_> {
             return match given {
                 Given::Null => Err(InvalidRecord::DecodedNull(name)),
                 _ if self.encoder.is_raw() => Err(InvalidRecord::NoFormat(name)),
-                _ => self.encode(None).await.map(Some),
+                _ => {
+                    self.encode(self.part.field("decoded"), self.part.field("branches"), None).await.map(Some)
+                }
             };
         };
 
-        let Some(decoded) = self.decode(bytes).await else {
-            let reason = if self.encoder.is_raw() { "there is no" } else { "they do not fit" };
-            let text =
-                format!("{name}_decoded is ignored and the bytes are copied, as {reason} --{name}-format");
-            self.warn("unchecked", &text);
-            return Ok(Some(bytes.clone()));
-        };
-
-        let plain = self.compare("decoded", &decoded.text);
-        let branches = self.compare("branches", text_with_branches(&decoded));
-        match (plain.max(branches), given) {
-            (Likeness::Same, _) => {}
-            (_, Given::Text) => {
-                let text = format!("{name} is written; remove it to write {name}_decoded, which differs");
-                self.warn("overruled", &text);
+        let decoded = self.decode(bytes).await;
+        match self.part.field("checksum").and_then(Checksum::parse) {
+            Some(checksum) => self.choose(bytes, decoded, checksum).await.map(Some),
+            None => {
+                self.check_agreement(bytes, decoded.as_ref());
+                Ok(Some(bytes.clone()))
             }
-            (Likeness::Rounded, _) => {
-                let text = format!(
-                    "the bytes are copied, as {name}_decoded differs only in the last digits of a large \
-                     integer, which tools such as jq round; remove the bytes to write it"
-                );
-                self.warn("rounded", &text);
-            }
-            (Likeness::Different, _) => return self.encode(Some(&decoded)).await.map(Some),
         }
-        self.check_description(&decoded);
-        Ok(Some(bytes.clone()))
     }
 
-    /// Encodes the edited text. `original` is the decoding of the line's bytes, if it has any.
-    async fn encode(&self, original: Option<&Decoded>) -> Result<Bytes, InvalidRecord> {
+    /// Chooses between `bytes` and the line's decoding. `decoded` is what the format makes of the bytes.
+    async fn choose(
+        &self,
+        bytes: &Bytes,
+        decoded: Option<Decoded>,
+        checksum: Checksum,
+    ) -> Result<Bytes, InvalidRecord> {
+        let name = self.part.name;
+        let plain = self.edited("decoded", checksum.decoded);
+        let branches = self.edited("branches", checksum.branches);
+        let is_decoding_edited = plain.is_some() || branches.is_some();
+
+        let as_given = match &self.part.given {
+            Given::Text(text) => text.as_bytes(),
+            _ => bytes,
+        };
+        if !checksum.fits(as_given) {
+            let readings = [
+                str::from_utf8(as_given).ok(),
+                decoded.as_ref().map(|it| it.text.as_str()),
+                decoded.as_ref().map(text_with_branches),
+            ];
+            for (suffix, edit) in [("decoded", plain), ("branches", branches)] {
+                let agrees = |text: &&str| self.compare(suffix, text) == Likeness::Same;
+                if edit.is_some() && !readings.iter().flatten().any(agrees) {
+                    return Err(InvalidRecord::Disagreement(
+                        format!("the {name}"),
+                        format!("{name}_{suffix}"),
+                    ));
+                }
+            }
+            return Ok(bytes.clone());
+        }
+
+        // Another format or schema would give the edit another meaning.
+        let original = decoded.filter(|it| Fingerprint::of(&it.text) == checksum.decoded);
+        match (&original, is_decoding_edited) {
+            (Some(original), true) => return self.encode(plain, branches, Some(original)).await,
+            (Some(original), false) => self.check_description(original),
+            (None, true) => {
+                let reason = if self.encoder.is_raw() { "there is no" } else { "they do not fit" };
+                let text = format!(
+                    "the edited {name}_decoded is ignored and the bytes are written, as {reason} --{name}-format; \
+                     give the format that consume has read"
+                );
+                self.warn("unchecked", &text);
+            }
+            (None, false) => {}
+        }
+        Ok(bytes.clone())
+    }
+
+    /// Returns a field of the line if it was edited. Rounding alone is no edit.
+    fn edited(&self, suffix: &str, printed: Fingerprint) -> Option<&str> {
+        let json = self.part.field(suffix)?;
+        let likeness = printed.compare(json);
+        if likeness == Likeness::Rounded {
+            let name = self.part.name;
+            let text = format!(
+                "{name}_{suffix} is ignored, as it has only lost the last digits of a number, which tools such as \
+                 jq round; remove {name} and {name}_base64 to write it"
+            );
+            self.warn("rounded", &text);
+        }
+        (likeness == Likeness::Different).then_some(json)
+    }
+
+    /// Warns if a line without a checksum may have an edited decoding.
+    fn check_agreement(&self, bytes: &[u8], decoded: Option<&Decoded>) {
+        let name = self.part.name;
+        let as_text = String::from_utf8_lossy(bytes);
+        let (plain, branches) =
+            decoded.map_or((&*as_text, &*as_text), |it| (it.text.as_str(), text_with_branches(it)));
+        for (suffix, text) in [("decoded", plain), ("branches", branches)] {
+            if self.compare(suffix, text) != Likeness::Same {
+                let text = format!(
+                    "{name}_{suffix} is ignored, as no {name}_checksum shows whether it was edited; to write it, \
+                     remove {name} and {name}_base64, and give --{name}-format"
+                );
+                return self.warn("no checksum", &text);
+            }
+        }
+        if let Some(decoded) = decoded {
+            self.check_description(decoded);
+        }
+    }
+
+    /// Encodes the edited fields. `original` is the decoding of the line's bytes, if it has any.
+    async fn encode(
+        &self,
+        plain: Option<&str>,
+        branches: Option<&str>,
+        original: Option<&Decoded>,
+    ) -> Result<Bytes, InvalidRecord> {
         let name = self.part.name;
         self.check_framing()?;
-
-        let plain = self.edited("decoded", original.map(|it| it.text.as_str()));
-        let branches = self.edited("branches", original.map(text_with_branches));
         if branches.is_none() && original.is_some_and(|it| it.with_needed_branches.is_some()) {
             return Err(InvalidRecord::NeedsBranches(name));
         }
 
-        let json = branches.or(plain).unwrap_or_default();
-        let bytes = self.encoder.encode_json(json).map_err(|error| InvalidRecord::Encoding(name, error))?;
+        let before =
+            original.map(|it| if branches.is_some() { text_with_branches(it) } else { it.text.as_str() });
+        let json = self.keep_numbers(before, branches.or(plain).unwrap_or_default())?;
+        let bytes = self.encoder.encode_json(&json).map_err(|error| InvalidRecord::Encoding(name, error))?;
 
         if let Some(written) = self.decode(&bytes).await {
             let are_both_edited = plain.is_some() && branches.is_some();
@@ -98,7 +176,9 @@ impl Edit<'_> {
                     format!("{name}_branches"),
                 ));
             }
-            if let Some(message) = self.edited("message", Some(&json!(written.message).to_string())) {
+            if let Some(message) = self.part.field("message")
+                && self.compare("message", &json!(written.message).to_string()) != Likeness::Same
+            {
                 return Err(InvalidRecord::OtherMessage(name, message.to_owned()));
             }
             self.check_description(&written);
@@ -118,19 +198,30 @@ impl Edit<'_> {
         Ok(bytes)
     }
 
+    /// Keeps the tool that has edited one field from changing the numbers in the others.
+    fn keep_numbers(&self, original: Option<&str>, edited: &str) -> Result<String, InvalidRecord> {
+        let Some(original) = original else {
+            if let Some(number) = possibly_rounded(edited) {
+                self.warn(
+                    "large",
+                    &format!("{number} is written, but a tool such as jq may have rounded it"),
+                );
+            }
+            return Ok(edited.to_owned());
+        };
+        match lost_to_rounding(original, edited) {
+            Some(number) => Err(InvalidRecord::Rounded(self.part.name, number.to_owned())),
+            None => Ok(respell(original, edited)),
+        }
+    }
+
     async fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
         self.codec.decode_from(self.origin, self.format, bytes).await.ok().flatten()
     }
 
     /// Compares a field of the line with what `consume` prints there. An absent field is no edit.
     fn compare(&self, suffix: &str, printed: &str) -> Likeness {
-        self.part.field(suffix).map_or(Likeness::Same, |json| Likeness::of(printed, json))
-    }
-
-    /// Returns a field of the line, unless it is what `consume` has printed.
-    fn edited(&self, suffix: &str, printed: Option<&str>) -> Option<&str> {
-        let is_edited = printed.is_none_or(|printed| self.compare(suffix, printed) == Likeness::Different);
-        if is_edited { self.part.field(suffix) } else { None }
+        self.part.field(suffix).map_or(Likeness::Same, |json| Fingerprint::of(printed).compare(json))
     }
 
     /// A header that names the schema would contradict the framing that the encoder adds.

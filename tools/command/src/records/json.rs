@@ -8,17 +8,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use minikafka_client::{ConsumerRecord, Header, Record};
-use minikafka_codec::{Decoded, Encoder, Likeness, any_schema_id};
+use minikafka_codec::{Decoded, Encoder, Fingerprint, Likeness, any_schema_id};
 use minikafka_model::{PartitionIndex, WallMs};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::checksum::Checksum;
+
 /// The fields that describe a stored record, and mean nothing for a new one.
 const IGNORED: [&str; 3] = ["topic", "offset", "leader_epoch"];
 /// The fields that `consume` adds to a key or value that it decodes, such as `value_decoded`.
-const DECODING_SUFFIXES: [&str; 8] =
-    ["decoded", "branches", "message", "as_long", "format", "schema_id", "warning", "error"];
+const DECODING_SUFFIXES: [&str; 9] =
+    ["decoded", "branches", "message", "as_long", "format", "schema_id", "warning", "error", "checksum"];
 
 /// What the codec made of a key or value.
 pub(super) type Decoding = Result<Option<Decoded>, minikafka_codec::Error>;
@@ -39,8 +41,13 @@ pub(super) enum InvalidRecord {
     FramedTwice(&'static str),
     #[error("a header needs a key")]
     HeaderKey,
-    #[error("{0} and {1} disagree, and either may be the edited one; remove the other")]
+    #[error("{0} and {1} were both edited, and disagree; remove one of them")]
     Disagreement(String, String),
+    #[error(
+        "the edit would also round the number {1:.60}, as jq before 1.7 does; use a tool that keeps all digits, \
+         or remove {0} and {0}_base64 if you mean the rounded number"
+    )]
+    Rounded(&'static str, String),
     #[error("{0} is null, but there is a {0}_decoded; remove one of them")]
     DecodedNull(&'static str),
     #[error("{0}_decoded needs --{0}-format to be written")]
@@ -76,11 +83,15 @@ impl Object {
         }
     }
 
-    fn put_decoding(&mut self, name: &str, decoding: &Decoding) {
+    fn put_decoding(&mut self, name: &str, bytes: Option<&[u8]>, decoding: &Decoding) {
         match decoding {
             Ok(None) => {}
             Ok(Some(decoded)) => {
                 self.put_text(format!("{name}_decoded"), &decoded.text);
+                self.put(
+                    format!("{name}_checksum"),
+                    Checksum::of(bytes.unwrap_or_default(), decoded).to_string(),
+                );
                 self.put(format!("{name}_format"), decoded.format);
                 self.put(format!("{name}_schema_id"), decoded.schema_id);
                 if let Some(text) = &decoded.with_branches {
@@ -120,7 +131,7 @@ impl Object {
         let base64 = self.take::<String>(&base64_name, "base64")?;
         let plain = self.0.remove(name).filter(|json| json.get() != "null");
 
-        let encoded = match (plain, base64) {
+        let (encoded, text) = match (plain, base64) {
             (None, None) => return Ok((None, if is_absent { Given::Nothing } else { Given::Null })),
             (Some(_), Some(_)) => return Err(InvalidRecord::Both(name)),
             (None, Some(base64)) => {
@@ -131,37 +142,34 @@ impl Object {
             (Some(json), None) if json.get().starts_with('"') => {
                 let text: String = serde_json::from_str(json.get())
                     .map_err(|_| InvalidRecord::Type(name.to_owned(), "valid Unicode"))?;
-                if self.is_stored_form(name, &text, encoder)? {
+                if self.is_stored_form(name, &text, encoder) {
                     return Ok((Some(text.into()), Given::StoredBytes));
                 }
-                encoder.encode_string(text)
+                (encoder.encode_string(text.clone()), text)
             }
-            (Some(json), None) => encoder.encode(json.to_string().into()),
+            (Some(json), None) => (encoder.encode(json.to_string().into()), json.to_string()),
         };
-        Ok((Some(encoded.map_err(|error| InvalidRecord::Encoding(name, error))?), Given::Text))
+        Ok((Some(encoded.map_err(|error| InvalidRecord::Encoding(name, error))?), Given::Text(text)))
     }
 
     /// Whether the other fields of `consume` show that a string is a record's bytes, and not a value to encode.
-    fn is_stored_form(&self, name: &str, text: &str, encoder: &Encoder) -> Result<bool, InvalidRecord> {
+    fn is_stored_form(&self, name: &str, text: &str, encoder: &Encoder) -> bool {
         let field = |suffix: &str| self.0.get(&format!("{name}_{suffix}")).map(|it| it.get());
         if encoder.is_framed() {
-            let id = any_schema_id(text.as_bytes());
-            return Ok(id.is_some_and(|id| field("schema_id") == Some(&id.to_string())));
+            return any_schema_id(text.as_bytes())
+                .is_some_and(|id| field("schema_id") == Some(&id.to_string()));
         }
 
-        let Some(decoded) = field("decoded") else { return Ok(false) };
-        let Some(meaning) = encoder.text_of(text.as_bytes()) else { return Ok(false) };
+        let Some(decoded) = field("decoded") else { return false };
+        let Some(meaning) = encoder.text_of(text.as_bytes()) else { return false };
         let is_binary = text.contains(|it: char| it.is_control() && !it.is_ascii_whitespace());
-        if is_binary || Likeness::of(&meaning, decoded) != Likeness::Different {
-            return Ok(true);
-        }
-
-        // One of the two fields was edited. For an int, "1234" may be the four stored bytes or a new number.
-        match encoder.encode_string(text.to_owned()) {
-            Err(_) => Ok(true),
-            Ok(encoded) if encoded == text.as_bytes() => Ok(false),
-            Ok(_) => Err(InvalidRecord::Disagreement(name.to_owned(), format!("{name}_decoded"))),
-        }
+        // For an int, "1234" may be the four stored bytes or a new number.
+        let is_unedited =
+            field("checksum").and_then(Checksum::parse).is_some_and(|it| it.fits(text.as_bytes()));
+        is_binary
+            || is_unedited
+            || Fingerprint::of(&meaning).compare(decoded) != Likeness::Different
+            || encoder.encode_string(text.to_owned()).is_err()
     }
 
     /// Takes a key or value, with the fields that `consume` prints about it.
@@ -180,13 +188,13 @@ impl Object {
 }
 
 /// How a line gives a key or value, apart from the fields of its decoding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Given {
     Nothing,
     Null,
     StoredBytes,
     /// A text that has passed through the encoder.
-    Text,
+    Text(String),
 }
 
 /// The key or the value of a line.
@@ -227,8 +235,8 @@ pub(super) fn print(record: &ConsumerRecord, key: &Decoding, value: &Decoding) -
     object.put("leader_epoch", record.leader_epoch.map(|epoch| epoch.0));
     object.put_bytes("key", record.key.as_deref());
     object.put_bytes("value", record.value.as_deref());
-    object.put_decoding("key", key);
-    object.put_decoding("value", value);
+    object.put_decoding("key", record.key.as_deref(), key);
+    object.put_decoding("value", record.value.as_deref(), value);
     let headers = record.headers.iter().map(|header| {
         let mut entry = Object::default();
         entry.put_bytes("key", Some(&header.key));

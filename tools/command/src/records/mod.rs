@@ -3,6 +3,7 @@
 //! They are here because a release build optimises this crate for speed, and not its callers. A loop that waits returns
 //! a boxed future: an `async fn` would be compiled in the crate that awaits it.
 
+mod checksum;
 mod edits;
 mod json;
 mod printer;
