@@ -17,6 +17,8 @@ use tokio::sync::Mutex;
 
 /// A message has about 1 MiB at most, unless it is a single batch.
 const MAX_MESSAGES: usize = 64;
+/// Short pieces let many streams on one link show progress. [`MAX_MESSAGES`] of them must outlast the link's delay.
+const PIECES_PER_SECOND: u64 = 4;
 
 /// Counts the messages that are on their way at a limited rate, over the links that share it.
 #[derive(Debug, Clone, Default)]
@@ -95,13 +97,14 @@ impl<T: Send + 'static> FaultyLink<T> {
 }
 
 impl FaultyLink<Frame> {
-    /// Takes what the link carries in one second off the front of the frame, or all of it. A follower that received
+    /// Takes a piece off the front of the frame if the link's rate is limited, or else all of it. A follower that received
     /// nothing until a large response was complete would give up on the stream, and start that response again forever.
     pub(crate) fn next_piece(&self, frame: &mut Frame) -> Frame {
-        match self.faults.link_rate(self.peer.0, self.direction) {
-            Some(bytes_per_s) if bytes_per_s < frame.len() as u64 => {
+        let bytes_per_s = self.faults.link_rate(self.peer.0, self.direction);
+        match bytes_per_s.map(|rate| rate.div_ceil(PIECES_PER_SECOND)) {
+            Some(size) if size < frame.len() as u64 => {
                 let mut piece = Frame::default();
-                piece.push(frame.copy_to_bytes(bytes_per_s as usize));
+                piece.push(frame.copy_to_bytes(size as usize));
                 piece
             }
             _ => std::mem::take(frame),
@@ -144,10 +147,10 @@ mod tests {
         while !frame.is_empty() {
             assert!(link.pass(link.next_piece(&mut frame), Frame::len).is_none());
         }
-        for (second, expected) in (6..).zip(bytes.chunks(100)) {
+        for (quarter, expected) in (21..).zip(bytes.chunks(25)) {
             let piece = poll_fn(|context| link.poll_next(context)).await.expect("nothing is dropped");
             assert_eq!(&piece.to_bytes()[..], expected);
-            assert_eq!(started.elapsed().as_secs_f64().round(), f64::from(second));
+            assert_eq!((4.0 * started.elapsed().as_secs_f64()).round(), f64::from(quarter));
         }
         assert!(!link.transmissions.any());
     }

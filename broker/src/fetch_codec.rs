@@ -87,12 +87,14 @@ pub(crate) struct MessageReader {
     pub(crate) body: RecvStream,
     decoder: Decoder,
     limit: usize,
+    /// The bytes of the body so far, including those of an incomplete message.
+    pub(crate) body_bytes: u64,
 }
 
 impl MessageReader {
     /// `limit` is the maximum size of a message. Memory grows only as bytes arrive.
     pub(crate) fn new(body: RecvStream, limit: usize) -> MessageReader {
-        MessageReader { body, decoder: Decoder::default(), limit }
+        MessageReader { body, decoder: Decoder::default(), limit, body_bytes: 0 }
     }
 
     /// Returns the next message, or `None` after the last.
@@ -115,6 +117,7 @@ impl MessageReader {
                 });
             };
             self.body.flow_control().release_capacity(bytes.len())?;
+            self.body_bytes += bytes.len() as u64;
             self.decoder.push(bytes);
         }
     }

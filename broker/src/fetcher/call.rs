@@ -110,6 +110,11 @@ impl FetchCall {
         let _ended = self.requests.send_data(encode_request(request), false);
     }
 
+    /// The bytes of all responses so far. They grow in whole HTTP/2 frames, which can be large.
+    pub(super) fn response_bytes(&self) -> u64 {
+        self.responses.body_bytes
+    }
+
     /// Returns the next message. It is cancel safe.
     pub(super) async fn message(&mut self) -> Result<FetchResponse, CallError> {
         if let Some(message) = poll_fn(|context| self.responses.poll_message(context)).await? {

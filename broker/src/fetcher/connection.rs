@@ -79,11 +79,18 @@ struct Progress {
     at: Instant,
     /// The bytes read from the connection until then.
     received: u64,
+    /// The bytes of responses among them.
+    response_bytes: u64,
 }
 
 impl Progress {
-    fn now(received: &Count) -> Progress {
-        Progress { at: Instant::now(), received: received.get() }
+    fn now(received: &Count, call: &FetchCall) -> Progress {
+        Progress { at: Instant::now(), received: received.get(), response_bytes: call.response_bytes() }
+    }
+
+    /// Whether a frame of a response has arrived since `earlier`, or a good part of a large one.
+    fn is_beyond(&self, earlier: &Progress) -> bool {
+        self.response_bytes > earlier.response_bytes || self.received - earlier.received >= MIN_PROGRESS
     }
 }
 
@@ -153,7 +160,7 @@ impl LeaderConnection {
         };
 
         let offsets = Arc::new(OffsetsClient { target, hello, channel: Mutex::default() });
-        let progress = Progress::now(&received);
+        let progress = Progress::now(&received, &call);
         let transmissions = &fetcher.traffic.transmissions;
         fetcher.traffic.expect_message();
         Ok(LeaderConnection {
@@ -173,11 +180,11 @@ impl LeaderConnection {
     /// still arriving gets more time.
     pub(super) fn check(&mut self, fetcher: &Fetcher) -> Result<(), StreamEnd> {
         if Instant::now() >= self.stall_deadline(fetcher) {
-            let is_arriving = self.received.get() - self.progress.received >= MIN_PROGRESS;
-            if !is_arriving && !fetcher.traffic.transmissions.any() {
+            let progress = Progress::now(&self.received, &self.call);
+            if !progress.is_beyond(&self.progress) && !fetcher.traffic.transmissions.any() {
                 return Err(StreamEnd::Lost(format!("no response for {STALL_TIMEOUT:?}")));
             }
-            self.progress = Progress::now(&self.received);
+            self.progress = progress;
         }
 
         if fetcher.context.faults.fetching_stopped().is_some() {
@@ -253,7 +260,7 @@ impl LeaderConnection {
         fetcher
             .traffic
             .record_response(fetcher.context.clock.mono(), fetcher.context.settings.replica_fetch_wait);
-        self.progress = Progress::now(&self.received);
+        self.progress = Progress::now(&self.received, &self.call);
         if response.error_code != 0 {
             return Err(StreamEnd::Lost(format!(
                 "refused with {}: {}",

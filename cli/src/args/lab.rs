@@ -58,6 +58,7 @@ pub(crate) enum LabCommand {
     /// Freeze a node with its connections open (SIGSTOP)
     Pause(Temporary),
     /// Continue a paused node
+    #[command(alias = "unpause")]
     Resume(Target),
     /// Start a node that has exited
     Start(Target),

@@ -1,6 +1,7 @@
 """`lab slow-link` on real processes. core/lab tests which predictions it makes."""
 
 import json
+import re
 import subprocess
 import time
 
@@ -32,6 +33,11 @@ def log_end(cluster, topic, broker):
     return cluster.state(topic, 0, broker)["log_end_offset"]
 
 
+def has_own_threads(cluster):
+    command = [BINARY, "configs", "describe", "--broker", "3", "-b", cluster.bootstrap]
+    return "num.replica.fetchers" in subprocess.check_output(command, text=True)
+
+
 def seconds_to_commit(cluster, topic, value):
     started = time.monotonic()
     [(_, error, _)] = clients.produce_all(cluster.bootstrap, topic, [value], acks="all")
@@ -45,6 +51,21 @@ def test_a_write_waits_for_the_rate_and_the_round_trip(cluster, topic, ends):
     slow(cluster, f"{ends} --rate 100kB --delay 500ms")
     assert seconds_to_commit(cluster, topic, b"x" * 200_000) > 2.9
     assert "(500 ms, 100000 B/s)" in lab(cluster, "status").stdout
+
+
+def test_explain_describes_the_link_and_how_to_heal_it(cluster, topic):
+    cluster.create(topic, [[1, 2, 3]])
+    slow(cluster, "3 --rate 100kB --delay 500ms")
+
+    def explain():
+        command = [BINARY, "explain", topic, "-b", cluster.bootstrap]
+        return subprocess.run(command, check=False, capture_output=True, text=True, timeout=60).stdout
+
+    text = explain()
+    assert "injected replication fault with a delay of 500 ms and a limit of 100000 B/s for another" in text
+    assert "`minikafka lab heal` ends it" in text
+    assert lab(cluster, "heal").returncode == 0
+    assert "injected" not in explain()
 
 
 @pytest.mark.parametrize("link", ["3 --rate 1000", "1 --from 3 --rate 1000", "3 --delay 2s"])
@@ -80,8 +101,8 @@ def test_a_second_command_replaces_the_limit_and_spares_a_cut(cluster, topic):
 @pytest.mark.parametrize("ends", ["3", "1 --from 3"])
 def test_a_response_that_takes_longer_than_the_fetch_timeout_arrives(cluster, topic, ends):
     cluster.create(topic, [[1, 2, 3]])
-    slow(cluster, f"{ends} --rate 20kB")
-    clients.produce_all(cluster.bootstrap, topic, [b"x" * 800_000], acks="1")
+    slow(cluster, f"{ends} --rate 400")
+    clients.produce_all(cluster.bootstrap, topic, [b"x" * 16_000], acks="1")
     eventually("broker 3 has the record", lambda: log_end(cluster, topic, 3) == 1, 100)
 
 
@@ -100,15 +121,25 @@ def test_bad_input_is_refused(cluster):
 
 @pytest.mark.slow
 def test_cancelling_the_long_link_scenario_ends_its_load_and_restores_the_threads():
-    def threads():
-        command = [BINARY, "configs", "describe", "--broker", "3", "-b", cluster.bootstrap]
-        return "num.replica.fetchers" in subprocess.check_output(command, text=True)
-
     with Cluster("--lab", timers=TIMERS) as cluster:
         ui = Lab.of(cluster)
         ui.call("POST", "/v1/lab/scenarios/long-link", {})
-        eventually("the threads are raised", threads, 90)
+        eventually("the threads are raised", lambda: has_own_threads(cluster), 90)
         ui.call("DELETE", "/v1/lab/scenarios")
         ui.until("the load has ended", lambda tables: not tables["meta"]["producer"]["running"])
-        eventually("the threads are restored", lambda: not threads(), 30)
+        eventually("the threads are restored", lambda: not has_own_threads(cluster), 30)
         ui.heal()
+
+
+@pytest.mark.slow
+def test_stopping_the_cluster_during_the_long_link_scenario_restores_the_threads():
+    with Cluster("--lab", timers=TIMERS) as cluster:
+        Lab.of(cluster).call("POST", "/v1/lab/scenarios/long-link", {})
+        eventually("the threads are raised", lambda: has_own_threads(cluster), 90)
+        data = cluster.brokers[1].data.parent
+        subprocess.run([BINARY, "down", "--data-dir", data], check=True, timeout=120)
+        dump = [BINARY, "log", "dump", "--records", data / "controller-101"]
+        changes = re.findall(
+            r'"num.replica.fetchers","value":([^}]*)', subprocess.check_output(dump, text=True)
+        )
+        assert '"2"' in changes and changes[-1] == "null", changes

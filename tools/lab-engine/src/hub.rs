@@ -18,6 +18,7 @@ use serde::Serialize;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::error::Error;
 use crate::lag::Lags;
@@ -168,6 +169,8 @@ pub struct Hub {
     /// For each node, the time up to which another poll would tell nothing new.
     pub(crate) polled: watch::Sender<BTreeMap<i32, u64>>,
     pub shutdown: CancellationToken,
+    /// What must be undone in the cluster before the lab stops.
+    pub(crate) cleanups: TaskTracker,
     polling: watch::Sender<bool>,
     access: Access,
     launcher: Launcher,
@@ -187,6 +190,7 @@ impl Hub {
             poll_now: Notify::new(),
             polled: watch::Sender::default(),
             shutdown: CancellationToken::new(),
+            cleanups: TaskTracker::new(),
             polling: watch::Sender::new(false),
             access,
             launcher,

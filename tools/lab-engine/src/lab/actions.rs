@@ -100,15 +100,21 @@ impl Actions {
     }
 }
 
-/// The partition to predict: the producer's, or else a watched one, preferably one that the action involves.
+/// The partition to predict: the producer's, or else a watched or busy one. Best is one that the action involves, and
+/// that clients write to.
 fn subject(state: &State, action: &Action) -> String {
+    if let Some(producer) = &state.producer {
+        return producer.key();
+    }
+
     let watched = state.watched().into_iter().map(|it| partition_key(&it.topic, it.partition));
+    let busy = state.observed.nodes.values().flat_map(|node| node.records_per_s.keys());
+    let busy: BTreeSet<&String> = busy.filter(|key| !key.starts_with("__")).collect();
     let rank = |key: &String| {
-        let Some(row) = state.view.partitions.get(key) else { return (true, true) };
-        (
-            !row.state.replicas.iter().any(|id| action.affects(*id)),
-            row.state.leader != action.peer.or(action.node),
-        )
+        let Some(row) = state.view.partitions.get(key) else { return (true, true, true) };
+        let is_involved = row.state.replicas.iter().any(|id| action.affects(*id));
+        let is_led_by_target = row.state.leader == action.peer.or(action.node);
+        (!is_involved, !is_led_by_target, !busy.contains(key))
     };
-    state.producer.as_ref().map(|it| it.key()).or_else(|| watched.min_by_key(rank)).unwrap_or_default()
+    watched.chain(busy.iter().map(|key| key.to_string())).min_by_key(rank).unwrap_or_default()
 }

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use minikafka_client::{BrokerId, ConfigChange, ConfigResource, ConfigSource, Producer, Record};
 use minikafka_lab::ProducerConfig;
 use tokio::time::sleep;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::topics;
 use crate::error::Error;
@@ -23,7 +24,8 @@ pub(super) struct FetcherThreads {
     hub: Arc<Hub>,
     broker: ConfigResource,
     original: Setting,
-    is_changed: bool,
+    /// Present while the setting is changed. It makes a lab that stops wait for the restoration.
+    cleanup: Option<TaskTrackerToken>,
 }
 
 #[derive(Clone, Copy)]
@@ -37,29 +39,28 @@ impl FetcherThreads {
     pub(super) async fn of(hub: &Arc<Hub>, broker: i32) -> Result<Self, Error> {
         let broker = ConfigResource::Broker(BrokerId(broker));
         let original = read(hub, &broker).await?;
-        Ok(Self { hub: Arc::clone(hub), broker, original, is_changed: false })
+        Ok(Self { hub: Arc::clone(hub), broker, original, cleanup: None })
     }
 
     pub(super) async fn set(&mut self, threads: u32) -> Result<(), Error> {
-        self.is_changed = true;
+        self.cleanup = Some(self.hub.cleanups.token());
         write(&self.hub, &self.broker, Setting { threads, is_own: true }).await
     }
 
     pub(super) async fn restore(mut self) -> Result<(), Error> {
         write(&self.hub, &self.broker, self.original).await?;
-        self.is_changed = false;
+        self.cleanup = None;
         Ok(())
     }
 }
 
 impl Drop for FetcherThreads {
     fn drop(&mut self) {
-        if !self.is_changed {
-            return;
-        }
+        let Some(cleanup) = self.cleanup.take() else { return };
         let hub = Arc::clone(&self.hub);
         let (broker, original) = (self.broker.clone(), self.original);
         self.hub.spawn(async move {
+            let _cleanup = cleanup;
             // The scenario may have failed because nodes are down.
             for attempt in 1..=RESTORE_ATTEMPTS {
                 match write(&hub, &broker, original).await {

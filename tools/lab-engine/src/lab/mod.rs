@@ -13,6 +13,7 @@ mod scenarios;
 mod topics;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use minikafka_client::ClientBuilder;
@@ -24,6 +25,7 @@ use minikafka_lab::{
 };
 use minikafka_node::net::Listener;
 use minikafka_request_rules::{LoggedRequest, RecordIds, Rule};
+use tokio::time::timeout;
 
 use crate::agent::{Agent, Child, POLL_TIMEOUT};
 use crate::collector::add_node;
@@ -37,6 +39,8 @@ use rules::Rules;
 use scenarios::Runner;
 pub use scenarios::{Progress, Status};
 pub use topics::all_accepted;
+
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The role of a local cluster's node.
 pub fn role_of(node: &minikafka_cluster::Node) -> Role {
@@ -118,9 +122,15 @@ impl Lab {
         self.local_agents().iter().for_each(|agent| agent.abort());
     }
 
-    /// Stops all tasks, and ends the pauses and faults of local nodes so that they can shut down.
+    /// Stops all tasks, restores what a scenario has configured, and ends the pauses and faults of local nodes so that
+    /// they can shut down.
     pub async fn stop(&self) {
         self.clear_rules(None).await.ok();
+        self.scenarios.cancel();
+        self.hub.cleanups.close();
+        // A cluster that cannot store the change is stopped all the same.
+        let _ = timeout(CLEANUP_TIMEOUT, self.hub.cleanups.wait()).await;
+
         self.hub.shutdown.cancel();
         join_all(self.local_agents().iter().map(|agent| agent.close())).await;
     }
