@@ -312,7 +312,7 @@ impl Model<'_> {
             } else if !in_isr && self.sends_heartbeats(node) {
                 let joins = Condition::JoinsIsr { broker, since: next.partition_epoch };
                 let hold_ms = if row.state.removes_stragglers { LONGEST_HOLD_MS } else { 0 };
-                self.lines.push((joins, [0, start + hold_ms + CATCH_UP_MS]));
+                self.lines.push((joins, [0, start + hold_ms + self.longest_round_trip_ms() + CATCH_UP_MS]));
                 next.isr.push(broker);
             }
         }
@@ -337,6 +337,13 @@ impl Model<'_> {
         let keeps_up =
             |id: i32| fetches(&self.after[&id], &self.after[&leader]) && !self.is_slowed(id, leader);
         others().count() >= partition.min_isr && others().all(|id| *id == leader || keeps_up(*id))
+    }
+
+    /// Of the links before the action. A message that is on its way takes its time, even if the link is healed.
+    fn longest_round_trip_ms(&self) -> u64 {
+        let links = self.view.brokers().flat_map(|one| self.view.brokers().map(move |other| (one, other)));
+        let links = links.filter(|(one, other)| one.id < other.id).map(|(one, other)| one.link_to(other));
+        links.map(|link| link.round_trip_ms).max().unwrap_or(0)
     }
 
     fn is_slowed(&self, follower: i32, leader: i32) -> bool {
@@ -427,7 +434,10 @@ impl Model<'_> {
             _ => Write::OK,
         };
         // The write may queue behind one that times out.
-        let latest = self.settled_at() + producer.timeout_ms + 2 * producer.interval_ms();
+        let latest = self.settled_at()
+            + self.longest_round_trip_ms()
+            + producer.timeout_ms
+            + 2 * producer.interval_ms();
         self.lines.push((Condition::Write { outcome }, [0, latest]));
     }
 }
