@@ -92,7 +92,7 @@ class TestLastingTrouble:
             return member.count("read") > rounds + 1
 
         eventually("the consumer joins twice more", has_seen_a_round, 120, every=1.5)
-        assert all(it == ["members_keep_leaving"] for it in worst), worst
+        assert [it for it in worst if it != ["members_keep_leaving"]] == []
 
     def test_a_removed_member_is_not_taken_for_one_that_uses_assign(self, node, troubled):
         """librdkafka forgets its member id when it leaves, and still commits with its generation."""
