@@ -321,10 +321,12 @@ impl Model<'_> {
 
     /// Removes a follower that exceeds the lag limit by `too_late_at`. The leader checks every half lag limit.
     fn falls_out(&mut self, before: &Partition, next: &mut Partition, broker: i32, too_late_at: u64) {
-        let kept_up = before.leader.filter(|_| before.leader == next.leader).is_some_and(|leader| {
-            let (follower, leader) = (&self.view.nodes[&broker], &self.view.nodes[&leader]);
-            fetches(follower, leader) && !follower.link_to(leader).is_slow()
-        });
+        let same_leader = before.leader == next.leader;
+        let kept_up = same_leader
+            && before.leader.is_some_and(|leader| {
+                let (follower, leader) = (&self.view.nodes[&broker], &self.view.nodes[&leader]);
+                fetches(follower, leader) && !follower.link_to(leader).is_slow()
+            });
         let earliest = if kept_up { self.earliest_removal(before) } else { 0 };
         self.lines.push((Condition::LeavesIsr { broker }, [earliest, too_late_at + self.timers.lag_ms / 2]));
         next.isr.retain(|id| *id != broker);

@@ -143,3 +143,16 @@ def test_stopping_the_cluster_during_the_long_link_scenario_restores_the_threads
             r'"num.replica.fetchers","value":([^}]*)', subprocess.check_output(dump, text=True)
         )
         assert '"2"' in changes and changes[-1] == "null", changes
+
+
+@pytest.mark.slow
+def test_a_scenario_raises_the_threads_of_a_broker_whose_metadata_is_late():
+    with Cluster("--lab", timers=PATIENT) as cluster:
+        ui = Lab.of(cluster)
+        ui.call("POST", "/v1/lab/scenarios/fetcher-threads", {})
+        ui.until("the cluster is healed", lambda tables: tables["meta"]["scenario"]["topic"])
+        late = {"kind": "metadata", "action": "delay", "delay_ms": 400, "for_ms": 600_000}
+        cluster.brokers[3].post("/v1/faults", late)
+        tables = ui.until("it ends", lambda tables: tables["meta"]["scenario"]["status"] != "running")
+        assert tables["meta"]["scenario"]["status"] == "passed", tables["meta"]["scenario"]
+        eventually("the threads are restored", lambda: not has_own_threads(cluster), 30)

@@ -16,6 +16,8 @@ use crate::hub::Hub;
 const KEY: &str = "num.replica.fetchers";
 const PARTITIONS: i32 = 12;
 const ROUNDS: usize = 7;
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESTORE_ATTEMPTS: usize = 60;
 const RESTORE_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -92,9 +94,22 @@ async fn write(hub: &Hub, broker: &ConfigResource, wanted: Setting) -> Result<()
     while threads != wanted.threads {
         threads = wanted.threads.clamp(threads.div_ceil(2), threads.saturating_mul(2));
         alter(ConfigChange::Set(threads.to_string())).await?;
+        await_threads(hub, broker, threads).await?;
     }
     if !wanted.is_own {
         alter(ConfigChange::Unset).await?;
+    }
+    Ok(())
+}
+
+/// A change is committed before its broker applies it, and the broker checks the next one against what it has applied.
+async fn await_threads(hub: &Hub, broker: &ConfigResource, threads: u32) -> Result<(), Error> {
+    let deadline = Instant::now() + APPLY_TIMEOUT;
+    while read(hub, broker).await?.threads != threads {
+        if Instant::now() >= deadline {
+            return Err(Error::Unmet(format!("the broker applies {KEY}={threads}")));
+        }
+        sleep(APPLY_POLL_INTERVAL).await;
     }
     Ok(())
 }
