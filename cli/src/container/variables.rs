@@ -33,7 +33,11 @@ const INHERITED: [&str; 3] = ["CHECK_", "RUN_", "TEST_"];
 /// `file` is the mounted configuration.
 pub(super) fn warnings(env: &BTreeMap<String, String>, file: &str) -> Vec<String> {
     let warning = |(name, value): (&String, &String)| {
-        let rest = name.strip_prefix(PREFIX).filter(|_| !value.trim().is_empty())?;
+        if value.trim().is_empty() {
+            return None;
+        }
+
+        let rest = name.strip_prefix(PREFIX)?;
         let is_address = value.contains(':');
         let is_known = KNOWN.contains(&rest) || INHERITED.iter().any(|start| rest.starts_with(start));
         match rest {

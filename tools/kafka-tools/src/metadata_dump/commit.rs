@@ -46,7 +46,7 @@ impl Committed {
 fn base_offset(segment: &Path) -> Option<i64> {
     let digits = segment.file_name()?.to_str()?.strip_suffix(".log")?;
     let is_offset = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
-    digits.parse().ok().filter(|_| is_offset)
+    if is_offset { digits.parse().ok() } else { None }
 }
 
 /// Whether the batch's checksum and term are right, even if a newer release wrote its content.

@@ -139,7 +139,9 @@ impl EntryDump<'_> {
 
         let mut prefix = "|".to_owned();
         let record = self.batch.records.iter().flatten().next();
-        if let Some(record) = record.filter(|_| line != RecordLine::PayloadOnly) {
+        if line != RecordLine::PayloadOnly
+            && let Some(record) = record
+        {
             prefix += &printable(&record_metadata(record, self.batch.timestamp_type));
         }
         if line == RecordLine::WithCommit {
