@@ -8,15 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::{Method, Request, StatusCode, Uri, header};
-use hyper_util::rt::TokioIo;
+use hyper::body::Bytes;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::error::{EndpointError, SetupError, quoted};
+use crate::http_client::{self, Method, Request, Response, SendError, StatusCode, Uri, header};
 use crate::secret::Secret;
 use crate::stream::Stream;
 use crate::tls::{self, HandshakeError, TlsSettings};
@@ -24,8 +23,6 @@ use crate::tls::{self, HandshakeError, TlsSettings};
 const MAX_BYTES: usize = 1 << 20;
 const TOO_LARGE: &str = "the content is larger than 1 MiB";
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An HTTP API below one URL, such as a schema registry. A response may have 1 MiB.
 #[derive(Debug)]
@@ -177,6 +174,7 @@ impl Endpoint {
                 return read.unwrap_or_else(|error| Err(error.into())).map_err(|it| self.error(it, false));
             }
         };
+
         let late =
             |what, limit: Duration| self.error(format!("no {what} within {} ms", limit.as_millis()), true);
         let stream = timeout(self.connect_timeout, Box::pin(connect(uri, tls))).await;
@@ -187,11 +185,13 @@ impl Endpoint {
                 }
                 other => self.error(other, true),
             })?;
+
+        let request = request(uri, self.login.as_ref(), form).map_err(|error| self.error(error, true))?;
         let response =
-            timeout(self.read_timeout, Box::pin(exchange(stream, uri, self.login.as_ref(), form))).await;
+            timeout(self.read_timeout, Box::pin(http_client::send(stream, request, MAX_BYTES))).await;
         match response.map_err(|_| late("response", self.read_timeout))? {
-            Ok((status, body)) if status.is_success() => Ok(body),
-            Ok((status, body)) => {
+            Ok(Response { status, body }) if status.is_success() => Ok(body.into()),
+            Ok(Response { status, body }) => {
                 let details = serde_json::from_slice::<ErrorResponse>(&body).ok().and_then(|it| {
                     let parts = [Some(it.error.or(it.message)?), it.error_description].into_iter().flatten();
                     Some(format!(" {}", quoted(&parts.collect::<Vec<_>>().join(": "))))
@@ -201,7 +201,7 @@ impl Endpoint {
                     self.error(format!("HTTP status {status}{}", details.unwrap_or_default()), is_retriable);
                 Err(EndpointError { is_not_found: status == StatusCode::NOT_FOUND, ..error })
             }
-            Err(error) if error.is::<LengthLimitError>() => Err(self.error(TOO_LARGE, false)),
+            Err(SendError::TooLarge) => Err(self.error(TOO_LARGE, false)),
             Err(error) => Err(self.error(error, true)),
         }
     }
@@ -227,18 +227,12 @@ async fn connect(uri: &Uri, tls: Option<Arc<rustls::ClientConfig>>) -> Result<St
     }
 }
 
-async fn exchange(
-    stream: Stream,
-    uri: &Uri,
-    login: Option<&Secret>,
-    form: Option<&Form>,
-) -> Result<(StatusCode, Vec<u8>), BoxError> {
+fn request(uri: &Uri, login: Option<&Secret>, form: Option<&Form>) -> hyper::http::Result<Request<Bytes>> {
     let mut request = Request::builder()
-        .uri(uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())))
+        .uri(http_client::request_target(uri))
         .header(header::HOST, uri.authority().map_or("", |it| it.as_str()))
         .header(header::ACCEPT, "application/json")
-        .header(header::USER_AGENT, "minikafka")
-        .header(header::CONNECTION, "close");
+        .header(header::USER_AGENT, "minikafka");
     let form_login = form.map(|it| format!("{}:{}", it.user, it.password.expose()));
     if let Some(login) = form_login.as_deref().or(login.map(Secret::expose)) {
         request = request.header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)));
@@ -247,12 +241,7 @@ async fn exchange(
         request =
             request.method(Method::POST).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
     }
-    let request = request.body(form.map(|it| it.body.clone()).unwrap_or_default())?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The task ends when the request completes or is dropped. Its errors surface in the response.
-    tokio::spawn(connection);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    Ok((head.status, Limited::new(body, MAX_BYTES).collect().await?.to_bytes().into()))
+    request.body(form.map(|form| form.body.clone().into()).unwrap_or_default())
 }
 
 #[cfg(test)]

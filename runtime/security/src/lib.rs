@@ -2,12 +2,14 @@
 //!
 //! [`tls`] loads key stores and performs handshakes with rustls. [`sasl`] implements the SASL exchanges
 //! without I/O. [`oauth`] obtains and validates the tokens of OAUTHBEARER. [`config_provider`] fetches secrets
-//! from variables and files. [`Resolver`] looks up the hosts to connect to.
+//! from variables and files. [`Resolver`] looks up the hosts to connect to, and [`http_client`] sends HTTP
+//! requests.
 //! All cryptographic primitives come from `ring` and RustCrypto.
 
 pub mod config_provider;
 mod endpoint;
 mod error;
+pub mod http_client;
 mod java_pattern;
 pub mod oauth;
 mod pending;

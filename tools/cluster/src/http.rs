@@ -4,10 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
-use hyper::body::Bytes;
-use hyper::{Method, Request, header};
-use hyper_util::rt::TokioIo;
+use minikafka_security::http_client::{self, Method, Request, Response, StatusCode, header};
 use minikafka_security::rustls::ClientConfig;
 use minikafka_security::{LookupBudget, Resolver, Secret, Stream, tls};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -172,12 +169,14 @@ impl Http {
         let url = self.url(path);
         let response = tokio::time::timeout(self.timeout, self.exchange(method, path, key, body)).await;
         match response.unwrap_or_else(|_| Err(format!("timed out after {:?}", self.timeout).into())) {
-            Ok((200, body)) => {
+            Ok(Response { status: StatusCode::OK, body }) => {
                 serde_json::from_slice(&body).map_err(|source| HttpError::Json { url, source })
             }
-            Ok((status, body)) => {
-                Err(HttpError::Status { url, status, body: String::from_utf8_lossy(&body).into() })
-            }
+            Ok(Response { status, body }) => Err(HttpError::Status {
+                url,
+                status: status.as_u16(),
+                body: String::from_utf8_lossy(&body).into(),
+            }),
             Err(source) => Err(HttpError::NoResponse { url, source }),
         }
     }
@@ -188,7 +187,7 @@ impl Http {
         path: &str,
         key: &str,
         body: String,
-    ) -> Result<(u16, Bytes), BoxError> {
+    ) -> Result<Response, BoxError> {
         let address = self.current_address().await;
         let mut request = Request::builder();
         if let Some(token) = &self.token {
@@ -199,19 +198,15 @@ impl Http {
             .uri(path)
             .header(header::HOST, address.to_string())
             .header(header::CONTENT_TYPE, "application/json")
-            .header(header::CONNECTION, "close")
             .header(LAB_KEY_HEADER, key)
-            .body(body)?;
+            .body(body.into())?;
+
         let socket = TcpStream::connect(address).await?;
         let stream = match &self.tls {
             Some((config, host)) => Box::pin(tls::connect(Arc::clone(config), host, socket)).await?,
             None => Stream::Plain(socket),
         };
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // The task ends when the request completes or is dropped. Its errors surface in the response.
-        tokio::spawn(connection);
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        Ok((head.status.as_u16(), Limited::new(body, MAX_BODY_BYTES).collect().await?.to_bytes()))
+        Ok(Box::pin(http_client::send(stream, request, MAX_BODY_BYTES)).await?)
     }
 }
 

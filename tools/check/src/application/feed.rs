@@ -1,10 +1,9 @@
 //! Hands one record to a producer, through the URL or the command of `--feed`.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{CONNECTION, CONTENT_TYPE, HOST};
-use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use minikafka_security::Stream;
+use minikafka_security::http_client::header::{CONTENT_TYPE, HOST};
+use minikafka_security::http_client::{self, Request, Response, Uri};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -54,15 +53,15 @@ pub(crate) async fn feed(
     let (address, request) = request(&target, value, headers).map_err(invalid)?;
     let limit = launcher.options.timeout;
     let outcome = async {
-        match TcpStream::connect(&address).await {
-            Err(error) => FeedOutcome::Refused(format!("could not connect to {address}: {error}")),
-            Ok(socket) => match Box::pin(exchange(socket, request)).await {
-                Ok((status, body)) => judge(
-                    &format!("{} {}", status.as_u16(), String::from_utf8_lossy(&body)),
-                    status.is_success(),
-                ),
-                Err(error) => FeedOutcome::Unknown(format!("got no response: {error}")),
-            },
+        let stream = match TcpStream::connect(&address).await {
+            Ok(socket) => Stream::Plain(socket),
+            Err(error) => return FeedOutcome::Refused(format!("could not connect to {address}: {error}")),
+        };
+        match Box::pin(http_client::send(stream, request, MAX_RESPONSE_BYTES)).await {
+            Ok(Response { status, body }) => {
+                judge(&format!("{} {}", status.as_u16(), String::from_utf8_lossy(&body)), status.is_success())
+            }
+            Err(error) => FeedOutcome::Unknown(format!("got no response: {error}")),
         }
     };
     Ok(timeout(limit, outcome)
@@ -74,25 +73,15 @@ fn request(
     url: &str,
     value: Bytes,
     headers: &[(String, String)],
-) -> Result<(String, Request<Full<Bytes>>), BoxError> {
+) -> Result<(String, Request<Bytes>), BoxError> {
     let uri: Uri = url.parse()?;
     let authority = uri.authority().ok_or("it has no host")?.as_str();
     let address =
         if uri.host() == Some(authority) { format!("{authority}:80") } else { authority.to_owned() };
-    let request = Request::post(
-        uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
-    );
-    let mut request =
-        headers.iter().fold(request, |it, (name, value)| it.header(name, value)).body(Full::new(value))?;
-    for (name, default) in [(HOST, authority), (CONTENT_TYPE, "application/json"), (CONNECTION, "close")] {
+    let request = Request::post(http_client::request_target(&uri));
+    let mut request = headers.iter().fold(request, |it, (name, value)| it.header(name, value)).body(value)?;
+    for (name, default) in [(HOST, authority), (CONTENT_TYPE, "application/json")] {
         request.headers_mut().entry(name).or_insert(default.parse()?);
     }
     Ok((address, request))
-}
-
-async fn exchange(socket: TcpStream, request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), BoxError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-    tokio::spawn(connection);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    Ok((head.status, Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes()))
 }

@@ -109,7 +109,7 @@ fn parse_decimal(decimal: &DecimalSchema, size: Option<usize>, text: &str) -> Op
         return None;
     }
     let scaled = number.with_scale(decimal.scale as i64);
-    if scaled != number || scaled.digits() > decimal.precision as u64 {
+    if scaled != number || scaled.digits() > decimal.precision.get() as u64 {
         return None;
     }
     let (unscaled, _) = scaled.into_bigint_and_exponent();

@@ -43,7 +43,7 @@ impl AvroType {
 
         let mut names = HashMap::new();
         let mut root = Schema::Null;
-        if let Schema::Record(all) = Schema::parse(&all).map_err(Error::invalid)? {
+        if let Schema::Record(all) = Schema::parse(all).map_err(Error::invalid)? {
             for field in all.fields {
                 names.extend(defined_name(&field.schema).map(|name| (name.clone(), field.schema.clone())));
                 root = field.schema;
