@@ -1,11 +1,13 @@
 //! Deliberate one-line bugs behind a cargo feature. A test must detect each one, which shows that the safety
 //! check it disables is covered. Without the feature they compile to nothing.
 
+use strum::VariantArray;
+
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
 /// A bug that a test can enable.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum SeededBug {
     /// Members of a proposed ISR are not checked for eligibility (KIP-841).
     IneligibleMemberJoins,
@@ -43,24 +45,7 @@ pub enum SeededBug {
 
 impl SeededBug {
     /// All seeded bugs.
-    pub const ALL: &[SeededBug] = &[
-        SeededBug::IneligibleMemberJoins,
-        SeededBug::MemberEpochNotChecked,
-        SeededBug::OldPartitionEpochTaken,
-        SeededBug::OldLeaderEpochTaken,
-        SeededBug::UncleanWithoutLeave,
-        SeededBug::EpochStaysOnRemoval,
-        SeededBug::FencedStaysInIsr,
-        SeededBug::LiveBrokerReplaced,
-        SeededBug::NewLifeKeepsIsr,
-        SeededBug::UnfencedTooEarly,
-        SeededBug::EndsTooEarly,
-        SeededBug::NoFreshSessions,
-        SeededBug::UncleanStaysInElr,
-        SeededBug::ElrNeverCleared,
-        SeededBug::ElrBeforeIsr,
-        SeededBug::UncleanResignation,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 }
 
 /// The seeded bug to enable, if any.

@@ -1,10 +1,12 @@
 //! Deliberate bugs in the coordinators, behind a cargo feature. The simulator must detect each one.
 
+use strum::VariantArray;
+
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
 /// A bug that a test can enable.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 #[non_exhaustive]
 pub enum SeededBug {
     /// Responses do not wait for the high watermark.
@@ -27,12 +29,7 @@ pub enum SeededBug {
 
 impl SeededBug {
     /// All seeded bugs.
-    pub const ALL: &[SeededBug] = &[
-        SeededBug::RespondBeforeCommit,
-        SeededBug::LoadToHighWatermark,
-        SeededBug::AssignBeforeRevocation,
-        SeededBug::GenerationNotStored,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 
     /// Whether this is the selected bug. Always false without the `seeded-bugs` feature.
     #[deprecated(note = "use `minikafka_model::seeded_bug!`")]

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Serialize;
+use strum::VariantArray;
 
 /// Examples kept for each kind of anomaly.
 const MAX_EXAMPLES: usize = 10;
 
 /// A violation of the guarantees of a log or a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, VariantArray)]
 #[serde(rename_all = "snake_case")]
 pub enum Anomaly {
     /// An acknowledged record is not at its offset, and retention does not account for that.
@@ -38,19 +39,7 @@ pub enum Anomaly {
 
 impl Anomaly {
     /// Every kind, in the order of a report.
-    pub const ALL: [Self; 11] = [
-        Self::Lost,
-        Self::Duplicated,
-        Self::Reordered,
-        Self::ReadThenGone,
-        Self::DivergedReplicas,
-        Self::NeverWritten,
-        Self::CommitWentBack,
-        Self::SkippedByGroup,
-        Self::TwoOwners,
-        Self::TwoLocks,
-        Self::Redelivered,
-    ];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 }
 
 impl fmt::Display for Anomaly {

@@ -5,6 +5,7 @@ use std::fmt;
 
 use minikafka_model::{BrokerId, Offset};
 use serde::Serialize;
+use strum::VariantArray;
 
 use crate::report::Findings;
 
@@ -54,7 +55,7 @@ impl fmt::Display for TransactionalRecord {
 }
 
 /// A violation of the guarantees of transactions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, VariantArray)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum TransactionAnomaly {
@@ -72,13 +73,7 @@ pub enum TransactionAnomaly {
 
 impl TransactionAnomaly {
     /// Every kind, in the order of a report.
-    pub const ALL: &[Self] = &[
-        Self::AbortedRead,
-        Self::PartialTransaction,
-        Self::LostCommit,
-        Self::HangingTransaction,
-        Self::MisplacedRecord,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 }
 
 impl fmt::Display for TransactionAnomaly {

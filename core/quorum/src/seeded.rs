@@ -1,7 +1,9 @@
 //! Bugs that can be planted with the feature `seeded-bugs`, to show that the simulator catches them.
 
+use strum::VariantArray;
+
 /// A bug that can be planted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum SeededBug {
     /// Damage in the synced part of the log is truncated like a torn tail, and the voter keeps its vote.
     DamageCutAsTornTail,
@@ -17,11 +19,5 @@ pub enum SeededBug {
 
 impl SeededBug {
     /// Every bug.
-    pub const ALL: &[SeededBug] = &[
-        SeededBug::DamageCutAsTornTail,
-        SeededBug::NoReserve,
-        SeededBug::FoundingsNotCompared,
-        SeededBug::OwnPauseCountsAsSilence,
-        SeededBug::StalledControllerKeepsBrokers,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 }

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use minikafka_model::{DirectoryId, MetadataOffset, Mono, Term};
+use strum::VariantArray;
 
 use crate::{Entry, SnapshotInfo};
 
@@ -95,7 +96,7 @@ pub struct VoteResponse {
 }
 
 /// Why a vote was refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub enum VoteRefusal {
     /// The request is of an old term.
     OldTerm,
@@ -112,16 +113,18 @@ pub enum VoteRefusal {
 
 impl VoteRefusal {
     /// Every reason with its code on the wire.
-    pub const ALL: [(VoteRefusal, &'static str); 5] = [
-        (VoteRefusal::OldTerm, "old-term"),
-        (VoteRefusal::HasLeader, "has-leader"),
-        (VoteRefusal::LogBehind, "log-behind"),
-        (VoteRefusal::AlreadyVoted, "already-voted"),
-        (VoteRefusal::NotAdmitted, "not-admitted"),
-    ];
+    pub const ALL: [(Self, &'static str); Self::VARIANTS.len()] = {
+        let mut all = [(Self::VARIANTS[0], ""); Self::VARIANTS.len()];
+        let mut index = 0;
+        while index < all.len() {
+            all[index] = (Self::VARIANTS[index], Self::VARIANTS[index].word());
+            index += 1;
+        }
+        all
+    };
 
     /// The reason code used on the wire and in messages.
-    pub fn word(self) -> &'static str {
+    pub const fn word(self) -> &'static str {
         match self {
             VoteRefusal::OldTerm => "old-term",
             VoteRefusal::HasLeader => "has-leader",

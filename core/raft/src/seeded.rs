@@ -1,11 +1,13 @@
 //! Seeded bugs: one-line faults behind a cargo feature. The tests must catch each one, which shows that every
 //! guard is covered. Without the feature every check is the constant `false`.
 
+use strum::VariantArray;
+
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
 /// A bug that a test can enable.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum SeededBug {
     /// Entries of older terms are committed by counting (Raft, figure 8).
     CommitsOldTerms,
@@ -47,26 +49,7 @@ pub enum SeededBug {
 
 impl SeededBug {
     /// All seeded bugs.
-    pub const ALL: &[SeededBug] = &[
-        SeededBug::CommitsOldTerms,
-        SeededBug::CountsBeforeSync,
-        SeededBug::VotesTwice,
-        SeededBug::VoteNotSaved,
-        SeededBug::VotesForShorterLogs,
-        SeededBug::WipedVoterVotes,
-        SeededBug::WipedVoterCounts,
-        SeededBug::FoundsWithMajority,
-        SeededBug::StaysLeaderAlone,
-        SeededBug::ForsakesLiveLeader,
-        SeededBug::TakesEntriesBlindly,
-        SeededBug::SnapshotDropsEntries,
-        SeededBug::SkipsPreVote,
-        SeededBug::NoEntryAtStart,
-        SeededBug::OverlappingVoterChanges,
-        SeededBug::VoterChangeBeforeOwnCommit,
-        SeededBug::LeavingVoterNeverCampaigns,
-        SeededBug::VotesOnlyAmongKnownVoters,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 }
 
 /// The enabled seeded bug, if any.

@@ -1,11 +1,13 @@
 //! Deliberate one-line bugs behind a cargo feature. A test in `sim` must detect each one, which shows that
 //! the safety check it disables is covered. Without the feature they compile to nothing.
 
+use strum::VariantArray;
+
 #[cfg(all(feature = "seeded-bugs", not(debug_assertions)))]
 compile_error!("the feature `seeded-bugs` plants faults and is refused in release builds");
 
 /// A bug that a test can enable.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum SeededBug {
     /// The high watermark is taken over the committed ISR instead of the maximal one.
     HighWatermarkOverCommittedIsr,
@@ -89,24 +91,8 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    /// The seeded bugs that need no full disk to show.
-    pub const ALL: &[SeededBug] = &[
-        SeededBug::HighWatermarkOverCommittedIsr,
-        SeededBug::HighWatermarkBelowMinIsr,
-        SeededBug::JoinWithoutEpochStart,
-        SeededBug::JoinWithoutBrokerEpoch,
-        SeededBug::TruncateToHighWatermark,
-        SeededBug::StaleAnswerApplied,
-        SeededBug::FetchNotFenced,
-        SeededBug::DivergingCounts,
-        SeededBug::AckOnLeadershipLoss,
-        SeededBug::AckOnAppend,
-        SeededBug::ProgressKept,
-        SeededBug::EpochNotAssigned,
-        SeededBug::ReadAboveHighWatermark,
-        SeededBug::SequenceNotChecked,
-        SeededBug::SentCountsAsAcknowledged,
-    ];
+    /// All seeded bugs.
+    pub const ALL: &[Self] = Self::VARIANTS;
 }
 
 /// A bug in the handling of transactions that a test can enable.

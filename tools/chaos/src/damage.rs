@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use minikafka_cluster::Node;
+use strum::VariantArray;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub(crate) enum Method {
     FlipBit,
     Truncate,

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Serialize;
+use strum::{IntoStaticStr, VariantArray};
 
 use crate::topics::BROKERS;
 
 /// A kind of fault that a schedule can contain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr, VariantArray)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case", const_into_str)]
 pub enum FaultKind {
     /// SIGKILL, then a restart.
     Kill,
@@ -69,35 +71,15 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind, with its name on the command line.
-    pub const ALL: [(Self, &'static str); 27] = [
-        (Self::Kill, "kill"),
-        (Self::Stop, "stop"),
-        (Self::Pause, "pause"),
-        (Self::Cut, "cut"),
-        (Self::SlowDisk, "slow-disk"),
-        (Self::RestartAll, "restart-all"),
-        (Self::RestartLeader, "restart-leader"),
-        (Self::KillLeader, "kill-leader"),
-        (Self::Wipe, "wipe"),
-        (Self::DamageBroker, "damage-broker"),
-        (Self::DamageController, "damage-controller"),
-        (Self::FullDisk, "full-disk"),
-        (Self::FullDiskAll, "full-disk-all"),
-        (Self::PowerLoss, "power-loss"),
-        (Self::PowerLossAll, "power-loss-all"),
-        (Self::SecondFault, "second-fault"),
-        (Self::DeleteRecords, "delete-records"),
-        (Self::AlterConfig, "alter-config"),
-        (Self::MoveReplica, "move-replica"),
-        (Self::AddPartitions, "add-partitions"),
-        (Self::Maintenance, "maintenance"),
-        (Self::Sleep, "sleep"),
-        (Self::PauseAll, "pause-all"),
-        (Self::StarveCpu, "starve-cpu"),
-        (Self::StallDisk, "stall-disk"),
-        (Self::StopOne, "stop-one"),
-        (Self::StopAll, "stop-all"),
-    ];
+    pub const ALL: [(Self, &'static str); Self::VARIANTS.len()] = {
+        let mut all = [(Self::VARIANTS[0], ""); Self::VARIANTS.len()];
+        let mut index = 0;
+        while index < all.len() {
+            all[index] = (Self::VARIANTS[index], Self::VARIANTS[index].into_str());
+            index += 1;
+        }
+        all
+    };
 
     /// Whether it is an event of every day. Only these apply to a single node.
     pub fn is_ordinary(self) -> bool {

@@ -7,6 +7,7 @@ use minikafka_node::{Action, Direction, FaultKind as Traffic, FaultSpec, PowerLo
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
+use strum::VariantArray;
 
 use crate::damage::{Damage, Method};
 use crate::fault::{
@@ -378,7 +379,7 @@ impl Schedule {
     }
 
     fn damage(&mut self, directory: String, suffix: &'static str) -> Damage {
-        let method = self.pick(&[Method::FlipBit, Method::Truncate, Method::Delete]);
+        let method = self.pick(Method::VARIANTS);
         Damage { method, directory, suffix, choice: self.rng.random() }
     }
 

@@ -1,16 +1,20 @@
 //! The names of the faults, each of which has a scenario. `script` performs them.
 
 use serde::{Deserialize, Serialize};
+use strum::VariantArray;
 
 /// A failure that the application is run through.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// The discriminant is added to `--seed`, so it must not change when a scenario is inserted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 pub enum Scenario {
     WriteRejected,
     WriteRetried,
     ResponseLost,
     TooFewReplicas,
     LeaderKilled,
-    RollingRestart,
+    LeaderMoved = 27,
+    RollingRestart = 5,
     CoordinatorMoved,
     CommitFailed,
     Rebalance,
@@ -32,41 +36,11 @@ pub enum Scenario {
     Tombstone,
     MalformedInput,
     FallbackRejected,
-    LeaderMoved,
 }
 
 impl Scenario {
     /// All scenarios, in the order of a report.
-    pub const ALL: [Self; 28] = [
-        Self::WriteRejected,
-        Self::WriteRetried,
-        Self::ResponseLost,
-        Self::TooFewReplicas,
-        Self::LeaderKilled,
-        Self::LeaderMoved,
-        Self::RollingRestart,
-        Self::CoordinatorMoved,
-        Self::CommitFailed,
-        Self::Rebalance,
-        Self::KillBeforeWrite,
-        Self::KillBeforeCommit,
-        Self::Zombie,
-        Self::AbortedInput,
-        Self::Throttled,
-        Self::TokenExpired,
-        Self::Backlog,
-        Self::Sigterm,
-        Self::WriteHeld,
-        Self::Outage,
-        Self::ClusterOutage,
-        Self::PartitionsAdded,
-        Self::BrokerDownAtStart,
-        Self::DestinationFailed,
-        Self::KillWhileBlocked,
-        Self::Tombstone,
-        Self::MalformedInput,
-        Self::FallbackRejected,
-    ];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.name() == name)

@@ -12,6 +12,7 @@ use minikafka_model::{ClusterId, Uuid};
 use minikafka_node::{DirLock, LOCK_FILE};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
+use strum::VariantArray;
 
 use crate::error::Error;
 use crate::layout::{Node, Role, Shape};
@@ -279,7 +280,7 @@ fn entry_names(path: &Path) -> io::Result<Vec<String>> {
 
 fn is_node_directory(name: &str) -> bool {
     name.split_once('-').is_some_and(|(role, id)| {
-        [Role::Broker, Role::Controller, Role::Node].map(Role::name).contains(&role)
+        Role::VARIANTS.iter().any(|known| known.name() == role)
             && !id.is_empty()
             && id.bytes().all(|byte| byte.is_ascii_digit())
     })

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use minikafka_model::config::log_dirs_value;
 use minikafka_model::{ClusterId, properties};
 use serde::{Deserialize, Serialize};
+use strum::VariantArray;
 
 use crate::external::{self, ExternalHost};
 
@@ -20,7 +21,7 @@ const EXTERNAL_AT: u16 = 250;
 const CONTROLLERS_HTTP_AT: u16 = 300;
 
 /// The roles that a process runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, VariantArray)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     Broker,

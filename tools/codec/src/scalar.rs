@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use strum::{VariantArray};
 use uuid::Uuid;
 
 /// One of Kafka's serializers, such as `LongSerializer`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, VariantArray)]
 pub enum Scalar {
     Short,
     Int,
@@ -32,7 +33,7 @@ pub enum ScalarError {
 }
 
 impl Scalar {
-    pub const ALL: [Scalar; 6] = [Self::Short, Self::Int, Self::Long, Self::Float, Self::Double, Self::Uuid];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 
     pub fn name(self) -> &'static str {
         match self {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strum::VariantArray;
 
 use super::entity::{EntityName, QuotaEntity};
 
 /// What a quota limits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, VariantArray)]
 pub enum QuotaType {
     /// Bytes of Produce requests per second and broker.
     Produce,
@@ -21,7 +22,7 @@ pub enum QuotaType {
 
 impl QuotaType {
     /// Every type, in the order of the variants.
-    pub const ALL: [QuotaType; 4] = [Self::Produce, Self::Fetch, Self::Request, Self::ControllerMutation];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 
     /// The key under which the quota is set.
     pub const fn key(self) -> &'static str {

@@ -4,8 +4,10 @@ use std::fmt;
 use std::io::{self, BufRead, Write};
 use std::str::FromStr;
 
+use strum::VariantArray;
+
 /// How the records of a batch are compressed (attribute bits 0-2).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, VariantArray)]
 pub enum CompressionType {
     /// No compression.
     #[default]
@@ -176,9 +178,9 @@ impl FromStr for CompressionType {
     type Err = UnknownCompression;
 
     fn from_str(word: &str) -> Result<CompressionType, UnknownCompression> {
-        use CompressionType::{Gzip, Lz4, None, Snappy, Zstd};
-        [None, Gzip, Snappy, Lz4, Zstd]
-            .into_iter()
+        Self::VARIANTS
+            .iter()
+            .copied()
             .find(|codec| codec.name() == word)
             .ok_or_else(|| UnknownCompression(word.to_owned()))
     }

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use strum::VariantArray;
+
 use super::effect::{STANDARD_AUTHORIZER, ignored_value, is_security_key, is_store_key, no_effect};
 use super::layers::nearest_key;
 use super::resolved::Resolved;
@@ -10,7 +12,7 @@ use super::syntax::ListenerKey;
 use super::{broker_key, keys};
 
 /// How the connections of a listener are encrypted and authenticated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, VariantArray)]
 pub enum SecurityProtocol {
     /// Neither encryption nor authentication.
     #[default]
@@ -29,9 +31,7 @@ impl SecurityProtocol {
 
     /// Parses Kafka's name in any case.
     pub fn from_name(name: &str) -> Option<SecurityProtocol> {
-        [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl]
-            .into_iter()
-            .find(|protocol| protocol.name().eq_ignore_ascii_case(name.trim()))
+        Self::VARIANTS.iter().copied().find(|protocol| protocol.name().eq_ignore_ascii_case(name.trim()))
     }
 
     /// Kafka's name.

@@ -6,6 +6,7 @@ mod shutdown_marker;
 
 use names::DirectoryKind;
 pub use names::{DamagedCopy, KAFKA_METADATA_TOPIC};
+use strum::VariantArray;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -97,7 +98,7 @@ pub struct Contents {
 }
 
 /// One of the three checkpoints of a directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub enum Checkpoint {
     /// `replication-offset-checkpoint`.
     HighWatermark,
@@ -108,7 +109,7 @@ pub enum Checkpoint {
 }
 
 impl Checkpoint {
-    const ALL: [Checkpoint; 3] = [Checkpoint::HighWatermark, Checkpoint::RecoveryPoint, Checkpoint::LogStart];
+    const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 
     pub const fn file_name(self) -> &'static str {
         match self {

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use minikafka_model::Offset;
+use strum::VariantArray;
 
 /// Kinds of files that carry an offset in their name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
 pub(crate) enum SegmentFile {
     /// The batches.
     Log,
@@ -28,15 +29,7 @@ impl SegmentFile {
     pub(crate) const INDEXES: [SegmentFile; 2] = [SegmentFile::Index, SegmentFile::TimeIndex];
     pub(crate) const TRANSACTIONS: [SegmentFile; 2] =
         [SegmentFile::TransactionIndex, SegmentFile::TransactionChecksum];
-    const ALL: [SegmentFile; 7] = [
-        SegmentFile::Log,
-        SegmentFile::Index,
-        SegmentFile::TimeIndex,
-        SegmentFile::TransactionIndex,
-        SegmentFile::TransactionChecksum,
-        SegmentFile::Snapshot,
-        SegmentFile::Window,
-    ];
+    const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.as_array().unwrap();
 
     /// The suffix, without the dot.
     pub(crate) const fn suffix(self) -> &'static str {

@@ -184,11 +184,47 @@ fn each_restore_bug_fails_its_schedule() {
     assert_schedules_fail(restore_bugs());
 }
 
-/// Searches the standard seeds for each bug that has no schedule.
+/// The bugs that lose no record, each with what clients must notice.
+fn stalling_bugs() -> [(Bug, &'static str); 3] {
+    use minikafka_replication::SeededBug::{
+        EpochBumpResetsLeader, NewReplicaCreditedWithPast, OversizedBatchWaits,
+    };
+
+    [
+        (Bug::Replication(OversizedBatchWaits), "failed with REQUEST_TIMED_OUT"),
+        (Bug::Replication(EpochBumpResetsLeader), "failed with NOT_LEADER_OR_FOLLOWER"),
+        (Bug::Replication(NewReplicaCreditedWithPast), "a new replica holds the high watermark"),
+    ]
+}
+
+/// The bugs that need the seeds with transactions, each with the anomaly that it must cause.
+fn transaction_bugs() -> [(Bug, &'static str); 4] {
+    use minikafka_coordinator::SeededBug::{AbortPreparedOnLoad, AbortRemainingPartitions};
+    use minikafka_replication::TransactionBug::{GuardNotChecked, ReadAboveLastStableOffset};
+
+    [
+        (Bug::Transaction(ReadAboveLastStableOffset), "aborted read"),
+        (Bug::Coordinator(AbortRemainingPartitions), "partial transaction"),
+        (Bug::Coordinator(AbortPreparedOnLoad), "lost commit"),
+        (Bug::Transaction(GuardNotChecked), "hanging transaction"),
+    ]
+}
+
+/// The bugs that need the seeds with a share group.
+fn share_bugs() -> [Bug; 2] {
+    use minikafka_coordinator::SeededBug::{ShareConfirmBeforeWrite, ShareWriteNotFenced};
+
+    [ShareConfirmBeforeWrite, ShareWriteNotFenced].map(Bug::Coordinator)
+}
+
+/// Searches the standard seeds for each bug that is in none of the lists above, so a new bug is always tested.
 fn assert_caught(bugs: impl IntoIterator<Item = Bug>) {
+    let mut listed = share_bugs().to_vec();
+    listed.extend(rare_bugs().into_iter().chain(restore_bugs()).map(|(bug, ..)| bug));
+    listed.extend(stalling_bugs().into_iter().chain(transaction_bugs()).map(|(bug, _)| bug));
+
     let mut missed = Vec::new();
-    let rare: Vec<Bug> = rare_bugs().into_iter().chain(restore_bugs()).map(|(bug, ..)| bug).collect();
-    for bug in bugs.into_iter().filter(|bug| !rare.contains(bug)) {
+    for bug in bugs.into_iter().filter(|bug| !listed.contains(bug)) {
         let run = |seed| World::new(&Setup::of_seed(seed)).with_bug(bug).simulate().0;
         // Only every fifth seed runs groups.
         let mut seeds = (1..=MAX_SEEDS).filter(|seed| seed % 5 == 0 || !matches!(bug, Bug::Coordinator(_)));
@@ -207,21 +243,13 @@ fn replication_bugs_are_caught() {
     assert_caught(minikafka_replication::SeededBug::ALL.iter().copied().map(Bug::Replication));
 }
 
-/// These bugs lose no record. The standard seeds of the gate must catch each.
+/// The standard seeds of the gate must catch each.
 #[test]
 fn bugs_that_only_stall_or_fail_clients_are_caught() {
-    use minikafka_replication::SeededBug::{
-        EpochBumpResetsLeader, NewReplicaCreditedWithPast, OversizedBatchWaits,
-    };
-
-    for (bug, symptom) in [
-        (OversizedBatchWaits, "failed with REQUEST_TIMED_OUT"),
-        (EpochBumpResetsLeader, "failed with NOT_LEADER_OR_FOLLOWER"),
-        (NewReplicaCreditedWithPast, "a new replica holds the high watermark"),
-    ] {
+    for (bug, symptom) in stalling_bugs() {
         let mut setups = (1..=200).map(Setup::of_seed).filter(|it| it.runs == Runs::Both);
         let shows = |setup: &Setup| {
-            let (outcome, _) = World::new(setup).with_bug(Bug::Replication(bug)).simulate();
+            let (outcome, _) = World::new(setup).with_bug(bug).simulate();
             outcome.broken.is_some_and(|it| it.contains("without a fault") && it.contains(symptom))
         };
         let setup = setups.find(shows).unwrap_or_else(|| panic!("{bug:?} never caused {symptom:?}"));
@@ -252,15 +280,7 @@ fn coordinator_bugs_are_caught() {
 
 #[test]
 fn each_transaction_anomaly_is_caught() {
-    use minikafka_coordinator::SeededBug::{AbortPreparedOnLoad, AbortRemainingPartitions};
-    use minikafka_replication::TransactionBug::{GuardNotChecked, ReadAboveLastStableOffset};
-
-    for (bug, anomaly) in [
-        (Bug::Transaction(ReadAboveLastStableOffset), "aborted read"),
-        (Bug::Coordinator(AbortRemainingPartitions), "partial transaction"),
-        (Bug::Coordinator(AbortPreparedOnLoad), "lost commit"),
-        (Bug::Transaction(GuardNotChecked), "hanging transaction"),
-    ] {
+    for (bug, anomaly) in transaction_bugs() {
         let mut setups = (0..MAX_SEEDS).map(|n| Setup::of_seed(Setup::FIRST_TRANSACTIONAL_SEED + n));
         let shows = |setup: &Setup| {
             World::new(setup).with_bug(bug).simulate().0.broken.is_some_and(|it| it.contains(anomaly))
@@ -273,9 +293,7 @@ fn each_transaction_anomaly_is_caught() {
 
 #[test]
 fn share_group_bugs_are_caught() {
-    use minikafka_coordinator::SeededBug::{ShareConfirmBeforeWrite, ShareWriteNotFenced};
-
-    for bug in [ShareConfirmBeforeWrite, ShareWriteNotFenced].map(Bug::Coordinator) {
+    for bug in share_bugs() {
         let mut setups = (0..MAX_SEEDS).map(|n| Setup::of_seed(Setup::FIRST_SHARE_SEED + n));
         let shows = |setup: &Setup| {
             World::new(setup).with_bug(bug).simulate().0.broken.is_some_and(|it| it.contains("redelivered"))
