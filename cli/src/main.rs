@@ -13,6 +13,7 @@ mod combined;
 mod commands;
 mod container;
 mod help;
+mod http_address;
 mod lab;
 mod near_names;
 mod permissions;

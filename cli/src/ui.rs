@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,6 +21,7 @@ use minikafka_ui::{Options, Server};
 
 use crate::args::{DEFAULT_LISTEN, LabAddress, Ui};
 use crate::container::web_ui::{self, KEY_VARIABLE};
+use crate::http_address::{http_token, resolve};
 use crate::lab::LabServer;
 
 /// The most that the page opens.
@@ -217,23 +217,9 @@ fn node_client(url: &str, settings: &[(String, String)]) -> Outcome<Http> {
     Ok(http.with_tls(Arc::new(config.map_err(Failure::usage)?), host))
 }
 
-/// The nodes' `minikafka.http.token`. There is no flag for it, because other users can see a command line.
-pub(crate) fn http_token() -> Option<String> {
-    let variables = ["MINIKAFKA_HTTP_TOKEN", "KAFKA_MINIKAFKA_HTTP_TOKEN"];
-    // Nodes trim it too. A token from a file often ends in a newline.
-    let values = variables.into_iter().filter_map(|name| std::env::var(name).ok());
-    values.map(|token| token.trim().to_owned()).find(|token| !token.is_empty())
-}
-
 pub(crate) fn listen(address: &str) -> Outcome<Listener> {
     let listener = net::bind(address).and_then(BoundSocket::listen);
     listener.map_err(|error| Failure::error(format!("the web UI cannot listen on {address}: {error}")))
-}
-
-/// Resolves `host:port`, preferring IPv4.
-pub(crate) fn resolve(address: &str) -> Outcome<SocketAddr> {
-    let resolved = address.to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
-    resolved.ok_or_else(|| Failure::usage(format!("cannot resolve {address:?}; expected HOST:PORT")))
 }
 
 /// Writes the address to a file that only this user can read, because it contains the lab key.

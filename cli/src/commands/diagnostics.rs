@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::local_node;
 use crate::args::QueryTarget;
-use crate::ui::http_token;
+use crate::http_address::http_token;
 
 /// Configures the HTTP address of a node that shares this environment, as in a container.
 const HTTP_LISTEN: &str = "KAFKA_MINIKAFKA_HTTP_LISTEN";

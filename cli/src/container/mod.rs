@@ -152,7 +152,7 @@ impl LabLink {
             return None;
         }
         let listen = config.get(keys::MINIKAFKA_HTTP_LISTEN)?;
-        let http = match crate::ui::resolve(listen) {
+        let http = match crate::http_address::resolve(listen) {
             Ok(address) if !address.ip().is_unspecified() => Http::at(address),
             _ => Http::new(listen.rsplit(':').next()?.parse().ok()?),
         };

@@ -31,7 +31,7 @@ impl LabServer {
     pub(crate) fn find(args: &LabAddress) -> Outcome<LabServer> {
         let url = url(args)?;
         let (base, key) = url.split_once("#key=").unwrap_or((&url, ""));
-        let address = crate::ui::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
+        let address = crate::http_address::resolve(base.trim_start_matches("http://").trim_end_matches('/'))?;
         let http = Http::at(address).with_token(Some(key)).with_timeout(TIMEOUT);
         Ok(LabServer { key: key.to_owned(), url, http })
     }

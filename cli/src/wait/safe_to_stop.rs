@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{CLIENT_SETTINGS, DEFAULT_TIMEOUT, connection, healthy, is_final};
 use crate::args::{Brokers, Health};
-use crate::ui::http_token;
+use crate::http_address::http_token;
 
 const ROUTE: &str = "safe-to-stop";
 /// Each attempt connects to every node.
@@ -116,8 +116,7 @@ async fn lease_through_brokers(
 ) -> Outcome<StopVerdict> {
     let with_lease = [params, &[("lease", true.to_string())]].concat();
     match query_brokers(flags, &with_lease, attempt).await {
-        // Release 0.3.0 has no leases.
-        Err(failure) if failure.message().starts_with("unknown parameter 'lease'") => {
+        Err(failure) if is_from_broker_without_leases(&failure) => {
             query_brokers(flags, params, attempt).await
         }
         result => result,
@@ -140,6 +139,12 @@ async fn query_brokers(
     }
 }
 
+/// Release 0.3.0 has no leases. It refuses the query with this text, and without an error code.
+fn is_from_broker_without_leases(failure: &Failure) -> bool {
+    failure.message().starts_with("unknown parameter 'lease'")
+}
+
+/// Release 0.2.0 lacks the whole check. It refuses the query with this text, and without an error code.
 fn is_from_old_broker(failure: &Failure) -> bool {
     failure.message().starts_with("unknown route")
 }

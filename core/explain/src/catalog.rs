@@ -1,7 +1,7 @@
 //! The codes of findings, worst first, each with the texts that do not depend on the case.
 
 use crate::explanation::Cause;
-use crate::finding::Stage;
+use crate::stage::Stage;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entry {

@@ -14,6 +14,7 @@
 
 mod addresses;
 mod catalog;
+mod catch_up;
 mod client_activity;
 mod client_problems;
 mod clients;
@@ -42,6 +43,7 @@ mod risks;
 mod rules;
 mod silence;
 mod stability;
+mod stage;
 mod stalled_writes;
 mod stream_times;
 mod text;
@@ -51,6 +53,7 @@ mod view;
 mod worst_partition;
 
 pub use catalog::FINDING_CODES;
+pub use catch_up::{LagTrend, ReplicationThrottle};
 pub use client_activity::{
     BrokerClients, ClientActivity, ClientError, ClientIdentity, ClientList, ClientWarning, ListedClient,
     Rates, merge_clients,
@@ -65,12 +68,11 @@ pub use evidence::{
     LogPosition, PartitionEvidence, Reading, RefusedClient, Subject, SubjectVerdict, TopicEvidence, Watch,
 };
 pub use explanation::{Cause, Diagnosis, Explanation, Outcome, Problem, Source};
-pub use finding::{Finding, Findings, NotChecked, Severity, Stage, Translation};
+pub use finding::{Finding, Findings, NotChecked, Severity, Translation};
 pub use group::{CoordinatorDiagnostics, diagnose_group, offsets_query};
 pub use health::{ClusterHealth, PartitionHealth, Unhealthy, diagnose_health};
 pub use log_evidence::{
-    CleanupSettings, CompactionSettings, IsrDepartures, LagTrend, LogEvidence, OffsetSample, RecordAges,
-    ReplicationThrottle, Segments,
+    CleanupSettings, CompactionSettings, IsrDepartures, LogEvidence, OffsetSample, RecordAges, Segments,
 };
 pub use log_history::{LogHistory, LogOffsets};
 pub use problems::{diagnose_cluster, internal_topic_problems, node_problems, problems};
@@ -89,6 +91,7 @@ pub use stability::{
     BlockingTransaction, CoordinatedTransaction, LoggedTransaction, Stability, StableOffsetDiagnostics,
     TransactionDiagnostics, TransactionStatus, diagnose_stability,
 };
+pub use stage::Stage;
 pub use stalled_writes::{Stall, StalledWrites};
 pub use stream_times::StreamTimes;
 pub use time::Elapsed;

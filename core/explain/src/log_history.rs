@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use minikafka_model::{BrokerId, Mono};
 
-use crate::log_evidence::{IsrDepartures, LagTrend, OffsetSample};
+use crate::catch_up::LagTrend;
+use crate::log_evidence::{IsrDepartures, OffsetSample};
 
 const KEPT_FOR: Duration = Duration::from_secs(15 * 60);
 const MAX_SAMPLES: usize = 32;

@@ -6,8 +6,8 @@ use std::fmt;
 use minikafka_model::{BrokerId, ControllerId, LeaderEpoch, MetadataOffset, Offset, PartitionEpoch, Term};
 use serde::{Deserialize, Serialize};
 
+use crate::catch_up::{LagTrend, ReplicationThrottle};
 use crate::client_problems::{FailedWrites, ThrottledClient};
-use crate::log_evidence::{LagTrend, ReplicationThrottle};
 use crate::time::Elapsed;
 
 /// The active controller reports progress every 500 ms, so a longer silence means that metadata is stale.

@@ -15,8 +15,9 @@ use crate::outcome::{ProduceDone, Written};
 use crate::progress::{CaughtUpSamples, Progress};
 use crate::purgatory::Purgatory;
 use crate::state::ReplicaState;
-use crate::straggler::{Holds, WatchedWrites};
+use crate::straggler_holds::Holds;
 use crate::verification::RecentMarkers;
+use crate::watched_writes::WatchedWrites;
 
 /// The maximum number of parked streams per follower.
 const MAX_PARKED_STREAMS: usize = 8;

@@ -84,6 +84,7 @@ mod set_aside;
 mod state;
 mod status;
 mod straggler;
+mod straggler_holds;
 mod succession;
 mod throttle;
 mod transaction;
@@ -91,6 +92,7 @@ mod transaction;
 mod transaction_tests;
 mod truncation;
 mod verification;
+mod watched_writes;
 mod write_window;
 
 pub use available::AvailableBytes;

@@ -355,7 +355,7 @@ def test_both_languages_cover_every_message_and_server_code(page):
         ("core/lab/src/view.rs", "State", ["state"]),
         ("core/lab/src/view.rs", "LagCause", ["lag"]),
         ("core/explain/src/stability.rs", "TransactionStatus", ["transaction"]),
-        ("core/explain/src/finding.rs", "Stage", ["record_step"]),
+        ("core/explain/src/stage.rs", "Stage", ["record_step"]),
         ("core/explain/src/evidence.rs", "EvidenceKind", ["evidence"]),
         ("core/explain/src/explanation.rs", "Outcome", ["verdict"]),
     ]:

@@ -13,12 +13,13 @@
 use std::time::Duration;
 
 use crate::error::Error;
+use crate::fault_target::Target;
 use crate::observation::Observation;
 use crate::options::Options;
 use crate::profile::{Profile, Tracking};
 use crate::scenario::Scenario;
 use crate::schedule::{Interruption, Schedule, Step};
-use crate::targets::{Group, Target, Targets, Writes};
+use crate::targets::{Group, Targets, Writes};
 
 /// The longest of the timeouts that applications usually give `flush`.
 const LONGEST_FLUSH: Duration = Duration::from_secs(30);

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::fault_target::Target;
 use crate::observation::{Observation, Remark};
 use crate::options::Options;
 use crate::report::{TargetReport, Untested};
 use crate::scenario::Scenario;
 use crate::schedule::{Schedule, Step};
-use crate::targets::{Target, Targets};
+use crate::targets::Targets;
 
 #[derive(Default)]
 pub(crate) struct Coverage {

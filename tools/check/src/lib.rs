@@ -13,6 +13,7 @@
 // The print macros panic on a closed pipe or a full disk.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
+mod acceptance;
 mod accepted;
 mod aim;
 mod application;
@@ -21,10 +22,12 @@ mod coverage;
 mod diagnosis;
 mod error;
 mod explore;
+mod fault_target;
 mod feeder;
 mod jobs;
 mod judge;
 mod junit;
+mod mistakes;
 mod observation;
 mod options;
 mod pace;
@@ -48,8 +51,9 @@ mod test_requests;
 mod trial;
 mod untested;
 mod verdict;
+mod wait;
 
-pub use accepted::{Acceptance, InvalidAcceptance};
+pub use acceptance::{Acceptance, InvalidAcceptance};
 pub use options::{
     ConfigTemplate, DIRECTORY_VARIABLE, Destination, Formats, InvalidOptions, Invocation, Options, Template,
 };

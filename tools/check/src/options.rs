@@ -8,9 +8,9 @@ use minikafka_codec::{Codec, Encoder, Format};
 use minikafka_request_rules::RecordIds;
 use regex::Regex;
 
-use crate::accepted::Acceptance;
+use crate::acceptance::Acceptance;
 use crate::scenario::Scenario;
-use crate::schedule::Schedule;
+use crate::schedule::{MAX_OUTAGE, Schedule};
 
 /// The environment variable with a directory that is empty at the start of each scenario.
 pub const DIRECTORY_VARIABLE: &str = "MINIKAFKA_CHECK_DIR";
@@ -21,7 +21,6 @@ pub(crate) const CONFIG_FILE: &str = "{config-file}";
 pub(crate) const PORT_VARIABLE: &str = "MINIKAFKA_CHECK_PORT";
 const ID_PLACEHOLDERS: [&str; 3] = ["{id}", "{uuid}", "{int32}"];
 const MAX_TEMPLATE_BYTES: usize = 100_000;
-pub(crate) const MAX_OUTAGE: Duration = Duration::from_secs(30 * 60);
 
 /// The settings of a check.
 #[derive(Debug, Clone, Default)]

@@ -11,8 +11,9 @@ use minikafka_history::Checksums;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::context::{Context, POLL_INTERVAL};
+use crate::context::Context;
 use crate::error::Error;
+use crate::wait::POLL_INTERVAL;
 
 const MIN_RESULTS_INTERVAL: Duration = Duration::from_millis(150);
 const MAX_RESULTS_INTERVAL: Duration = Duration::from_secs(1);

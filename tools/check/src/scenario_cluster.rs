@@ -17,11 +17,11 @@ use minikafka_model::group::OFFSETS_TOPIC;
 use minikafka_request_rules::LAB_CLIENT_ID;
 
 use crate::application::OAuth;
-use crate::context::wait_within;
 use crate::error::Error;
 use crate::options::Options;
 use crate::placement::{FOLLOWERS, Placement};
 use crate::scenario::Scenario;
+use crate::wait::wait_within;
 
 /// How much of its quota a client may use at once, with `quota.window.num=2`.
 pub(crate) const QUOTA_BURST: Duration = Duration::from_secs(1);

@@ -11,10 +11,10 @@ use std::time::Duration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::options::MAX_OUTAGE;
+use crate::fault_target::Target;
 use crate::scenario::Scenario;
-use crate::targets::Target;
 
+pub(crate) const MAX_OUTAGE: Duration = Duration::from_secs(30 * 60);
 /// A group's name may contain the separators.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*');
 

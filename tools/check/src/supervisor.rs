@@ -8,9 +8,10 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 use crate::application::ProcessTree;
-use crate::context::{Context, POLL_INTERVAL};
+use crate::context::Context;
 use crate::error::Error;
 use crate::observation::{Ending, Instance};
+use crate::wait::POLL_INTERVAL;
 
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 const MAX_CRASH_BACKOFF: Duration = Duration::from_secs(2);

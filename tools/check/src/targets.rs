@@ -1,7 +1,6 @@
 //! The topics, groups and transactional ids that an application uses, as the brokers saw them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use minikafka_request_rules::LoggedRequest;
 use minikafka_wire::ApiKey;
@@ -13,35 +12,6 @@ use crate::options::Options;
 pub(crate) const ANY: &str = "*";
 /// More transactional ids are a pool, of which a run may use any.
 const MAX_TRANSACTIONAL_IDS: usize = 3;
-
-/// What a fault is aimed at.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Target {
-    Topic(String),
-    Group(String),
-    TransactionalId(String),
-}
-
-impl Target {
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            Self::Topic(_) => "topic",
-            Self::Group(_) => "group",
-            Self::TransactionalId(_) => "transactional-id",
-        }
-    }
-
-    pub(crate) fn name(&self) -> &String {
-        let (Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name)) = self;
-        name
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind(), self.name())
-    }
-}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

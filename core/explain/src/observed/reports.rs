@@ -9,8 +9,8 @@ use super::assessment::{Assessment, BrokerState};
 
 use super::partitions::ObservedPartition;
 use super::quorum::QuorumState;
+use crate::catch_up::ReplicationThrottle;
 use crate::explanation::Source;
-use crate::log_evidence::ReplicationThrottle;
 use crate::query::PartitionQuery;
 use crate::report::{
     AutoCreation, BrokerDiagnostics, BrokerLiveness, FollowerDiagnostics, Limits, Node, NodeDiagnostics,

@@ -20,7 +20,8 @@ use crate::evidence::EvidenceKind::{
     Transactions,
 };
 use crate::evidence::{Evidence, EvidenceKind, Subject};
-use crate::finding::{Findings, NotChecked, Observation, Severity, Stage};
+use crate::finding::{Findings, NotChecked, Observation, Severity};
+use crate::stage::Stage;
 use crate::text::Text;
 
 pub use consume::positions_to_read;

@@ -6,9 +6,11 @@ use minikafka_model::BrokerId;
 
 use super::{counted, others};
 use crate::catalog::Code;
+use crate::catch_up::ReplicationThrottle;
 use crate::evidence::{Evidence, Partition, Subject};
-use crate::finding::{Observation, Stage};
-use crate::log_evidence::{IsrDepartures, ReplicationThrottle};
+use crate::finding::Observation;
+use crate::log_evidence::IsrDepartures;
+use crate::stage::Stage;
 use crate::text::{Text, some_names_zh};
 use crate::time::Elapsed;
 use crate::view::some_names;

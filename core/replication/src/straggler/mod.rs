@@ -9,15 +9,14 @@
 //!  5 s   The hold ends, and follower 3 may join again.
 //! ```
 //!
-//! To *hold* a follower is to keep it out of the ISR although it may have caught up.
+//! To *hold* a follower is to keep it out of the ISR although it may have caught up. The leader's state for
+//! this rule is in `straggler_holds.rs` and `watched_writes.rs`.
 //!
 //! The rule decides only when to propose an ordinary ISR change. The high watermark still waits for the
 //! maximal ISR, so every replica that can be elected has every acknowledged record.
 
-mod holds;
 mod planned_stop;
 mod tally;
-mod watched_writes;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,10 +31,9 @@ use crate::reason::Reason;
 use crate::replica::Replica;
 use crate::seeded::SeededBug;
 use crate::state::ReplicaState;
-pub(crate) use holds::Holds;
+use crate::watched_writes::WatchedWrites;
 pub use planned_stop::PlannedStop;
 pub use tally::{CommonStraggler, StragglerTally};
-pub(crate) use watched_writes::WatchedWrites;
 
 /// Even with `min.insync.replicas=1`, a short delay is no reason to keep only one copy.
 const MIN_COPIES: usize = 2;

@@ -15,6 +15,7 @@ mod unretried;
 use minikafka_history::Reference;
 use minikafka_request_rules::LoggedRequest;
 
+use crate::mistakes::MISTAKES;
 use crate::observation::Observation;
 use crate::options::Options;
 use crate::profile::Profile;
@@ -22,50 +23,6 @@ use crate::report::Finding;
 use crate::scenario::Scenario;
 pub(crate) use startup::Startup;
 pub(crate) use stuck_causes::OFFSET_GAPS;
-
-/// The names that `--accept` takes.
-pub(crate) const MISTAKES: &[&str] = &[
-    "acknowledged-before-write",
-    "acks-0",
-    "acks-1",
-    "backpressure-ignored",
-    "bad-record-drops-others",
-    "commit-before-write",
-    "commit-on-exit",
-    "commit-skips-unfinished",
-    "crash-loop",
-    "delivery-error-ignored",
-    "destination-error-ignored",
-    "dropped-in-rebalance",
-    "group-id-changes",
-    "halts-on-bad-input",
-    "keeps-refusing",
-    "needs-every-broker",
-    "no-rewind-after-abort",
-    "no-transaction",
-    "not-idempotent",
-    "offsets-outside-transaction",
-    "only-dead-letters",
-    "out-of-order",
-    "output-ended",
-    "output-missing",
-    "poll-interval-exceeded",
-    "position-not-stored",
-    "processed-twice",
-    "read-uncommitted",
-    "reset-to-latest",
-    "results-not-idempotent",
-    "results-vanished",
-    "retry-reorders",
-    "sent-elsewhere",
-    "settled-without-output",
-    "single-bootstrap-server",
-    "skipped-after-restart",
-    "stuck",
-    "token-not-refreshed",
-    "written-twice",
-    "zombie-not-fenced",
-];
 
 pub(crate) struct Evidence<'a> {
     pub(crate) options: &'a Options,

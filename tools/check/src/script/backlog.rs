@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{REACTION, hold, on_topic};
 use crate::application::ProcessTree;
-use crate::context::{POLL_INTERVAL, wait_within};
 use crate::error::Error;
 use crate::observation::Remark;
 use crate::trial::Trial;
+use crate::wait::{POLL_INTERVAL, wait_within};
 
 /// A backlog is so much work, within these bounds.
 const WORK: Duration = Duration::from_secs(8);

@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep};
 
 use super::{REACTION, RULE_DURATION_MS};
 use crate::application::ProcessTree;
-use crate::context::wait_within;
 use crate::error::Error;
 use crate::observation::{Ending, Remark};
 use crate::options::FIRST_BROKER;
@@ -17,6 +16,7 @@ use crate::placement::{BROKERS, FOLLOWERS, MIN_ISR, OUTPUT_LEADER};
 use crate::schedule::Step;
 use crate::supervisor::LONG_STOP;
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 const TOO_FEW_REPLICAS: Duration = Duration::from_secs(7);
 

@@ -6,11 +6,12 @@ use minikafka_request_rules::{Rule, RuleAction};
 use minikafka_wire::ApiKey;
 
 use super::{HEARTBEAT_WAIT, once, selector};
-use crate::context::wait_within;
 use crate::error::Error;
+use crate::fault_target::Target;
 use crate::placement::TRANSACTION_TOPIC;
-use crate::targets::{ANY, Target};
+use crate::targets::ANY;
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 impl Trial<'_> {
     pub(super) async fn hold_commit(&self, target: &Target) -> Result<(), Error> {

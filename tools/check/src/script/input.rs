@@ -8,11 +8,11 @@ use minikafka_request_rules::Rule;
 use minikafka_wire::ApiKey;
 
 use super::{hold, on_topic};
-use crate::context::wait_within;
 use crate::error::Error;
 use crate::observation::Layout;
 use crate::supervisor::LONG_STOP;
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 /// How long after the other partitions an application without a group may begin to read the new one.
 const DISCOVERY: Duration = Duration::from_secs(10);

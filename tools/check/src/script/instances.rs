@@ -8,15 +8,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{HEARTBEAT_WAIT, REACTION, RULE_DURATION_MS, hold, selector};
 use crate::application::ProcessTree;
-use crate::context::wait_within;
 use crate::error::Error;
+use crate::fault_target::Target;
 use crate::feeder::Flow;
 use crate::observation::Ending;
 use crate::profile::{is, is_write};
 use crate::schedule::Step;
 use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS, SHORT_STOP};
-use crate::targets::Target;
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 /// The input before each SIGTERM, and its time: a burst for a queue that empties fast, one for a buffer that fills
 /// late, and a stream for a poll that returns a record after the signal.

@@ -18,14 +18,15 @@ use futures::FutureExt;
 use minikafka_request_rules::{LoggedRequest, Rule, RuleAction};
 use minikafka_wire::ApiKey;
 
-use crate::context::wait_within;
 use crate::error::Error;
+use crate::fault_target::Target;
 use crate::feeder::Flow;
 use crate::reader::MALFORMED;
 use crate::scenario::Scenario;
 use crate::schedule::{Interruption, Step};
-use crate::targets::{ANY, Group, Target};
+use crate::targets::{ANY, Group};
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 /// Longer than any wait, so that a rule ends only when its script or the healing clears it.
 const RULE_DURATION_MS: u64 = 3_600_000;

@@ -8,13 +8,14 @@ use minikafka_wire::ApiKey;
 use tokio::time::Instant;
 
 use super::{HEARTBEAT_WAIT, REACTION};
-use crate::context::wait_within;
 use crate::error::Error;
+use crate::fault_target::Target;
 use crate::feeder::Flow;
 use crate::profile::is;
 use crate::schedule::Step;
-use crate::targets::{ANY, Target};
+use crate::targets::ANY;
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 /// The input during each rebalance between commits. A member notices it only with its next heartbeat, so whether it
 /// has unwritten records then is a matter of chance. A slow flow fills a buffer, and a fast one a queue.

@@ -9,13 +9,13 @@ use minikafka_wire::ApiKey;
 use tokio::time::{Instant, sleep};
 
 use super::{REACTION, hold, on_topic, once};
-use crate::context::wait_within;
 use crate::error::Error;
+use crate::fault_target::Target;
 use crate::placement::OUTPUT_LEADER;
 use crate::scenario_cluster::QUOTA_BURST;
 use crate::schedule::Step;
-use crate::targets::Target;
 use crate::trial::Trial;
+use crate::wait::wait_within;
 
 /// How long a failing write stays in flight, so that later ones overtake it.
 const OVERTAKING_MS: u64 = 1000;

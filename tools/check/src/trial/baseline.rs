@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{Purpose, Trial};
-use crate::context::wait_within;
 use crate::error::Error;
 use crate::feeder::Flow;
 use crate::observation::Observation;
 use crate::profile::commit_times;
+use crate::wait::wait_within;
 
 /// The baseline feeds so many records, or for so long, but at least so many rounds.
 const BASELINE_RECORDS: u32 = 900;

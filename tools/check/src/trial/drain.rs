@@ -8,13 +8,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::promises::TRACED_RECORDS;
 use super::{Purpose, Trial};
-use crate::context::{POLL_INTERVAL, wait_while_advancing, wait_within};
 use crate::error::Error;
 use crate::feeder::Flow;
 use crate::observation::{Ending, Stall, Symptom};
 use crate::profile::{Tracking, evictions};
 use crate::scenario::Scenario;
 use crate::supervisor::{LONG_STOP, MAX_FAILED_STARTS};
+use crate::wait::{POLL_INTERVAL, wait_while_advancing, wait_within};
 
 /// The rounds of input after a fault that the application must finish too.
 const ROUNDS_AFTER_FAULT: u32 = 2;

@@ -6,12 +6,12 @@ use minikafka_explain::ClientActivity;
 use tokio::time::Instant;
 
 use super::{Purpose, Trial};
-use crate::context::wait_within;
 use crate::error::Error;
 use crate::observation::Observation;
 use crate::pace::Pace;
 use crate::profile::Profile;
 use crate::supervisor::{LONG_STOP, SHORT_STOP};
+use crate::wait::wait_within;
 
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 

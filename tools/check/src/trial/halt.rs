@@ -6,9 +6,9 @@ use std::time::Duration;
 use minikafka_history::Outputs;
 
 use super::Trial;
-use crate::context::{wait_while_advancing, wait_within};
 use crate::error::Error;
 use crate::observation::{Stall, Symptom};
+use crate::wait::{wait_while_advancing, wait_within};
 
 /// A filter is suspected when it has dropped so many times more records in a row than ever before.
 const SUSPICIOUS_GAP: u32 = 10;

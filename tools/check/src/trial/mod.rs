@@ -26,7 +26,7 @@ use minikafka_history::Reference;
 use minikafka_lab_engine::Error as LabError;
 use tokio::time::{Instant, sleep};
 
-use crate::context::{Context, POLL_INTERVAL, wait_while_advancing, wait_within};
+use crate::context::Context;
 use crate::error::Error;
 use crate::feeder::{Feeder, Flow};
 use crate::observation::{BegunStep, Layout, Observation, Remark};
@@ -38,6 +38,7 @@ use crate::scenario::Scenario;
 use crate::scenario_cluster::ScenarioCluster;
 use crate::schedule::{Schedule, Step};
 use crate::supervisor::Supervisor;
+use crate::wait::{POLL_INTERVAL, wait_while_advancing, wait_within};
 use position::Consumed;
 use promises::FaultStart;
 

@@ -10,11 +10,11 @@ use minikafka_wire::ApiKey;
 use tokio::time::sleep;
 
 use super::Trial;
-use crate::context::POLL_INTERVAL;
 use crate::error::Error;
 use crate::profile::{Tracking, is};
 use crate::routes::Routes;
 use crate::targets::ANY;
+use crate::wait::POLL_INTERVAL;
 
 /// What the check last read about a topic whose offsets the application commits.
 #[derive(Default)]

@@ -10,7 +10,7 @@ use minikafka_history::GroupOffsets;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Trial;
-use crate::context::POLL_INTERVAL;
+use crate::wait::POLL_INTERVAL;
 
 /// How long a record must stay missing, because the check reads the output a little late.
 const READ_DELAY: Duration = Duration::from_millis(400);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{Purpose, Trial};
-use crate::context::{POLL_INTERVAL, wait_while_advancing};
 use crate::diagnosis::Startup;
 use crate::error::Error;
+use crate::wait::{POLL_INTERVAL, wait_while_advancing};
 
 /// How long an obstacle must last before the user is told.
 const NOTICE_DELAY: Duration = Duration::from_secs(4);

@@ -42,7 +42,7 @@ impl Holds {
     /// Holds a follower, and returns for how long. `None` if it is held already.
     ///
     /// A hold that soon follows another is twice as long, up to [`LONGEST_HOLD`].
-    pub(super) fn begin(&mut self, now: Mono, follower: BrokerId) -> Option<Duration> {
+    pub(crate) fn begin(&mut self, now: Mono, follower: BrokerId) -> Option<Duration> {
         let length = match self.by_follower.get(&follower) {
             Some(hold) if hold.stage == Stage::Held => return None,
             Some(last) if now.since(last.until) < FORGOTTEN_AFTER => (last.length * 2).min(LONGEST_HOLD),
@@ -53,7 +53,7 @@ impl Holds {
     }
 
     /// Releases a follower. Its entry stays, because it decides the length of the next hold.
-    pub(super) fn end(&mut self, now: Mono, follower: BrokerId) {
+    pub(crate) fn end(&mut self, now: Mono, follower: BrokerId) {
         if let Some(hold) = self.by_follower.get_mut(&follower) {
             hold.until = now;
             hold.stage = Stage::Released;
@@ -75,12 +75,12 @@ impl Holds {
     }
 
     /// The followers that are held, or have not rejoined since.
-    pub(super) fn absent(&self) -> impl Iterator<Item = BrokerId> {
+    pub(crate) fn absent(&self) -> impl Iterator<Item = BrokerId> {
         self.by_follower.iter().filter(|(_, hold)| hold.stage != Stage::Rejoined).map(|(id, _)| *id)
     }
 
     /// Notes which released followers are in this committed ISR.
-    pub(super) fn record_isr(&mut self, isr: &BTreeSet<BrokerId>) {
+    pub(crate) fn record_isr(&mut self, isr: &BTreeSet<BrokerId>) {
         for (follower, hold) in &mut self.by_follower {
             if hold.stage == Stage::Released && isr.contains(follower) {
                 hold.stage = Stage::Rejoined;
@@ -88,16 +88,16 @@ impl Holds {
         }
     }
 
-    pub(super) fn suspend_until(&mut self, until: Mono) {
+    pub(crate) fn suspend_until(&mut self, until: Mono) {
         self.suspended_until = Some(until);
     }
 
-    pub(super) fn is_suspended(&self) -> bool {
+    pub(crate) fn is_suspended(&self) -> bool {
         self.suspended_until.is_some()
     }
 
     /// Ends a suspension whose time is over, and returns whether it did.
-    pub(super) fn maybe_resume(&mut self, now: Mono) -> bool {
+    pub(crate) fn maybe_resume(&mut self, now: Mono) -> bool {
         self.suspended_until.take_if(|until| now >= *until).is_some()
     }
 

@@ -47,7 +47,7 @@ enum Wait {
 
 impl WatchedWrites {
     /// Starts to watch a write, unless it or a later one is watched already, as after a retry.
-    pub(super) fn watch(&mut self, now: Mono, last_offset: Offset) {
+    pub(crate) fn watch(&mut self, now: Mono, last_offset: Offset) {
         let is_retry = self.writes.back().is_some_and(|newest| newest.last_offset >= last_offset);
         if is_retry {
             return;
@@ -62,7 +62,7 @@ impl WatchedWrites {
         });
     }
 
-    pub(super) fn forget_committed(&mut self, high_watermark: Offset) {
+    pub(crate) fn forget_committed(&mut self, high_watermark: Offset) {
         self.writes.retain(|write| write.last_offset >= high_watermark);
     }
 
@@ -70,7 +70,7 @@ impl WatchedWrites {
     ///
     /// If those replicas were slow too, the rest get that time on top. Two followers that each take 200 ms
     /// per fetch receive a write up to 200 ms apart, and neither is a straggler.
-    pub(super) fn start_waits(&mut self, now: Mono, reached: Offset, limit: Duration) {
+    pub(crate) fn start_waits(&mut self, now: Mono, reached: Offset, limit: Duration) {
         for write in &mut self.writes {
             if write.wait == Wait::ForEnough && write.last_offset < reached {
                 let others_took = now.since(write.appended);
@@ -152,7 +152,7 @@ impl WatchedWrites {
     }
 
     /// The last offset of the newest overdue write.
-    pub(super) fn last_overdue(&self) -> Option<Offset> {
+    pub(crate) fn last_overdue(&self) -> Option<Offset> {
         self.writes.iter().rfind(|write| write.wait == Wait::Overdue).map(|write| write.last_offset)
     }
 
