@@ -2,14 +2,15 @@
 
 use minikafka_command::{Connection, Failure, Kind, connect, run};
 use minikafka_model::config::{misspelled_key, topic_keys};
+use minikafka_model::error_text::unknown_topic_key;
 use minikafka_model::text::nearest_name;
 
 pub(crate) fn add_hint(failure: Failure, connection: &Connection) -> Failure {
     let message = failure.message();
-    let nearest = if let Some(key) = name_after("Unknown topic config name: ", message) {
+    let nearest = if let Some(key) = unknown_topic_key(message) {
         nearest_topic_key(key).map(str::to_owned)
     } else if failure.kind() == Kind::NotFound {
-        name_after("topic ", message).and_then(|topic| nearest_topic(topic, connection))
+        named_topic(message).and_then(|topic| nearest_topic(topic, connection))
     } else {
         None
     };
@@ -20,8 +21,9 @@ pub(crate) fn add_hint(failure: Failure, connection: &Connection) -> Failure {
     }
 }
 
-fn name_after<'a>(prefix: &str, message: &'a str) -> Option<&'a str> {
-    let (_, rest) = message.split_once(prefix)?;
+/// The topic that a message is about. The client's errors name their subject only as text, such as `topic orders`.
+fn named_topic(message: &str) -> Option<&str> {
+    let (_, rest) = message.split_once("topic ")?;
     rest.split([' ', ':']).next()
 }
 

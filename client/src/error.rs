@@ -261,6 +261,10 @@ fn because(last: Option<&Error>) -> String {
 /// The subject of [`Error::unknown_broker`], which is retriable although its code otherwise is not.
 const CONNECTING: &str = "connecting";
 
+/// Marks the reason of a connection attempt that failed at the token endpoint. Programs construct and match
+/// [`Error::Unreachable`], so it cannot gain a field for the cause.
+pub(crate) const NO_TOKEN: &str = "cannot get an OAuth token";
+
 impl Error {
     pub(crate) fn unknown_broker(id: BrokerId) -> Error {
         Error::local(CONNECTING, ErrorCode::BrokerNotAvailable, format!("broker {id} is not in the metadata"))
@@ -294,6 +298,16 @@ impl Error {
             | Error::TimedOut { .. }
             | Error::RuntimeBlocked { .. } => true,
             Error::Broker { subject, error } => subject == CONNECTING || is_retriable(error.code),
+            _ => false,
+        }
+    }
+
+    /// Whether connecting failed because no OAuth token is available for now, so the brokers may well be running. For
+    /// a timeout, this describes the last error. Rejected credentials are an [`Error::Authentication`] instead.
+    pub fn is_token_unavailable(&self) -> bool {
+        match self {
+            Error::Unreachable { attempts } => attempts.iter().any(|(_, reason)| reason.contains(NO_TOKEN)),
+            Error::TimedOut { last: Some(last), .. } => last.is_token_unavailable(),
             _ => false,
         }
     }

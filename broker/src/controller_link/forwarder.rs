@@ -7,7 +7,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{ErrorCode, NOT_EXECUTED};
+use minikafka_model::ErrorCode;
+use minikafka_model::error_text::is_not_executed;
 use minikafka_proto::cluster::admin_response::Answer;
 use minikafka_proto::cluster::{AdminRequest, AdminResponse, QuotaClient, Status, admin_request};
 use minikafka_proto::{AdminCommand, REQUEST_ID_HEADER};
@@ -186,7 +187,7 @@ async fn forward(it: Forward, controllers: &Controllers, diagnostics: &Diagnosti
         request.metadata_mut().insert(REQUEST_ID_HEADER, request_id.into());
         let response = client.administer(request).await.or_else(refuse_oversized);
         let status = response.as_ref().ok().and_then(|response| response.get_ref().status.as_ref());
-        executed.set(resent.get() || !status.is_some_and(|status| status.message.ends_with(NOT_EXECUTED)));
+        executed.set(resent.get() || !status.is_some_and(|status| is_not_executed(&status.message)));
         response
     };
     let outcome = controllers.call(None, Instant::now() + within, call).await;

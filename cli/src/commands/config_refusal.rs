@@ -5,6 +5,7 @@
 use minikafka_client::{ConfigChange, ConfigResource, Error};
 use minikafka_command::Failure;
 use minikafka_model::config::{Update, broker_key, redacted};
+use minikafka_model::error_text::{ThreadCountRefusal, names_read_only_key, unknown_topic_key};
 
 type Change = (String, ConfigChange);
 
@@ -13,20 +14,20 @@ pub(super) fn explain(error: Error, resource: &ConfigResource, changes: &[Change
     let message = refusal.message.as_deref().unwrap_or_default();
     let plain = |problem: String| Failure::kafka(refusal.code, format!("{resource}: {problem}"));
 
-    if let Some((key, change)) = refused_change(message, "Cannot update these configs dynamically: ", changes)
-    {
+    if let Some((key, change)) = changes.iter().find(|(key, _)| names_read_only_key(message, key)) {
         return plain(format!("{key} cannot change while a node runs"))
             .hint(how_to_set_at_start(key, change));
     }
 
-    if let Some(ThreadCount { key, current, wanted }) = ThreadCount::in_message(message) {
+    if let Some(ThreadCountRefusal { key, current, wanted }) = ThreadCountRefusal::in_message(message) {
         let limit = if wanted > current { "double" } else { "halve" };
         let steps: Vec<String> = steps(current, wanted).iter().map(u32::to_string).collect();
         return plain(format!("{key} is {current}, and one change can at most {limit} it, as in Kafka"))
             .hint(format!("set it to {}", steps.join(", then to ")));
     }
 
-    if let Some((key, change)) = refused_change(message, "Unknown topic config name: ", changes)
+    if let Some(unknown) = unknown_topic_key(message)
+        && let Some((key, change)) = changes.iter().find(|(key, _)| key == unknown)
         && let Some(definition) = broker_key(key)
     {
         let advice = match definition.update {
@@ -37,12 +38,6 @@ pub(super) fn explain(error: Error, resource: &ConfigResource, changes: &[Change
         return Failure::from(error).hint(format!("it is a key of nodes, not of topics; {advice}"));
     }
     error.into()
-}
-
-/// The first change whose key follows `prefix` in the message, alone or in a list such as `[a, b]`.
-fn refused_change<'a>(message: &str, prefix: &str, changes: &'a [Change]) -> Option<&'a Change> {
-    let (_, keys) = message.split_once(prefix)?;
-    changes.iter().find(|(key, _)| keys.split(['[', ']', ',', ' ']).any(|refused| refused == key))
 }
 
 fn how_to_set_at_start(key: &str, change: &ConfigChange) -> String {
@@ -57,24 +52,6 @@ fn how_to_set_at_start(key: &str, change: &ConfigChange) -> String {
          a properties file:  {key}={value}\n    \
          a container:        KAFKA_{variable}={value}"
     )
-}
-
-/// A change to the size of a thread pool that is too large for one step.
-struct ThreadCount<'a> {
-    key: &'a str,
-    current: u32,
-    wanted: u32,
-}
-
-impl<'a> ThreadCount<'a> {
-    fn in_message(message: &'a str) -> Option<Self> {
-        let (_, rest) = message.split_once("Dynamic thread count update validation failed for ")?;
-        let (setting, rest) = rest.split_once(',')?;
-        let (key, wanted) = setting.split_once('=')?;
-        let (_, rest) = rest.split_once("the current value ")?;
-        let current = rest.split(' ').next()?;
-        Some(Self { key, current: current.parse().ok()?, wanted: wanted.parse().ok()? })
-    }
 }
 
 /// The values to set one after the other, each between half and twice the one before.

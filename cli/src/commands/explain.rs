@@ -6,9 +6,9 @@ use minikafka_command::{
     Brokers, Declined, Observation, Outcome, Output, Progress, errln, parse_query, print_line, run,
     uses_only_the_protocol,
 };
-use minikafka_explain::{Findings, Node};
+use minikafka_explain::{Cause, Findings, Node};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::diagnostics::{self, Reply};
 use super::explain_text::Answer;
@@ -51,9 +51,10 @@ fn complete(args: &Explain, mut response: Value, brokers: Option<Brokers>) -> Ou
     }
     print(args.output, &response)?;
 
+    // If only the partition is unknown, `nearest_topic` finds the topic itself, and suggests nothing.
     if let Some(topic) = args.subject.topic()
         && args.target.at.is_none()
-        && response["text"].as_str().is_some_and(|text| text.contains("does not exist"))
+        && response["cause"] == json!(Cause::Unknown)
     {
         suggest(nearest_topic(topic, &args.target.connection()));
     }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use minikafka_client::{Client, FeatureChange, FeatureUpdate, OfferedVersions};
+use minikafka_client::{Client, Error, FeatureChange, FeatureUpdate, OfferedVersions};
 use minikafka_command::{Failure, Kind, Outcome, Output, connect, print_line, run};
+use minikafka_model::error_text::is_level_not_reported;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -32,6 +33,12 @@ pub(crate) fn features(args: &Features) -> Outcome {
     })
 }
 
+/// Whether the controller refused the update because it does not know yet which levels a node supports.
+fn lacks_a_report(error: &Error) -> bool {
+    let Error::Broker { error: refusal, .. } = error else { return false };
+    refusal.message.as_deref().is_some_and(is_level_not_reported)
+}
+
 async fn set(args: &Features, client: &Client) -> Outcome {
     let change = if args.downgrade { FeatureChange::SafeDowngrade } else { FeatureChange::Upgrade };
     let updates: Vec<FeatureUpdate> = args
@@ -42,7 +49,7 @@ async fn set(args: &Features, client: &Client) -> Outcome {
     let deadline =
         Instant::now() + args.connection.timeout.map_or(REPORT_TIMEOUT, |it| it.min(REPORT_TIMEOUT));
     while let Err(error) = client.admin().update_features(&updates, args.validate_only).await {
-        if !error.to_string().contains("has not reported yet") || Instant::now() >= deadline {
+        if !lacks_a_report(&error) || Instant::now() >= deadline {
             return Err(error.into());
         }
         sleep(RETRY_BACKOFF).await;

@@ -14,7 +14,7 @@ use minikafka_wire::{Frame, Request, decode_response, encode_request};
 use tokio::time::Instant;
 
 use crate::config::Login;
-use crate::error::BrokerError;
+use crate::error::{BrokerError, NO_TOKEN};
 
 pub(super) const CORRELATION_ID: i32 = i32::MAX;
 /// The version of both SASL APIs. Every broker since Kafka 2.2 has it.
@@ -36,7 +36,7 @@ pub(super) enum LoginError {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot get an OAuth token from {0}")]
+#[error("{NO_TOKEN} from {0}")]
 pub(super) struct NoToken(#[from] pub(super) EndpointError);
 
 /// Returns what proves the client's identity now: its password, or a message with a current token.

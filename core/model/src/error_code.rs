@@ -209,7 +209,3 @@ impl std::fmt::Display for ErrorCode {
         write!(f, "{} ({})", self.name(), self.code())
     }
 }
-
-/// Ends the message of a controller's error if the command certainly had no effect. The error codes alone do
-/// not distinguish that from an unknown outcome.
-pub const NOT_EXECUTED: &str = "nothing was done";

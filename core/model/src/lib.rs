@@ -9,6 +9,7 @@ pub mod batch;
 pub mod checksum;
 pub mod config;
 mod error_code;
+pub mod error_text;
 mod founding;
 pub mod group;
 pub mod group_progress;
@@ -25,7 +26,8 @@ pub mod text;
 mod time;
 mod trace;
 
-pub use error_code::{ErrorCode, NOT_EXECUTED};
+pub use error_code::ErrorCode;
+pub use error_text::NOT_EXECUTED;
 pub use founding::{Founding, FoundingMismatch};
 pub use ids::{
     BrokerEpoch, BrokerId, ClusterId, ControllerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use minikafka_client::{Address, Connector, Error};
 use minikafka_model::ErrorCode;
 use minikafka_model::acl::Operation;
+use minikafka_model::error_text::is_query_denied;
 use minikafka_model::properties;
 use minikafka_wire::diagnostics::{DiagnosticRequest, DiagnosticResponse, Param, VERSION};
 use minikafka_wire::{Frame, Request, WireError, decode_response, encode_request};
@@ -128,13 +129,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
     let frame = encode(route, params).map_err(Failure::usage)?;
     let (address, response) = first_response(brokers, &frame, limit).await?;
     if !response.invalid.0.is_empty() {
-        let (text, denied) =
-            (String::from_utf8_lossy(&response.invalid.0), ErrorCode::ClusterAuthorizationFailed);
-        let hint = denial_hint(denied, &[Permission::cluster(Operation::Describe)]);
-        return Err(match hint.filter(|_| text.starts_with(denied.name())) {
-            Some(hint) => Failure::usage(text).hint(hint).declined(Declined::Denied),
-            None => Failure::usage(text),
-        });
+        return Err(refusal(&String::from_utf8_lossy(&response.invalid.0)));
     }
     if response.json.0.is_empty() {
         return Err(Failure::error(format!(
@@ -146,6 +141,18 @@ pub(crate) async fn query<T: DeserializeOwned>(
     }
     serde_json::from_slice(&response.json.0)
         .map_err(|error| Failure::error(format!("{address} sent a malformed {route} response: {error}")))
+}
+
+/// Converts a broker's reason for refusing a query.
+fn refusal(message: &str) -> Failure {
+    let failure = Failure::usage(message);
+    let needed = [Permission::cluster(Operation::Describe)];
+    if is_query_denied(message)
+        && let Some(hint) = denial_hint(ErrorCode::ClusterAuthorizationFailed, &needed)
+    {
+        return failure.hint(hint).declined(Declined::Denied);
+    }
+    failure
 }
 
 pub(crate) fn addresses(bootstrap: &str) -> Outcome<Vec<Address>> {

@@ -329,8 +329,7 @@ impl From<Error> for Failure {
             _ if matches!(error, Error::Authentication { .. }) => {
                 failure.hint("TLS and SASL settings are read from the file that --command-config names")
             }
-            // The released `Error` cannot gain a variant for this.
-            Kind::CannotConnect if failure.message.contains("cannot get an OAuth token") => failure.hint(
+            Kind::CannotConnect if error.is_token_unavailable() => failure.hint(
                 "check the token endpoint, and sasl.oauthbearer.token.endpoint.url in --command-config",
             ),
             Kind::CannotConnect => {
@@ -412,6 +411,17 @@ mod tests {
     fn unreachable() -> Error {
         let address = "127.0.0.1:1".parse().expect("an address");
         Error::Unreachable { attempts: vec![(address, "connection refused".to_owned())] }
+    }
+
+    #[test]
+    fn a_missing_token_is_not_blamed_on_the_cluster() {
+        let address = "127.0.0.1:1".parse().expect("an address");
+        let reason = "cannot get an OAuth token from the endpoint".to_owned();
+        let last = Some(Box::new(Error::Unreachable { attempts: vec![(address, reason)] }));
+        let late = Error::TimedOut { what: "x".to_owned(), after: Duration::from_secs(1), last };
+
+        assert!(Failure::from(late).to_string().contains("check the token endpoint"));
+        assert!(Failure::from(unreachable()).to_string().contains("is the cluster running?"));
     }
 
     #[test]

@@ -19,6 +19,38 @@ const CONFIG: &str = "org.apache.kafka.common.config.ConfigException";
 pub(crate) const NO_KAFKA_CONTROLLER: &str =
     "minikafka's controllers do not serve the Kafka protocol; connect to a broker with --bootstrap-server";
 
+/// Why no client can be built. Java throws a `ConfigException` for each cause, but wraps only some in another exception.
+#[derive(Debug)]
+pub(crate) enum SettingsError {
+    /// A value has the wrong type, or is not among the allowed ones.
+    InvalidValue { key: String, value: String, problem: String },
+    /// `bootstrap.servers` has an empty element.
+    EmptyServer,
+    /// The addresses are missing or unusable, or the client refuses the settings for another reason.
+    Unusable(String),
+}
+
+impl From<SettingsError> for Exception {
+    fn from(error: SettingsError) -> Exception {
+        let message = match error {
+            SettingsError::InvalidValue { key, value, problem } => {
+                format!("Invalid value {value} for configuration {key}: {problem}")
+            }
+            SettingsError::EmptyServer => {
+                "Configuration 'bootstrap.servers' values must not be empty.".to_owned()
+            }
+            SettingsError::Unusable(message) => message,
+        };
+        Exception::new(CONFIG, message)
+    }
+}
+
+impl From<SettingsError> for Stop {
+    fn from(error: SettingsError) -> Stop {
+        Stop::Thrown(error.into())
+    }
+}
+
 /// Runs a future on a new runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -53,18 +85,18 @@ pub(crate) fn properties(path: &str) -> Result<Vec<(String, String)>, Exception>
 }
 
 /// Validates addresses as the Java client does and returns those that resolve. At least one must.
-pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
+pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, SettingsError> {
+    let unusable = |message: &str| SettingsError::Unusable(message.to_owned());
     let all: Vec<&str> = servers.split(',').map(str::trim).collect();
     if servers.is_empty() {
-        return Err(Exception::new(CONFIG, "You must set either bootstrap.servers or bootstrap.controllers"));
+        return Err(unusable("You must set either bootstrap.servers or bootstrap.controllers"));
     }
     if all.iter().any(|server| server.is_empty()) {
-        return Err(Exception::new(CONFIG, "Configuration 'bootstrap.servers' values must not be empty."));
+        return Err(SettingsError::EmptyServer);
     }
     let mut known = Vec::new();
     for server in all {
-        let bad =
-            |what: &str| Exception::new(CONFIG, format!("Invalid {what} in bootstrap.servers: {server}"));
+        let bad = |what: &str| unusable(&format!("Invalid {what} in bootstrap.servers: {server}"));
         let (host, port) = bare_address(server).rsplit_once(':').ok_or_else(|| bad("url"))?;
         if port.is_empty() || port.bytes().any(|byte| !byte.is_ascii_digit()) {
             return Err(bad("url"));
@@ -84,7 +116,7 @@ pub(crate) fn check_addresses(servers: &str) -> Result<Vec<String>, Exception> {
         }
     }
     if known.is_empty() {
-        return Err(Exception::new(CONFIG, "No resolvable bootstrap urls given in bootstrap.servers"));
+        return Err(unusable("No resolvable bootstrap urls given in bootstrap.servers"));
     }
     Ok(known)
 }
@@ -135,7 +167,7 @@ impl Settings {
     }
 
     /// Builds the client without connecting.
-    pub(crate) fn client(&self, kind: ClientKind) -> Result<Client, Exception> {
+    pub(crate) fn client(&self, kind: ClientKind) -> Result<Client, SettingsError> {
         let mut builder = Client::builder().quiet();
         for (key, value) in self.file.iter().filter(|(key, _)| kind.uses(key)).chain(&self.own) {
             // Kafka's tools do not know librdkafka's keys.
@@ -149,11 +181,11 @@ impl Settings {
             builder = match builder.clone().set(key, value) {
                 Ok(builder) => builder,
                 Err(ConfigError::UnknownKey { .. }) => builder,
-                Err(error) => return Err(Exception::new(CONFIG, bad_value(key, value, &error))),
+                Err(error) => return Err(bad_value(key, value, &error)),
             };
         }
         let servers = check_addresses(&self.servers)?;
-        let wrong = |error: ConfigError| Exception::new(CONFIG, error.to_string());
+        let wrong = |error: ConfigError| SettingsError::Unusable(error.to_string());
         // Java accepts port 0 and then fails to connect.
         let servers: Vec<&str> = servers.iter().map(String::as_str).filter(|s| !s.ends_with(":0")).collect();
         let servers = if servers.is_empty() { "127.0.0.1:1".to_owned() } else { servers.join(",") };
@@ -165,11 +197,11 @@ impl Settings {
     pub(crate) fn admin_client(&self) -> Result<Client, Stop> {
         self.client(ClientKind::Admin).map_err(|cause| {
             // Java validates the values before it constructs the client.
-            if cause.message().starts_with("Invalid value") || cause.message().starts_with("Configuration") {
-                return Stop::Thrown(cause);
+            if matches!(cause, SettingsError::InvalidValue { .. } | SettingsError::EmptyServer) {
+                return Stop::Thrown(cause.into());
             }
             let text = "Failed to create new KafkaAdminClient";
-            Stop::Caused(Exception::new("org.apache.kafka.common.KafkaException", text), cause)
+            Stop::Caused(Exception::new("org.apache.kafka.common.KafkaException", text), cause.into())
         })
     }
 }
@@ -182,12 +214,37 @@ const CHOICES: &[(&str, &str)] = &[
     ("isolation.level", "read_committed, read_uncommitted"),
 ];
 
-fn bad_value(key: &str, value: &str, error: &ConfigError) -> String {
-    let what = match CHOICES.iter().find(|(known, _)| *known == key) {
+fn bad_value(key: &str, value: &str, error: &ConfigError) -> SettingsError {
+    let problem = match CHOICES.iter().find(|(known, _)| *known == key) {
         Some((_, words)) => format!("String must be one of: {words}"),
-        None if !matches!(error, ConfigError::BadValue { .. }) => return error.to_string(),
+        None if !matches!(error, ConfigError::BadValue { .. }) => {
+            return SettingsError::Unusable(error.to_string());
+        }
         None if value.parse::<i64>().is_ok() => "Value must be at least 0".to_owned(),
         None => "Not a number of type INT".to_owned(),
     };
-    format!("Invalid value {value} for configuration {key}: {what}")
+    SettingsError::InvalidValue { key: key.to_owned(), value: value.to_owned(), problem }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(servers: &str, timeout: &str) -> Option<Stop> {
+        let own = vec![("request.timeout.ms".to_owned(), timeout.to_owned())];
+        Settings { own, servers: servers.to_owned(), file: Vec::new() }.admin_client().err()
+    }
+
+    #[test]
+    fn the_admin_client_wraps_only_the_errors_of_its_construction() {
+        let Some(Stop::Thrown(invalid)) = refusal("", "soon") else { panic!("expected a bare exception") };
+        assert_eq!(
+            invalid.message(),
+            "Invalid value soon for configuration request.timeout.ms: Not a number of type INT"
+        );
+        assert!(matches!(refusal(",", "1000"), Some(Stop::Thrown(_))));
+
+        let Some(Stop::Caused(_, cause)) = refusal("no-port", "1000") else { panic!("expected a cause") };
+        assert_eq!(cause.message(), "Invalid url in bootstrap.servers: no-port");
+    }
 }

@@ -13,7 +13,7 @@ use minikafka_command::{ClientKind, Interrupts, LEAVE_GRACE, run_member};
 use minikafka_model::{ErrorCode, Offset, WallMs};
 
 use crate::cause;
-use crate::connect::{Settings, properties};
+use crate::connect::{Settings, SettingsError, properties};
 use crate::console_producer::pair;
 use crate::formatter::{self, Formatter, Unreadable};
 use crate::java::Exception;
@@ -167,10 +167,11 @@ fn run(args: &ParsedOptions) -> Result<(), Stop> {
     run_member(grace, async |interrupts| {
         let client = settings.client(ClientKind::Consumer).map_err(|cause| {
             let text = "Failed to construct kafka consumer";
-            Stop::Terse(match cause.message().starts_with("Invalid value") {
-                true => cause.to_string(),
-                false => Exception::new("org.apache.kafka.common.KafkaException", text).to_string(),
-            })
+            let exception = match cause {
+                SettingsError::InvalidValue { .. } => Exception::from(cause),
+                _ => Exception::new("org.apache.kafka.common.KafkaException", text),
+            };
+            Stop::Terse(exception.to_string())
         })?;
         if partition.is_none() {
             err("The consumer rebalance protocol (KIP-848) is production-ready! Set \

@@ -12,6 +12,7 @@ use minikafka_model::{ErrorCode, Uuid};
 use crate::cause;
 
 const ERRORS: &str = "org.apache.kafka.common.errors";
+const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException";
 
 /// The first line of a stack trace: a class and a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,10 +76,11 @@ impl Exception {
 
     /// Creates an exception from the package `org.apache.kafka.common.errors`, and records a timeout.
     pub(crate) fn kafka(class: &str, message: impl Into<String>) -> Exception {
-        if class == "TimeoutException" {
+        let exception = Exception::new(format!("{ERRORS}.{class}"), message);
+        if exception.is_timeout() {
             cause::record_timeout();
         }
-        Exception::new(format!("{ERRORS}.{class}"), message)
+        exception
     }
 
     /// Wraps the exception as a failed Java future does.
@@ -118,6 +120,11 @@ impl Exception {
             }
             _ => Exception::new("org.apache.kafka.common.KafkaException", error.to_string()),
         }
+    }
+
+    /// Whether the class is Kafka's `TimeoutException`.
+    pub(crate) fn is_timeout(&self) -> bool {
+        self.class == TIMEOUT
     }
 
     pub(crate) fn class(&self) -> &str {
@@ -256,6 +263,14 @@ mod tests {
             text,
             "java.util.concurrent.ExecutionException: org.apache.kafka.common.errors.TimeoutException: The \
              request timed out."
+        );
+    }
+
+    #[test]
+    fn a_timeout_is_known_by_its_class() {
+        assert!(no_node("electLeaders").is_timeout());
+        assert!(
+            !Exception::kafka("InvalidTopicException", "Invalid topics: [TimeoutException]").is_timeout()
         );
     }
 

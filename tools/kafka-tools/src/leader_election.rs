@@ -68,7 +68,7 @@ pub(crate) fn main(arguments: &[String]) -> u8 {
 
 fn failed(error: &Error) -> Stop {
     let exception = Exception::of_call("electLeaders", error);
-    if exception.to_string().contains("TimeoutException") {
+    if exception.is_timeout() {
         let text = "Timeout waiting for election results";
         out(text);
         return Stop::Caused(Exception::new(FAILED, text), exception);

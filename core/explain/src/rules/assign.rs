@@ -157,7 +157,7 @@ fn is_departure(rebalance: &Rebalance) -> bool {
     )
 }
 
-/// Java's consumer gives the reason when it leaves.
+/// Java's consumer gives the reason when it leaves. LeaveGroup carries it only as free text (KIP-800).
 fn names_poll_timeout(departure: &Rebalance) -> bool {
     let reason = departure.client_reason.as_deref().unwrap_or_default();
     departure.cause == RebalanceCause::RebalanceTimeout || reason.contains("poll timeout")

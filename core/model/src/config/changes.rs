@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::key::Update;
 use super::syntax::ListenerKey;
 use super::{STORE_KEYS, broker_key};
+use crate::error_text::READ_ONLY_KEYS;
 
 /// The keys whose value for one listener can be set for all brokers at once.
 const CLUSTER_WIDE_LISTENER_KEYS: [&str; 3] =
@@ -39,7 +40,7 @@ pub fn check_changed_keys<'a>(keys: impl IntoIterator<Item = (&'a str, bool)>) -
 pub fn check_dynamic_broker_value(name: &str, value: &str, one_broker: bool) -> Result<(), String> {
     let update = broker_key(name).map(|key| key.update);
     if update == Some(Update::ReadOnly) {
-        return Err(format!("Cannot update these configs dynamically: [{name}]"));
+        return Err(format!("{READ_ONLY_KEYS}[{name}]"));
     }
     if STORE_KEYS.contains(&name) {
         return Err(format!(

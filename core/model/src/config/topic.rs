@@ -10,6 +10,7 @@ use super::layers::nearest_key;
 use super::resolved::{Dynamic, Resolved};
 use super::topic_keys::{SYNONYMS, Unit};
 use super::{topic_key, topic_keys};
+use crate::error_text::UNKNOWN_TOPIC_KEY;
 
 /// Where an effective value comes from; the numbers are those of DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,7 +72,7 @@ pub enum TopicRefusal {
 impl fmt::Display for TopicRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            TopicRefusal::UnknownKey { key } => write!(f, "Unknown topic config name: {key}"),
+            TopicRefusal::UnknownKey { key } => write!(f, "{UNKNOWN_TOPIC_KEY}{key}"),
             TopicRefusal::BadValue(error) => error.fmt(f),
         }
     }

@@ -148,23 +148,25 @@ fn certificate_problem(problem: &CertificateError, trust_setting: &str) -> Strin
              serverAuth, and a node both".to_owned()
         }
         CertificateError::Other(other) if other.0.is::<Restriction>() => other.to_string(),
-        CertificateError::Other(other) => match other.to_string().as_str() {
-            "UnsupportedCertVersion" | "EndEntityUsedAsCa" => {
+        CertificateError::Other(other) => match other.0.downcast_ref::<webpki::Error>() {
+            Some(webpki::Error::UnsupportedCertVersion | webpki::Error::EndEntityUsedAsCa) => {
                 "has an intermediate that is not an X.509 v3 CA; issue that again with CA:TRUE".to_owned()
             }
-            "CaUsedAsEndEntity" => "is an untrusted or CA certificate; issue one with CA:FALSE".to_owned(),
-            "UnsupportedCriticalExtension" => {
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                "is an untrusted or CA certificate; issue one with CA:FALSE".to_owned()
+            }
+            Some(webpki::Error::UnsupportedCriticalExtension) => {
                 "or its issuer has a critical extension that is not supported: an unknown one, a policy with a \
                  qualifier, a mapping of anyPolicy, or requireExplicitPolicy; issue it again without that".to_owned()
             }
-            "NameConstraintViolation" => {
+            Some(webpki::Error::NameConstraintViolation) => {
                 "or its issuer has a subjectAltName outside the name constraints of its CA, or a URI or otherName \
                  under a constraint of that kind, which is not supported; issue it again without that name".to_owned()
             }
-            "PathLenConstraintViolated" => {
+            Some(webpki::Error::PathLenConstraintViolated) => {
                 "has more intermediates than the pathlen of a CA allows; issue it from a higher CA".to_owned()
             }
-            other => format!("is invalid ({other:.60}); issue it again"),
+            _ => format!("is invalid ({:.60}); issue it again", other.to_string()),
         },
         other => format!("is invalid ({:.60}); issue it again", other.to_string()),
     }
@@ -193,5 +195,25 @@ fn alert_meaning(alert: AlertDescription) -> &'static str {
             "no cipher suite in common, or the peer requires a client certificate"
         }
         _ => "the peer aborted",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_webpki_is_explained_or_named() {
+        let problem = |error: webpki::Error| {
+            certificate_problem(
+                &CertificateError::Other(rustls::OtherError(Arc::new(error))),
+                "the trust store",
+            )
+        };
+        assert!(problem(webpki::Error::CaUsedAsEndEntity).ends_with("issue one with CA:FALSE"));
+        assert_eq!(
+            problem(webpki::Error::MalformedExtensions),
+            "is invalid (MalformedExtensions); issue it again"
+        );
     }
 }

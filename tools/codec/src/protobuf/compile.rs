@@ -67,7 +67,7 @@ impl<F: Fn(&str) -> Result<Option<String>, Error>> FileResolver for Resolver<F> 
 fn parse(name: &str, text: &str) -> Result<File, protox::Error> {
     check_limits(text).map_err(protox::Error::new)?;
     let file = File::from_source(name, text).map_err(|error| {
-        if !error.to_string().ends_with("found 'edition'") {
+        if !is_caused_by_edition(&error) {
             return error;
         }
         protox::Error::new(Error::invalid(NO_EDITIONS).at(name))
@@ -80,6 +80,12 @@ fn parse(name: &str, text: &str) -> Result<File, protox::Error> {
         return File::from_source(name, &format!("{text}\nimport \"{CONFLUENT_META}\";"));
     }
     Ok(file)
+}
+
+/// Whether the parser stopped at the keyword `edition`. protox keeps the kind of a syntax error private, so only the
+/// text names the token.
+fn is_caused_by_edition(error: &protox::Error) -> bool {
+    error.to_string().ends_with("found 'edition'")
 }
 
 /// prost-reflect relies on the shapes of the standard types, and panics if a schema defines them differently.
@@ -156,4 +162,16 @@ fn check_limits(text: &str) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edition_is_told_from_other_syntax_errors() {
+        let error = |text| File::from_source("a.proto", text).expect_err("a syntax error");
+        assert!(is_caused_by_edition(&error(r#"edition = "2023";"#)));
+        assert!(!is_caused_by_edition(&error(r#"version = "2023";"#)));
+    }
 }

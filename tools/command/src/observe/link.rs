@@ -7,6 +7,7 @@ use std::time::Duration;
 use minikafka_client::{Address, Connector};
 use minikafka_explain::AddressFailure;
 use minikafka_explain::observed::NoConnection;
+use minikafka_model::error_text::is_unexpected_broker_id;
 use minikafka_model::{BrokerId, ErrorCode};
 use minikafka_wire::api_versions::ApiVersionsRequest;
 use minikafka_wire::describe_configs::{ConfigResource, DescribeConfigsRequest};
@@ -213,7 +214,7 @@ impl Link {
             return Ok(false);
         }
 
-        // Kafka describes only its own settings. Other implementations give that error code for other reasons.
+        // Kafka describes only its own settings.
         let resource = ConfigResource {
             resource_type: BROKER_RESOURCE,
             resource_name: id.to_string(),
@@ -221,7 +222,7 @@ impl Link {
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         let results = self.send(&request, REQUEST_TIMEOUT).await?.results;
-        Ok(results.iter().flat_map(|it| &it.error_message).any(|text| text.contains("Unexpected broker id")))
+        Ok(results.iter().filter_map(|result| result.error_message.as_deref()).any(is_unexpected_broker_id))
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use minikafka_metadata::decode_each;
 use minikafka_node::OsDisk;
+use minikafka_quorum::MetadataLogError;
 use minikafka_quorum::dump::SnapshotFile;
 use minikafka_storage::dump::DumpError;
 use minikafka_storage::is_kafka_metadata;
@@ -37,9 +38,13 @@ impl SnapshotDump {
         }
 
         let file = SnapshotFile::read(&OsDisk, path).map_err(|error| {
-            let message = error.to_string();
-            let why = message.strip_prefix(&format!("{}: ", path.display())).unwrap_or(&message);
-            DumpError::Bad { path: path.to_owned(), why: why.to_owned() }
+            // `DumpError::Bad` names the file itself.
+            let why = match error {
+                MetadataLogError::File { source, .. } => source.to_string(),
+                MetadataLogError::Malformed { what, .. } => what,
+                MetadataLogError::Log(error) => error.to_string(),
+            };
+            DumpError::Bad { path: path.to_owned(), why }
         })?;
         let mut names = TopicNames::default();
         names.learn(&file.records);

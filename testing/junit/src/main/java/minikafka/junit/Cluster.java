@@ -69,10 +69,15 @@ final class Cluster {
         }
     }
 
+    /** Only the command's text tells: a missing controller has the same exit code. */
+    private static boolean isTopicOrGroupMissing(String message) {
+        return message.contains("does not exist") || message.contains("no coordinator yet");
+    }
+
     /** A topic or group is also missing if the application has created it in another cluster. */
     private IllegalStateException withReason(IllegalStateException error) {
         String message = error.getMessage();
-        if (!message.contains("does not exist") && !message.contains("no coordinator yet")) {
+        if (!isTopicOrGroupMissing(message)) {
             return error;
         }
         clients.collect();
