@@ -1,4 +1,11 @@
 //! Decodes fetched batches, skipping records before the position and those hidden by the isolation level.
+//!
+//! The fetcher only splits a response into batches ([`Fetched::new`]), to learn where the next fetch begins.
+//! Each poll of the application then takes a [`Fetched::step`], which verifies and decompresses a batch when
+//! it reaches it.
+//!
+//! Under `read_committed`, the broker still sends aborted records. It lists the producer and the first offset
+//! of each aborted transaction, and that producer's batches are hidden from there to its abort marker.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -51,12 +58,16 @@ pub(super) struct Fetched {
     place: PartitionKey,
     /// The bytes of all its batches.
     pub(super) size: usize,
+    /// The batches that have not been opened yet.
     batches: VecDeque<Bytes>,
+    /// The fetch offset. The first batch may begin before it.
     from: Offset,
     check_crcs: bool,
-    /// In the order of their first offsets; empty for `read_uncommitted`.
+    /// The aborted transactions that reading has not reached, by first offset. Empty for `read_uncommitted`.
     aborted: VecDeque<Aborted>,
+    /// The producers whose aborted transaction has begun, and whose marker has not been read yet.
     aborting: BTreeSet<ProducerId>,
+    /// The remaining records and the header of the open batch.
     current: Option<(Records, BatchHeader)>,
     /// The offset after a corrupt batch that has been reported.
     skipped: Option<Reach>,
@@ -64,7 +75,7 @@ pub(super) struct Fetched {
     legacy_end: Option<Offset>,
 }
 
-/// The next fetch offset and the epoch of the last batch.
+/// How far a batch reaches: the offset after it, and its leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reach {
     pub(super) next: Offset,
@@ -76,14 +87,16 @@ impl Reach {
         Reach { next: header.last_offset().next(), epoch: header.leader_epoch }
     }
 
-    /// Like [`Reach::after`], for a batch that may be corrupt. If the damage is in its last offset, that may lie
-    /// beyond intact batches, so the record count must agree with it.
+    /// Like [`Reach::after`], for a batch that may be corrupt. A damaged last offset could point beyond
+    /// intact batches, and skip them. So it is trusted only if the record count or the CRC confirms it.
     fn after_unverified(header: &BatchHeader, batch: &Bytes) -> Reach {
         let offsets = i64::from(header.last_offset_delta) + 1;
         let count = i64::from(header.count);
         if offsets == count || header.verify(batch).is_ok() {
             return Reach::after(header);
         }
+
+        // Either field may be the damaged one, so take the smaller, but always advance.
         Reach { next: header.base_offset.plus(offsets.min(count).max(1)), epoch: header.leader_epoch }
     }
 }
@@ -100,26 +113,31 @@ pub(super) enum Step {
 }
 
 impl Fetched {
-    /// Splits the bytes into batches. Yields `None` if there is no complete batch.
+    /// Splits the bytes into batches, and returns them with the point at which the next fetch begins. Returns
+    /// `None` if no complete batch reaches `from`, and an error if damage prevents any progress.
     pub(super) fn new(
         place: PartitionKey,
         bytes: &Bytes,
         from: Offset,
-        aborted: Vec<Aborted>,
+        mut aborted: Vec<Aborted>,
         check_crcs: bool,
     ) -> Result<Option<(Fetched, Reach)>, Error> {
         let damaged = |reason: String| damaged(&place, from, reason);
+        let legacy = legacy_prefix(bytes, from);
+        let legacy_end = legacy.map(|prefix| prefix.last_offset);
+        let legacy_size = legacy.map_or(0, |prefix| prefix.size);
+
         let mut batches = VecDeque::new();
-        let (legacy_end, legacy_bytes) = legacy_prefix(bytes, from).unzip();
         let mut reach = legacy_end.map(|last| Reach { next: last.next(), epoch: None });
         let mut last_passed = None;
-        for batch in split_batches(bytes.slice(legacy_bytes.unwrap_or(0)..)) {
+        for batch in split_batches(bytes.slice(legacy_size..)) {
             let (header, batch) = match batch.and_then(|batch| Ok((BatchHeader::parse(&batch)?, batch))) {
                 Ok(parsed) => parsed,
                 // Deliver what is readable. The next fetch starts at the problem.
                 Err(_) if reach.is_some() => break,
                 Err(error) => return Err(damaged(error.to_string())),
             };
+
             // After compaction, a broker may return a batch that ends before the position.
             let after = Reach::after_unverified(&header, &batch);
             if after.next <= from {
@@ -129,46 +147,53 @@ impl Fetched {
             reach = Some(after);
             batches.push_back(batch);
         }
-        if let (None, Some((header, batch))) = (reach, last_passed) {
-            // The broker will keep returning a corrupt batch that it takes to be longer.
+
+        // If a batch only seems to end before the position because it is corrupt, the broker will keep
+        // returning it. Without an error, the partition would stall silently.
+        if reach.is_none()
+            && let Some((header, batch)) = last_passed
+        {
             header.verify(&batch).map_err(|error| damaged(error.to_string()))?;
         }
 
-        let mut aborted: Vec<Aborted> = aborted;
+        let Some(reach) = reach else { return Ok(None) };
         aborted.sort_by_key(|transaction| transaction.first);
-        Ok(reach.map(|reach| {
-            let fetched = Fetched {
-                place,
-                size: batches.iter().map(Bytes::len).sum(),
-                batches,
-                from,
-                check_crcs,
-                aborted: aborted.into(),
-                aborting: BTreeSet::new(),
-                current: None,
-                skipped: None,
-                legacy_end,
-            };
-            (fetched, reach)
-        }))
+        let fetched = Fetched {
+            place,
+            size: batches.iter().map(Bytes::len).sum(),
+            batches,
+            from,
+            check_crcs,
+            aborted: aborted.into(),
+            aborting: BTreeSet::new(),
+            current: None,
+            skipped: None,
+            legacy_end,
+        };
+        Ok(Some((fetched, reach)))
     }
 
-    /// Returns the next record or batch boundary. After an error, reading continues with the next batch.
+    /// Returns the next record or batch boundary. After an error, [`Fetched::skip_batch`] leaves its batch.
     pub(super) fn step(&mut self) -> Result<Step, Error> {
         if let Some(last) = self.legacy_end.take() {
             self.skipped = Some(Reach { next: last.next(), epoch: None });
-            let (topic, partition) = (self.place.0.to_string(), self.place.1.0);
-            return Err(Error::UnsupportedFormat { topic, partition, first: self.from.0, last: last.0 });
+            return Err(Error::UnsupportedFormat {
+                topic: self.place.0.to_string(),
+                partition: self.place.1.0,
+                first: self.from.0,
+                last: last.0,
+            });
         }
         if let Some(next) = self.skipped.take() {
             return Ok(Step::Passed(next));
         }
+
         loop {
             if let Some((records, header)) = &mut self.current {
                 match records.next() {
                     Some(Ok(record)) if record.offset < self.from => continue,
                     Some(Ok(record)) => {
-                        let behind = record.offset.next();
+                        let next = record.offset.next();
                         let record = ConsumerRecord {
                             topic: self.place.0.clone(),
                             partition: self.place.1,
@@ -179,7 +204,7 @@ impl Fetched {
                             value: record.value,
                             headers: record.headers,
                         };
-                        return Ok(Step::Record(record, behind));
+                        return Ok(Step::Record(record, next));
                     }
                     Some(Err(error)) => {
                         return Err(damaged(&self.place, header.base_offset, error.to_string()));
@@ -191,6 +216,8 @@ impl Fetched {
                     }
                 }
             }
+
+            // No batch is open, so open the next.
             let Some(batch) = self.batches.pop_front() else { return Ok(Step::End) };
             let (header, records) = self.open(&batch).inspect_err(|_| {
                 self.skipped =
@@ -205,7 +232,13 @@ impl Fetched {
 
     /// After an error, leaves its batch and returns the offset after it.
     pub(super) fn skip_batch(&mut self) -> Option<Reach> {
-        self.skipped.take().or_else(|| Some(Reach::after(&self.current.take()?.1)))
+        if let Some(reach) = self.skipped.take() {
+            return Some(reach);
+        }
+
+        // The batch could be opened, and the error was in one of its records.
+        let (_, header) = self.current.take()?;
+        Some(Reach::after(&header))
     }
 
     /// The timestamp type of the batch that is being read.
@@ -218,6 +251,8 @@ impl Fetched {
         let header =
             BatchHeader::parse(batch).map_err(|error| damaged(&self.place, self.from, error.to_string()))?;
         let at = header.base_offset;
+
+        // This comes before the CRC check, so that a damaged batch also advances the aborted transactions.
         let is_hidden = self.is_hidden(&header, batch);
         if self.check_crcs
             && let Err(error) = header.verify(batch)
@@ -235,6 +270,8 @@ impl Fetched {
         if is_hidden || header.count == 0 {
             return Ok((header, None));
         }
+
+        // A codec that this build lacks, or a batch too large to decompress, is not reported as corruption.
         let records = Records::of(batch).map_err(|error| match error {
             RecordFormatError::UnknownCodec(_)
             | RecordFormatError::Decompress(DecompressError::LeftOut(_) | DecompressError::TooLarge(_)) => {
@@ -250,13 +287,15 @@ impl Fetched {
         Ok((header, Some(records)))
     }
 
-    /// Control batches are always hidden, and aborted batches are hidden under `read_committed`.
+    /// Control batches are always hidden, and aborted batches are hidden under `read_committed`. Call it for
+    /// each batch in order, because it tracks where aborted transactions begin and end.
     fn is_hidden(&mut self, header: &BatchHeader, batch: &Bytes) -> bool {
         while let Some(transaction) =
             self.aborted.pop_front_if(|transaction| transaction.first <= header.last_offset())
         {
             self.aborting.insert(transaction.producer);
         }
+
         let Some(producer) = header.producer_id else { return header.is_control() };
         if header.is_control() {
             if is_abort_marker(batch) {
@@ -268,9 +307,9 @@ impl Fetched {
     }
 }
 
-/// Decodes all records of a response at once.
+/// Decodes all records of a response at once, for the share consumer. One unreadable batch fails them all.
 pub(crate) fn decode_all(
-    place: (Arc<str>, PartitionIndex),
+    place: PartitionKey,
     bytes: &Bytes,
     check_crcs: bool,
 ) -> Result<Vec<(ConsumerRecord, TimestampType)>, Error> {
@@ -289,19 +328,34 @@ pub(crate) fn decode_all(
     Ok(records)
 }
 
-/// Measures the leading messages with magic 0 or 1, and returns their last offset and total size.
-fn legacy_prefix(bytes: &[u8], from: Offset) -> Option<(Offset, usize)> {
+/// The messages with magic 0 or 1 at the start of a response, which this client cannot decode.
+#[derive(Clone, Copy)]
+struct LegacyPrefix {
+    last_offset: Offset,
+    /// In bytes.
+    size: usize,
+}
+
+/// Measures the leading messages in an old format, so that they can be reported and skipped together. It
+/// stops at one that is incomplete, or has an implausible offset.
+fn legacy_prefix(bytes: &[u8], from: Offset) -> Option<LegacyPrefix> {
+    // Every format begins with an offset and a length, and has its magic byte here.
     const MAGIC_AT: usize = 16;
-    let (mut rest, mut last) = (bytes, None);
+
+    let mut rest = bytes;
+    let mut last_offset = None;
     while matches!(rest.get(MAGIC_AT), Some(0 | 1)) {
         let mut message = rest;
-        let (offset, length) = (message.get_i64(), message.get_u32() as usize);
-        let Some(after) = message.get(length..).filter(|_| (from.0..i64::MAX).contains(&offset)) else {
+        let offset = message.get_i64();
+        let length = message.get_u32() as usize;
+        if length > message.len() || !(from.0..i64::MAX).contains(&offset) {
             break;
-        };
-        (rest, last) = (after, Some(Offset(offset)));
+        }
+        rest = &message[length..];
+        last_offset = Some(Offset(offset));
     }
-    Some((last?, bytes.len() - rest.len()))
+
+    Some(LegacyPrefix { last_offset: last_offset?, size: bytes.len() - rest.len() })
 }
 
 /// The key of a control record is (version, type), both two bytes; type 0 is an abort.
@@ -342,8 +396,8 @@ mod tests {
         let mut seen = Vec::new();
         loop {
             match fetched.step().expect("good records") {
-                Step::Record(record, behind) => {
-                    assert_eq!(behind, record.offset.next());
+                Step::Record(record, next) => {
+                    assert_eq!(next, record.offset.next());
                     let value = record.value.expect("a value");
                     seen.push((record.offset.0, String::from_utf8_lossy(&value).into_owned()));
                 }

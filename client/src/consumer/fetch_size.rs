@@ -1,8 +1,8 @@
 //! Chooses how many bytes a fetch asks for.
 //!
-//! One fetch is in flight for each broker, so a long link needs large responses. On a short one they only cost:
-//! glibc maps a buffer above 32 MiB afresh each time, so that each of its pages faults. Reusing such buffers instead
-//! would keep them in memory while the consumer is idle.
+//! One fetch is in flight for each broker, so a link with a long round trip needs large responses to stay
+//! busy. On a short link they are slower: glibc maps a new buffer for each allocation above 32 MiB, and each
+//! of its pages faults. Reusing such buffers instead would keep them in memory while the consumer is idle.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ const BYTES_PER_MICROSECOND: usize = 8 << 10;
 pub(super) fn max_bytes(config: &ClientConfig, round_trip: Duration) -> usize {
     let microseconds = usize::try_from(round_trip.as_micros()).unwrap_or(usize::MAX);
     let for_link = microseconds.saturating_mul(BYTES_PER_MICROSECOND).max(MIN_BYTES);
+    // A response must be able to reach `fetch.min.bytes`, and to hold a partition's full share.
     let for_settings = config.fetch_min_bytes.saturating_add(config.max_partition_fetch_bytes);
     for_link.max(for_settings).min(config.fetch_max_bytes)
 }

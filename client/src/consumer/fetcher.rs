@@ -1,66 +1,104 @@
-//! The consumer's background task. It keeps one fetch in flight per broker, looks up start offsets and
-//! validates positions after leader changes.
+//! The consumer's background task, which decides what to request for each partition, and when.
+//!
+//! It works in *rounds*. A round scans all partitions under the table's lock, and spawns a task for each
+//! request that is due. The next round follows a response, a change by the application, new metadata or the
+//! end of a backoff. A partition waits for one request at a time, and a broker has one Fetch in flight.
+//!
+//! That one Fetch must not keep a busy partition waiting. Let A be busy and B idle, on the same broker:
+//!
+//! ```text
+//!   0 ms  The buffer of A is full, so a Fetch names only B. The broker holds it.
+//!   2 ms  The application has read all of A, which cannot be fetched until that Fetch returns.
+//! 500 ms  `fetch.max.wait.ms` has passed, and A goes on.
+//! ```
+//!
+//! A broker with a partition like A is called *draining*. Its Fetch is put off until the buffer has space. If
+//! each partition has its own stream, B must not depend on A's reader, so the Fetch gets a short wait
+//! instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use minikafka_model::{BrokerId, TopicId, Uuid};
-use minikafka_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use minikafka_model::{BrokerId, ErrorCode};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::decode::PartitionKey;
-use super::fetch_size;
+use super::fetch::{FetchResult, FetchTarget, fetch};
 use super::handler::ResponseHandler;
 use super::lag;
 use super::position::{FetchEvent, Position};
 use super::positions::Positions;
-use super::response::{FetchResult, FetchTarget};
 use super::table::Table;
-use super::validate::{self, Checked};
+use super::validate::{self, Lookup, LookupResult};
 use crate::backoff::Backoff;
 use crate::connection::OwnLane;
-use crate::error::Error;
+use crate::error::{BrokerError, Error};
 use crate::metadata::{ClusterView, Interest, METADATA_PROPAGATION};
 use crate::shared::{Shared, known_topic};
 
-/// First version of Fetch that names topics by id.
-const FIRST_WITH_IDS: i16 = 13;
 /// A response this long after `fetch.max.wait.ms` suggests that the broker is stalled.
 const STALL_MARGIN: Duration = Duration::from_secs(2);
 /// The shortest wait that a fetch gets in place of `fetch.max.wait.ms`.
 const MIN_WAIT: Duration = Duration::from_millis(5);
 /// The capacity of the queue of completed requests.
-const MAX_ENDED: usize = 256;
+const MAX_COMPLETED: usize = 256;
 
-/// A completed request.
-pub(super) enum Ended {
-    Fetch(BrokerId, Vec<FetchTarget>, Result<FetchResult, Error>),
-    Check(Checked),
+/// What a request's task sends back to the fetcher.
+enum Completed {
+    Fetch { broker: BrokerId, targets: Vec<FetchTarget>, response: Result<FetchResult, Error> },
+    Lookup(LookupResult),
 }
 
 pub(super) struct Fetcher {
     shared: Arc<Shared>,
-    ended: mpsc::Receiver<Ended>,
-    ended_to: mpsc::Sender<Ended>,
+    completed: mpsc::Receiver<Completed>,
+    completed_sender: mpsc::Sender<Completed>,
     /// Brokers with a fetch in flight.
-    requested: BTreeSet<BrokerId>,
+    fetching: BTreeSet<BrokerId>,
+    /// The consumer's own connections, on which a waiting fetch delays no other request.
     lane: Arc<OwnLane>,
     handler: ResponseHandler,
 }
 
+/// What one scan of the partitions is based on, and what it has decided so far.
+struct Round<'a> {
+    view: &'a ClusterView,
+    now: Instant,
+    /// Whether each partition has its own stream.
+    is_partitioned: bool,
+    /// See [`draining_brokers`].
+    draining: BTreeMap<BrokerId, Instant>,
+    /// When partitions without a leader are tried again. If each had its own jitter, an idle one could be
+    /// fetched first and alone, and hold up the others.
+    retry_at: Instant,
+
+    /// The earliest end of a backoff.
+    wake_at: Option<Instant>,
+    fetches: BTreeMap<BrokerId, Vec<FetchTarget>>,
+    /// Errors for the application, which are buffered after the scan.
+    errors: Vec<(PartitionKey, FetchEvent)>,
+}
+
+impl Round<'_> {
+    fn wake_after_backoff(&mut self, position: &Position) {
+        self.wake_at = self.wake_at.into_iter().chain(position.not_before).min();
+    }
+}
+
 impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>, positions: Positions) -> Fetcher {
-        let (ended_to, ended) = mpsc::channel(MAX_ENDED);
+        let (completed_sender, completed) = mpsc::channel(MAX_COMPLETED);
         let backoff = Backoff::new(shared.config.retry_backoff, shared.config.retry_backoff_max);
         let lane = shared.pool.own_lane();
         let handler = ResponseHandler { shared: shared.clone(), positions, backoff, responses: 0 };
-        Fetcher { shared, ended, ended_to, requested: BTreeSet::new(), lane, handler }
+        Fetcher { shared, completed, completed_sender, fetching: BTreeSet::new(), lane, handler }
     }
 
+    /// Runs until the consumer is dropped.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let shared = self.shared.clone();
         let positions = self.handler.positions.clone();
@@ -75,6 +113,7 @@ impl Fetcher {
         let mut metadata = self.shared.metadata_cache.subscribe();
         loop {
             let wake_at = self.send_requests(&mut positions.table());
+
             let timer = async {
                 match wake_at {
                     Some(moment) => sleep_until(moment).await,
@@ -82,159 +121,188 @@ impl Fetcher {
                 }
             };
             tokio::select! {
-                Some(ended) = self.ended.recv() => self.take(ended),
+                Some(completed) = self.completed.recv() => self.handle_completed(completed),
                 () = positions.signals.wake.notified() => {}
                 _ = metadata.changed() => {}
                 () = timer => {}
             }
 
             // Each round scans all partitions, so it handles every request that has completed.
-            while let Ok(ended) = self.ended.try_recv() {
-                self.take(ended);
+            while let Ok(completed) = self.completed.try_recv() {
+                self.handle_completed(completed);
             }
             positions.signals.progress.notify_waiters();
         }
     }
 
-    /// Sends all requests that are ready and returns the next wake-up time.
+    /// Runs one round. Returns when the next is due, if a partition is backing off.
     fn send_requests(&mut self, table: &mut Table) -> Option<Instant> {
         let view = self.shared.metadata_cache.view();
         let now = Instant::now();
-        let draining = draining_brokers(table, &view, now);
-        // With a jitter each, an idle partition could be fetched first and alone, and hold up the others.
-        let retry_at = now + self.handler.backoff.pause(0);
+        let mut round = Round {
+            view: &view,
+            now,
+            is_partitioned: table.is_partitioned,
+            draining: draining_brokers(table, &view, now),
+            retry_at: now + self.handler.backoff.pause(0),
+            wake_at: None,
+            fetches: BTreeMap::new(),
+            errors: Vec::new(),
+        };
 
-        let mut wake_at: Option<Instant> = None;
-        let mut fetches: BTreeMap<BrokerId, Vec<FetchTarget>> = BTreeMap::new();
-        let mut errors = Vec::new();
-        let mut tracked = None;
-        for (place, position) in &mut table.partitions {
-            if tracked.replace(&place.0) != Some(&place.0) {
-                self.shared.metadata_cache.track(&place.0, Interest::Read);
+        let mut previous_topic = None;
+        for (key, position) in &mut table.partitions {
+            // The table is sorted by topic, so this tracks each topic once.
+            let (topic, _) = key;
+            if previous_topic != Some(topic) {
+                self.shared.metadata_cache.track(topic, Interest::Read);
+                previous_topic = Some(topic);
             }
-            let topic_id = view.topic(&place.0).and_then(|topic| topic.id);
-            let leader = view.leader(&place.0, place.1);
-            let leader_epoch = view.partition(&place.0, place.1).and_then(|known| known.leader_epoch);
-            if position.is_request_stale(leader.map(|leader| leader.id)) {
-                position.requested = None;
-            }
-
-            // Validate even when fetching is paused, because buffered records may have been truncated.
-            let needs_validation =
-                validate::is_due(position, leader_epoch) && !position.is_of_another_topic(topic_id);
-            let needs_lookup = position.start.is_some() || needs_validation;
-            if position.requested.is_some() || !(needs_lookup || position.is_fetchable()) {
-                continue;
-            }
-            if position.not_before > Some(now) {
-                wake_at = wake_at.into_iter().chain(position.not_before).min();
-                continue;
-            }
-            let Some(leader) = leader else {
-                position.not_before = Some(retry_at);
-                errors.extend(
-                    self.without_leader(place, position, &view, now).map(|error| (place.clone(), error)),
-                );
-                wake_at = wake_at.into_iter().chain(position.not_before).min();
-                continue;
-            };
-            position.missing_since = None;
-
-            if needs_lookup {
-                position.send_request(leader.id);
-                self.spawn_lookup(validate::Job::new(place.clone(), position, leader.id, leader_epoch));
-                continue;
-            }
-
-            // A single stream reads the full buffer before anything newer, so nothing is lost by waiting for it.
-            let broker = source(position, leader.id, &view, now);
-            let waits_for_stream = !table.is_partitioned && draining.contains_key(&broker);
-            if self.requested.contains(&broker) || waits_for_stream {
-                continue;
-            }
-            fetches.entry(broker).or_default().push(FetchTarget {
-                place: place.clone(),
-                generation: position.generation,
-                request: position.send_request(broker),
-                at: position.fetch_at,
-                leader_epoch,
-                topic_id,
-                near: broker != leader.id,
-                last_served: position.last_served,
-            });
+            self.plan_request(&mut round, key, position);
         }
 
-        for (place, error) in errors {
-            table.push(&place, error);
+        for (key, error) in round.errors {
+            table.push(&key, error);
         }
-        for (broker, wanted) in fetches {
-            // A buffer that has just become full may be read soon, and one that has been full for long will not.
-            let full_for = draining.get(&broker).map_or(Duration::MAX, |since| now - *since);
-            self.spawn_fetch(broker, wanted, full_for.max(MIN_WAIT).min(self.shared.config.fetch_max_wait));
+        for (broker, targets) in round.fetches {
+            let draining_for = round.draining.get(&broker).map(|since| now - *since);
+            self.spawn_fetch(broker, targets, self.max_wait(draining_for));
         }
-        wake_at
+        round.wake_at
     }
 
-    fn spawn_lookup(&self, job: validate::Job) {
-        let shared = self.shared.clone();
-        let ended = self.ended_to.clone();
-        tokio::spawn(async move {
-            // Fails only if the consumer was dropped.
-            let _ = ended.send(Ended::Check(job.run(&shared).await)).await;
+    /// Starts the partition's lookup if it needs one, or else adds it to its broker's Fetch, unless it must
+    /// wait.
+    fn plan_request(&self, round: &mut Round<'_>, key: &PartitionKey, position: &mut Position) {
+        let (topic, partition) = key;
+        let topic_id = round.view.topic(topic).and_then(|topic| topic.id);
+        let leader = round.view.leader(topic, *partition).map(|leader| leader.id);
+        let leader_epoch = round.view.partition(topic, *partition).and_then(|known| known.leader_epoch);
+
+        // A former leader may be stalled, so the partition does not wait for its response.
+        if position.is_request_stale(leader) {
+            position.requested = None;
+        }
+
+        // Validate even when fetching is paused, because buffered records may have been truncated. The epochs
+        // of a recreated topic say nothing about the position, so that case is left to the next fetch.
+        let needs_validation =
+            validate::is_due(position, leader_epoch) && !position.is_of_another_topic(topic_id);
+        let needs_lookup = position.start.is_some() || needs_validation;
+        let needs_request = needs_lookup || position.is_fetchable();
+        if position.requested.is_some() || !needs_request {
+            return;
+        }
+
+        if position.not_before > Some(round.now) {
+            round.wake_after_backoff(position);
+            return;
+        }
+        let Some(leader) = leader else {
+            self.wait_for_leader(round, key, position);
+            return;
+        };
+        position.missing_since = None;
+
+        if needs_lookup {
+            position.begin_request(leader);
+            self.spawn_lookup(Lookup::new(key.clone(), position, leader, leader_epoch));
+            return;
+        }
+
+        let broker = source(position, leader, round.view, round.now);
+        // A single stream reads the full buffer before anything newer, so nothing is lost by waiting for it.
+        let waits_for_stream = !round.is_partitioned && round.draining.contains_key(&broker);
+        if self.fetching.contains(&broker) || waits_for_stream {
+            return;
+        }
+
+        round.fetches.entry(broker).or_default().push(FetchTarget {
+            key: key.clone(),
+            generation: position.generation,
+            request: position.begin_request(broker),
+            offset: position.fetch_at,
+            leader_epoch,
+            topic_id,
+            is_to_follower: broker != leader,
+            last_served: position.last_served,
         });
     }
 
-    fn spawn_fetch(&mut self, broker: BrokerId, mut wanted: Vec<FetchTarget>, max_wait: Duration) {
-        // The broker fills a response in request order, so the longest wait goes first (KIP-74).
-        wanted.sort_by_key(|target| target.last_served);
-        self.requested.insert(broker);
+    /// Backs off, and refreshes the metadata. A missing leader is retried silently, but a missing topic or
+    /// partition is reported, and gets the longest backoff.
+    fn wait_for_leader(&self, round: &mut Round<'_>, key: &PartitionKey, position: &mut Position) {
+        position.not_before = Some(round.retry_at);
+        self.shared.metadata_cache.refresh();
+
+        if let Some(error) = self.why_missing(key, round.view) {
+            // A partition that was just created may not be in the metadata yet.
+            let is_lasting = !error.is_retriable()
+                || round.now >= *position.missing_since.get_or_insert(round.now) + METADATA_PROPAGATION;
+            if is_lasting {
+                position.not_before = Some(round.now + self.handler.backoff.pause(u32::MAX));
+                round.errors.extend(position.recurring_error(error).map(|event| (key.clone(), event)));
+            }
+        }
+
+        round.wake_after_backoff(position);
+    }
+
+    /// Why the metadata lacks a partition. `None` if it has the partition, or the reason is not known yet.
+    fn why_missing(&self, (topic, partition): &PartitionKey, view: &ClusterView) -> Option<Error> {
+        match known_topic(view, topic) {
+            Ok(known) if known.partitions.contains_key(partition) => None,
+            Ok(_) => BrokerError::from_wire(ErrorCode::UnknownTopicOrPartition.code(), None)
+                .map(|error| Error::broker(format!("partition {topic}-{partition}"), error)),
+            Err(topic_error) => self.shared.metadata_cache.lasting_failure().or(topic_error),
+        }
+    }
+
+    /// How long a broker may hold a Fetch. If it is draining, that is as long as the buffer has been full:
+    /// one that has just become full may be read soon, and one that has been full for long probably will not.
+    fn max_wait(&self, draining_for: Option<Duration>) -> Duration {
+        let configured = self.shared.config.fetch_max_wait;
+        match draining_for {
+            Some(full_for) => full_for.max(MIN_WAIT).min(configured),
+            None => configured,
+        }
+    }
+
+    fn spawn_lookup(&self, lookup: Lookup) {
+        let shared = self.shared.clone();
+        let completed = self.completed_sender.clone();
+        tokio::spawn(async move {
+            // Fails only if the consumer was dropped.
+            let _ = completed.send(Completed::Lookup(lookup.run(&shared).await)).await;
+        });
+    }
+
+    fn spawn_fetch(&mut self, broker: BrokerId, mut targets: Vec<FetchTarget>, max_wait: Duration) {
+        // The broker fills a response in request order, so the partition that has waited longest goes first
+        // (KIP-74).
+        targets.sort_by_key(|target| target.last_served);
+        debug_assert!(!self.fetching.contains(&broker), "a broker has one fetch in flight at a time");
+        self.fetching.insert(broker);
 
         let shared = self.shared.clone();
-        let ended = self.ended_to.clone();
+        let completed = self.completed_sender.clone();
         let lane = self.lane.clone();
         tokio::spawn(async move {
-            let response = watched(&shared, fetch(&shared, broker, &lane, &wanted, max_wait)).await;
+            let response =
+                refresh_while_overdue(&shared, fetch(&shared, broker, &lane, &targets, max_wait)).await;
             // Fails only if the consumer was dropped.
-            let _ = ended.send(Ended::Fetch(broker, wanted, response)).await;
+            let _ = completed.send(Completed::Fetch { broker, targets, response }).await;
         });
     }
 
-    /// Reports a missing topic or partition. A missing leader is retried silently.
-    fn without_leader(
-        &self,
-        place: &PartitionKey,
-        position: &mut Position,
-        view: &ClusterView,
-        now: Instant,
-    ) -> Option<FetchEvent> {
-        self.shared.metadata_cache.refresh();
-        let missing = match known_topic(view, &place.0) {
-            Ok(topic) if topic.partitions.contains_key(&place.1) => None,
-            Ok(_) => crate::error::BrokerError::from_wire(
-                minikafka_model::ErrorCode::UnknownTopicOrPartition.code(),
-                None,
-            )
-            .map(|error| Error::broker(format!("partition {}-{}", place.0, place.1), error)),
-            Err(why) => self.shared.metadata_cache.lasting_failure().or(why),
-        };
-        // The cache may be older than the partition.
-        if let Some(error) = missing
-            && (!error.is_retriable()
-                || now >= *position.missing_since.get_or_insert(now) + METADATA_PROPAGATION)
-        {
-            position.not_before = Some(now + self.handler.backoff.pause(u32::MAX));
-            return position.recurring(error);
-        }
-        None
-    }
-
-    fn take(&mut self, ended: Ended) {
-        match ended {
-            Ended::Fetch(broker, wanted, response) => {
-                self.requested.remove(&broker);
-                self.handler.fetched(broker, wanted, response);
+    fn handle_completed(&mut self, completed: Completed) {
+        match completed {
+            Completed::Fetch { broker, targets, response } => {
+                debug_assert!(self.fetching.contains(&broker), "only a fetch in flight can complete");
+                self.fetching.remove(&broker);
+                self.handler.handle_fetch(broker, targets, response);
             }
-            Ended::Check(checked) => self.handler.checked(checked),
+            Completed::Lookup(result) => self.handler.handle_lookup(result),
         }
     }
 }
@@ -264,63 +332,18 @@ fn draining_brokers(table: &Table, view: &ClusterView, now: Instant) -> BTreeMap
 /// The broker to fetch from: the preferred read replica, or else the leader.
 fn source(position: &Position, leader: BrokerId, view: &ClusterView, now: Instant) -> BrokerId {
     match position.near {
-        Some((near, until)) if until > now && view.brokers.contains_key(&near) => near,
+        Some((replica, until)) if until > now && view.brokers.contains_key(&replica) => replica,
         _ => leader,
     }
 }
 
 /// Refreshes metadata while a response is overdue, because the leader may have changed.
-async fn watched<T>(shared: &Shared, requesting: impl Future<Output = T>) -> T {
-    tokio::pin!(requesting);
+async fn refresh_while_overdue<T>(shared: &Shared, request: impl Future<Output = T>) -> T {
+    tokio::pin!(request);
     loop {
         tokio::select! {
-            response = &mut requesting => return response,
+            response = &mut request => return response,
             () = sleep(shared.config.fetch_max_wait + STALL_MARGIN) => shared.metadata_cache.refresh(),
         }
     }
-}
-
-async fn fetch(
-    shared: &Shared,
-    broker: BrokerId,
-    lane: &OwnLane,
-    wanted: &[FetchTarget],
-    max_wait: Duration,
-) -> Result<FetchResult, Error> {
-    let config = &shared.config;
-    let connection = shared.broker(broker, lane.lane()).await?;
-    let by_id = wanted.iter().all(|wanted| wanted.topic_id.is_some());
-    let version = connection.version_of::<FetchRequest>(if by_id { i16::MAX } else { FIRST_WITH_IDS - 1 })?;
-    let partition = |target: &FetchTarget| FetchPartition {
-        partition: target.place.1.0,
-        current_leader_epoch: target.leader_epoch.map_or(-1, |epoch| epoch.0),
-        fetch_offset: target.at.0,
-        partition_max_bytes: limited(config.max_partition_fetch_bytes),
-        ..FetchPartition::default()
-    };
-    // To keep the order, a topic can appear more than once, as in the Java client's requests.
-    let topics = wanted.chunk_by(|a, b| a.place.0 == b.place.0).map(|run| FetchTopic {
-        topic: run[0].place.0.to_string(),
-        topic_id: run[0].topic_id.map_or(Uuid::ZERO, |TopicId(id)| id),
-        partitions: run.iter().map(partition).collect(),
-    });
-    let max_bytes = fetch_size::max_bytes(config, connection.round_trip());
-    let request = FetchRequest {
-        max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
-        min_bytes: limited(config.fetch_min_bytes),
-        max_bytes: limited(max_bytes),
-        isolation_level: config.isolation_level.code(),
-        topics: topics.collect(),
-        rack_id: config.client_rack.clone(),
-        ..FetchRequest::default()
-    };
-    let wait = config.request_timeout + max_wait;
-    let response = connection.exchange(version, &request, wait).await?;
-    let mut result = FetchResult::from_wire(response, wanted);
-    result.mark_leftovers(wanted, max_bytes.saturating_sub(config.max_partition_fetch_bytes));
-    Ok(result)
-}
-
-fn limited(bytes: usize) -> i32 {
-    i32::try_from(bytes).unwrap_or(i32::MAX)
 }

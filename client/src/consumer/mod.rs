@@ -1,9 +1,29 @@
-//! The consumer: a stream of records from manually assigned partitions.
+//! The consumer: a stream of records from partitions that the application, or `group/`, has assigned.
 //!
-//! The `fetcher` task appends each `response` to the buffer of its partition's `position`. The stream takes the
-//! oldest response from the `table`, and decodes one record per poll.
+//! A background task fetches ahead of the application. The two share a table behind one lock:
+//!
+//! ```text
+//! brokers ──► fetcher task ──► table: a position and a buffer per partition ──► the application's stream
+//! ```
+//!
+//! Read `position.rs` first. It has the state of one partition, which all other files read or change.
+//!
+//! # One record
+//!
+//! 1. `positions.rs` assigns the partition, and wakes the fetcher. Seeks and pauses come the same way.
+//! 2. `fetcher.rs` decides which request the partition needs. First that may be a lookup in `validate.rs`: of
+//!    the start offset, or of a truncation after a leader change.
+//! 3. `fetch.rs` sends one Fetch for all ready partitions of a broker. `fetch_size.rs` chooses its size.
+//! 4. `response.rs` appends each partition's batches to its buffer, or handles its error.
+//! 5. When the application polls, `table.rs` takes the oldest buffered response, and `decode.rs` decodes one
+//!    record of it. Decompression and the CRC check therefore run on the application's task.
+//! 6. If the application stores the record's offset, `progress.rs` keeps it for the group's next commit.
+//!
+//! `lag.rs` keeps the lag current while a partition is not fetched. `handler.rs` has what `validate.rs` and
+//! `response.rs` share.
 
 mod decode;
+mod fetch;
 mod fetch_size;
 mod fetcher;
 mod handler;
@@ -71,8 +91,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Stops a partition at a corrupt or old-format batch, which is otherwise reported and skipped. The partition
-    /// then waits for [`Positions::skip_batch`] or a seek.
+    /// Stops a partition at a corrupt or old-format batch, which is otherwise reported and skipped. The
+    /// partition then waits for [`Positions::skip_batch`] or a seek.
     pub fn stop_at_unreadable_batches(self) -> ConsumerBuilder {
         self.positions.table().stops_at_damage = true;
         self
@@ -93,6 +113,7 @@ impl ConsumerBuilder {
 /// application after [`Error::OffsetOutOfRange`] and [`Error::UnsupportedBatch`].
 pub struct Consumer {
     positions: Positions,
+    /// Stops the fetcher when the consumer is dropped.
     _stop: DropGuard,
 }
 

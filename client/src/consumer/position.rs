@@ -1,10 +1,13 @@
-//! The state of one assigned partition. The fetcher appends responses to its buffer, and the application reads
-//! them:
+//! The state of one assigned partition. The fetcher appends responses to its buffer, and the application
+//! reads them:
 //!
 //! ```text
 //!   returned to the application │ buffer │ not fetched yet │
 //!                              next   fetch_at            end
 //! ```
+//!
+//! `next` is what Kafka calls the position. `fetch_at` runs ahead of it by at most two responses. Errors go
+//! through the same buffer, so the application gets them after the records that were fetched before them.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -53,6 +56,7 @@ pub(super) enum FetchEvent {
     Error(Error),
 }
 
+/// An entry of a partition's buffer.
 #[derive(Debug)]
 pub(super) struct Buffered {
     /// Its place in the order of arrival, among all partitions.
@@ -64,8 +68,9 @@ pub(super) struct Buffered {
 /// A move by `auto.offset.reset`, away from an invalid offset.
 #[derive(Debug, Clone, Copy)]
 struct Reset {
+    /// The invalid offset.
     from: Offset,
-    /// `None` until it is looked up.
+    /// The offset that replaces it, or `None` until that is looked up.
     to: Option<Offset>,
 }
 
@@ -77,18 +82,22 @@ pub(super) struct Position {
     pub(super) next: Option<Offset>,
     /// Epoch of the last record that the application got.
     last_epoch: Option<LeaderEpoch>,
+    /// How far the application has processed the records that it got.
     pub(super) progress: Progress,
     /// The offset of the first record that the application got.
     pub(super) first_returned: Option<Offset>,
+    /// Lets a rewind avoid an offset that is known to be invalid.
     last_reset: Option<Reset>,
     /// A start position that has not been resolved to an offset yet.
     pub(super) start: Option<Start>,
     /// The topic to which the offsets belong, once a fetch has confirmed it.
     pub(super) topic_id: Option<TopicId>,
 
+    /// Responses and errors that the application has yet to read, oldest first.
     pub(super) buffer: VecDeque<Buffered>,
     /// Wakes the partition's own stream.
     pub(super) reader: Option<Waker>,
+    /// The application has paused the partition, which is then neither fetched nor read.
     pub(super) paused: bool,
     /// The next batch is unreadable, and the application must skip it or seek.
     pub(super) stopped: bool,
@@ -105,7 +114,8 @@ pub(super) struct Position {
     pub(super) requested: Option<BrokerId>,
     /// The id of that request. Responses to earlier requests are ignored.
     pub(super) request: u64,
-    /// The number of the last response in which this partition had its turn, or 0.
+    /// The number of the last response in which this partition had its full share of records, or 0. The
+    /// partition with the lowest goes first in the next Fetch.
     pub(super) last_served: u64,
     /// The end of the retry backoff.
     pub(super) not_before: Option<Instant>,
@@ -116,7 +126,7 @@ pub(super) struct Position {
 
     /// The visible end of the log, from the last fetch.
     pub(super) end: Option<Offset>,
-    /// The end for the lag until the next fetch: one that was looked up, or is from before a seek.
+    /// Stands in for `end` in the lag until the next fetch. It is from ListOffsets, or from before a seek.
     pub(super) listed_end: Option<Offset>,
     pub(super) meter: Meter,
 }
@@ -159,6 +169,7 @@ impl Position {
         let listed_end = self.listed_end.max(self.end);
         let Position { paused, progress, first_returned, last_reset, topic_id, reader, meter, .. } =
             std::mem::take(self);
+
         *self = Position {
             generation,
             start,
@@ -166,6 +177,7 @@ impl Position {
             paused,
             progress,
             first_returned,
+            // An unresolved reset would take the offset of this seek for its own result.
             last_reset: last_reset.filter(|reset| reset.to.is_some()),
             topic_id,
             reader,
@@ -178,8 +190,11 @@ impl Position {
         }
     }
 
-    /// Moves to an offset and discards the buffered records. No request may be in flight.
+    /// Moves to an offset, and discards the buffered records but not the errors. `epoch` is that of the
+    /// record before `offset`, if it is known.
     pub(super) fn move_to(&mut self, offset: Offset, epoch: Option<LeaderEpoch>) {
+        debug_assert!(self.requested.is_none(), "a position does not move under a request in flight");
+
         self.buffer.retain(|buffered| matches!(buffered.event, FetchEvent::Error(_)));
         self.stopped = false;
         self.start = None;
@@ -195,7 +210,8 @@ impl Position {
         }
     }
 
-    /// Leaves an invalid offset for `start`. With `None`, it waits for a seek.
+    /// Gives up the invalid `fetch_at`, so that the fetcher looks up `start`. With `None`, the partition
+    /// waits for a seek.
     pub(super) fn reset(&mut self, start: Option<Start>) {
         self.last_reset = Some(Reset { from: self.fetch_at, to: None });
         self.start = start;
@@ -215,25 +231,38 @@ impl Position {
         self.topic_id = None;
     }
 
+    /// Whether the topic's name now stands for another id, because the topic was deleted and created again.
     pub(super) fn is_of_another_topic(&self, current: Option<TopicId>) -> bool {
         self.topic_id.zip(current).is_some_and(|(ours, current)| ours != current)
     }
 
-    /// Where the uncommitted records begin, or `None` if there is neither a commit nor a returned record.
+    /// Where the uncommitted records begin: at the commit, or else at the first record that was returned.
+    /// `None` if there is neither.
     ///
-    /// `auto.offset.reset=latest` must not apply twice: the second time, it would skip all records in between.
+    /// If a reset has shown that offset to be invalid, this is the offset that the reset chose. Otherwise
+    /// `auto.offset.reset=latest` would apply twice, and skip all records in between:
+    ///
+    /// 1. The commit is 5, but retention has deleted that offset. The consumer resets to the end, at 100.
+    /// 2. It reads up to 120, aborts its transaction and rewinds.
+    /// 3. At 5 it would reset again, to 120. So it goes to 100.
     pub(super) fn rewind_target(&self, committed: Option<&CommittedOffset>) -> Option<CommittedOffset> {
         let target = committed.cloned().or(self.first_returned.map(CommittedOffset::from))?;
         let Some(Reset { from, to: Some(to) }) = self.last_reset else { return Some(target) };
 
+        // A reset forwards means that the log starts after `from`.
         let is_deleted = from < to && target.offset <= from;
-        let is_beyond_log =
-            target.offset > to && self.next.is_some_and(|next| next < target.offset) && target.offset <= from;
+        // A reset backwards means that the log ended before `from`. An offset in between counts as valid
+        // only once the consumer has read up to it again.
+        let is_unreached = self.next.is_some_and(|next| next < target.offset);
+        let is_beyond_log = to < target.offset && target.offset <= from && is_unreached;
+
         Some(if is_deleted || is_beyond_log { to.into() } else { target })
     }
 
     /// Records a request to `broker` and returns its id.
-    pub(super) fn send_request(&mut self, broker: BrokerId) -> u64 {
+    pub(super) fn begin_request(&mut self, broker: BrokerId) -> u64 {
+        debug_assert!(self.requested.is_none(), "a partition waits for one request at a time");
+
         self.requested = Some(broker);
         self.request += 1;
         self.request
@@ -241,22 +270,35 @@ impl Position {
 
     /// Whether the request in flight went to a broker that no longer serves the partition and may be stalled.
     pub(super) fn is_request_stale(&self, leader: Option<BrokerId>) -> bool {
-        let is_near = |broker| self.near.is_some_and(|(near, _)| near == broker);
-        self.requested
-            .is_some_and(|requested| leader.is_some_and(|leader| leader != requested) && !is_near(requested))
+        let (Some(requested), Some(leader)) = (self.requested, leader) else { return false };
+        let is_read_replica = self.near.is_some_and(|(replica, _)| replica == requested);
+        requested != leader && !is_read_replica
     }
 
+    /// Backs off until `moment`, and counts a retry.
     pub(super) fn retry_at(&mut self, moment: Instant) {
         self.not_before = Some(moment);
         self.meter.counters.retries += 1;
     }
 
-    /// Reports an error that the next attempt will repeat, unless the last one is still unread.
-    pub(super) fn recurring(&self, error: Error) -> Option<FetchEvent> {
+    /// The event for an error that the next attempt will repeat. It is `None` while the buffer ends with an
+    /// unread error, so that repetitions do not pile up.
+    pub(super) fn recurring_error(&self, error: Error) -> Option<FetchEvent> {
         match self.buffer.back() {
             Some(Buffered { event: FetchEvent::Error(_), .. }) => None,
             _ => Some(FetchEvent::Error(error)),
         }
+    }
+
+    /// Adds a response or an error at the end of the buffer.
+    pub(super) fn append(&mut self, buffered: Buffered) {
+        self.buffer.push_back(buffered);
+
+        let has_records = |buffered: &&Buffered| matches!(buffered.event, FetchEvent::Records(_));
+        debug_assert!(
+            self.buffer.iter().filter(has_records).count() <= MAX_BUFFERED,
+            "a partition is not fetched while its buffer is full"
+        );
     }
 
     pub(super) fn is_readable(&self) -> bool {
@@ -267,12 +309,15 @@ impl Position {
         self.is_readable() && !self.lost && self.buffer.len() < MAX_BUFFERED
     }
 
-    /// Since when only a full buffer keeps the partition from being fetched.
+    /// When the buffer became full, if it is full and the application may read it.
     pub(super) fn draining_since(&self) -> Option<Instant> {
         if self.is_readable() { Some(self.buffer.get(MAX_BUFFERED - 1)?.arrived) } else { None }
     }
 
-    /// Returns the next item of the oldest response. At that response's end, it removes it and returns `None`.
+    /// Returns the next record or error of the oldest buffered entry, and advances the position. At the end
+    /// of a response it removes that and returns `None`, although more may be buffered.
+    ///
+    /// An unreadable batch is reported and skipped. With `stops_at_damage`, it stops the partition instead.
     pub(super) fn read(&mut self, stops_at_damage: bool) -> Option<Result<ConsumerRecord, Error>> {
         let fetched = match &mut self.buffer.front_mut()?.event {
             FetchEvent::Records(fetched) => fetched,
@@ -303,6 +348,7 @@ impl Position {
                     return None;
                 }
                 Err(error) => {
+                    // An unsupported batch always stops it: another program may be able to read its records.
                     self.stopped = stops_at_damage || matches!(error, Error::UnsupportedBatch { .. });
                     if !self.stopped {
                         self.skip_batch();
@@ -346,5 +392,27 @@ impl Position {
             FetchEvent::Error(_) => 0,
         });
         PartitionMetrics { queued_bytes: sizes.sum(), lag: self.lag(), ..self.meter.snapshot(now) }
+    }
+}
+
+#[cfg(test)]
+#[cfg(debug_assertions)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "one request at a time")]
+    fn a_second_request_is_caught() {
+        let mut position = Position::default();
+        position.begin_request(BrokerId(1));
+        position.begin_request(BrokerId(2));
+    }
+
+    #[test]
+    #[should_panic(expected = "does not move under a request")]
+    fn a_move_during_a_request_is_caught() {
+        let mut position = Position::default();
+        position.begin_request(BrokerId(1));
+        position.move_to(Offset(5), None);
     }
 }

@@ -1,10 +1,16 @@
 //! The handle through which the application, the group and the fetcher share a consumer's partitions.
+//!
+//! It wraps the lock of the table. Whatever changes where or whether a partition is read also wakes the
+//! fetcher. The public methods are for the application, and the `pub(crate)` ones for `group/`.
+//!
+//! A *stored* offset is one up to which the application has declared its records processed. It stays in
+//! memory until the group commits it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Context;
 
-use minikafka_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use minikafka_model::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 
 use super::decode::PartitionKey;
@@ -26,16 +32,19 @@ impl Positions {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Reads from a partition's state. Returns `None` if it is not assigned.
     fn inspect<T>(&self, topic: &str, partition: i32, get: impl FnOnce(&Position) -> Option<T>) -> Option<T> {
         get(self.table().partitions.get(&key_of(topic, partition))?)
     }
 
-    /// Changes whether a partition is read. Returns `false` if it is not assigned, or else the result of `change`.
+    /// Changes whether a partition is read. Returns `false` if it is not assigned, or else the result of
+    /// `change`.
     fn change(&self, topic: &str, partition: i32, change: impl FnOnce(&mut Position) -> bool) -> bool {
-        let place = key_of(topic, partition);
+        let key = key_of(topic, partition);
         let mut table = self.table();
-        let result = table.partitions.get_mut(&place).is_some_and(change);
-        table.schedule(&place);
+        let result = table.partitions.get_mut(&key).is_some_and(change);
+
+        table.schedule(&key);
         self.signals.wake.notify_one();
         result
     }
@@ -52,9 +61,10 @@ impl Positions {
         self.start_at(&mut self.table(), key_of(topic, partition), start);
     }
 
-    fn start_at(&self, table: &mut Table, place: PartitionKey, start: Start) {
-        // The application means the topic that has this name now.
-        table.restart(place, Some(start)).topic_id = None;
+    fn start_at(&self, table: &mut Table, key: PartitionKey, start: Start) {
+        // The application means the topic that has this name now. With the old id, the next fetch of a
+        // recreated topic would undo this seek.
+        table.restart(key, Some(start)).topic_id = None;
         self.signals.wake.notify_one();
     }
 
@@ -65,11 +75,11 @@ impl Positions {
         committed: Option<&CommittedOffset>,
         policy: OffsetReset,
     ) {
-        let place = key_of(topic, *partition);
+        let key = key_of(topic, *partition);
         if let Some(committed) = committed {
-            self.table().restart_at(place, committed);
+            self.table().restart_at(key, committed);
         } else {
-            self.table().restart(place, Start::of_policy(policy));
+            self.table().restart(key, Start::of_policy(policy));
         }
         self.signals.wake.notify_one();
     }
@@ -80,20 +90,25 @@ impl Positions {
     }
 
     /// Moves back to an unfinished record, unless a seek has gone further back, and counts an error.
-    pub(crate) fn repeat_from(&self, place: &PartitionKey, unfinished: Offset) {
-        self.move_back(place, |position| {
+    pub(crate) fn repeat_from(&self, key: &PartitionKey, unfinished: Offset) {
+        self.move_back(key, |position| {
             let current = position.to_commit()?;
-            (unfinished < current.offset).then_some(CommittedOffset { offset: unfinished, ..current })
+            if unfinished >= current.offset {
+                return None;
+            }
+            Some(CommittedOffset { offset: unfinished, ..current })
         });
-        if let Some(position) = self.table().partitions.get_mut(place) {
+
+        if let Some(position) = self.table().partitions.get_mut(key) {
             position.meter.counters.errors += 1;
         }
     }
 
-    fn move_back(&self, place: &PartitionKey, target: impl FnOnce(&Position) -> Option<CommittedOffset>) {
+    /// Restarts an assigned partition at the offset that `target` chooses, if it chooses one.
+    fn move_back(&self, key: &PartitionKey, target: impl FnOnce(&Position) -> Option<CommittedOffset>) {
         let mut table = self.table();
-        if let Some(target) = table.partitions.get(place).and_then(target) {
-            table.restart_at(place.clone(), &target);
+        if let Some(target) = table.partitions.get(key).and_then(target) {
+            table.restart_at(key.clone(), &target);
             self.signals.wake.notify_one();
         }
     }
@@ -104,11 +119,11 @@ impl Positions {
         (topic, partition): &TopicPartition,
         committed: Option<Offset>,
     ) -> Option<Offset> {
-        self.inspect(topic, *partition, |position| {
-            position
-                .rewind_target(committed.map(Into::into).as_ref())
-                .map(|target| target.offset)
-                .or(position.next)
+        let committed = committed.map(CommittedOffset::from);
+        self.inspect(topic, *partition, |position| match position.rewind_target(committed.as_ref()) {
+            Some(target) => Some(target.offset),
+            // No record has been returned yet.
+            None => position.next,
         })
     }
 
@@ -138,12 +153,13 @@ impl Positions {
         self.signals.wake.notify_one();
     }
 
-    pub(crate) fn poll_partition(&self, place: &PartitionKey, context: &mut Context<'_>) -> NextRecord {
-        self.table().poll_partition(place, &self.signals, context)
+    pub(crate) fn poll_partition(&self, key: &PartitionKey, context: &mut Context<'_>) -> NextRecord {
+        self.table().poll_partition(key, &self.signals, context)
     }
 
-    pub(crate) fn first_unstored(&self, place: &PartitionKey) -> Option<Offset> {
-        self.table().partitions.get(place)?.progress.first_unstored()
+    /// The first record since the last seek that was returned, but not stored.
+    pub(crate) fn first_unstored(&self, key: &PartitionKey) -> Option<Offset> {
+        self.table().partitions.get(key)?.progress.first_unstored()
     }
 
     /// Counts an error of the group in the metrics.
@@ -153,8 +169,8 @@ impl Positions {
 
     /// Whether a partition has neither a position nor a start to resolve.
     pub(crate) fn is_unset(&self, (topic, partition): &TopicPartition) -> bool {
-        self.inspect(topic, *partition, |position| Some(position.next.is_none() && position.start.is_none()))
-            == Some(true)
+        let is_unset = |position: &Position| Some(position.next.is_none() && position.start.is_none());
+        self.inspect(topic, *partition, is_unset).unwrap_or(false)
     }
 
     /// Returns the known positions in the form of a commit.
@@ -170,12 +186,12 @@ impl Positions {
     /// Marks a record as processed, and returns its partition's stored offset unless the record is stale.
     pub(crate) fn store(
         &self,
-        place: &(Arc<str>, PartitionIndex),
+        key: &PartitionKey,
         offset: Offset,
         epoch: Option<LeaderEpoch>,
     ) -> Option<CommittedOffset> {
         let mut table = self.table();
-        let position = table.partitions.get_mut(place)?;
+        let position = table.partitions.get_mut(key)?;
         position.progress.store(offset, epoch, position.next?).cloned()
     }
 
@@ -207,17 +223,17 @@ impl Positions {
 
     /// Moves the position. Returns `false` if the partition is not assigned.
     pub fn seek(&self, topic: &str, partition: i32, to: Start) -> bool {
-        let place = key_of(topic, partition);
+        let key = key_of(topic, partition);
         let mut table = self.table();
-        let assigned = table.partitions.contains_key(&place);
+        let assigned = table.partitions.contains_key(&key);
         if assigned {
-            self.start_at(&mut table, place, to);
+            self.start_at(&mut table, key, to);
         }
         assigned
     }
 
-    /// Stops delivering and fetching at once. Buffered records wait for [`Positions::resume`]. A pause outlasts a
-    /// seek, but not a revocation. Returns `false` if the partition is not assigned.
+    /// Stops delivering and fetching at once. Buffered records wait for [`Positions::resume`]. A pause
+    /// outlasts a seek, but not a revocation. Returns `false` if the partition is not assigned.
     pub fn pause(&self, topic: &str, partition: i32) -> bool {
         self.set_paused(topic, partition, true)
     }
@@ -267,18 +283,10 @@ impl Positions {
 
     /// Waits until each given partition has been read up to its offset.
     pub async fn reached(&self, topic: &str, ends: &BTreeMap<i32, Offset>) {
-        loop {
-            let progress = self.signals.progress.notified();
-            tokio::pin!(progress);
-            progress.as_mut().enable();
-            let has = |(partition, end): (&i32, &Offset)| {
-                self.position(topic, *partition).is_some_and(|position| position >= *end)
-            };
-            if ends.iter().all(has) {
-                return;
-            }
-            progress.await;
-        }
+        let is_reached = |(partition, end): (&i32, &Offset)| {
+            self.position(topic, *partition).is_some_and(|position| position >= *end)
+        };
+        self.wait_until(|| ends.iter().all(is_reached)).await;
     }
 
     /// Waits until every assigned partition has been read to its last reported end offset.
@@ -287,15 +295,23 @@ impl Positions {
     }
 
     /// Like [`Positions::caught_up`], but also waits until this many partitions are assigned.
-    pub(crate) async fn caught_up_with(&self, least: usize) {
-        let at_end = |table: &Table| {
-            table.partitions.len() >= least && table.partitions.values().all(Position::is_at_end)
+    pub(crate) async fn caught_up_with(&self, min_partitions: usize) {
+        let is_caught_up = || {
+            let table = self.table();
+            table.partitions.len() >= min_partitions && table.partitions.values().all(Position::is_at_end)
         };
+        self.wait_until(is_caught_up).await;
+    }
+
+    /// Checks `condition` whenever the consumer signals progress, until it holds.
+    async fn wait_until(&self, condition: impl Fn() -> bool) {
         loop {
+            // Listen before the check, so that a signal right after it is not missed.
             let progress = self.signals.progress.notified();
             tokio::pin!(progress);
             progress.as_mut().enable();
-            if at_end(&self.table()) {
+
+            if condition() {
                 return;
             }
             progress.await;
@@ -305,17 +321,19 @@ impl Positions {
 
 #[cfg(test)]
 mod tests {
+    use minikafka_model::PartitionIndex;
+
     use super::*;
 
     #[test]
     fn a_seek_invalidates_in_flight_fetches() {
         let positions = Positions::default();
         positions.assign("t", 0, Start::At(Offset(5)));
-        let place: PartitionKey = (Arc::from("t"), PartitionIndex(0));
-        let before = positions.table().partitions[&place].generation;
+        let key: PartitionKey = (Arc::from("t"), PartitionIndex(0));
+        let before = positions.table().partitions[&key].generation;
         assert!(positions.seek("t", 0, Start::At(Offset(2))));
         assert_eq!(positions.position("t", 0), Some(Offset(2)));
-        assert!(positions.table().responded(&place, before, 0).is_none());
+        assert!(positions.table().responded(&key, before, 0).is_none());
         assert!(!positions.seek("t", 1, Start::Earliest), "not assigned");
     }
 
@@ -324,8 +342,8 @@ mod tests {
         let positions = Positions::default();
         positions.assign("t", 0, Start::At(Offset(5)));
         assert_eq!(positions.lag("t", 0), None);
-        let place: PartitionKey = (Arc::from("t"), PartitionIndex(0));
-        positions.table().partitions.get_mut(&place).expect("assigned").end = Some(Offset(9));
+        let key: PartitionKey = (Arc::from("t"), PartitionIndex(0));
+        positions.table().partitions.get_mut(&key).expect("assigned").end = Some(Offset(9));
         assert_eq!(positions.lag("t", 0), Some(4));
     }
 }

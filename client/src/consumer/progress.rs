@@ -1,4 +1,12 @@
-//! How far the application has processed a partition, according to the offsets that it has stored.
+//! How far the application has processed a partition.
+//!
+//! The application *stores* a record's offset to say that it has finished that record and all before it. With
+//! an `OffsetStore`, the group commits these offsets instead of the positions:
+//!
+//! ```text
+//!   processed │ returned, and in progress │ not returned yet
+//!          stored                      position
+//! ```
 
 use minikafka_model::{LeaderEpoch, Offset};
 
@@ -8,6 +16,7 @@ use crate::coordinator::CommittedOffset;
 #[derive(Debug, Clone, Copy)]
 struct Returned {
     first: Offset,
+    /// The leader epoch of the record at `first`.
     first_epoch: Option<LeaderEpoch>,
     last: Offset,
 }
@@ -29,24 +38,31 @@ impl Progress {
         }
     }
 
+    /// Notes that the stream has returned this record.
     pub(super) fn returned(&mut self, offset: Offset, epoch: Option<LeaderEpoch>) {
-        self.returned.get_or_insert(Returned { first: offset, first_epoch: epoch, last: offset }).last =
-            offset;
+        let returned =
+            self.returned.get_or_insert(Returned { first: offset, first_epoch: epoch, last: offset });
+        returned.last = offset;
     }
 
-    /// Marks a record and all before it as processed, and returns the stored offset. Returns `None` for a
-    /// record that the consumer, which is at `position`, has yet to read again or has seen replaced.
+    /// Marks a record and all before it as processed, and returns the stored offset, which this never lowers.
+    ///
+    /// Returns `None` for a stale record: the consumer has moved back to `position` and will return it again,
+    /// or a truncation has replaced it.
     pub(super) fn store(
         &mut self,
         offset: Offset,
         leader_epoch: Option<LeaderEpoch>,
         position: Offset,
     ) -> Option<&CommittedOffset> {
-        let is_truncated =
-            self.returned.is_some_and(|it| offset >= it.first && leader_epoch < it.first_epoch);
+        // Epochs never decrease along a log, so such a record is from before a truncation.
+        let is_truncated = self
+            .returned
+            .is_some_and(|returned| offset >= returned.first && leader_epoch < returned.first_epoch);
         if offset >= position || is_truncated {
             return None;
         }
+
         if self.stored.as_ref().is_none_or(|stored| offset >= stored.offset) {
             self.stored = Some(CommittedOffset { leader_epoch, ..offset.next().into() });
         }
@@ -64,8 +80,11 @@ impl Progress {
     /// transaction markers and aborted records leave no lag.
     pub(super) fn to_commit(&self, position: Option<CommittedOffset>) -> Option<CommittedOffset> {
         let stored = self.stored.as_ref()?;
-        let is_done = self.returned.is_some_and(|it| it.last.next() == stored.offset);
-        Some(position.filter(|it| is_done && it.offset > stored.offset).unwrap_or_else(|| stored.clone()))
+        let is_done = self.returned.is_some_and(|returned| returned.last.next() == stored.offset);
+        match position {
+            Some(position) if is_done && position.offset > stored.offset => Some(position),
+            _ => Some(stored.clone()),
+        }
     }
 }
 

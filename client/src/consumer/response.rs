@@ -1,182 +1,79 @@
-//! Applies fetch responses to the consumer's positions.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! Applies a completed Fetch to the consumer's positions, on the fetcher's task.
+//!
+//! Records go into their partition's buffer, still encoded. A retriable error only delays the partition's
+//! next fetch, and the application gets the others. Each partition has its *target*, its state when the
+//! request was sent, which shows whether a seek or a later request has made the response stale.
 
 use bytes::Bytes;
-use minikafka_model::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
-use minikafka_wire::fetch::{FetchResponse, PartitionResponse};
+use minikafka_model::{BrokerId, ErrorCode, Offset};
 use tokio::time::Instant;
 
-use super::decode::{Aborted, Fetched, PartitionKey};
+use super::decode::Fetched;
+use super::fetch::{FetchResult, FetchTarget, PartitionData};
 use super::handler::ResponseHandler;
 use super::position::{FetchEvent, Position, Start};
 use super::table::Table;
+use crate::config::IsolationLevel;
 use crate::error::{BrokerError, Error, is_retriable, refreshes_metadata};
-use crate::metadata::{LeaderHint, broker_from_wire, node};
-
-/// The state of a partition when its fetch was sent.
-#[derive(Debug, Clone)]
-pub(super) struct FetchTarget {
-    pub(super) place: PartitionKey,
-    pub(super) generation: u64,
-    pub(super) request: u64,
-    pub(super) at: Offset,
-    pub(super) leader_epoch: Option<LeaderEpoch>,
-    pub(super) topic_id: Option<TopicId>,
-    /// Whether the fetch went to a follower.
-    pub(super) near: bool,
-    pub(super) last_served: u64,
-}
-
-/// One partition of a fetch response.
-#[derive(Debug)]
-struct Part {
-    error: Option<BrokerError>,
-    high_watermark: Option<Offset>,
-    last_stable: Option<Offset>,
-    log_start: Option<Offset>,
-    aborted: Vec<Aborted>,
-    near: Option<BrokerId>,
-    bytes: Bytes,
-    /// Whether it had less space than `max.partition.fetch.bytes`, because of the partitions before it.
-    is_leftover: bool,
-}
-
-/// A fetch response, indexed by partition.
-#[derive(Debug)]
-pub(super) struct FetchResult {
-    error: Option<BrokerError>,
-    parts: BTreeMap<PartitionKey, Part>,
-    hints: Vec<LeaderHint>,
-}
-
-fn offset(number: i64) -> Option<Offset> {
-    (number >= 0).then_some(Offset(number))
-}
-
-impl Part {
-    fn from_wire(response: PartitionResponse) -> Part {
-        let aborted = response.aborted_transactions.unwrap_or_default();
-        let aborted = aborted.into_iter().map(|transaction| Aborted {
-            producer: ProducerId(transaction.producer_id),
-            first: Offset(transaction.first_offset),
-        });
-        Part {
-            error: BrokerError::from_wire(response.error_code, None),
-            high_watermark: offset(response.high_watermark),
-            last_stable: offset(response.last_stable_offset),
-            log_start: offset(response.log_start_offset),
-            aborted: aborted.collect(),
-            near: node(response.preferred_read_replica),
-            bytes: response.records.into_bytes(),
-            is_leftover: false,
-        }
-    }
-}
-
-impl FetchResult {
-    pub(super) fn from_wire(response: FetchResponse, wanted: &[FetchTarget]) -> FetchResult {
-        let brokers: Vec<_> = response
-            .node_endpoints
-            .iter()
-            .filter_map(|node| broker_from_wire(node.node_id, &node.host, node.port, node.rack.as_deref()))
-            .collect();
-        let (mut parts, mut hints) = (BTreeMap::new(), Vec::new());
-        let names: BTreeMap<TopicId, &Arc<str>> =
-            wanted.iter().filter_map(|wanted| Some((wanted.topic_id?, &wanted.place.0))).collect();
-        for topic in response.responses {
-            let by_id = names.get(&TopicId(topic.topic_id)).copied().cloned();
-            let name = by_id.unwrap_or_else(|| topic.topic.as_str().into());
-            for partition in topic.partitions {
-                let index = PartitionIndex(partition.partition_index);
-                let current = &partition.current_leader;
-                if let Some(leader) = node(current.leader_id)
-                    && current.leader_epoch >= 0
-                {
-                    hints.push(LeaderHint {
-                        topic: name.to_string(),
-                        partition: index,
-                        leader,
-                        epoch: LeaderEpoch(current.leader_epoch),
-                        broker: brokers.iter().find(|known| known.id == leader).cloned(),
-                    });
-                }
-                parts.insert((name.clone(), index), Part::from_wire(partition));
-            }
-        }
-        FetchResult { error: BrokerError::from_wire(response.error_code, None), parts, hints }
-    }
-
-    /// Marks the partitions that follow more than `nearly_full` bytes. If a few small batches at the end of a
-    /// response counted as its turn, a partition could stay at the end of every request.
-    pub(super) fn mark_leftovers(&mut self, wanted: &[FetchTarget], nearly_full: usize) {
-        let mut bytes = 0;
-        for target in wanted {
-            if let Some(part) = self.parts.get_mut(&target.place) {
-                part.is_leftover = bytes > nearly_full;
-                bytes += part.bytes.len();
-            }
-        }
-    }
-}
 
 impl ResponseHandler {
     /// Applies a completed fetch.
-    pub(super) fn fetched(
+    pub(super) fn handle_fetch(
         &mut self,
         broker: BrokerId,
-        wanted: Vec<FetchTarget>,
+        targets: Vec<FetchTarget>,
         response: Result<FetchResult, Error>,
     ) {
-        let pause = Instant::now() + self.backoff.pause(0);
+        let retry_at = Instant::now() + self.backoff.pause(0);
         let mut table = self.positions.table();
-        let mut parts = match response {
-            Ok(FetchResult { error: None, parts, hints }) => {
+        let mut partitions = match response {
+            Ok(FetchResult { error: None, partitions, hints }) => {
                 self.shared.metadata_cache.hint(&hints);
-                parts
+                partitions
             }
             Ok(FetchResult { error: Some(error), .. }) => {
                 let error = Error::broker(format!("fetching from {broker}"), error);
-                return self.fetch_failed(&mut table, &wanted, error, pause);
+                return self.fetch_failed(&mut table, &targets, error, retry_at);
             }
-            Err(error) => return self.fetch_failed(&mut table, &wanted, error, pause),
+            Err(error) => return self.fetch_failed(&mut table, &targets, error, retry_at),
         };
 
-        if table.is_partitioned && parts.values().filter(|part| !part.bytes.is_empty()).count() > 1 {
-            // A slow partition would otherwise keep the whole response in memory.
-            parts.values_mut().for_each(|part| part.bytes = Bytes::copy_from_slice(&part.bytes));
+        if table.is_partitioned && partitions.values().filter(|data| !data.records.is_empty()).count() > 1 {
+            // The partitions share the response's memory, so one slow stream would keep all of it alive.
+            partitions.values_mut().for_each(|data| data.records = Bytes::copy_from_slice(&data.records));
         }
 
         self.responses += 1;
-        for wanted in wanted {
-            let Some(position) = table.responded(&wanted.place, wanted.generation, wanted.request) else {
+        for target in targets {
+            let Some(position) = table.responded(&target.key, target.generation, target.request) else {
                 continue;
             };
-            let Some(part) = parts.remove(&wanted.place) else {
+            let Some(data) = partitions.remove(&target.key) else {
                 // The partition did not fit into the response.
-                position.not_before = Some(pause);
+                position.not_before = Some(retry_at);
                 continue;
             };
 
-            // The id in the metadata is not enough, because a lagging broker may still name an older topic.
+            // A new id in the metadata does not prove that the topic was recreated, because a lagging broker
+            // may still name an older topic. The fetch must have found a log under that id.
             let topic_exists =
-                part.error.as_ref().is_none_or(|error| error.code == ErrorCode::OffsetOutOfRange);
-            if topic_exists && position.is_of_another_topic(wanted.topic_id) {
+                data.error.as_ref().is_none_or(|error| error.code == ErrorCode::OffsetOutOfRange);
+            if topic_exists && position.is_of_another_topic(target.topic_id) {
                 position.forget_topic();
-                self.restart_in_new_topic(&mut table, &wanted, part.log_start);
-            } else if let Some(event) = self.take_part(&wanted, position, part, pause) {
-                table.push(&wanted.place, event);
+                self.restart_in_new_topic(&mut table, &target, data.log_start);
+            } else if let Some(event) = self.handle_partition(&target, position, data, retry_at) {
+                table.push(&target.key, event);
             }
         }
     }
 
-    fn fetch_failed(&self, table: &mut Table, wanted: &[FetchTarget], error: Error, pause: Instant) {
+    /// After an error of the entire request, each partition backs off and returns to its leader.
+    fn fetch_failed(&self, table: &mut Table, targets: &[FetchTarget], error: Error, retry_at: Instant) {
         tracing::debug!("{error}");
-        for wanted in wanted {
-            if let Some(position) = table.responded(&wanted.place, wanted.generation, wanted.request) {
+        for target in targets {
+            if let Some(position) = table.responded(&target.key, target.generation, target.request) {
                 position.near = None;
-                position.retry_at(pause);
+                position.retry_at(retry_at);
             }
         }
 
@@ -186,110 +83,143 @@ impl ResponseHandler {
         }
     }
 
-    /// All records of a recreated topic are newer than the consumer, so even `latest` must not skip them.
-    fn restart_in_new_topic(&self, table: &mut Table, wanted: &FetchTarget, log_start: Option<Offset>) {
-        let (topic, partition) = &wanted.place;
+    /// Reads a recreated topic from its start. All its records are newer than the consumer, so even
+    /// `auto.offset.reset=latest` must not skip them. With `none`, the application gets an error and must
+    /// seek.
+    fn restart_in_new_topic(&self, table: &mut Table, target: &FetchTarget, log_start: Option<Offset>) {
+        let (topic, partition) = &target.key;
         tracing::warn!(
             "{topic}-{partition}: the topic was recreated, so offset {} no longer applies",
-            wanted.at
+            target.offset
         );
-        if self.reset().is_some() {
-            table.restart(wanted.place.clone(), Some(Start::Earliest));
+
+        if self.reset_target().is_some() {
+            table.restart(target.key.clone(), Some(Start::Earliest));
         } else {
-            table.restart(wanted.place.clone(), None);
-            table.push(&wanted.place, out_of_range(wanted, log_start));
+            table.restart(target.key.clone(), None);
+            table.push(&target.key, out_of_range(target, log_start));
         }
     }
 
-    fn take_part(
+    /// Applies one partition of a response. Returns what to append to its buffer, if anything.
+    fn handle_partition(
         &self,
-        wanted: &FetchTarget,
+        target: &FetchTarget,
         position: &mut Position,
-        part: Part,
-        pause: Instant,
+        data: PartitionData,
+        retry_at: Instant,
     ) -> Option<FetchEvent> {
-        let Part { error, high_watermark, last_stable, log_start, aborted, near, bytes, is_leftover } = part;
-        if let Some(error) = error {
-            return self.take_error(wanted, position, error, log_start, pause);
+        match data.error {
+            Some(error) if error.code == ErrorCode::OffsetOutOfRange => {
+                self.handle_out_of_range(target, position, data.log_start, retry_at)
+            }
+            Some(error) => self.handle_error(target, position, error, retry_at),
+            None => self.handle_records(target, position, data, retry_at),
         }
+    }
+
+    /// Notes the log's end and the replica to read from, and moves `fetch_at` past the complete batches.
+    fn handle_records(
+        &self,
+        target: &FetchTarget,
+        position: &mut Position,
+        data: PartitionData,
+        retry_at: Instant,
+    ) -> Option<FetchEvent> {
         let config = &self.shared.config;
-        let committed = config.isolation_level == crate::config::IsolationLevel::ReadCommitted;
-        position.topic_id = wanted.topic_id.or(position.topic_id);
-        position.end = if committed { last_stable } else { high_watermark };
+        let is_read_committed = config.isolation_level == IsolationLevel::ReadCommitted;
+        position.topic_id = target.topic_id.or(position.topic_id);
+        position.end = if is_read_committed { data.last_stable } else { data.high_watermark };
         position.listed_end = None;
-        if let Some(near) = near {
-            position.near = Some((near, Instant::now() + config.metadata_max_age));
-        } else if !wanted.near {
+
+        if let Some(replica) = data.preferred_read_replica {
+            position.near = Some((replica, Instant::now() + config.metadata_max_age));
+        } else if !target.is_to_follower {
             // The leader has served this fetch itself, for example because the replica's broker is gone.
             position.near = None;
         }
-        let aborted = if committed { aborted } else { Vec::new() };
-        let place = wanted.place.clone();
-        match Fetched::new(place, &bytes, wanted.at, aborted, config.check_crcs) {
+
+        let aborted = if is_read_committed { data.aborted } else { Vec::new() };
+        match Fetched::new(target.key.clone(), &data.records, target.offset, aborted, config.check_crcs) {
             Ok(Some((fetched, reach))) => {
                 position.fetch_at = reach.next;
                 position.fetch_epoch = reach.epoch;
                 position.meter.counters.bytes += fetched.size as u64;
-                if !is_leftover {
+                // A partition that has had its full share goes to the end of the next request.
+                if !data.is_leftover {
                     position.last_served = self.responses;
                 }
                 Some(FetchEvent::Records(Box::new(fetched)))
             }
             Ok(None) => None,
             Err(error) => {
-                position.retry_at(pause);
-                position.recurring(error)
+                position.retry_at(retry_at);
+                position.recurring_error(error)
             }
         }
     }
 
-    fn take_error(
+    /// Applies `auto.offset.reset`. With `none`, it returns the error, and the partition waits for a seek.
+    fn handle_out_of_range(
         &self,
-        wanted: &FetchTarget,
+        target: &FetchTarget,
+        position: &mut Position,
+        log_start: Option<Offset>,
+        retry_at: Instant,
+    ) -> Option<FetchEvent> {
+        // A follower may lag, so only the leader can declare an offset out of range (KIP-392). The next fetch
+        // goes there, without a backoff.
+        position.near = None;
+        if target.is_to_follower {
+            return None;
+        }
+
+        // The buffered records come first, or a commit of the new position would pass them. The retry gets
+        // this error again.
+        position.retry_at(retry_at);
+        if !position.buffer.is_empty() {
+            return None;
+        }
+
+        position.reset(self.reset_target());
+        let Some(start) = position.start else { return Some(out_of_range(target, log_start)) };
+        let (topic, partition) = &target.key;
+        tracing::info!(
+            "{topic}-{partition}: offset {} is out of range, resetting to {start:?}",
+            target.offset
+        );
+        None
+    }
+
+    /// Retries at the leader after any other error, and reports it unless it is likely to pass.
+    fn handle_error(
+        &self,
+        target: &FetchTarget,
         position: &mut Position,
         error: BrokerError,
-        log_start: Option<Offset>,
-        pause: Instant,
+        retry_at: Instant,
     ) -> Option<FetchEvent> {
         position.near = None;
-        if wanted.near && error.code == ErrorCode::OffsetOutOfRange {
-            // A follower may lag, so only the leader can declare an offset out of range (KIP-392).
-            return None;
-        }
-        position.retry_at(pause);
-
-        let (topic, partition) = &wanted.place;
-        if error.code == ErrorCode::OffsetOutOfRange {
-            // The buffered records come first, or a commit of the new position would pass them.
-            if !position.buffer.is_empty() {
-                return None;
-            }
-            position.reset(self.reset());
-            let Some(start) = position.start else { return Some(out_of_range(wanted, log_start)) };
-            tracing::info!(
-                "{topic}-{partition}: offset {} is out of range, resetting to {start:?}",
-                wanted.at
-            );
-            return None;
-        }
-
+        position.retry_at(retry_at);
         if refreshes_metadata(error.code) || error.code == ErrorCode::UnknownLeaderEpoch {
             self.shared.metadata_cache.refresh();
         }
-        // A write may succeed when it is sent again, but a damaged log stays damaged.
+
+        let (topic, partition) = &target.key;
+        // CORRUPT_MESSAGE is retriable for a write, which is sent again. A damaged log stays damaged.
         if is_retriable(error.code) && error.code != ErrorCode::CorruptMessage {
             tracing::debug!("{topic}-{partition}: {error}");
             return None;
         }
-        position.recurring(Error::broker(format!("partition {topic}-{partition}"), error))
+        position.recurring_error(Error::broker(format!("partition {topic}-{partition}"), error))
     }
 }
 
-fn out_of_range(wanted: &FetchTarget, log_start: Option<Offset>) -> FetchEvent {
+fn out_of_range(target: &FetchTarget, log_start: Option<Offset>) -> FetchEvent {
     FetchEvent::Error(Error::OffsetOutOfRange {
-        topic: wanted.place.0.to_string(),
-        partition: wanted.place.1.0,
-        offset: wanted.at.0,
+        topic: target.key.0.to_string(),
+        partition: target.key.1.0,
+        offset: target.offset.0,
         log_start: log_start.map(|offset| offset.0),
     })
 }

@@ -1,4 +1,8 @@
 //! All partitions of a consumer, and the order in which the application reads their buffers.
+//!
+//! The fetcher pushes responses, and the application polls them, both under the lock of `Positions`. The
+//! consumer's stream reads the responses in their order of arrival, so that no partition starves another.
+//! After `into_partitions`, each partition is polled by its own stream instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +18,7 @@ use crate::coordinator::CommittedOffset;
 use crate::error::Error;
 use crate::metrics::{Counters, Meter, Metrics};
 
-/// Errors of no partition recur, so more than these are dropped.
+/// How many errors that concern no single partition are kept. Such errors recur, so the rest can be dropped.
 const MAX_QUEUED_ERRORS: usize = 16;
 
 pub(crate) type NextRecord = Poll<Option<Result<ConsumerRecord, Error>>>;
@@ -37,7 +41,8 @@ pub(super) struct Table {
     /// The timestamp type of the last record of the consumer's stream.
     pub(super) timestamp_type: Option<TimestampType>,
 
-    /// The partition of each buffered response, by its number. The stream drops the entries that it cannot read.
+    /// The reading order: the partition of each buffered response, by the response's number. The stream drops
+    /// the entries of a paused or stopped partition, and [`Table::schedule`] restores them.
     arrivals: BTreeMap<u64, PartitionKey>,
     /// Errors that concern no single partition.
     errors: VecDeque<Error>,
@@ -48,63 +53,71 @@ pub(super) struct Table {
     /// The last number that a generation or a response got.
     last_number: u64,
 
-    /// What no assigned partition counts.
+    /// The counts of removed partitions, and the errors that concern no single partition.
     pub(super) other_counters: Counters,
+    /// The sum of all counters, as of the last snapshot.
     total: Meter,
 }
 
 impl Table {
-    /// Completes the request in flight and returns the partition's state, unless the response is stale.
+    /// Completes the request in flight, and returns the partition's state. Returns `None` for a stale
+    /// response: the partition has been removed or moved since, or has sent a later request.
     pub(super) fn responded(
         &mut self,
-        place: &PartitionKey,
+        key: &PartitionKey,
         generation: u64,
         request: u64,
     ) -> Option<&mut Position> {
-        let position = self.partitions.get_mut(place)?;
-        if (position.generation, position.request) != (generation, request) {
+        let position = self.partitions.get_mut(key)?;
+        if position.generation != generation || position.request != request {
             return None;
         }
+
         position.requested = None;
         Some(position)
     }
 
     /// Adds a partition or moves it; see [`Position::restart`].
-    pub(super) fn restart(&mut self, place: PartitionKey, start: Option<Start>) -> &mut Position {
+    pub(super) fn restart(&mut self, key: PartitionKey, start: Option<Start>) -> &mut Position {
         self.last_number += 1;
-        let position = self.partitions.entry(place).or_default();
+        let position = self.partitions.entry(key).or_default();
         for buffered in &position.buffer {
             self.arrivals.remove(&buffered.number);
         }
+
         position.restart(self.last_number, start);
         position
     }
 
     /// Adds a partition or moves it, so that exactly the records before `offset` count as processed.
-    pub(super) fn restart_at(&mut self, place: PartitionKey, offset: &CommittedOffset) {
-        let position = self.restart(place, Some(Start::At(offset.offset)));
+    pub(super) fn restart_at(&mut self, key: PartitionKey, offset: &CommittedOffset) {
+        let position = self.restart(key, Some(Start::At(offset.offset)));
         position.move_to(offset.offset, offset.leader_epoch);
         position.progress.stored = Some(offset.clone());
     }
 
-    pub(super) fn remove(&mut self, place: &PartitionKey) -> bool {
-        let Some(position) = self.partitions.remove(place) else { return false };
+    /// Removes a partition with its buffer. Returns `false` if it was not assigned.
+    pub(super) fn remove(&mut self, key: &PartitionKey) -> bool {
+        let Some(position) = self.partitions.remove(key) else { return false };
         for buffered in &position.buffer {
             self.arrivals.remove(&buffered.number);
         }
+
+        // The consumer's totals must not go down.
         self.other_counters = self.other_counters.plus(position.meter.counters);
         true
     }
 
     /// Appends to the buffer of a partition.
-    pub(super) fn push(&mut self, place: &PartitionKey, event: FetchEvent) {
+    pub(super) fn push(&mut self, key: &PartitionKey, event: FetchEvent) {
         self.last_number += 1;
-        if let Some(position) = self.partitions.get_mut(place) {
-            position.buffer.push_back(Buffered { number: self.last_number, arrived: Instant::now(), event });
+        if let Some(position) = self.partitions.get_mut(key) {
+            position.append(Buffered { number: self.last_number, arrived: Instant::now(), event });
         }
-        self.schedule(place);
+        self.schedule(key);
     }
 
+    /// Queues an error that concerns no single partition.
     pub(super) fn push_error(&mut self, error: Error) {
         self.other_counters.errors += 1;
         if self.errors.len() < MAX_QUEUED_ERRORS {
@@ -113,9 +126,10 @@ impl Table {
         wake(&mut self.reader);
     }
 
-    /// Offers the buffer of a partition to the stream that reads it.
-    pub(super) fn schedule(&mut self, place: &PartitionKey) {
-        let Some(position) = self.partitions.get_mut(place) else { return };
+    /// Offers the buffer of a readable partition to the stream that reads it, and wakes that stream. Call it
+    /// when the buffer has grown, or a pause or a stop has ended.
+    pub(super) fn schedule(&mut self, key: &PartitionKey) {
+        let Some(position) = self.partitions.get_mut(key) else { return };
         if !position.is_readable() {
             return;
         }
@@ -123,16 +137,18 @@ impl Table {
         if self.is_partitioned {
             wake(&mut position.reader);
         } else if !position.buffer.is_empty() {
-            self.arrivals.extend(position.buffer.iter().map(|buffered| (buffered.number, place.clone())));
+            self.arrivals.extend(position.buffer.iter().map(|buffered| (buffered.number, key.clone())));
             wake(&mut self.reader);
         }
     }
 
+    /// From now on, only [`Table::poll_partition`] returns records.
     pub(super) fn split_into_partitions(&mut self) {
         self.is_partitioned = true;
         self.arrivals.clear();
     }
 
+    /// Ends the consumer's stream, because the fetcher has exited.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
         // A handle to the positions may outlive the consumer.
@@ -140,8 +156,13 @@ impl Table {
         wake(&mut self.reader);
     }
 
-    /// Returns the next item of the oldest response whose partition is readable.
+    /// Returns a queued error, or else the next item of the oldest response whose partition is readable.
     pub(super) fn poll_any(&mut self, signals: &Signals, context: &mut Context<'_>) -> NextRecord {
+        debug_assert!(
+            !self.is_partitioned || self.arrivals.is_empty(),
+            "a partition that has its own stream is not read by the consumer's stream"
+        );
+
         self.timestamp_type = None;
         if let Some(error) = self.errors.pop_front() {
             return Poll::Ready(Some(Err(error)));
@@ -158,6 +179,8 @@ impl Table {
                 }
                 return Poll::Ready(Some(item));
             }
+
+            // The response is exhausted or discarded, or its partition cannot be read at present.
             oldest.remove();
         }
 
@@ -165,14 +188,14 @@ impl Table {
         if self.is_closed { Poll::Ready(None) } else { Poll::Pending }
     }
 
-    /// Returns the next item of one partition.
+    /// Returns the next item of one partition. Its stream ends when it is no longer assigned.
     pub(super) fn poll_partition(
         &mut self,
-        place: &PartitionKey,
+        key: &PartitionKey,
         signals: &Signals,
         context: &mut Context<'_>,
     ) -> NextRecord {
-        let Some(position) = self.partitions.get_mut(place) else { return Poll::Ready(None) };
+        let Some(position) = self.partitions.get_mut(key) else { return Poll::Ready(None) };
         while position.is_readable() && !position.buffer.is_empty() {
             if let Some(item) = read(position, self.stops_at_damage, signals) {
                 return Poll::Ready(Some(item));
@@ -196,6 +219,7 @@ impl Table {
     }
 }
 
+/// Reads one item, and signals the fetcher and the waiting tasks unless that is a record.
 fn read(
     position: &mut Position,
     stops_at_damage: bool,

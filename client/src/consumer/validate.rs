@@ -1,4 +1,14 @@
-//! Resolves start offsets and validates positions against a new leader's log (KIP-320).
+//! The two lookups that a partition may need before it is fetched. `fetcher.rs` starts them.
+//!
+//! - ListOffsets resolves a start, such as `Earliest`, to an offset.
+//! - OffsetForLeaderEpoch validates the position after a leader change (KIP-320). After an unclean election,
+//!   the new leader may have other records at offsets that the consumer has already fetched:
+//!
+//! ```text
+//! offset               6  7  8  9
+//! epochs as fetched    2  2  2  2     The next fetch would be at 10, and miss the new 8 and 9.
+//! at the new leader    2  2  3  3     Epoch 2 ends at 8, so the consumer goes back there.
+//! ```
 
 use minikafka_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::time::Instant;
@@ -20,22 +30,24 @@ pub(super) fn is_due(position: &Position, leader_epoch: Option<LeaderEpoch>) -> 
         && leader_epoch > position.validated
 }
 
-/// One partition to look up or to check.
+/// A lookup for one partition. `generation` and `request` show later whether its result is still wanted.
 #[derive(Debug)]
-pub(super) struct Job {
-    place: PartitionKey,
+pub(super) struct Lookup {
+    key: PartitionKey,
     generation: u64,
     request: u64,
     leader: BrokerId,
     leader_epoch: Option<LeaderEpoch>,
+    /// The start to resolve, or `None` to validate the position.
     start: Option<Start>,
+    /// The epoch of the last fetched batch, whose end a validation requests.
     last_epoch: LeaderEpoch,
 }
 
 /// The result of a lookup or validation.
 #[derive(Debug)]
-pub(super) struct Checked {
-    place: PartitionKey,
+pub(super) struct LookupResult {
+    key: PartitionKey,
     generation: u64,
     request: u64,
     leader_epoch: Option<LeaderEpoch>,
@@ -45,18 +57,18 @@ pub(super) struct Checked {
 #[derive(Debug)]
 enum Found {
     Start(FoundOffset),
-    End(EpochEnd),
+    EpochEnd(EpochEnd),
 }
 
-impl Job {
+impl Lookup {
     pub(super) fn new(
-        place: PartitionKey,
+        key: PartitionKey,
         position: &Position,
         leader: BrokerId,
         leader_epoch: Option<LeaderEpoch>,
-    ) -> Job {
-        Job {
-            place,
+    ) -> Lookup {
+        Lookup {
+            key,
             generation: position.generation,
             request: position.request,
             leader,
@@ -66,20 +78,21 @@ impl Job {
         }
     }
 
-    pub(super) async fn run(self, shared: &Shared) -> Checked {
+    pub(super) async fn run(self, shared: &Shared) -> LookupResult {
         let found = self.send_request(shared).await;
-        let Job { place, generation, request, leader_epoch, .. } = self;
-        Checked { place, generation, request, leader_epoch, found }
+        let Lookup { key, generation, request, leader_epoch, .. } = self;
+        LookupResult { key, generation, request, leader_epoch, found }
     }
 
     async fn send_request(&self, shared: &Shared) -> Result<Found, Error> {
         let config = &shared.config;
         let connection = shared.broker(self.leader, Lane::Control).await?;
-        let place = (self.place.0.to_string(), self.place.1);
-        let nothing = || Error::Protocol {
+        let key = (self.key.0.to_string(), self.key.1);
+        let omitted = || Error::Protocol {
             address: connection.address().clone(),
-            reason: format!("the response omits {}-{}", place.0, place.1),
+            reason: format!("the response omits {}-{}", key.0, key.1),
         };
+
         let spec = match self.start {
             Some(Start::Earliest) => OffsetSpec::Earliest,
             Some(Start::Latest) => OffsetSpec::Latest,
@@ -89,24 +102,27 @@ impl Job {
                 return Ok(Found::Start(found));
             }
             None => {
-                let requested = [(place.clone(), self.leader_epoch, self.last_epoch)];
+                let requested = [(key.clone(), self.leader_epoch, self.last_epoch)];
                 let responses = request_epoch_ends(&connection, &requested, config.request_timeout).await?;
-                return responses.into_iter().next().ok_or_else(nothing)?.1.map(Found::End);
+                let (_, end) = responses.into_iter().next().ok_or_else(omitted)?;
+                return end.map(Found::EpochEnd);
             }
         };
-        let requested = [(place.clone(), spec, self.leader_epoch)];
+
+        let requested = [(key.clone(), spec, self.leader_epoch)];
         let responses =
             request_offsets(&connection, &requested, config.isolation_level, config.request_timeout).await?;
-        responses.into_iter().next().ok_or_else(nothing)?.1.map(Found::Start)
+        let (_, offset) = responses.into_iter().next().ok_or_else(omitted)?;
+        offset.map(Found::Start)
     }
 }
 
 impl ResponseHandler {
     /// Applies a completed lookup or validation.
-    pub(super) fn checked(&self, checked: Checked) {
-        let Checked { place, generation, request, leader_epoch, found } = checked;
+    pub(super) fn handle_lookup(&self, result: LookupResult) {
+        let LookupResult { key, generation, request, leader_epoch, found } = result;
         let mut table = self.positions.table();
-        let Some(position) = table.responded(&place, generation, request) else { return };
+        let Some(position) = table.responded(&key, generation, request) else { return };
 
         let event = match found {
             Ok(Found::Start(found)) => {
@@ -119,38 +135,35 @@ impl ResponseHandler {
                 position.validated = leader_epoch;
                 None
             }
-            Ok(Found::End(end)) => {
+            Ok(Found::EpochEnd(end)) => {
                 position.validated = leader_epoch;
-                self.follow_truncation(&place, position, end).map(FetchEvent::Error)
+                self.follow_truncation(&key, position, end).map(FetchEvent::Error)
             }
             Err(error) => {
-                tracing::debug!("{}-{}: {error}", place.0, place.1);
+                tracing::debug!("{}-{}: {error}", key.0, key.1);
                 position.retry_at(Instant::now() + self.backoff.pause(0));
                 if error.refreshes_metadata() {
                     self.shared.metadata_cache.refresh();
                 }
-                if error.is_retriable() { None } else { position.recurring(error) }
+                if error.is_retriable() { None } else { position.recurring_error(error) }
             }
         };
 
         match event {
-            Some(event) => table.push(&place, event),
-            // A move may have ended a stop, behind which an error waits.
-            None => table.schedule(&place),
+            Some(event) => table.push(&key, event),
+            // A move discards an unreadable batch. An error that was buffered behind it can now be read.
+            None => table.schedule(&key),
         }
     }
 
-    /// Discards what the leader's log lacks. Returns an error if that includes consumed records.
-    fn follow_truncation(
-        &self,
-        place: &PartitionKey,
-        position: &mut Position,
-        end: EpochEnd,
-    ) -> Option<Error> {
+    /// If the leader's log lacks fetched records, discards the buffer and fetches again from the position, or
+    /// from the divergence if that is lower. Returns an error if the application has got such records, or may
+    /// have.
+    fn follow_truncation(&self, key: &PartitionKey, position: &mut Position, end: EpochEnd) -> Option<Error> {
         let consumed = position.next.unwrap_or(position.fetch_at);
         let error = |epoch, end_offset| Error::LogTruncation {
-            topic: place.0.to_string(),
-            partition: place.1.0,
+            topic: key.0.to_string(),
+            partition: key.1.0,
             offset: consumed.0,
             epoch,
             end_offset,
@@ -159,21 +172,28 @@ impl ResponseHandler {
         let (Some(epoch), Some(_)) = (end.epoch, end.end_offset) else {
             // The leader does not know the epoch, so the logs diverge at an unknown offset.
             position.move_to(consumed, None);
-            position.reset(self.reset());
+            position.reset(self.reset_target());
             return Some(error(-1, -1));
         };
 
         let divergence = truncated(position, end)?;
         position.move_to(consumed.min(divergence), Some(epoch));
+        // A rewind goes to `first_returned`, and must not pass the records that replace the truncated ones.
         position.first_returned = position.first_returned.map(|first| first.min(divergence));
-        (consumed > divergence).then(|| error(epoch.0, divergence.0))
+
+        if consumed > divergence { Some(error(epoch.0, divergence.0)) } else { None }
     }
 }
 
 /// Returns the offset at which the leader's log diverges from the fetched data, if any.
 fn truncated(position: &Position, end: EpochEnd) -> Option<Offset> {
-    let (epoch, offset) = (end.epoch?, end.end_offset?);
-    (Some(epoch) < position.fetch_epoch || offset < position.fetch_at).then_some(offset)
+    let epoch = end.epoch?;
+    let end_offset = end.end_offset?;
+
+    // A leader that lacks the requested epoch responds with the latest one before it.
+    let lacks_epoch = Some(epoch) < position.fetch_epoch;
+    let ends_earlier = end_offset < position.fetch_at;
+    (lacks_epoch || ends_earlier).then_some(end_offset)
 }
 
 #[cfg(test)]
