@@ -50,7 +50,25 @@
 //! `docs/guide/7-timeout-or-not-enough-replicas.md` explains the errors that a write gets when followers
 //! fail.
 //!
-//! The other clients are in `consumer/`, `group/`, `share/`, `transaction/` and `admin/`.
+//! # One record, from `subscribe` to its commit
+//!
+//! Start at [`GroupConsumerBuilder::subscribe`] in `group/consumer.rs`. It spawns three tasks: the
+//! membership, the rebalancer and the fetcher.
+//!
+//! 1. The membership task (`group/membership.rs`) finds the coordinator (`coordinator/link.rs`) and joins the
+//!    group, through `group/classic.rs` or, for KIP-848, `group/consumer_protocol.rs`.
+//! 2. It passes its assignment to `group/rebalancer.rs`, which fetches the committed offsets, adds the
+//!    partitions to the consumer's [`Positions`] and runs the rebalance callback.
+//! 3. `consumer/fetcher.rs` groups the partitions by broker, and `consumer/fetch.rs` sends each a Fetch.
+//! 4. `consumer/response.rs` appends the batches to their partition's buffer, and wakes the stream.
+//! 5. The application polls the [`GroupConsumer`]. Unless a rebalance has closed `group/gate.rs`,
+//!    `consumer/table.rs` takes the oldest response, and `consumer/decode.rs` decodes one [`ConsumerRecord`].
+//! 6. The application polls again. Only now does the gate count that record as processed.
+//! 7. After `auto.commit.interval.ms`, or before a revocation, `group/commit.rs` collects the processed
+//!    offsets, and `coordinator/offsets.rs` sends the OffsetCommit.
+//!
+//! `consumer/mod.rs` and `group/mod.rs` describe their other files. The other clients are in `share/`,
+//! `transaction/` and `admin/`.
 
 #![warn(missing_docs)]
 

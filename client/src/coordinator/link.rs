@@ -1,4 +1,8 @@
 //! Finds the coordinator of a group or transactional id and follows it when it moves.
+//!
+//! The caller passes a closure that sends its request over a connection. [`Coordinator::attempt`] runs it
+//! once, and [`Coordinator::retry`] until it succeeds or the time is up. The results of FindCoordinator are
+//! cached for the whole client, and dropped after an error that suggests a move.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,6 +22,7 @@ use crate::shared::Shared;
 /// How often the coordinator is looked up while a response is outstanding. A JoinGroup may take minutes, so
 /// its timeout cannot detect a paused broker.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// A cache of this size is emptied, which costs only a new lookup for each key that is still in use.
 const MAX_CACHED_KEYS: usize = 10_000;
 /// Divides the backoff after `CONCURRENT_TRANSACTIONS`, because markers take only milliseconds.
 const MARKER_BACKOFF_DIVISOR: u32 = 8;
@@ -29,11 +34,20 @@ enum KeyType {
     Transaction = 1,
 }
 
+/// The outcome of one attempt within [`Coordinator::repeat`].
+pub(crate) enum Attempted<T> {
+    /// Success, or an error that is final.
+    Done(Result<T, Error>),
+    Retry(Error),
+}
+
 /// A route to the coordinator of one group or transactional id.
 pub(crate) struct Coordinator {
     pub(crate) shared: Arc<Shared>,
+    /// The group id or the transactional id.
     pub(crate) key: String,
     key_type: KeyType,
+    /// Its own connections, or `None` to use the client's control connections.
     lane: Option<Arc<OwnLane>>,
     /// Each attempt in progress holds a clone.
     busy: Arc<()>,
@@ -72,6 +86,7 @@ impl Coordinator {
         Coordinator { lane: self.lane.clone(), ..Coordinator::new(&self.shared, group) }
     }
 
+    /// Names the group or the transactional id in errors and logs.
     pub(crate) fn subject(&self) -> String {
         match self.key_type {
             KeyType::Group => format!("group {}", self.key),
@@ -92,6 +107,7 @@ impl Coordinator {
         self.busy.clone()
     }
 
+    /// Whether an attempt is in progress. After a blocked runtime, a group consumer lets that finish first.
     pub(crate) fn is_busy(&self) -> bool {
         Arc::strong_count(&self.busy) > 1
     }
@@ -118,6 +134,7 @@ impl Coordinator {
         if let Some(broker) = self.cache().get(&self.key) {
             return Ok(broker.clone());
         }
+
         let broker = self.look_up().await?;
         let mut cache = self.cache();
         if cache.len() >= MAX_CACHED_KEYS {
@@ -138,6 +155,7 @@ impl Coordinator {
         result
     }
 
+    /// Runs `call` at the coordinator, and cancels it if the coordinator moves meanwhile.
     async fn find_and_call<T, F>(&self, call: impl FnOnce(Arc<Connection>) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -149,13 +167,8 @@ impl Coordinator {
             result = Box::pin(request) => result,
             error = self.moved_from(&broker) => Err(error),
         };
-        if let Err(error) = &result
-            && error.is_retriable()
-            && !matches!(
-                error.kafka_code(),
-                Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::ConcurrentTransactions)
-            )
-        {
+
+        if result.as_ref().is_err_and(suggests_move) {
             self.cache().remove(&self.key);
             // Repeated refreshes bring in other brokers, in case the one that is asked has stale metadata.
             self.shared.metadata_cache.refresh();
@@ -173,40 +186,51 @@ impl Coordinator {
         F: Future<Output = Result<T, Error>>,
     {
         let begun = Instant::now();
+        let should_retry = |error: &Error| match error.kafka_code() {
+            // The coordinator may not know of a new topic yet. After a short while, the topic counts as
+            // missing.
+            Some(ErrorCode::UnknownTopicOrPartition) => begun.elapsed() < METADATA_PROPAGATION,
+            _ => error.is_retriable(),
+        };
+
         let attempt = || async {
-            let result = self.attempt(&call).await;
-            let again = result.as_ref().is_err_and(|error| match error.kafka_code() {
-                Some(ErrorCode::UnknownTopicOrPartition) => begun.elapsed() < METADATA_PROPAGATION,
-                _ => error.is_retriable(),
-            });
-            (result, again)
+            match self.attempt(&call).await {
+                Err(error) if should_retry(&error) => Attempted::Retry(error),
+                result => Attempted::Done(result),
+            }
         };
         self.repeat(what, attempt).await
     }
 
-    /// Like [`Coordinator::retry`], but each attempt also returns whether its error should be retried.
+    /// Like [`Coordinator::retry`], but each attempt decides whether its error is retried.
     pub(crate) async fn repeat<T, F>(&self, what: &str, attempt: impl Fn() -> F) -> Result<T, Error>
     where
-        F: Future<Output = (Result<T, Error>, bool)>,
+        F: Future<Output = Attempted<T>>,
     {
-        let (after, mut last) = (self.shared.config.default_api_timeout, None);
+        let mut last = None;
         let attempts = async {
             let mut failures = 0;
             loop {
                 let code = match attempt().await {
-                    (Err(error), true) => last.insert(Box::new(error)).kafka_code(),
-                    (result, _) => return result,
+                    Attempted::Done(result) => return result,
+                    Attempted::Retry(error) => last.insert(Box::new(error)).kafka_code(),
                 };
-                let concurrent = code == Some(ErrorCode::ConcurrentTransactions);
-                sleep(self.backoff(failures) / if concurrent { MARKER_BACKOFF_DIVISOR } else { 1 }).await;
+
+                let mut backoff = self.backoff(failures);
+                if code == Some(ErrorCode::ConcurrentTransactions) {
+                    backoff /= MARKER_BACKOFF_DIVISOR;
+                }
+                sleep(backoff).await;
                 failures += 1;
             }
         };
-        let result = timeout(remaining(after), attempts).await;
-        result.unwrap_or_else(|_| {
-            self.cache().remove(&self.key);
 
-            Err(Error::TimedOut { what: format!("{what} {}", self.subject()), after, last })
+        let limit = self.shared.config.default_api_timeout;
+        let result = timeout(remaining(limit), attempts).await;
+        result.unwrap_or_else(|_| {
+            // The broker may be stalled, so the next call begins with a lookup.
+            self.cache().remove(&self.key);
+            Err(Error::TimedOut { what: format!("{what} {}", self.subject()), after: limit, last })
         })
     }
 
@@ -214,6 +238,7 @@ impl Coordinator {
         self.shared.coordinators[self.key_type as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Looks the coordinator up periodically, and returns NOT_COORDINATOR once it is no longer `old`.
     async fn moved_from(&self, old: &Broker) -> Error {
         loop {
             sleep(RECHECK_INTERVAL).await;
@@ -230,6 +255,7 @@ impl Coordinator {
         }
     }
 
+    /// Sends FindCoordinator to any broker, without using the cache.
     async fn look_up(&self) -> Result<Broker, Error> {
         if i16::try_from(self.key.len()).is_err() {
             let (subject, code) = match self.key_type {
@@ -238,12 +264,14 @@ impl Coordinator {
             };
             return Err(Error::local(subject, code, "longer than 32767 bytes"));
         }
+
         let request = FindCoordinatorRequest {
             key: self.key.clone(),
             key_type: self.key_type as i8,
             coordinator_keys: vec![self.key.clone()],
         };
         let (_, mut response) = Box::pin(self.shared.metadata_cache.first_response(&request)).await?;
+
         // Versions before 4 have the fields at the top level.
         let found = response.coordinators.pop().unwrap_or(find_coordinator::Coordinator {
             key: request.key,
@@ -258,4 +286,14 @@ impl Coordinator {
             Error::local(self.subject(), ErrorCode::CoordinatorNotAvailable, "the response has no address")
         })
     }
+}
+
+/// Whether the cached coordinator may be wrong. That holds after any retriable error, except those with which
+/// the right coordinator says that it is busy.
+fn suggests_move(error: &Error) -> bool {
+    let is_busy = matches!(
+        error.kafka_code(),
+        Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::ConcurrentTransactions)
+    );
+    error.is_retriable() && !is_busy
 }

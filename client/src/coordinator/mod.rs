@@ -1,4 +1,8 @@
 //! Requests to group and transaction coordinators, shared by consumers, producers and the admin client.
+//!
+//! `offsets.rs` and `transactions.rs` build the requests, as methods of [`Coordinator`]. `link.rs` finds the
+//! broker, sends them there and retries. `partitions.rs` converts sets of partitions for the wire, and
+//! `revocations.rs` connects a consumer's rebalances with a producer's transaction.
 
 mod link;
 mod offsets;
@@ -6,7 +10,7 @@ mod partitions;
 mod revocations;
 mod transactions;
 
-pub(crate) use link::Coordinator;
+pub(crate) use link::{Attempted, Coordinator};
 pub use offsets::CommittedOffset;
 pub(crate) use offsets::{Identity, Offsets};
 pub use partitions::TopicPartition;

@@ -1,11 +1,16 @@
-//! OffsetCommit and OffsetFetch.
+//! OffsetCommit and OffsetFetch, for the group consumer and the admin client.
+//!
+//! A fetch is retried here. A commit is sent once, because whether to retry it depends on the caller's
+//! membership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use minikafka_model::{LeaderEpoch, Offset, TopicId, Uuid};
 use minikafka_wire::offset_commit::{CommitPartition, CommitTopic, OffsetCommitRequest};
-use minikafka_wire::offset_fetch::{OffsetFetchRequest, RequestGroup, RequestGroupTopic, RequestTopic};
+use minikafka_wire::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchResponse, RequestGroup, RequestGroupTopic, RequestTopic,
+};
 
 use super::link::Coordinator;
 use super::partitions::{Partitions, TopicPartition, by_topic, flatten};
@@ -40,9 +45,11 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, CommittedOffset>;
 /// Who commits. The default is a client outside the group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Identity {
+    /// Empty until the member has an id.
     pub(crate) member_id: String,
+    /// `group.instance.id`, for a static member.
     pub(crate) instance_id: Option<String>,
-    /// The classic generation or the member epoch.
+    /// The classic generation or the member epoch. `None` while the client is not a member.
     pub(crate) generation: Option<i32>,
     /// Whether a classic rebalance is about to replace the generation.
     pub(crate) rejoining: bool,
@@ -51,7 +58,8 @@ pub(crate) struct Identity {
 impl Coordinator {
     /// Sends one commit and returns the first error. Other partitions may have been committed.
     ///
-    /// If all `topic_ids` are given, a broker with version 10 refuses the offsets of a topic that was recreated.
+    /// If all `topic_ids` are given, a broker with version 10 refuses the offsets of a topic that was
+    /// recreated.
     pub(crate) async fn commit(
         &self,
         connection: Arc<Connection>,
@@ -59,6 +67,30 @@ impl Coordinator {
         offsets: &Offsets,
         topic_ids: &BTreeMap<&TopicPartition, TopicId>,
     ) -> Result<(), Error> {
+        let request = self.commit_request(identity, offsets, topic_ids);
+        let has_all_ids = topic_ids.len() == offsets.len();
+        let max_version = if has_all_ids { i16::MAX } else { LAST_WITH_NAMES };
+        let version = connection.version_of::<OffsetCommitRequest>(max_version)?;
+        let response = connection.exchange(version, &request, self.request_timeout()).await?;
+
+        for topic in response.topics {
+            // From version 10, the response has only the id, but an error should name the topic.
+            let by_id =
+                request.topics.iter().find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
+            let name = by_id.map_or(&topic.name, |sent| &sent.name);
+            for partition in topic.partitions {
+                self.check_partition(name, partition.partition_index, partition.error_code)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn commit_request(
+        &self,
+        identity: &Identity,
+        offsets: &Offsets,
+        topic_ids: &BTreeMap<&TopicPartition, TopicId>,
+    ) -> OffsetCommitRequest {
         let partitions = offsets.iter().map(|(key @ (topic, index), committed)| {
             let partition = CommitPartition {
                 partition_index: *index,
@@ -73,36 +105,26 @@ impl Coordinator {
             topic_id: id.map_or(Uuid::ZERO, |id| id.0),
             partitions,
         });
-        let request = OffsetCommitRequest {
+
+        OffsetCommitRequest {
             group_id: self.key.clone(),
             generation_id_or_member_epoch: identity.generation.unwrap_or(-1),
             member_id: identity.member_id.clone(),
             group_instance_id: identity.instance_id.clone(),
             topics: topics.collect(),
             ..Default::default()
-        };
-
-        let max_version = if topic_ids.len() == offsets.len() { i16::MAX } else { LAST_WITH_NAMES };
-        let version = connection.version_of::<OffsetCommitRequest>(max_version)?;
-        for topic in connection.exchange(version, &request, self.request_timeout()).await?.topics {
-            let by_id =
-                request.topics.iter().find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
-            let name = by_id.map_or(&topic.name, |sent| &sent.name);
-            for partition in topic.partitions {
-                self.check_partition(name, partition.partition_index, partition.error_code)?;
-            }
         }
-        Ok(())
     }
 
-    /// Fetches the offsets of some or all partitions. With `require_stable`, it waits for pending commits.
+    /// Fetches the offsets of some or all partitions. Those without a commit are left out. With
+    /// `require_stable`, it waits for pending commits.
     pub(crate) async fn fetch_offsets(
         &self,
         partitions: Option<&Partitions>,
         require_stable: bool,
     ) -> Result<Offsets, Error> {
         let topics = || partitions.map(|partitions| by_topic(partitions.iter().cloned()));
-        // The request and the response have one form up to version 7 and another from version 8.
+        // The request has one form up to version 7 and another from version 8. Both are filled in.
         let old = |(name, partition_indexes)| RequestTopic { name, partition_indexes };
         let new =
             |(name, partition_indexes)| RequestGroupTopic { name, partition_indexes, ..Default::default() };
@@ -116,36 +138,49 @@ impl Coordinator {
             }],
             require_stable,
         };
+
         self.retry("fetching the offsets of", |connection| async move {
             let version = connection.version_in::<OffsetFetchRequest>(FIRST_WITH_ALL, LAST_WITH_NAMES)?;
             let response = connection.exchange(version, request, self.request_timeout()).await?;
-            let mut offsets = Offsets::new();
-            macro_rules! collect {
-                ($group:expr) => {
-                    self.check($group.error_code, None)?;
-                    for (topic, found) in flatten($group.topics.into_iter().map(|t| (t.name, t.partitions))) {
-                        self.check_partition(&topic, found.partition_index, found.error_code)?;
-                        let epoch = found.committed_leader_epoch;
-                        let committed = CommittedOffset {
-                            offset: Offset(found.committed_offset),
-                            leader_epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)),
-                            metadata: found.metadata.unwrap_or_default(),
-                        };
-                        if found.committed_offset >= 0 {
-                            offsets.insert((topic, found.partition_index), committed);
-                        }
-                    }
-                };
-            }
-            collect!(response);
-            for group in response.groups {
-                collect!(group);
-            }
-            Ok(offsets)
+            self.fetched_offsets(response)
         })
         .await
     }
 
+    /// Collects the offsets of a response, or returns its first error.
+    fn fetched_offsets(&self, response: OffsetFetchResponse) -> Result<Offsets, Error> {
+        let mut offsets = Offsets::new();
+
+        // A macro, because the two forms of the response have the same fields in different types.
+        macro_rules! collect {
+            ($group:expr) => {
+                self.check($group.error_code, None)?;
+                let topics = $group.topics.into_iter().map(|topic| (topic.name, topic.partitions));
+                for (topic, found) in flatten(topics) {
+                    self.check_partition(&topic, found.partition_index, found.error_code)?;
+
+                    let epoch = found.committed_leader_epoch;
+                    let committed = CommittedOffset {
+                        offset: Offset(found.committed_offset),
+                        leader_epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)),
+                        metadata: found.metadata.unwrap_or_default(),
+                    };
+                    if found.committed_offset >= 0 {
+                        offsets.insert((topic, found.partition_index), committed);
+                    }
+                }
+            };
+        }
+
+        // Up to version 7, the group's fields are at the top level. The unused form is empty.
+        collect!(response);
+        for group in response.groups {
+            collect!(group);
+        }
+        Ok(offsets)
+    }
+
+    /// Converts the error code of one partition in a response.
     pub(super) fn check_partition(&self, topic: &str, partition: i32, code: i16) -> Result<(), Error> {
         BrokerError::check(code, None).map_err(|error| {
             Error::broker(format!("{}, partition {topic}-{partition}", self.subject()), error)

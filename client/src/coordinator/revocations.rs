@@ -10,6 +10,7 @@ use super::partitions::{Partitions, TopicPartition};
 
 #[derive(Debug, Default)]
 struct State {
+    /// How often the consumer has given up partitions.
     count: u64,
     /// The number of each partition's last revocation, counted from 1.
     last: BTreeMap<TopicPartition, u64>,
@@ -28,6 +29,7 @@ impl Revocations {
         self.state().count
     }
 
+    /// Records one revocation, or loss, of these partitions.
     pub(crate) fn add(&self, partitions: &Partitions) {
         let State { count, last } = &mut *self.state();
         *count += 1;

@@ -88,24 +88,31 @@ impl Coordinator {
             producer_epoch: current.map_or(-1, |session| session.epoch.0),
             ..Default::default()
         };
+
         self.retry("initializing", |connection| async move {
-            let least = if current.is_some() { FIRST_WITH_EPOCH } else { 0 };
-            let version = connection.version_in::<InitProducerIdRequest>(least, i16::MAX)?;
+            let min_version = if current.is_some() { FIRST_WITH_EPOCH } else { 0 };
+            let version = connection.version_in::<InitProducerIdRequest>(min_version, i16::MAX)?;
             let response = connection.exchange(version, request, self.request_timeout()).await?;
-            let hint = (response.error_code == ErrorCode::InvalidTransactionTimeout.code()).then(|| {
-                format!("transaction.timeout.ms={timeout} must be from 1 to transaction.max.timeout.ms")
-            });
+
+            let hint = if response.error_code == ErrorCode::InvalidTransactionTimeout.code() {
+                Some(format!("transaction.timeout.ms={timeout} must be from 1 to transaction.max.timeout.ms"))
+            } else {
+                None
+            };
             self.check(response.error_code, hint)?;
+
             let protocol = match connection.offered().features.get("transaction.version") {
                 Some(2..) if self.shared.config.max_transaction_version >= 2 => TransactionProtocol::V2,
                 _ => TransactionProtocol::V1,
             };
-            let (id, epoch) = (ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch));
+            let id = ProducerId(response.producer_id);
+            let epoch = ProducerEpoch(response.producer_epoch);
             Ok(Session { id, epoch, protocol })
         })
         .await
     }
 
+    /// Adds a partition to the transaction before the first write to it. Only V1 needs this.
     pub(crate) async fn add_partition(
         &self,
         session: Session,
@@ -118,6 +125,7 @@ impl Coordinator {
             v3_and_below_topics: vec![RequestTopic { name: topic.clone(), partitions: vec![*partition] }],
             ..Default::default()
         };
+
         self.retry("adding a partition to", |connection| async move {
             let version = connection.version_of::<AddPartitionsToTxnRequest>(LAST_FOR_CLIENTS)?;
             let response = connection.exchange(version, request, self.request_timeout()).await?;
@@ -135,22 +143,25 @@ impl Coordinator {
         offsets: &Offsets,
     ) -> Result<(), Error> {
         let group = &self.for_group(&metadata.group);
-        let (mut least, most) = session.protocol.versions();
+        let (mut min_version, max_version) = session.protocol.versions();
         if let Some(member) = &metadata.member {
             // Without a generation, the coordinator would skip the membership check.
             if member.generation.is_none() {
                 let message = "this consumer is no longer a member";
                 return Err(Error::local(group.subject(), ErrorCode::UnknownMemberId, message));
             }
-            least = least.max(FIRST_WITH_MEMBER);
+            min_version = min_version.max(FIRST_WITH_MEMBER);
         }
+
+        // Under V2, the group's coordinator adds itself to the transaction.
         if session.protocol == TransactionProtocol::V1 {
             self.add_group(session, &metadata.group).await?;
         }
+
         let request = &self.offsets_request(session, metadata, offsets);
         group
             .retry("sending the offsets of", |connection| async move {
-                let version = connection.version_in::<TxnOffsetCommitRequest>(least, most)?;
+                let version = connection.version_in::<TxnOffsetCommitRequest>(min_version, max_version)?;
                 for topic in connection.exchange(version, request, self.request_timeout()).await?.topics {
                     for partition in topic.partitions {
                         group.check_partition(
@@ -164,7 +175,8 @@ impl Coordinator {
             })
             .await?;
 
-        // Checked last: a revocation after this is harmless, since the next owner waits for the pending offsets.
+        // Checked last: a revocation after this is harmless, since the next owner waits for the pending
+        // offsets.
         if let Some((revocations, count)) = &metadata.revocations
             && let Some((topic, partition)) =
                 offsets.keys().find(|key| revocations.is_revoked_since(*count, key))
@@ -183,17 +195,22 @@ impl Coordinator {
             producer_epoch: session.epoch.0,
             committed: commit,
         };
-        let (least, most) = session.protocol.versions();
+
+        let (min_version, max_version) = session.protocol.versions();
         self.retry("ending the transaction of", |connection| async move {
-            let version = connection.version_in::<EndTxnRequest>(least, most)?;
+            let version = connection.version_in::<EndTxnRequest>(min_version, max_version)?;
             let response = connection.exchange(version, request, self.request_timeout()).await?;
             self.check(response.error_code, None)?;
-            let (id, epoch) = (ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch));
+
+            // Only V2 returns the next id and epoch. Under V1 they stay the same.
+            let id = ProducerId(response.producer_id);
+            let epoch = ProducerEpoch(response.producer_epoch);
             Ok(if id.0 < 0 { session } else { Session { id, epoch, ..session } })
         })
         .await
     }
 
+    /// Adds the group's partition of `__consumer_offsets` to the transaction, so that it gets a marker.
     async fn add_group(&self, session: Session, group: &str) -> Result<(), Error> {
         let request = &AddOffsetsToTxnRequest {
             transactional_id: self.key.clone(),
@@ -222,6 +239,7 @@ impl Coordinator {
             };
             (topic.clone(), partition)
         });
+
         let member = metadata.member.clone().unwrap_or_default();
         TxnOffsetCommitRequest {
             transactional_id: self.key.clone(),

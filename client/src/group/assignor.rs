@@ -1,4 +1,7 @@
 //! The assignors that the leader of a classic group runs.
+//!
+//! They have the protocol names of Kafka's assignors, so a group can mix clients. A member is identified by
+//! its index in `members`, and its *share* is the list of partitions that it gets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,38 +60,42 @@ fn partitions((topic, count): (&String, &usize)) -> impl Iterator<Item = TopicPa
     (0..).take(*count).map(|index| (topic.clone(), index))
 }
 
+/// The indexes of the members that subscribe to `topic`.
 fn subscribers(members: &[Subscriber], topic: &str) -> impl Iterator<Item = usize> {
     (0..members.len()).filter(move |index| members[*index].topics.contains(topic))
 }
 
+/// Splits each topic into consecutive ranges. Seven partitions for three subscribers give 0-2, 3-4 and 5-6.
 fn range(members: &[Subscriber], counts: &PartitionCounts, shares: &mut [Vec<TopicPartition>]) {
     for (topic, count) in counts {
-        let (mut rest, readers) = (partitions((topic, count)), subscribers(members, topic).count());
+        let mut unassigned = partitions((topic, count));
+        let subscriber_count = subscribers(members, topic).count();
+
         for (rank, member) in subscribers(members, topic).enumerate() {
-            shares[member].extend(rest.by_ref().take(count / readers + usize::from(rank < count % readers)));
+            let even_share = count / subscriber_count;
+            let gets_extra = rank < count % subscriber_count;
+            let size = if gets_extra { even_share + 1 } else { even_share };
+            shares[member].extend(unassigned.by_ref().take(size));
         }
     }
 }
 
+/// Gives the partitions of all topics to the members in turn, skipping those that do not subscribe.
 fn round_robin(members: &[Subscriber], counts: &PartitionCounts, shares: &mut [Vec<TopicPartition>]) {
     let mut turns = (0..members.len()).cycle();
-    for partition in counts.iter().flat_map(partitions) {
-        if let Some(member) =
-            turns.by_ref().take(members.len()).find(|member| members[*member].topics.contains(&partition.0))
-        {
-            shares[member].push(partition);
+    for (topic, index) in counts.iter().flat_map(partitions) {
+        let mut one_lap = turns.by_ref().take(members.len());
+        if let Some(member) = one_lap.find(|member| members[*member].topics.contains(&topic)) {
+            shares[member].push((topic, index));
         }
     }
 }
 
+/// Leaves partitions with their owners as far as the balance allows (KIP-429).
 fn cooperative_sticky(members: &[Subscriber], counts: &PartitionCounts, shares: &mut [Vec<TopicPartition>]) {
-    // Of conflicting claims, the one from the latest generation wins.
-    let mut by_generation: Vec<usize> = (0..members.len()).collect();
-    by_generation.sort_by_key(|member| members[*member].generation);
-    let mut owners = BTreeMap::new();
-    for member in by_generation {
-        owners.extend(members[member].owned.iter().map(|partition| (partition, member)));
-    }
+    let owners = current_owners(members);
+
+    // An owner keeps a partition if it still subscribes to the topic.
     let mut free = Vec::new();
     for partition in counts.iter().flat_map(partitions) {
         match owners.get(&partition) {
@@ -96,30 +103,61 @@ fn cooperative_sticky(members: &[Subscriber], counts: &PartitionCounts, shares: 
             _ => free.push(partition),
         }
     }
+
+    // Each other partition goes to the subscriber that has the fewest.
     for partition in free {
         if let Some(member) = subscribers(members, &partition.0).min_by_key(|member| shares[*member].len()) {
             shares[member].push(partition);
         }
     }
-    while let Some((from, index, to)) = balancing_move(members, shares) {
+
+    while let Some(Move { from, index, to }) = balancing_move(members, shares) {
         let partition = shares[from].remove(index);
         shares[to].push(partition);
     }
-    // A partition that moves stays unassigned until its owner has revoked it.
+
+    // A partition that moves stays unassigned until its owner has revoked it, or two members would read it.
+    // That owner then rejoins, and the next rebalance finds the partition free.
     for (member, share) in shares.iter_mut().enumerate() {
         share.retain(|partition| owners.get(partition).is_none_or(|owner| *owner == member));
     }
 }
 
-/// Finds a donor, the index of one of its partitions, and a subscriber that has at least two fewer.
-fn balancing_move(members: &[Subscriber], shares: &[Vec<TopicPartition>]) -> Option<(usize, usize, usize)> {
+/// The member that claims each partition. Of conflicting claims, the one from the latest generation wins.
+fn current_owners(members: &[Subscriber]) -> BTreeMap<&TopicPartition, usize> {
+    let mut by_generation: Vec<usize> = (0..members.len()).collect();
+    by_generation.sort_by_key(|member| members[*member].generation);
+
+    let mut owners = BTreeMap::new();
+    for member in by_generation {
+        owners.extend(members[member].owned.iter().map(|partition| (partition, member)));
+    }
+    owners
+}
+
+/// Passes the partition at `index` in the share of member `from` to member `to`.
+struct Move {
+    from: usize,
+    index: usize,
+    to: usize,
+}
+
+/// Finds a partition to pass to a subscriber that has at least two fewer, trying the largest share first.
+/// With a difference of one, the partition would move back and forth forever.
+fn balancing_move(members: &[Subscriber], shares: &[Vec<TopicPartition>]) -> Option<Move> {
     let mut by_load: Vec<usize> = (0..members.len()).collect();
     by_load.sort_by_key(|member| shares[*member].len());
-    by_load.iter().rev().find_map(|&from| {
-        by_load.iter().take_while(|to| shares[**to].len() + 1 < shares[from].len()).find_map(|&to| {
-            Some((from, shares[from].iter().rposition(|(topic, _)| members[to].topics.contains(topic))?, to))
-        })
-    })
+
+    for &from in by_load.iter().rev() {
+        for &to in by_load.iter().take_while(|to| shares[**to].len() + 1 < shares[from].len()) {
+            // Search from the end: a share begins with the partitions that its member already owns.
+            let movable = shares[from].iter().rposition(|(topic, _)| members[to].topics.contains(topic));
+            if let Some(index) = movable {
+                return Some(Move { from, index, to });
+            }
+        }
+    }
+    None
 }
 
 #[cfg(test)]

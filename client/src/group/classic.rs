@@ -1,9 +1,19 @@
 //! The classic rebalance protocol, eager or cooperative (KIP-429), with static membership (KIP-345).
+//!
+//! It runs on the membership task. In a rebalance all members send JoinGroup, one of them computes the
+//! assignment as the leader, and SyncGroup distributes it. The two kinds differ in when partitions are
+//! revoked:
+//!
+//! ```text
+//! eager        revoke all ─► join, sync ─► assign ─► heartbeats
+//! cooperative  join, sync ─► revoke those that move ─► join, sync ─► assign ─► heartbeats
+//! ```
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use minikafka_model::ErrorCode;
 use minikafka_wire::consumer_protocol::{Assignment, LATEST_VERSION, PROTOCOL_TYPE, Subscription};
 use minikafka_wire::embedded;
@@ -27,6 +37,7 @@ use crate::metadata::{ClusterView, METADATA_PROPAGATION};
 const FIRST_WITH_INSTANCE_ID: i16 = 5;
 
 pub(super) struct Classic {
+    /// `partition.assignment.strategy`, in order of preference.
     pub(super) assignors: Vec<Assignor>,
 }
 
@@ -40,27 +51,35 @@ struct Generation {
 
 impl Protocol for Classic {
     async fn participate(&mut self, member: &Member) -> Result<Infallible, Error> {
-        let cooperative = self.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky);
-        let (mut subscription, mut owned) = (member.topics.subscribe(), Partitions::new());
+        // The group may choose any of the assignors, so a single eager one makes this member eager.
+        let is_cooperative = self.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky);
+        let mut subscription = member.topics.subscribe();
+        let mut owned = Partitions::new();
+
         loop {
+            debug_assert!(is_cooperative || owned.is_empty(), "an eager member joins without partitions");
+
             let topics = subscription.borrow_and_update().clone();
             member.group.identity().rejoining = true;
-            let generation = match member
-                .attempt(|connection| self.rebalance(member, connection, &topics, &owned))
-                .await
-            {
+            let rebalance = |connection| self.rebalance(member, connection, &topics, &owned);
+            let generation = match member.attempt(rebalance).await {
                 Ok(Some(generation)) => generation,
-                Err(error) if !requires_rejoin(&error) => return Err(error),
-                _ => continue,
+                // The attempt has failed, and backed off.
+                Ok(None) => continue,
+                Err(error) if requires_rejoin(&error) => continue,
+                Err(error) => return Err(error),
             };
             member.group.identity().rejoining = false;
+
             let revokes = !owned.is_subset(&generation.partitions);
             owned = generation.partitions;
             if revokes {
                 self.retain(member, &owned).await?;
             }
             member.assign(owned.clone(), generation.id);
-            // After a revocation, an immediate second rebalance passes the partitions on.
+
+            // After a revocation, an immediate second rebalance passes the partitions on. Otherwise the
+            // generation lasts until there is a reason for another.
             if !revokes {
                 tokio::select! {
                     result = heartbeat_until_rebalance(member) => result?,
@@ -68,7 +87,8 @@ impl Protocol for Classic {
                     () = metadata_changed(member, &generation.counts), if !generation.counts.is_empty() => {}
                 }
             }
-            if !cooperative {
+
+            if !is_cooperative {
                 owned.clear();
                 self.retain(member, &owned).await?;
             }
@@ -81,6 +101,7 @@ impl Protocol for Classic {
         }
     }
 
+    /// The share of the session that the heartbeat interval leaves for processing one record.
     fn tolerated_block(&self, member: &Member) -> Duration {
         member.group.config().session_timeout / 3
     }
@@ -90,18 +111,21 @@ impl Protocol for Classic {
         if identity.instance_id.is_some() {
             return Ok(());
         }
+
+        // The member is named twice: version 3 has replaced `member_id` by `members`.
         let request = LeaveGroupRequest {
             group_id: member.coordinator.key.clone(),
             member_id: identity.member_id.clone(),
             members: vec![LeavingMember { member_id: identity.member_id.clone(), ..Default::default() }],
         };
-        member
-            .coordinator
-            .check(connection.call(&request, member.coordinator.request_timeout()).await?.error_code, None)
+        let response = connection.call(&request, member.coordinator.request_timeout()).await?;
+        member.coordinator.check(response.error_code, None)
     }
 }
 
 impl Classic {
+    /// Revokes all partitions except these. That waits for the application, so the heartbeats go on
+    /// meanwhile.
     async fn retain(&mut self, member: &Member, partitions: &Partitions) -> Result<(), Error> {
         tokio::select! {
             _ = member.retain(partitions.clone()) => Ok(()),
@@ -109,6 +133,7 @@ impl Classic {
         }
     }
 
+    /// Makes one attempt at JoinGroup and SyncGroup, and returns this member's part of the new generation.
     async fn rebalance(
         &self,
         member: &Member,
@@ -117,15 +142,18 @@ impl Classic {
         owned: &Partitions,
     ) -> Result<Generation, Error> {
         let config = member.group.config();
+        // The coordinator may wait for the other members until the rebalance timeout.
         let wait = config.max_poll_interval + config.request_timeout;
         let request =
             self.join_request(member, topics, owned).map_err(|error| malformed(&connection, error))?;
-        let least = if request.group_instance_id.is_some() { FIRST_WITH_INSTANCE_ID } else { 0 };
-        let version = connection.version_in::<JoinGroupRequest>(least, i16::MAX)?;
+        let min_version = if request.group_instance_id.is_some() { FIRST_WITH_INSTANCE_ID } else { 0 };
+        let version = connection.version_in::<JoinGroupRequest>(min_version, i16::MAX)?;
 
-        let session = &member.group.0.session;
+        let session = &member.group.state().session;
+        // No session expires while the coordinator holds a JoinGroup or SyncGroup.
         let suspension = session.suspend();
         let joined = connection.exchange(version, &request, wait).await?;
+        // A new member gets its id with MEMBER_ID_REQUIRED, and joins again with it (KIP-394).
         if joined.error_code == 0 || joined.error_code == ErrorCode::MemberIdRequired.code() {
             member.group.identity().member_id.clone_from(&joined.member_id);
         }
@@ -137,6 +165,7 @@ impl Classic {
         } else {
             Default::default()
         };
+
         let request = SyncGroupRequest {
             group_id: request.group_id,
             generation_id: joined.generation_id,
@@ -167,7 +196,9 @@ impl Classic {
         topics: &Topics,
         owned: &Partitions,
     ) -> Result<JoinGroupRequest, minikafka_wire::WireError> {
-        let (config, identity) = (member.group.config(), member.group.identity().clone());
+        let config = member.group.config();
+        let identity = member.group.identity().clone();
+
         let subscription = Subscription {
             topics: topics.iter().cloned().collect(),
             user_data: None,
@@ -180,6 +211,7 @@ impl Classic {
             name: assignor.name().to_owned(),
             metadata: metadata.clone(),
         };
+
         Ok(JoinGroupRequest {
             group_id: config.group_id.clone(),
             session_timeout_ms: millis(config.session_timeout),
@@ -193,7 +225,8 @@ impl Classic {
     }
 }
 
-/// Computes the assignments of all members.
+/// As the group's leader, computes the assignments of all members. Also returns the partition counts that
+/// they are based on, which the leader must watch.
 async fn lead(
     member: &Member,
     connection: &Connection,
@@ -202,40 +235,48 @@ async fn lead(
     let name = joined.protocol_name.as_deref().unwrap_or_default();
     let assignor =
         Assignor::named(name).ok_or_else(|| malformed(connection, format!("unknown assignor {name}")))?;
+
+    // Static members come first, by instance id, so that a restart does not move partitions.
     let mut members = joined.members.clone();
-    // Static members are ordered by instance id, so that a restart does not move partitions.
-    members.sort_by_cached_key(|it| {
-        (it.group_instance_id.is_none(), it.group_instance_id.clone(), it.member_id.clone())
+    members.sort_by_cached_key(|peer| {
+        (peer.group_instance_id.is_none(), peer.group_instance_id.clone(), peer.member_id.clone())
     });
-    let mut subscribers = Vec::new();
-    for joined in &members {
-        // A member with a malformed subscription gets no partitions and does not stop the others.
-        let subscription = embedded::decode::<Subscription>(&joined.metadata, false).unwrap_or_default();
-        subscribers.push(Subscriber {
-            topics: subscription.topics.into_iter().collect(),
-            owned: from_protocol(subscription.owned_partitions),
-            generation: subscription.generation_id,
-        });
-    }
+    let subscribers: Vec<_> = members.iter().map(|peer| decode_subscriber(&peer.metadata)).collect();
+
     let topics = subscribers.iter().flat_map(|subscriber| &subscriber.topics).cloned().collect();
     let counts = partition_counts(member, topics).await?;
+
+    // A static leader that has restarted is told to leave the assignment as it is (KIP-814).
     let mut assignments = Vec::new();
     if !joined.skip_assignment {
-        for (joined, partitions) in members.into_iter().zip(assignor.assign(&subscribers, &counts)) {
+        for (peer, partitions) in members.into_iter().zip(assignor.assign(&subscribers, &counts)) {
             let assignment = Assignment { assigned_partitions: to_protocol(&partitions), user_data: None };
             // Later versions add nothing, and every client reads version 0.
             let assignment =
                 embedded::encode(&assignment, 0, false).map_err(|error| malformed(connection, error))?;
-            assignments.push(MemberAssignment { member_id: joined.member_id, assignment });
+            assignments.push(MemberAssignment { member_id: peer.member_id, assignment });
         }
     }
     Ok((assignments, counts))
 }
 
+/// A member with a malformed subscription gets no partitions, and does not stop the others.
+fn decode_subscriber(metadata: &Bytes) -> Subscriber {
+    let subscription = embedded::decode::<Subscription>(metadata, false).unwrap_or_default();
+    Subscriber {
+        topics: subscription.topics.into_iter().collect(),
+        owned: from_protocol(subscription.owned_partitions),
+        generation: subscription.generation_id,
+    }
+}
+
+/// Requests the counts from a broker, since the cache lacks the topics of other members. A missing topic has
+/// 0.
 async fn partition_counts(member: &Member, topics: Topics) -> Result<PartitionCounts, Error> {
     let names = topics.iter().cloned().collect();
-    let view =
-        ClusterView::from_wire(&member.coordinator.shared.metadata_cache.metadata(Some(names), false).await?);
+    let response = member.coordinator.shared.metadata_cache.metadata(Some(names), false).await?;
+    let view = ClusterView::from_wire(&response);
+
     let count = |name: &str| view.topic(name).map_or(0, |topic| topic.partitions.len());
     Ok(topics.iter().map(|name| (name.clone(), count(name))).collect())
 }
@@ -243,40 +284,45 @@ async fn partition_counts(member: &Member, topics: Topics) -> Result<PartitionCo
 /// Returns when a topic of the group has been created, deleted or extended.
 async fn metadata_changed(member: &Member, counts: &PartitionCounts) {
     let config = member.group.config();
-    let incomplete = counts.values().any(|count| *count == 0);
+    // A missing topic may be about to be created, so it is checked more often.
+    let lacks_topic = counts.values().any(|count| *count == 0);
+    let interval =
+        if lacks_topic { METADATA_PROPAGATION } else { config.metadata_max_age.max(config.retry_backoff) };
+
     loop {
-        sleep(if incomplete {
-            METADATA_PROPAGATION
-        } else {
-            config.metadata_max_age.max(config.retry_backoff)
-        })
-        .await;
-        if partition_counts(member, counts.keys().cloned().collect()).await.is_ok_and(|now| now != *counts) {
+        sleep(interval).await;
+        let current = partition_counts(member, counts.keys().cloned().collect()).await;
+        if current.is_ok_and(|current| current != *counts) {
             return;
         }
     }
 }
 
+/// Sends heartbeats. Returns `Ok` when the coordinator calls for a rebalance, and an error when the
+/// membership has ended.
 async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
-    let (config, identity) = (member.group.config(), member.group.identity().clone());
-    let session = &member.group.0.session;
+    let config = member.group.config();
+    let identity = member.group.identity().clone();
+    let session = &member.group.state().session;
     let request = &HeartbeatRequest {
         group_id: config.group_id.clone(),
         generation_id: identity.generation.unwrap_or(-1),
         member_id: identity.member_id,
         group_instance_id: identity.instance_id,
     };
+
     let send = |connection: Arc<Connection>| async move {
         let sent = Instant::now();
         let response = connection.call(request, config.request_timeout).await?;
         let result = member.coordinator.check(response.error_code, None);
+        // A heartbeat that is answered with REBALANCE_IN_PROGRESS has renewed the session too.
         if result.as_ref().err().is_none_or(requires_rejoin) {
             session.renew(sent, config.session_timeout);
         }
         result
     };
 
-    // A record may delay a heartbeat by another third of the session.
+    // Half of the session at most, because a record that blocks the runtime may add another third.
     let interval = config.heartbeat_interval.min(config.session_timeout / 2);
     loop {
         sleep_until(session.next_heartbeat(interval)).await;
@@ -288,6 +334,7 @@ async fn heartbeat_until_rebalance(member: &Member) -> Result<(), Error> {
     }
 }
 
+/// Whether the coordinator only wants another JoinGroup. The member's partitions are not lost.
 fn requires_rejoin(error: &Error) -> bool {
     matches!(error.kafka_code(), Some(ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired))
 }

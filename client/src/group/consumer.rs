@@ -1,4 +1,8 @@
 //! The public group consumer and its builder.
+//!
+//! `subscribe` starts a plain consumer without partitions, the rebalancer that gives it some, and the
+//! membership task. The stream merges the errors of those two tasks with the consumer's records. Each record
+//! passes the *gate*, which holds records back during a rebalance and tracks the one that is being processed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -103,8 +107,8 @@ impl GroupConsumerBuilder {
         let config = &self.shared.config;
         require(!config.group_id.is_empty(), "group.id is missing: a subscription needs a group")?;
         require(!config.max_poll_interval.is_zero(), "max.poll.interval.ms must be at least 1")?;
-        let classic =
-            (config.group_protocol == GroupProtocol::Classic).then(|| classic(config)).transpose()?;
+        let is_classic = config.group_protocol == GroupProtocol::Classic;
+        let classic = if is_classic { Some(classic_protocol(config)?) } else { None };
 
         let consumer = self.consumer.start();
         let group = Group::new(&self.shared, consumer.positions(), subscription);
@@ -125,12 +129,14 @@ fn require(condition: bool, problem: &str) -> Result<(), ConfigError> {
     if condition { Ok(()) } else { Err(ConfigError::Conflict(problem.to_owned())) }
 }
 
-fn classic(config: &ClientConfig) -> Result<Classic, ConfigError> {
+/// Checks the settings of the classic protocol, and selects its assignors.
+fn classic_protocol(config: &ClientConfig) -> Result<Classic, ConfigError> {
     require(
         config.heartbeat_interval < config.session_timeout,
         "heartbeat.interval.ms must be less than session.timeout.ms",
     )?;
     require(config.group_remote_assignor.is_empty(), "group.remote.assignor needs group.protocol=consumer")?;
+
     let assignors = config.assignment_strategy.split(',').map(Assignor::named).collect::<Option<_>>();
     assignors.map(|assignors| Classic { assignors }).ok_or_else(|| ConfigError::BadValue {
         key: "partition.assignment.strategy".to_owned(),
@@ -142,19 +148,22 @@ fn classic(config: &ClientConfig) -> Result<Classic, ConfigError> {
 /// A stream of records from the partitions that a group assigns to this member.
 ///
 /// A record counts as processed when the stream is polled again. Automatic commits cover only processed
-/// records, so delivery is at least once. `next()` is cancel safe. Adapters that read ahead, such as `buffered`
-/// and `chunks`, need an [`OffsetStore`] or manual commits.
+/// records, so delivery is at least once. `next()` is cancel safe. Adapters that read ahead, such as
+/// `buffered` and `chunks`, need an [`OffsetStore`] or manual commits.
 ///
 /// Most errors do not end the stream, as with [`Consumer`]. It ends after an error that rules out membership,
-/// such as `FENCED_INSTANCE_ID`. Dropping the consumer commits the processed records and leaves the group in the
-/// background. That needs a running runtime, so call [`GroupConsumer::close`] before `main` returns.
+/// such as `FENCED_INSTANCE_ID`. Dropping the consumer commits the processed records and leaves the group in
+/// the background. That needs a running runtime, so call [`GroupConsumer::close`] before `main` returns.
 pub struct GroupConsumer {
     consumer: Consumer,
     group: Group,
+    /// From the membership task and the rebalancer. The stream ends when both have exited.
     errors: mpsc::Receiver<Error>,
     /// Sends the time limit of `close`. Dropping it closes with the default.
     stop: Option<oneshot::Sender<Duration>>,
+    /// The membership task, which returns the result of closing.
     task: JoinHandle<Result<(), Error>>,
+    /// After the first poll, it is too late to choose an offset store or a stream per partition.
     pub(super) was_polled: bool,
 }
 
@@ -179,7 +188,7 @@ impl GroupConsumer {
     /// # Errors
     /// `enable.auto.offset.store` is not `false`, or the stream was polled before the first call.
     pub fn offset_store(&self) -> Result<OffsetStore, Error> {
-        let state = &self.group.0;
+        let state = self.group.state();
         require(
             state.coordinator.shared.extras.manual_offset_store,
             "offset_store() needs enable.auto.offset.store=false",
@@ -188,14 +197,15 @@ impl GroupConsumer {
             !self.was_polled || state.gate.stores_offsets(),
             "records may already be committed: call offset_store() before the stream is first polled",
         )?;
+
         state.gate.use_stored_offsets();
         Ok(OffsetStore(self.group.clone()))
     }
 
     /// A program that has the setting but no store would never commit, so it keeps the default behaviour.
     fn warn_of_unused_store(&self) {
-        let extras = &self.group.0.coordinator.shared.extras;
-        if extras.manual_offset_store && !self.group.0.gate.stores_offsets() {
+        let extras = &self.group.state().coordinator.shared.extras;
+        if extras.manual_offset_store && !self.group.state().gate.stores_offsets() {
             extras.warnings.report(
                 "enable.auto.offset.store=false is ignored: this program does not call \
                  GroupConsumer::offset_store, so a record counts as processed when it reads the next",
@@ -212,13 +222,14 @@ impl GroupConsumer {
         self.close_within(CLOSE_TIMEOUT).await
     }
 
-    /// Like [`GroupConsumer::close`], with another time limit. A callback that is still running shortly before
-    /// it is cancelled.
+    /// Like [`GroupConsumer::close`], with another time limit. A callback that is still running shortly
+    /// before it is cancelled.
     ///
     /// # Errors
     /// As [`GroupConsumer::close`].
     pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
-        self.group.0.gate.mark_processed();
+        self.group.state().gate.mark_processed();
+        // Nobody reads the errors any more, so no task may wait for space in their queue.
         self.errors.close();
         if let Some(stop) = self.stop.take() {
             // Fails if the membership has ended already.
@@ -227,7 +238,7 @@ impl GroupConsumer {
 
         let Ok(result) = tokio::time::timeout(limit, &mut self.task).await else {
             self.task.abort();
-            return Err(self.group.0.coordinator.timed_out("closing the consumer of", limit));
+            return Err(self.group.state().coordinator.timed_out("closing the consumer of", limit));
         };
         result.unwrap_or(Err(Error::Closed))
     }
@@ -237,23 +248,30 @@ impl Stream for GroupConsumer {
     type Item = Result<ConsumerRecord, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if !std::mem::replace(&mut self.was_polled, true) {
+        if !self.was_polled {
+            self.was_polled = true;
             self.warn_of_unused_store();
         }
+
         let GroupConsumer { consumer, group, errors, .. } = self.get_mut();
+        let gate = &group.state().gate;
+        // Whatever this poll returns, it shows the gate that the previous record is processed.
         match errors.poll_recv(context) {
             Poll::Ready(error) => {
-                group.0.gate.mark_processed();
+                gate.mark_processed();
                 Poll::Ready(error.map(Err))
             }
-            Poll::Pending => group.0.gate.poll(consumer, group.poll_turn(context).is_ready(), context),
+            Poll::Pending => {
+                let may_deliver = group.poll_turn(context).is_ready();
+                gate.poll(consumer, may_deliver, context)
+            }
         }
     }
 }
 
 impl Drop for GroupConsumer {
     fn drop(&mut self) {
-        self.group.0.gate.mark_dropped();
+        self.group.state().gate.mark_dropped();
     }
 }
 

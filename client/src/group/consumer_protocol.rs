@@ -1,5 +1,11 @@
-//! The consumer rebalance protocol (KIP-848). Every heartbeat carries the member's complete state, so a lost
-//! request or response needs no special handling.
+//! The consumer rebalance protocol (KIP-848), on the membership task.
+//!
+//! The coordinator computes the assignment, and sends it as the member's *target*. The member reconciles what
+//! it owns with that: it first revokes, then adds, and acknowledges each step with an immediate heartbeat.
+//! The coordinator gives a partition to its next owner only after a heartbeat no longer lists it.
+//!
+//! Every heartbeat carries the member's complete state, so a lost request or response needs no special
+//! handling.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -17,6 +23,7 @@ use crate::admin::millis;
 use crate::connection::Connection;
 use crate::coordinator::{Identity, Partitions, by_topic, flatten};
 use crate::error::Error;
+use crate::metadata::ClusterView;
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -24,15 +31,17 @@ const LEAVE_EPOCH: i32 = -1;
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// Partitions by topic id, with the topic's name.
-type Named = BTreeMap<(Uuid, i32), String>;
+type NamedPartitions = BTreeMap<(Uuid, i32), String>;
 
 #[derive(Default)]
 pub(super) struct ConsumerProtocol {
     /// The latest assignment from the coordinator.
     target: BTreeSet<(Uuid, i32)>,
     /// What heartbeats report. A partition stays here until its revocation is complete.
-    owned: Named,
+    owned: NamedPartitions,
+    /// The member epoch, from the last response.
     epoch: i32,
+    /// The heartbeat interval, which the coordinator chooses.
     interval: Duration,
 }
 
@@ -40,47 +49,55 @@ impl Protocol for ConsumerProtocol {
     async fn participate(&mut self, member: &Member) -> Result<Infallible, Error> {
         *self = ConsumerProtocol::default();
         let cache = &member.coordinator.shared.metadata_cache;
-        let (mut subscription, mut metadata) = (member.topics.subscribe(), cache.subscribe());
-        let mut announced = None;
+        let mut subscription = member.topics.subscribe();
+        let mut metadata = cache.subscribe();
+        // The epoch of the last assignment that the rebalancer got.
+        let mut announced_epoch = None;
+
         loop {
             self.heartbeat(member).await?;
             metadata.mark_unchanged();
+
             let mut next = self.owned.clone();
             next.retain(|key, _| self.target.contains(key));
-            if next.len() < self.owned.len() {
+            let must_revoke = next.len() < self.owned.len();
+            if must_revoke {
                 self.retain(member, next).await?;
-                announced = None;
+                // A revocation cancels an assignment that the rebalancer has not started, so it is repeated.
+                announced_epoch = None;
                 continue;
             }
-            let view = cache.view();
-            let names: BTreeMap<Uuid, &String> =
-                view.topics.values().filter_map(|topic| Some((topic.id?.0, &topic.name))).collect();
-            next.extend(self.target.iter().filter_map(|key| Some((*key, (*names.get(&key.0)?).clone()))));
-            let (grown, unresolved) = (next != self.owned, next.len() < self.target.len());
-            if grown || announced != Some(self.epoch) {
+
+            self.add_known_targets(&mut next, &cache.view());
+            let has_grown = next != self.owned;
+            let lacks_names = next.len() < self.target.len();
+            if has_grown || announced_epoch != Some(self.epoch) {
                 member.assign(by_name(&next), self.epoch);
-                (self.owned, announced) = (next, Some(self.epoch));
+                self.owned = next;
+                announced_epoch = Some(self.epoch);
             }
-            if unresolved {
+            if lacks_names {
                 cache.refresh();
             }
+
             // A new assignment is acknowledged immediately.
-            if !grown {
+            if !has_grown {
                 tokio::select! {
-                    () = sleep_until(member.group.0.session.next_heartbeat(self.interval)) => {}
+                    () = sleep_until(member.group.state().session.next_heartbeat(self.interval)) => {}
                     _ = subscription.changed() => {}
-                    _ = metadata.changed(), if unresolved => {}
+                    _ = metadata.changed(), if lacks_names => {}
                 }
             }
         }
     }
 
     async fn keep_alive(&mut self, member: &Member) -> Result<Infallible, Error> {
-        // A cancelled heartbeat may have advanced the epoch, which a commit needs, so the first is early.
+        // A cancelled heartbeat may have advanced the epoch at the coordinator. A commit needs that epoch, so
+        // the first heartbeat does not wait for the interval.
         sleep(member.coordinator.backoff(0)).await;
         loop {
             self.heartbeat(member).await?;
-            sleep_until(member.group.0.session.next_heartbeat(self.interval)).await;
+            sleep_until(member.group.state().session.next_heartbeat(self.interval)).await;
         }
     }
 
@@ -98,7 +115,19 @@ impl Protocol for ConsumerProtocol {
 }
 
 impl ConsumerProtocol {
-    async fn retain(&mut self, member: &Member, partitions: Named) -> Result<(), Error> {
+    /// Adds the target's partitions whose topic id is in the metadata. The others must wait for their name.
+    fn add_known_targets(&self, partitions: &mut NamedPartitions, view: &ClusterView) {
+        let names: BTreeMap<Uuid, &String> =
+            view.topics.values().filter_map(|topic| Some((topic.id?.0, &topic.name))).collect();
+        for &(topic_id, index) in &self.target {
+            if let Some(&name) = names.get(&topic_id) {
+                partitions.insert((topic_id, index), name.clone());
+            }
+        }
+    }
+
+    /// Revokes all partitions except these. The heartbeats go on meanwhile, and still list the revoked ones.
+    async fn retain(&mut self, member: &Member, partitions: NamedPartitions) -> Result<(), Error> {
         tokio::select! {
             _ = member.retain(by_name(&partitions)) => self.owned = partitions,
             Err(error) = self.keep_alive(member) => return Err(error),
@@ -120,17 +149,20 @@ impl ConsumerProtocol {
                 break (sent, response);
             }
         };
+
         self.epoch = response.member_epoch;
         self.interval = Duration::from_millis(response.heartbeat_interval_ms.max(1).unsigned_abs().into());
-        // `session.timeout.ms` stands in for the broker's setting, which has the same default.
-        member.group.0.session.renew(sent, member.group.config().session_timeout.max(self.interval * 3));
+        // `session.timeout.ms` stands in for the broker's setting, which has the same default. A long
+        // interval shows that the broker's is longer.
+        let session_timeout = member.group.config().session_timeout.max(self.interval * 3);
+        member.group.state().session.renew(sent, session_timeout);
 
+        // Without an assignment, the target is unchanged.
         if let Some(assignment) = response.assignment {
-            self.target = flatten(
-                assignment.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)),
-            )
-            .collect();
+            let topics = assignment.topic_partitions.into_iter();
+            self.target = flatten(topics.map(|topic| (topic.topic_id, topic.partitions))).collect();
         }
+
         let mut identity = member.group.identity();
         identity.generation = Some(self.epoch);
         if let Some(id) = response.member_id {
@@ -139,11 +171,14 @@ impl ConsumerProtocol {
         Ok(())
     }
 
+    /// A heartbeat with the complete state. A member without an id generates one here (KIP-1082).
     fn full_request(&self, member: &Member) -> ConsumerGroupHeartbeatRequest {
-        let (config, mut identity) = (member.group.config(), member.group.identity());
+        let config = member.group.config();
+        let mut identity = member.group.identity();
         if identity.member_id.is_empty() {
             identity.member_id = Uuid(random_id()).to_string();
         }
+
         let owned = by_topic(self.owned.keys().copied())
             .map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
         ConsumerGroupHeartbeatRequest {
@@ -157,13 +192,14 @@ impl ConsumerProtocol {
     }
 }
 
-/// Uses the operating system's randomness, because `fastrand` is seeded by the clock and may repeat on
-/// another host.
+/// The bits of a new member id. `RandomState` is seeded by the operating system, whereas `fastrand` is seeded
+/// by the clock and may repeat on another host.
 pub(crate) fn random_id() -> u128 {
     let half = || u128::from(RandomState::new().hash_one(0));
     half() << 64 | half()
 }
 
+/// A heartbeat that only identifies the member, which is enough to leave.
 fn request(member: &Member, identity: &Identity, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: member.coordinator.key.clone(),
@@ -174,6 +210,6 @@ fn request(member: &Member, identity: &Identity, member_epoch: i32) -> ConsumerG
     }
 }
 
-fn by_name(partitions: &Named) -> Partitions {
+fn by_name(partitions: &NamedPartitions) -> Partitions {
     partitions.iter().map(|((_, index), name)| (name.clone(), *index)).collect()
 }

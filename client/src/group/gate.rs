@@ -1,5 +1,15 @@
-//! Synchronizes the application with the background tasks. A record counts as processed once the application
-//! polls for the next one, and partitions change only while no record is being processed.
+//! Keeps rebalances and automatic commits in step with the application.
+//!
+//! The Java client does both inside `poll()`, when no record is being processed. Here they run on other
+//! tasks, so every poll of the group consumer passes this gate. A record counts as processed once the
+//! application polls for the next one, and partitions change only while the gate is closed:
+//!
+//! ```text
+//! application  ── processes offset 7 ──┤ polls, and waits         ├── next record ──
+//! rebalancer        ▲ closes, and waits├ commits 8, revokes, opens┤
+//! ```
+//!
+//! The gate also shows the membership task whether the application polls within `max.poll.interval.ms`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -18,11 +28,19 @@ use crate::error::Error;
 /// How often liveness is checked within `max.poll.interval.ms`.
 const CHECKS_PER_INTERVAL: u32 = 10;
 
+/// The record that the application is processing.
+struct Processing {
+    topic: Arc<str>,
+    partition: i32,
+    /// Automatic commits stop here: at the record, or after it if the application has committed it itself.
+    offset: Offset,
+}
+
 #[derive(Default)]
 struct State {
+    /// Whether the rebalancer is changing the partitions, or waiting to. No record is delivered meanwhile.
     closed: bool,
-    /// The topic, partition and offset of the record that is being processed.
-    processing: Option<(Arc<str>, i32, Offset)>,
+    processing: Option<Processing>,
     /// Whether the stream was polled since the last liveness check.
     polled: bool,
     /// Whether the stream was dropped.
@@ -34,7 +52,9 @@ struct State {
 #[derive(Default)]
 pub(super) struct Gate {
     state: Mutex<State>,
+    /// Wakes the task that waits for a record.
     application: AtomicWaker,
+    /// Wakes [`Gate::close`] and [`Gate::resumed`].
     changed: Notify,
 }
 
@@ -51,6 +71,7 @@ impl Gate {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<ConsumerRecord, Error>>> {
         let mut state = self.state();
+        // Only in these states can `close` or `resumed` be waiting, so most records need no notification.
         if state.closed || !state.polled {
             self.changed.notify_waiters();
         }
@@ -61,7 +82,11 @@ impl Gate {
             if state.closed || !may_deliver { Poll::Pending } else { consumer.poll_next_unpin(context) };
         match &item {
             Poll::Ready(Some(Ok(record))) => {
-                state.processing = Some((record.topic.clone(), record.partition.0, record.offset));
+                state.processing = Some(Processing {
+                    topic: record.topic.clone(),
+                    partition: record.partition.0,
+                    offset: record.offset,
+                });
             }
             Poll::Ready(_) => {}
             Poll::Pending => self.application.register(context.waker()),
@@ -69,6 +94,7 @@ impl Gate {
         item
     }
 
+    /// Counts as a poll that takes no record: the stream returns an error of the group, or is being closed.
     pub(super) fn mark_processed(&self) {
         let mut state = self.state();
         state.processing = None;
@@ -78,10 +104,12 @@ impl Gate {
 
     /// Keeps automatic commits from undoing the commit of the current record. A rebalance still waits.
     pub(super) fn mark_committed(&self, record: &ConsumerRecord) {
-        if let Some((topic, partition, offset)) = &mut self.state().processing
-            && (&*topic, *partition, *offset) == (&record.topic, record.partition.0, record.offset)
+        if let Some(current) = &mut self.state().processing
+            && current.topic == record.topic
+            && current.partition == record.partition.0
+            && current.offset == record.offset
         {
-            *offset = record.offset.next();
+            current.offset = record.offset.next();
         }
     }
 
@@ -93,6 +121,7 @@ impl Gate {
         self.state().stores_offsets
     }
 
+    /// No poll will follow, so a rebalance stops waiting. The current record stays unprocessed.
     pub(super) fn mark_dropped(&self) {
         self.state().dropped = true;
         self.changed.notify_waiters();
@@ -100,11 +129,13 @@ impl Gate {
 
     /// Stops delivery and waits until the current record is processed.
     pub(super) async fn close(&self) {
+        debug_assert!(!self.state().closed, "one change of the partitions ends before the next begins");
         self.state().closed = true;
         self.wait_for(|state| state.processing.is_none() || state.dropped).await;
     }
 
     pub(super) fn open(&self) {
+        debug_assert!(self.state().closed, "the gate stays closed while the partitions change");
         self.state().closed = false;
         self.application.wake();
     }
@@ -115,9 +146,10 @@ impl Gate {
 
     /// Returns the positions without the records that are being processed.
     pub(super) fn processed(&self, workers: &Workers) -> Offsets {
+        // Locked first, so that the stream cannot take another record while the positions are read.
         let state = self.state();
         let mut offsets = workers.processed();
-        if let Some((topic, partition, offset)) = &state.processing
+        if let Some(Processing { topic, partition, offset }) = &state.processing
             && let Some(position) = offsets.get_mut(&(topic.to_string(), *partition))
         {
             position.offset = position.offset.min(*offset);
@@ -150,5 +182,19 @@ impl Gate {
             }
             changed.await;
         }
+    }
+}
+
+#[cfg(test)]
+#[cfg(debug_assertions)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    #[should_panic(expected = "ends before the next begins")]
+    async fn overlapping_changes_are_caught() {
+        let gate = Gate::default();
+        gate.close().await;
+        gate.close().await;
     }
 }

@@ -1,11 +1,10 @@
-//! The state that the application and the tasks of a member share, and offset commits.
+//! The state that the application, the membership task and the rebalancer share, and the application's handle
+//! to it. The methods that commit are in `commit.rs`.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
-use minikafka_model::ErrorCode;
 use tokio::sync::watch;
 
 use super::gate::Gate;
@@ -13,39 +12,44 @@ use super::session::Session;
 use super::subscription::{Subscription, Topics};
 use super::workers::Workers;
 use crate::config::ClientConfig;
-use crate::consumer::{ConsumerRecord, Positions};
-use crate::coordinator::{
-    CommittedOffset, Coordinator, GroupMetadata, Identity, Offsets, Partitions, Revocations, TopicPartition,
-};
-use crate::deadline::{one_call, remaining};
+use crate::consumer::Positions;
+use crate::coordinator::{Coordinator, GroupMetadata, Identity, Partitions, Revocations};
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::shared::Shared;
 
 /// A handle to a group membership. It is cheap to clone and can be used while the stream is read.
 #[derive(Clone)]
-pub struct Group(pub(super) Arc<GroupState>);
+pub struct Group(Arc<GroupState>);
 
 pub(super) struct GroupState {
-    /// Separate from the membership connection, on which a JoinGroup blocks later requests.
+    /// For offsets, and for leaving. The membership task has another connection, because a JoinGroup blocks
+    /// all later requests on its own.
     pub(super) coordinator: Coordinator,
+    /// The assigned partitions, with their positions and stored offsets.
     pub(super) positions: Positions,
+    /// The record that the application is processing, for which a rebalance waits.
     pub(super) gate: Gate,
+    /// The same for each partition that has its own stream.
     pub(super) workers: Workers,
+    /// When the session expires, and whether delivery must wait for a heartbeat.
     pub(super) session: Session,
+    /// Lets a transaction notice that one of its partitions was revoked.
     pub(super) revocations: Revocations,
+    /// What the application has subscribed to. The membership task watches it.
     pub(super) subscription: watch::Sender<Subscription>,
     /// Whether the application has taken the metadata for a transaction.
     uses_transactions: AtomicBool,
     /// Held during a commit and while partitions are removed. This keeps commits in order, and prevents a
     /// retry in a later generation from overwriting the offset of the next owner.
     pub(super) commit_lock: tokio::sync::Mutex<()>,
+    /// The member id and the generation. Only the membership task changes them.
     identity: Mutex<Identity>,
 }
 
 /// Converts an unset config to `None`.
 pub(super) fn non_empty(text: &str) -> Option<String> {
-    (!text.is_empty()).then(|| text.to_owned())
+    if text.is_empty() { None } else { Some(text.to_owned()) }
 }
 
 impl Group {
@@ -69,7 +73,7 @@ impl Group {
     /// Returns the member id, while this consumer is a member.
     pub fn member_id(&self) -> Option<String> {
         let identity = self.identity();
-        identity.generation.map(|_| identity.member_id.clone())
+        if identity.generation.is_some() { Some(identity.member_id.clone()) } else { None }
     }
 
     /// Returns a handle to list, seek and pause the assigned partitions. Do not assign partitions with it.
@@ -82,8 +86,8 @@ impl Group {
         self.0.positions.metrics()
     }
 
-    /// Replaces the subscription. The rebalance that follows commits and revokes the partitions of other topics,
-    /// whose records can arrive until then.
+    /// Replaces the subscription. The rebalance that follows commits and revokes the partitions of other
+    /// topics, whose records can arrive until then.
     ///
     /// # Errors
     /// There is no topic.
@@ -107,84 +111,6 @@ impl Group {
         self.0.positions.caught_up_with(1).await;
     }
 
-    /// Commits the positions after all records that the stream has returned, and returns those offsets.
-    /// That includes a record that is still being processed, unless the consumer has been dropped.
-    /// With an [`OffsetStore`](crate::OffsetStore), it commits the stored offsets instead, and with
-    /// [`PartitionStreams`](crate::PartitionStreams) only finished records.
-    ///
-    /// # Errors
-    /// The commit times out or is rejected. `UNKNOWN_MEMBER_ID` and `ILLEGAL_GENERATION` mean that the
-    /// partitions were lost, and that their next owner repeats the records.
-    pub async fn commit(&self) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
-        self.after_other_commits(async {
-            // If the stream was dropped, the application may have failed on its last record.
-            let includes_current = !self.0.gate.is_dropped() && !self.0.gate.stores_offsets();
-            let offsets = if includes_current { self.0.workers.processed() } else { self.processed() };
-            self.send_commit(&offsets).await.map(|()| offsets)
-        })
-        .await
-    }
-
-    /// Commits a record and all before it in its partition. If a later record was stored or committed this way,
-    /// that one's offset is committed.
-    ///
-    /// # Errors
-    /// [`Error::StaleRecord`], or as [`Group::commit`].
-    pub async fn commit_record(&self, record: &ConsumerRecord) -> Result<(), Error> {
-        self.after_other_commits(async {
-            let offsets =
-                Offsets::from([((record.topic.to_string(), record.partition.0), self.store(record)?)]);
-            self.0.gate.mark_committed(record);
-            self.0.workers.mark_committed(&(record.topic.clone(), record.partition), record.offset);
-            self.send_commit(&offsets).await
-        })
-        .await
-    }
-
-    pub(super) fn store(&self, record: &ConsumerRecord) -> Result<CommittedOffset, Error> {
-        let place = (record.topic.clone(), record.partition);
-        let stored = self.0.positions.store(&place, record.offset, record.leader_epoch);
-        self.0.workers.finished.notify_waiters();
-        stored.ok_or_else(|| Error::StaleRecord {
-            topic: record.topic.to_string(),
-            partition: record.partition.0,
-            offset: record.offset.0,
-        })
-    }
-
-    /// Commits the given offsets. Each is the offset of the next record to process.
-    ///
-    /// # Errors
-    /// As [`Group::commit`]. Nothing is committed if a partition is not assigned to this member.
-    pub async fn commit_offsets(
-        &self,
-        offsets: &BTreeMap<TopicPartition, CommittedOffset>,
-    ) -> Result<(), Error> {
-        self.after_other_commits(async {
-            let assigned = self.assigned();
-            if let Some((topic, partition)) = offsets.keys().find(|key| !assigned.contains(*key)) {
-                let message = format!("{topic}-{partition} is not assigned to this member");
-                return Err(Error::local(
-                    self.0.coordinator.subject(),
-                    ErrorCode::IllegalGeneration,
-                    message,
-                ));
-            }
-            // Otherwise the next commit of the stored offsets would undo this one.
-            self.0.positions.set_stored(offsets);
-            self.send_commit(offsets).await
-        })
-        .await
-    }
-
-    /// Fetches the committed offsets of the whole group, after pending commits have completed.
-    ///
-    /// # Errors
-    /// The request times out or is rejected.
-    pub async fn committed(&self) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
-        self.0.coordinator.fetch_offsets(None, true).await
-    }
-
     /// Returns the current membership, for a transaction's offsets.
     ///
     /// Take it when the stream has returned the transaction's first record, before the next poll. If one of
@@ -198,45 +124,6 @@ impl Group {
         }
     }
 
-    /// Moves all assigned partitions back to their committed offsets, to repeat an aborted transaction.
-    /// A partition without one returns to the first record that this member has read from it.
-    ///
-    /// # Errors
-    /// The request times out or is rejected. No position has changed.
-    pub async fn rewind(&self) -> Result<(), Error> {
-        self.after_other_commits(async {
-            let assigned = self.assigned();
-            let offsets = self.0.coordinator.fetch_offsets(Some(&assigned), true).await?;
-            for key in &assigned {
-                self.0.positions.rewind(key, offsets.get(key));
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// Runs `call` under the commit lock. The wait for the lock counts towards `default.api.timeout.ms`.
-    async fn after_other_commits<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        one_call(async {
-            let limit = self.config().default_api_timeout;
-            match tokio::time::timeout(remaining(limit), self.0.commit_lock.lock()).await {
-                Ok(_lock) => call.await,
-                Err(_) => Err(self.0.coordinator.timed_out("waiting for an earlier commit of", limit)),
-            }
-        })
-        .await
-    }
-
-    /// Commits the processed records if `enable.auto.commit` is set. The caller holds the commit lock.
-    pub(super) async fn auto_commit(&self) -> Result<(), Error> {
-        if self.config().enable_auto_commit { self.send_commit(&self.processed()).await } else { Ok(()) }
-    }
-
-    fn processed(&self) -> Offsets {
-        let GroupState { gate, positions, workers, .. } = &*self.0;
-        if gate.stores_offsets() { positions.stored() } else { gate.processed(workers) }
-    }
-
     /// Whether the application is known to commit. One that only follows the end of a topic never does.
     pub(super) fn commits_offsets(&self) -> bool {
         self.config().enable_auto_commit
@@ -244,10 +131,16 @@ impl Group {
             || self.0.uses_transactions.load(Ordering::Relaxed)
     }
 
-    /// Is ready unless other tasks must run before the next record, which is buffered and would never wait.
+    /// Is ready if the next record may be delivered now. Buffered records never make the application wait, so
+    /// its loop would starve other tasks. This makes it yield when tokio's budget is used up, or the
+    /// membership task is overdue.
     pub(super) fn poll_turn(&self, context: &mut Context<'_>) -> Poll<()> {
         ready!(tokio::task::coop::poll_proceed(context)).made_progress();
         self.0.session.poll_grant(context)
+    }
+
+    pub(super) fn state(&self) -> &GroupState {
+        &self.0
     }
 
     pub(super) fn config(&self) -> &ClientConfig {
@@ -260,47 +153,6 @@ impl Group {
 
     pub(super) fn identity(&self) -> MutexGuard<'_, Identity> {
         self.0.identity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn send_commit(&self, offsets: &Offsets) -> Result<(), Error> {
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        let coordinator = &self.0.coordinator;
-        let view = coordinator.shared.metadata_cache.view();
-        let topic_id =
-            |key: &TopicPartition| self.0.positions.topic_id(key).or_else(|| view.topic(&key.0)?.id);
-        let topic_ids = offsets.keys().filter_map(|key| Some((key, topic_id(key)?))).collect();
-
-        let attempt = || async {
-            let identity = self.identity().clone();
-            if identity.generation.is_none() {
-                let reason = self.0.session.expiry().map(|expiry| format!(" ({expiry})")).unwrap_or_default();
-                let message = format!("this consumer is no longer a member{reason}");
-                return (
-                    Err(Error::local(coordinator.subject(), ErrorCode::UnknownMemberId, message)),
-                    false,
-                );
-            }
-            let result = coordinator
-                .attempt(|connection| coordinator.commit(connection, &identity, offsets, &topic_ids))
-                .await;
-            let again = result.as_ref().is_err_and(|error| match error.kafka_code() {
-                // The next heartbeat returns the new epoch or ends the membership.
-                Some(ErrorCode::StaleMemberEpoch) => true,
-                Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => {
-                    identity.rejoining || *self.identity() != identity
-                }
-                // The topic was deleted. Retries would delay the rebalance that removes it.
-                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => false,
-                _ => error.is_retriable(),
-            });
-            (result, again)
-        };
-        coordinator
-            .repeat("committing the offsets of", attempt)
-            .await
-            .inspect_err(|_| self.0.positions.count_error())
     }
 }
 

@@ -1,4 +1,18 @@
-//! The lifecycle of a member under either protocol: join, retry, rejoin after fencing or a stall, and leave.
+//! The membership task: the lifecycle of a member under either protocol.
+//!
+//! A [`Protocol`] joins and sends heartbeats. It passes changes of the assignment to the rebalancer task,
+//! which waits for the application, runs its callback and commits. This file handles the ways in which that
+//! can end:
+//!
+//! | Cause | The partitions are | Then the member |
+//! |---|---|---|
+//! | The consumer is closed or dropped | Revoked | Leaves |
+//! | The member is expelled, or its session expires | Lost | Joins again |
+//! | No poll for `max.poll.interval.ms` | Lost | Leaves, and joins at the next poll |
+//! | A fatal error, or a panic of the callback | Lost | Leaves, and ends the stream |
+//!
+//! Revoked partitions can still be committed. Lost ones cannot, because they may have another owner already.
+//! A *worker* is a task of the application that reads one partition's own stream.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,20 +50,31 @@ pub(super) trait Protocol: Send {
     ) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
+/// A series of failed requests to the coordinator.
+struct Failures {
+    /// When the series began, or was last reported as a timeout.
+    since: Instant,
+    count: u32,
+}
+
 pub(super) struct Member {
     pub(super) group: Group,
+    /// The connection for joins and heartbeats. Commits use that of `group`, which no JoinGroup blocks.
     pub(super) coordinator: Coordinator,
+    /// The subscription, resolved to topic names.
     pub(super) topics: watch::Sender<Topics>,
     rebalancer: AbortOnDropHandle<()>,
+    /// To the rebalancer.
     commands: mpsc::UnboundedSender<Command>,
+    /// To the application's stream.
     errors: mpsc::Sender<Error>,
-    /// The start of the current series of failed requests, and their number.
-    failures: Mutex<Option<(Instant, u32)>>,
+    /// `None` unless the last request has failed and is retried.
+    failures: Mutex<Option<Failures>>,
 }
 
 impl Member {
     pub(super) fn new(group: Group, rebalancer: Rebalancer, errors: mpsc::Sender<Error>) -> Member {
-        let coordinator = Coordinator::dedicated(&group.0.coordinator.shared);
+        let coordinator = Coordinator::dedicated(&group.state().coordinator.shared);
         let (commands, receiver) = mpsc::unbounded_channel();
         Member {
             group,
@@ -68,27 +93,30 @@ impl Member {
         protocol: P,
         stop: oneshot::Receiver<Duration>,
     ) -> Result<(), Error> {
-        let state = &self.group.0;
+        let state = self.group.state();
         let is_busy = || state.coordinator.is_busy() || self.coordinator.is_busy();
         tokio::select! {
-            // A block is measured before its consequences are handled.
+            // If the application has blocked the runtime, the ticks measure that first. An expulsion that
+            // follows can then name it as the cause.
             biased;
             never = state.session.tick(is_busy) => match never {},
             result = self.join_and_leave(protocol, stop) => result,
         }
     }
 
+    /// Stays in the group until the application closes or drops the consumer, or an error is fatal.
     async fn join_and_leave<P: Protocol>(
         &self,
         mut protocol: P,
         stop: oneshot::Receiver<Duration>,
     ) -> Result<(), Error> {
-        let state = &self.group.0;
+        let state = self.group.state();
         let resolver = Resolver {
             shared: &self.coordinator.shared,
             topics: &self.topics,
             report: &|error| self.report(error),
         };
+
         let stopped = tokio::select! {
             biased;
             limit = stop => Ok(limit.unwrap_or(CLOSE_TIMEOUT)),
@@ -109,15 +137,21 @@ impl Member {
         }
     }
 
-    /// Of 30 s, the workers may take the first 20, the callback and the commit the first 26, and leaving 3.
+    /// Revokes all partitions, with a final automatic commit, and leaves the group within `limit`.
+    ///
+    /// The steps have their own limits, so that a stuck one leaves time for the rest. Of 30 s, the workers
+    /// may take the first 20, and the callback and the commit must be done after 26. Leaving gets 3 more.
     async fn close<P: Protocol>(&self, protocol: &mut P, limit: Duration) -> Result<(), Error> {
-        let state = &self.group.0;
+        let state = self.group.state();
         let workers_limit = limit / 3 * 2;
         let revocation_limit = limit / 15 * 13;
         let leave_limit = limit / 10;
 
+        // Any JoinGroup has been cancelled, so a commit must not wait for its generation.
         self.group.identity().rejoining = false;
         let expiry = state.session.expiry();
+
+        // The commit needs a live session. If the heartbeats end, so has the membership.
         let heartbeats = async {
             if self.group.member_id().is_some() {
                 let _ = protocol.keep_alive(self).await;
@@ -145,6 +179,7 @@ impl Member {
             (_, Some(expiry)) if self.group.config().enable_auto_commit => Err(expiry),
             (Ok(committed), _) => committed.unwrap_or(Err(Error::Closed)),
         };
+
         state.workers.abandon();
         self.rebalancer.abort();
         let _ = timeout(leave_limit, self.leave::<P>(self.take_identity())).await;
@@ -153,9 +188,10 @@ impl Member {
 
     /// Joins again whenever the membership is lost, and returns the error that rules that out.
     async fn stay_in_group<P: Protocol>(&self, protocol: &mut P) -> Error {
-        let state = &self.group.0;
+        let state = self.group.state();
         let config = self.group.config();
         loop {
+            // There is no reason to join before the subscription has a topic.
             let _ = self.topics.subscribe().wait_for(|topics| !topics.is_empty()).await;
             let error = tokio::select! {
                 Err(error) = protocol.participate(self) => error,
@@ -174,6 +210,7 @@ impl Member {
                 return error;
             }
 
+            // After other errors, the coordinator may still know the id, so the member rejoins with it.
             if error.kafka_code() == Some(ErrorCode::UnknownMemberId) {
                 self.group.identity().member_id.clear();
             }
@@ -185,51 +222,63 @@ impl Member {
 
     /// Records why the membership was lost, and reports it if the application is the likely cause.
     fn end_session(&self, error: Error, tolerated_block: Duration) {
-        let session = &self.group.0.session;
+        let session = &self.group.state().session;
         let blocked = session.longest_block();
-        let expiry = if blocked > tolerated_block && self.group.member_id().is_some() {
+        let is_caused_by_block = blocked > tolerated_block && self.group.member_id().is_some();
+        let expiry = if is_caused_by_block {
             let cause = Error::RuntimeBlocked { group: self.coordinator.key.clone(), blocked };
             self.report(cause.clone());
             Some(cause)
+        } else if matches!(error, Error::TimedOut { .. }) {
+            Some(error.clone())
         } else {
-            matches!(error, Error::TimedOut { .. }).then(|| error.clone())
+            None
         };
 
         tracing::warn!("rejoining: {}", expiry.clone().unwrap_or(error));
         session.end(expiry);
     }
 
-    /// Stops delivery before it leaves: the coordinator may reassign the partitions before its response arrives.
+    /// Stops delivery before it leaves: the coordinator may reassign the partitions before its response
+    /// arrives.
     async fn leave_and_lose_partitions<P: Protocol>(&self) {
         let identity = self.take_identity();
-        self.group.0.session.end(None);
+        self.group.state().session.end(None);
         let lost = self.lose_partitions();
         self.leave::<P>(identity).await;
         let _ = lost.await;
     }
 
+    /// Has the rebalancer remove all partitions, without waiting for the workers. Since the generation is
+    /// gone, the callback sees them as lost, and nothing is committed.
     fn lose_partitions(&self) -> oneshot::Receiver<Result<(), Error>> {
         self.group.identity().generation = None;
-        self.group.0.workers.abandon();
+        self.group.state().workers.abandon();
         self.retain(Partitions::new())
     }
 
     /// Passes an error to the application, unless many are unread.
     fn report(&self, error: Error) {
-        self.group.0.positions.count_error();
+        self.group.state().positions.count_error();
         let _ = self.errors.try_send(error);
     }
 
+    /// Makes this consumer a non-member, and returns the identity with which it can still leave.
     fn take_identity(&self) -> Identity {
         let mut current = self.group.identity();
         let outside = Identity { instance_id: current.instance_id.clone(), ..Identity::default() };
         std::mem::replace(&mut *current, outside)
     }
 
+    /// Tries to leave, if the member has an id. It uses the connection for commits, because a cancelled
+    /// JoinGroup may still block its own.
     async fn leave<P: Protocol>(&self, identity: Identity) {
         if !identity.member_id.is_empty() {
-            let leave =
-                self.group.0.coordinator.retry("leaving", |connection| P::leave(self, &identity, connection));
+            let leave = self
+                .group
+                .state()
+                .coordinator
+                .retry("leaving", |connection| P::leave(self, &identity, connection));
             let result = timeout(LEAVE_TIMEOUT, leave).await;
             tracing::debug!("left {}: {result:?}", self.coordinator.subject());
         }
@@ -237,11 +286,12 @@ impl Member {
 
     /// Starts consuming the partitions that are new.
     pub(super) fn assign(&self, partitions: Partitions, generation: i32) {
-        // `run` notices if the rebalancer has exited.
+        // `join_and_leave` notices if the rebalancer has exited.
         let _ = self.commands.send(Command::Assign { partitions, generation });
     }
 
-    /// Revokes all other partitions. A failed commit is logged and does not prevent the revocation.
+    /// Has the rebalancer revoke all partitions except these. The receiver then gets the result of the
+    /// automatic commit, whose failure does not prevent the revocation.
     pub(super) fn retain(&self, partitions: Partitions) -> oneshot::Receiver<Result<(), Error>> {
         let (done, result) = oneshot::channel();
         let _ = self.commands.send(Command::Retain { partitions, done });
@@ -257,7 +307,8 @@ impl Member {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        // The retry is as urgent as the request, so the backoff counts too.
+        // After the runtime was blocked, delivery waits while the coordinator is marked busy. A retry is as
+        // urgent as its request, so the mark covers the backoff too.
         let _busy = self.coordinator.mark_busy();
         match self.coordinator.attempt(call).await {
             Err(error) if !self.affects_membership(&error) => {
@@ -272,6 +323,7 @@ impl Member {
         }
     }
 
+    /// Whether the member must rejoin or give up after this error, instead of repeating the request.
     fn affects_membership(&self, error: &Error) -> bool {
         match error.kafka_code() {
             Some(
@@ -291,7 +343,7 @@ impl Member {
     /// `default.api.timeout.ms`. Returns the number of failures in a row before this one.
     fn record_failure(&self, error: Error) -> u32 {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, count) = failures.get_or_insert((Instant::now(), 0));
+        let Failures { since, count } = failures.get_or_insert(Failures { since: Instant::now(), count: 0 });
 
         let limit = self.group.config().default_api_timeout;
         if !error.is_retriable() {
@@ -300,6 +352,7 @@ impl Member {
             self.report(self.coordinator.timed_out("reaching the coordinator of", limit));
             *since = Instant::now();
         }
+
         std::mem::replace(count, count.saturating_add(1))
     }
 }

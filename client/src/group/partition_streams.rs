@@ -1,4 +1,7 @@
 //! One stream for each assigned partition, for concurrent processing.
+//!
+//! These are the public types, and `workers.rs` has their state. It *offers* each partition that needs a
+//! stream: after its assignment, and again if the application drops the stream early.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -25,6 +28,7 @@ impl GroupConsumer {
             let problem = "call into_partitions() before the stream is first polled";
             return Err(ConfigError::Conflict(problem.to_owned()).into());
         }
+
         self.group().positions().split_into_partitions();
         Ok(PartitionStreams { consumer: self, backoff: None })
     }
@@ -84,6 +88,7 @@ impl Stream for PartitionStreams {
     type Item = Result<PartitionStream, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        // The group consumer now has only errors. Polling it also satisfies `max.poll.interval.ms`.
         if let Poll::Ready(item) = self.consumer.poll_next_unpin(context) {
             return Poll::Ready(
                 item.map(|item| Err(item.expect_err("records go to their partition's stream"))),
@@ -92,9 +97,12 @@ impl Stream for PartitionStreams {
 
         let group = self.group();
         loop {
-            match group.0.workers.next_offer(context) {
+            match group.state().workers.next_offer(context) {
                 Offer::Now(id) => return Poll::Ready(Some(Ok(PartitionStream { group, id }))),
-                Offer::At(due) => ready!(self.backoff.insert(Box::pin(sleep_until(due))).poll_unpin(context)),
+                Offer::At(due) => {
+                    let backoff = self.backoff.insert(Box::pin(sleep_until(due)));
+                    ready!(backoff.poll_unpin(context));
+                }
                 Offer::None => return Poll::Pending,
             }
         }
@@ -103,9 +111,9 @@ impl Stream for PartitionStreams {
 
 /// The records and errors of one partition. It ends when the partition is revoked or lost.
 ///
-/// A record is finished when the stream is polled again, or with an [`OffsetStore`](crate::OffsetStore) when it
-/// is stored. Only finished records are committed, and a revocation waits for the current one. A stream that is
-/// not polled holds two fetch responses at most, and does not delay the other partitions.
+/// A record is finished when the stream is polled again, or with an [`OffsetStore`](crate::OffsetStore) when
+/// it is stored. Only finished records are committed, and a revocation waits for the current one. A stream
+/// that is not polled holds two fetch responses at most, and does not delay the other partitions.
 ///
 /// Adapters that read ahead, such as `chunks` and `buffered`, need the store.
 ///
@@ -134,9 +142,11 @@ impl Stream for PartitionStream {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let may_deliver = self.group.poll_turn(context).is_ready();
-        let item = self.group.0.workers.poll(&self.id, may_deliver, context);
+        let item = self.group.state().workers.poll(&self.id, may_deliver, context);
+
+        // If the workers block the runtime, the session limits their records to make time for heartbeats.
         if let Poll::Ready(Some(Ok(_))) = item {
-            self.group.0.session.take_record();
+            self.group.state().session.take_record();
         }
         item
     }
@@ -144,7 +154,7 @@ impl Stream for PartitionStream {
 
 impl Drop for PartitionStream {
     fn drop(&mut self) {
-        let state = &self.group.0;
+        let state = self.group.state();
         state.workers.release(&self.id, state.gate.stores_offsets(), self.group.config().retry_backoff_max);
     }
 }

@@ -1,4 +1,13 @@
 //! The task that applies assignment changes, runs the rebalance callback and commits periodically.
+//!
+//! The membership task sends it [`Command`]s, and goes on with its heartbeats while this one waits for the
+//! application. Each change begins by closing the *gate*, which stops delivery and waits until the current
+//! record is processed. If each partition has its own stream, a revocation waits for their *workers* instead.
+//!
+//! ```text
+//! Assign  fetch the commits ─► close the gate ─► add the partitions ─► callback ─► open the gate
+//! Retain  close the gate ─► finish the workers ─► callback ─► commit ─► remove ─► open the gate
+//! ```
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,7 +61,9 @@ pub(super) struct Rebalancer {
     errors: mpsc::Sender<Error>,
     /// New partitions whose offsets are being fetched.
     starting: Option<Partitions>,
+    /// The generation of the latest `Assign`, for the callback. It is -1 before the first.
     generation: i32,
+    /// Chooses where each new partition starts.
     resets: Resets,
     /// Cancels the periodic commit in progress.
     superseded: Arc<Notify>,
@@ -80,6 +91,7 @@ impl Rebalancer {
         let apply = async {
             loop {
                 tokio::select! {
+                    // A command cancels the fetch of offsets, whose partitions it may take away again.
                     biased;
                     command = commands.recv() => match command {
                         Some(command) => self.apply(command).await,
@@ -106,56 +118,70 @@ impl Rebalancer {
             Command::Retain { partitions, done } => {
                 // An `Assign` follows for the partitions that remain.
                 self.starting = None;
-                let result = self.remove(&(&self.group.assigned() - &partitions)).await;
+                let revoked = &self.group.assigned() - &partitions;
+                let result = self.remove(&revoked).await;
                 // The membership task may have stopped waiting.
                 let _ = done.send(result);
             }
         }
     }
 
+    /// Adds the `starting` partitions at their committed `offsets`. The callback runs before their first
+    /// record is delivered, so that it can seek.
     async fn start(&mut self, offsets: &Offsets) {
         let group = self.group.clone();
+        let state = group.state();
         let partitions = self.starting.take().unwrap_or_default();
-        group.0.gate.close().await;
+        state.gate.close().await;
+
         // The membership may have ended while a record was being processed.
         if group.member_id().is_some() {
             self.resets.assign(&group, &partitions, offsets);
-            self.notify(RebalanceKind::Assigned, &partitions).await;
-            group.0.workers.add(&partitions);
+            self.run_callback(RebalanceKind::Assigned, &partitions).await;
+            state.workers.add(&partitions);
         }
-        for (topic, partition) in partitions.into_iter().filter(|key| group.0.positions.is_unset(key)) {
+
+        // With `auto.offset.reset=none` and no commit, a partition has no position unless the callback gave
+        // it one.
+        for (topic, partition) in partitions.into_iter().filter(|key| state.positions.is_unset(key)) {
             // Fails only if the application has stopped reading.
             let _ = self.errors.send(Error::NoCommittedOffset { topic, partition }).await;
         }
-        group.0.gate.open();
+        state.gate.open();
     }
 
+    /// Removes partitions, and returns the result of the automatic commit. They are removed even if it fails.
     async fn remove(&mut self, partitions: &Partitions) -> Result<(), Error> {
         if partitions.is_empty() {
             return Ok(());
         }
+
         let group = self.group.clone();
-        group.0.gate.close().await;
+        let state = group.state();
+        state.gate.close().await;
         self.finish_workers(partitions).await;
 
         let kind = if group.member_id().is_some() { RebalanceKind::Revoked } else { RebalanceKind::Lost };
-        self.notify(kind, partitions).await;
+        self.run_callback(kind, partitions).await;
 
+        // A periodic commit that is being retried would hold the lock, and this one replaces it. The lock is
+        // kept until the partitions are gone, so that no later commit includes them.
         self.superseded.notify_waiters();
-        let _lock = group.0.commit_lock.lock().await;
+        let _lock = state.commit_lock.lock().await;
         let committed = group.auto_commit().await.inspect_err(log_failed_commit);
 
         let is_committed = group.config().enable_auto_commit && committed.is_ok();
         self.resets.remove(&group, partitions, is_committed);
-        group.0.revocations.add(partitions);
-        group.0.workers.remove(partitions);
-        group.0.gate.open();
+        state.revocations.add(partitions);
+        state.workers.remove(partitions);
+        state.gate.open();
         committed
     }
 
-    /// Gives up on a stuck worker before the coordinator gives up on the member, so that the others can commit.
+    /// Ends the partitions' own streams, and waits for their current records. It gives up on a stuck worker
+    /// before the coordinator gives up on the member, so that the work of the others can still be committed.
     async fn finish_workers(&mut self, partitions: &Partitions) {
-        let state = &self.group.0;
+        let state = self.group.state();
         let limit = self.group.config().max_poll_interval / 3 * 2;
         if timeout(limit, state.workers.finish(partitions, state.gate.stores_offsets())).await.is_err() {
             tracing::warn!(
@@ -165,9 +191,9 @@ impl Rebalancer {
         }
     }
 
-    async fn notify(&mut self, kind: RebalanceKind, partitions: &Partitions) {
+    async fn run_callback(&mut self, kind: RebalanceKind, partitions: &Partitions) {
         let event = Rebalance { kind, partitions: partitions.clone(), generation: self.generation };
-        tracing::info!("{}: {event:?}", self.group.0.coordinator.subject());
+        tracing::info!("{}: {event:?}", self.group.state().coordinator.subject());
         if let Some(callback) = &mut self.callback {
             callback(event, self.group.clone()).await;
         }
@@ -177,12 +203,13 @@ impl Rebalancer {
 impl Drop for Rebalancer {
     /// Ends delivery if the callback has panicked, `close` has timed out or the runtime has shut down.
     fn drop(&mut self) {
-        self.group.0.workers.abandon();
-        self.group.0.workers.remove(&self.group.assigned());
+        self.group.state().workers.abandon();
+        self.group.state().workers.remove(&self.group.assigned());
     }
 }
 
-/// Fetches the committed offsets of new partitions. Never completes for `None`.
+/// Fetches the committed offsets of new partitions, and retries until it has them. It waits for offsets that
+/// are pending in a transaction (KIP-447). Never completes for `None`.
 async fn start_offsets(
     group: &Group,
     partitions: Option<Partitions>,
@@ -192,8 +219,9 @@ async fn start_offsets(
     if partitions.is_empty() {
         return Offsets::new();
     }
+
     loop {
-        match group.0.coordinator.fetch_offsets(Some(&partitions), true).await {
+        match group.state().coordinator.fetch_offsets(Some(&partitions), true).await {
             Ok(offsets) => return offsets,
             // The error recurs, so it can be dropped if the queue is full.
             Err(error) => drop(errors.try_send(error)),
@@ -202,14 +230,16 @@ async fn start_offsets(
     }
 }
 
+/// Commits every `auto.commit.interval.ms`, and never returns. A revocation cancels the commit in progress.
 async fn commit_periodically(group: &Group, superseded: &Notify) {
     let period = group.config().auto_commit_interval.max(Duration::from_millis(1));
     let mut timer = interval_at(Instant::now() + period, period);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         timer.tick().await;
         let commit = async {
-            let _lock = group.0.commit_lock.lock().await;
+            let _lock = group.state().commit_lock.lock().await;
             group.auto_commit().await.inspect_err(log_failed_commit)
         };
         tokio::select! {

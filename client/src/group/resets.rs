@@ -2,7 +2,10 @@
 //!
 //! 1. A partition has no valid commit, so the member starts at its end, offset 10.
 //! 2. Twenty records arrive. An eager rebalance revokes the partition before a commit, and assigns it again.
-//! 3. A second reset would start at 30.
+//! 3. A second reset would start at 30, and skip them.
+//!
+//! So the rebalancer assigns and removes partitions through [`Resets`], which remembers offset 10. That
+//! applies only while the group's commit is unchanged: a new commit shows that someone has made progress.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +17,7 @@ use crate::coordinator::{Offsets, Partitions, TopicPartition};
 
 /// A removed partition that this member had reset.
 struct Removed {
+    /// The invalid commit with which it was assigned, if it had one.
     committed: Option<Offset>,
     /// Where to go on if the commit is still the same.
     resume_at: Offset,
@@ -21,45 +25,51 @@ struct Removed {
 
 #[derive(Default)]
 pub(super) struct Resets {
-    /// The commit with which each partition was assigned.
+    /// The commit with which each partition was assigned. Empty unless `auto.offset.reset` is `latest`.
     assigned: BTreeMap<TopicPartition, Option<Offset>>,
     removed: BTreeMap<TopicPartition, Removed>,
 }
 
 impl Resets {
+    /// Adds partitions to the consumer: at a remembered offset, or else at their commit in `offsets`, or else
+    /// according to `auto.offset.reset`.
     pub(super) fn assign(&mut self, group: &Group, partitions: &Partitions, offsets: &Offsets) {
         let policy = group.config().auto_offset_reset;
         for key in partitions {
             let committed = offsets.get(key).map(|committed| committed.offset);
             match self.removed.remove(key) {
                 Some(removed) if removed.committed == committed => {
-                    group.0.positions.assign_instead(key, committed, removed.resume_at);
+                    group.state().positions.assign_instead(key, committed, removed.resume_at);
                 }
-                _ => group.0.positions.assign_committed(key, offsets.get(key), policy),
+                _ => group.state().positions.assign_committed(key, offsets.get(key), policy),
             }
             if policy == OffsetReset::Latest {
                 self.assigned.insert(key.clone(), committed);
             }
         }
 
-        // The others have a new owner. If nobody commits, nothing will show how far that one has read.
+        // Once this member has partitions again, those that did not return have another owner. If nobody
+        // commits, nothing will show how far that one has read, so their offsets are forgotten.
         let is_settled = !partitions.is_empty() || !group.assigned().is_empty();
         if is_settled && !group.commits_offsets() {
             self.removed.clear();
         }
     }
 
-    /// Call it before the partitions are unassigned.
+    /// Remembers where to resume the partitions that were reset, unless the revocation `is_committed`. It
+    /// reads their positions, so call it before they are unassigned.
     pub(super) fn remove(&mut self, group: &Group, partitions: &Partitions, is_committed: bool) {
-        let positions = &group.0.positions;
+        let positions = &group.state().positions;
         for key in partitions {
             let Some(committed) = self.assigned.remove(key) else { continue };
             let first = positions.first_position(key, committed);
-            if is_committed || first == committed {
+            let was_reset = first != committed;
+            if is_committed || !was_reset {
                 continue;
             }
 
-            // A program that only follows the end must not repeat all that it has read.
+            // A program that commits repeats its uncommitted records. One that only follows the end of the
+            // topic must not repeat all that it has read.
             let resume_at = if group.commits_offsets() { first } else { positions.position(&key.0, key.1) };
             if let Some(resume_at) = resume_at {
                 self.removed.insert(key.clone(), Removed { committed, resume_at });

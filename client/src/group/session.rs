@@ -1,15 +1,19 @@
 //! Keeps the application from starving the heartbeats, and notices when the session has expired.
 //!
-//! Synchronous work blocks the client's tasks on the same thread. One yield between two records is not enough for
-//! them, since a heartbeat takes several turns and a rebalance several round trips. So the membership task grants
-//! delivery for one tick at a time. After a late tick, the coordinator's requests finish first:
+//! Synchronous work blocks the client's tasks on the same thread. One yield between two records is not enough
+//! for them, since a heartbeat takes several turns and a rebalance several round trips. So the membership
+//! task grants delivery for one tick at a time. After a late tick, the coordinator's requests finish first:
 //!
 //! ```text
 //! application  ── record ───────────────┤ waits           ├── record ──
 //! membership         ▲ tick is due      ├ heartbeat, commit┤
 //! ```
 //!
-//! A session's time is divided: half for the heartbeat interval, a third for a record, and a sixth for other tasks.
+//! A *block* is a time for which the runtime could not run the membership task, measured by how late its
+//! timer fires. A *grant* lets the streams deliver records until the next tick is overdue.
+//!
+//! Three delays must together fit into the session timeout. Half of it is for the heartbeat interval, a third
+//! for processing one record, and a sixth for other tasks that run between a grant and its use.
 
 use std::convert::Infallible;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -21,14 +25,22 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::error::Error;
 
+/// How often the membership task renews the grant.
 const TICK: Duration = Duration::from_millis(200);
 /// A tick that is later than this means that the runtime was blocked.
 const TOLERANCE: Duration = Duration::from_millis(20);
 /// A sleep this long lets every task that is ready run, and the sockets be polled.
 const TURN: Duration = Duration::from_millis(1);
+/// The longest time for which delivery waits for the coordinator after a block.
 const MAX_CATCH_UP: Duration = Duration::from_secs(5);
 /// A larger quota is lifted.
 const MAX_QUOTA: u32 = 1024;
+
+#[derive(Clone, Copy)]
+struct Block {
+    ended_at: Instant,
+    length: Duration,
+}
 
 #[derive(Default)]
 struct State {
@@ -50,24 +62,35 @@ struct State {
     expires_at: Option<Instant>,
     /// Whether the coordinator holds a JoinGroup or SyncGroup, during which a session does not expire.
     is_suspended: bool,
-    /// The end and the length of the longest block since the last accepted heartbeat was sent.
-    block: Option<(Instant, Duration)>,
+    /// The longest block since the last accepted heartbeat was sent.
+    block: Option<Block>,
     /// Why the last session has expired, until the next one begins.
     expiry: Option<Error>,
 }
 
 impl State {
+    /// Whether a record may be delivered. Nothing holds it back while the ticks are not running.
+    fn is_granted(&self, now: Instant) -> bool {
+        self.deliver_until.is_none_or(|end| now <= end && !self.is_quota_used())
+    }
+
     fn is_quota_used(&self) -> bool {
         self.quota.is_some_and(|quota| self.taken >= quota)
     }
 
-    /// Workers that await something before they block all take a record in the same grant, and their blocks add
-    /// up. So after a dangerous block they get one record per tick, and twice as many while blocks stay short.
+    /// Limits the records per grant after a tick that was dangerously `late`.
+    ///
+    /// With a stream per partition, many workers can each take a record within one grant, await something,
+    /// and only then block. Their blocks add up: twelve of 0.7 s outlast a session of 6 s. So they then get
+    /// one record per tick, and twice as many after each tick that used the quota with only a short block.
     fn adjust_quota(&mut self, late: Duration) {
         let Some(timeout) = self.timeout else { return };
-        if late > timeout / 3 {
+        let is_dangerous = late > timeout / 3;
+        let is_short = late <= timeout / 12;
+
+        if is_dangerous {
             self.quota = Some(1);
-        } else if late <= timeout / 12 && self.is_quota_used() {
+        } else if is_short && self.is_quota_used() {
             self.quota = self.quota.map(|quota| quota * 2).filter(|quota| *quota <= MAX_QUOTA);
         }
     }
@@ -88,23 +111,27 @@ impl Session {
     pub(super) fn poll_grant(&self, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.state();
         let now = Instant::now();
-        // Another busy task may always run first, so a grant counts from its first use.
+
+        // Another busy task may always run first and outlast the grant, so that no record would ever be
+        // delivered. A grant therefore counts from its first use, unless that comes dangerously late.
         if let Some(granted) = state.unused_since.take()
             && state.timeout.is_none_or(|timeout| now - granted <= timeout / 6)
         {
             state.deliver_until = Some(now + TICK + TOLERANCE);
         }
 
-        if state.deliver_until.is_none_or(|end| now <= end && !state.is_quota_used()) {
+        if state.is_granted(now) {
             return Poll::Ready(());
         }
+
+        // A stream that is polled repeatedly is not listed each time.
         if !state.waiting.last().is_some_and(|last| last.will_wake(context.waker())) {
             state.waiting.push(context.waker().clone());
         }
         Poll::Pending
     }
 
-    /// Counts a record of a partition's stream.
+    /// Counts a record of a partition's stream against the quota.
     pub(super) fn take_record(&self) {
         self.state().taken += 1;
     }
@@ -121,9 +148,11 @@ impl Session {
             }
             self.state().adjust_quota(late);
 
-            // This comes second: if the brokers were frozen too, a late heartbeat still saves the session.
+            // This comes after catching up: if the brokers were frozen too, a late heartbeat saves the
+            // session.
             if self.is_expired() {
                 self.expired.notify_waiters();
+                // Let the member give up its partitions before the next grant.
                 sleep(TURN).await;
             }
         }
@@ -137,10 +166,13 @@ impl Session {
             state.deliver_until = Some(Instant::now());
         }
 
-        // A JoinGroup can take minutes, so the application keeps two thirds of the time.
+        // A JoinGroup can take minutes. Waiting for half of the block leaves the application two thirds of
+        // the time.
         let deadline = Instant::now() + (late / 2).min(MAX_CATCH_UP);
-        // One idle turn may be the gap between two requests. Chance decides which consumer of a thread goes first.
+        // One idle turn may be only the gap between two requests. The number is random, so that among the
+        // consumers of a thread, the same one does not always resume first.
         let needed_idle_turns = fastrand::u32(2..=4);
+
         let mut idle_turns = 0;
         let mut longest = Duration::ZERO;
         while idle_turns < needed_idle_turns && Instant::now() < deadline {
@@ -150,23 +182,24 @@ impl Session {
         longest
     }
 
-    /// Returns by how much it has overslept.
+    /// Sleeps, and returns how late it woke up. The longest such delay is kept as the block.
     async fn measured_sleep(&self, time: Duration) -> Duration {
         let due = Instant::now() + time;
         sleep_until(due).await;
 
         let late = due.elapsed();
         let mut state = self.state();
-        if state.block.is_none_or(|(_, longest)| late > longest) {
-            state.block = Some((Instant::now(), late));
+        if state.block.is_none_or(|longest| late > longest.length) {
+            state.block = Some(Block { ended_at: Instant::now(), length: late });
         }
         late
     }
 
+    /// Begins a grant, and wakes the streams that wait for one. With `None`, it never ends.
     fn grant(&self, until: Option<Instant>) {
         let mut state = self.state();
         state.deliver_until = until;
-        state.unused_since = until.map(|_| Instant::now());
+        state.unused_since = if until.is_some() { Some(Instant::now()) } else { None };
         state.taken = 0;
         let mut waiting = std::mem::take(&mut state.waiting);
         drop(state);
@@ -182,17 +215,20 @@ impl Session {
         state.timeout = Some(timeout);
         state.renewed_at = Some(sent);
         state.expires_at = Some(sent + timeout);
-        state.block.take_if(|(end, _)| *end <= sent);
+        // A block that the session has survived cannot explain a later expulsion.
+        state.block.take_if(|block| block.ended_at <= sent);
         state.expiry = None;
     }
 
-    /// Counts from the last request, because a blocked runtime may have read its response much later.
+    /// When the next heartbeat is due. It counts from when the last accepted one was sent, because a blocked
+    /// runtime may have read the response much later.
     pub(super) fn next_heartbeat(&self, interval: Duration) -> Instant {
         self.state().renewed_at.map_or_else(Instant::now, |sent| sent + interval)
     }
 
     /// Stops the session's clock until the result is dropped.
     pub(super) fn suspend(&self) -> impl Drop {
+        debug_assert!(!self.state().is_suspended, "a member takes part in one rebalance at a time");
         self.state().is_suspended = true;
         Suspension { session: self, since: Instant::now() }
     }
@@ -209,7 +245,7 @@ impl Session {
 
     /// The longest time for which the runtime was blocked since the last heartbeat.
     pub(super) fn longest_block(&self) -> Duration {
-        self.state().block.map_or(Duration::ZERO, |(_, length)| length)
+        self.state().block.map_or(Duration::ZERO, |block| block.length)
     }
 
     /// Ends the session, with the reason if it has expired.
@@ -234,6 +270,7 @@ impl Drop for Ticking<'_> {
     }
 }
 
+/// When dropped, puts off the session's expiry by the time for which it has existed.
 struct Suspension<'a> {
     session: &'a Session,
     since: Instant,

@@ -1,4 +1,7 @@
 //! Resolves a subscription to topic names and keeps them current.
+//!
+//! The [`Resolver`] runs on the membership task, and the rebalance protocol watches the names that it
+//! publishes. A filter is evaluated here under both protocols, so the coordinator sees only names.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,6 +36,7 @@ impl Subscription {
 
 pub(super) struct Resolver<'a> {
     pub(super) shared: &'a Shared,
+    /// Where the names are published.
     pub(super) topics: &'a watch::Sender<Topics>,
     /// Passes an error to the application.
     pub(super) report: &'a (dyn Fn(Error) + Sync),
@@ -57,6 +61,8 @@ impl Resolver<'_> {
         }
     }
 
+    /// Publishes the names, and keeps checking their metadata. It waits for a missing topic, reports a denied
+    /// one, and returns the error of one that can never be read, such as an invalid name.
     async fn follow_names(&self, names: &Topics) -> Error {
         let cache = &self.shared.metadata_cache;
         names.iter().for_each(|name| cache.track(name, Interest::Read));
@@ -79,11 +85,14 @@ impl Resolver<'_> {
                     _ => {}
                 }
             }
+
             self.publish(names, Interest::Read);
             sleep(METADATA_PROPAGATION).await;
         }
     }
 
+    /// Lists all topics, and publishes those that match. It repeats that after `metadata.max.age.ms`, or
+    /// after a second if nothing matches or the request fails.
     async fn follow_filter(&self, filter: &Filter) -> ! {
         let config = &self.shared.config;
         loop {
@@ -93,6 +102,8 @@ impl Resolver<'_> {
                     let all = ClusterView::from_wire(&response).topics.into_values();
                     let matching = all.filter(|topic| !topic.is_internal && filter(&topic.name));
                     let names: Topics = matching.map(|topic| topic.name).collect();
+                    // `Lookup` never creates a topic, so it does not bring back one that has just been
+                    // deleted.
                     self.publish(&names, Interest::Lookup);
                     if !names.is_empty() {
                         pause = config.metadata_max_age.max(config.retry_backoff);
@@ -105,6 +116,8 @@ impl Resolver<'_> {
         }
     }
 
+    /// Keeps the topics in the metadata cache. It notifies the protocol only of a change, which causes a
+    /// rebalance.
     fn publish(&self, names: &Topics, interest: Interest) {
         names.iter().for_each(|name| self.shared.metadata_cache.track(name, interest));
         self.topics.send_if_modified(|current| std::mem::replace(current, names.clone()) != *names);

@@ -1,5 +1,9 @@
 //! Tracks which partitions have their own stream, and the record that each stream's worker is processing.
 //!
+//! A *worker* is the application's task that reads one `PartitionStream`. Commits stop before its current
+//! record, and a revocation waits for that. A partition without a stream is *offered*: `PartitionStreams`
+//! takes the offer and yields a new stream. A consumer with a single stream never takes one.
+//!
 //! ```text
 //! assigned ──► offered ──► reading ──► ending ──► removed
 //!                 ▲           │      (revoked; waits for the current record)
@@ -32,7 +36,9 @@ struct Worker {
     stream: Option<u64>,
     /// The offset of the record that is being processed.
     processing: Option<Offset>,
+    /// Whether the partition is being revoked or is lost. Its stream ends at the next poll.
     is_ending: bool,
+    /// Wakes a stream that waits for a record, so that it can end.
     waker: Option<Waker>,
 }
 
@@ -50,18 +56,23 @@ struct State {
     workers: BTreeMap<PartitionKey, Worker>,
     /// The partitions without a stream, and when each may get one.
     offers: BTreeSet<(Instant, PartitionKey)>,
+    /// The number of the newest stream.
     last_number: u64,
 }
 
 impl State {
+    /// The worker of this stream, unless the stream has been abandoned or its partition removed.
     fn worker(&mut self, id: &StreamId) -> Option<&mut Worker> {
         self.workers.get_mut(&id.place).filter(|worker| worker.stream == Some(id.number))
     }
 }
 
 pub(super) enum Offer {
+    /// A partition gets this new stream.
     Now(StreamId),
+    /// The next offer is due then, after the backoff for a dropped stream.
     At(Instant),
+    /// No partition needs a stream.
     None,
 }
 
@@ -89,6 +100,7 @@ impl Workers {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Offers newly assigned partitions.
     pub(super) fn add(&self, partitions: &Partitions) {
         let now = Instant::now();
         let mut state = self.state();
@@ -141,6 +153,7 @@ impl Workers {
         let Some(worker) = state.worker(id) else { return };
         worker.stream = None;
         if worker.is_ending {
+            // The revocation stops waiting. `processing` stays, so that its commit leaves that record out.
             self.finished.notify_waiters();
             return;
         }
@@ -152,6 +165,8 @@ impl Workers {
             tracing::warn!("{topic}-{partition}: its stream was dropped, so offset {unfinished} is repeated");
             self.positions.repeat_from(&id.place, unfinished);
         }
+
+        // The backoff keeps a record on which every worker fails from causing a busy loop.
         state.offers.insert((Instant::now() + backoff, id.place.clone()));
         self.application.wake();
     }
@@ -161,17 +176,10 @@ impl Workers {
         let places = BTreeSet::from_iter(keys(partitions));
         self.end(|place| places.contains(place));
 
-        let is_busy = |place| {
-            let state = self.state();
-            let Some(Worker { stream: Some(_), processing, .. }) = state.workers.get(place) else {
-                return false;
-            };
-            if stores_offsets { self.positions.first_unstored(place).is_some() } else { processing.is_some() }
-        };
         for place in &places {
             loop {
                 let finished = self.finished.notified();
-                if !is_busy(place) {
+                if !self.is_busy(place, stores_offsets) {
                     break;
                 }
                 finished.await;
@@ -179,10 +187,24 @@ impl Workers {
         }
     }
 
+    /// Whether the partition has an unfinished record, and a stream whose worker may still finish it.
+    fn is_busy(&self, place: &PartitionKey, stores_offsets: bool) -> bool {
+        let state = self.state();
+        let Some(Worker { stream: Some(_), processing, .. }) = state.workers.get(place) else {
+            return false;
+        };
+        if stores_offsets { self.positions.first_unstored(place).is_some() } else { processing.is_some() }
+    }
+
+    /// Withdraws the offers of the selected partitions, and makes their streams end.
     fn end(&self, is_selected: impl Fn(&PartitionKey) -> bool) {
         let mut state = self.state();
         state.offers.retain(|(_, place)| !is_selected(place));
-        state.workers.iter_mut().filter(|(place, _)| is_selected(place)).for_each(|(_, worker)| worker.end());
+        for (place, worker) in &mut state.workers {
+            if is_selected(place) {
+                worker.end();
+            }
+        }
     }
 
     /// Ends all streams, and stops waiting for them. Their current records stay unfinished.
