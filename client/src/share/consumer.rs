@@ -1,6 +1,9 @@
-//! Fetches from every leader at once, and delivers one response at a time.
+//! The public share consumer. It fetches from every leader at once, and delivers one response per poll.
+//!
+//! It has a share session with each of those brokers. A session is *idle* while the application works on its
+//! records and decides their acknowledgements. The next poll hands it to a fetch, which sends them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +12,11 @@ use futures::future::join_all;
 use minikafka_model::{BrokerId, ErrorCode, PartitionIndex, Uuid};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
+use super::fetches::{Fetches, Finished};
 use super::heartbeat::{Assignment, Member};
-use super::session::{AcknowledgeType, Acquired, Key, Link, Session, ShareRecord};
+use super::session::{AcknowledgeType, Afterwards, Key, Link, Session, ShareRecord};
 use crate::coordinator::{Coordinator, Partitions};
 use crate::deadline::{CLOSE_TIMEOUT, within};
 use crate::error::Error;
@@ -50,15 +54,17 @@ impl ShareConsumerBuilder {
     /// Joins the share group `group.id`. The first poll reports a failure.
     pub fn subscribe(self, topics: impl IntoIterator<Item = impl Into<String>>) -> ShareConsumer {
         let ShareConsumerBuilder { shared, max_records } = self;
-        let (topics, id): (Vec<String>, _) =
-            (topics.into_iter().map(Into::into).collect(), Uuid(random_id()).to_string());
+        let topics: Vec<String> = topics.into_iter().map(Into::into).collect();
         topics.iter().for_each(|topic| shared.metadata_cache.track(topic, Interest::Read));
+
+        let id = Uuid(random_id()).to_string();
         let member =
             Arc::new(Member { coordinator: Coordinator::dedicated(&shared), id: id.clone(), topics });
         let (sender, assignment) = watch::channel(Ok(BTreeSet::new()));
         let mut heartbeats = JoinSet::new();
         let (error_sender, errors) = mpsc::channel(1);
         heartbeats.spawn(Arc::clone(&member).run(sender, error_sender));
+
         ShareConsumer {
             link: Arc::new(Link { lane: shared.pool.own_lane(), shared, member_id: id, max_records }),
             member,
@@ -93,6 +99,7 @@ impl ShareConsumerBuilder {
 pub struct ShareConsumer {
     link: Arc<Link>,
     member: Arc<Member>,
+    /// The heartbeat task, which is aborted when this is dropped.
     heartbeats: JoinSet<()>,
     assignment: watch::Receiver<Assignment>,
     /// Errors of heartbeats after which the membership goes on.
@@ -100,41 +107,13 @@ pub struct ShareConsumer {
     /// Partitions with a batch that this program cannot decompress. Each fetch would use up a delivery of its
     /// records, until the broker archives them.
     stopped: Partitions,
-    /// Why a partition has just stopped.
+    /// Why a partition has just stopped. It is returned after the other records of the same response.
     unreported: Option<Error>,
+    /// The sessions that are not in `fetches`.
     idle: BTreeMap<BrokerId, Session>,
     fetches: Fetches,
     /// The end of the backoff of each broker whose last fetch failed.
     not_before: BTreeMap<BrokerId, Instant>,
-}
-
-/// The sessions whose fetch is in flight, or has a response that the application has not seen.
-#[derive(Default)]
-struct Fetches {
-    /// Whether each broker owes the result of acknowledgements.
-    busy: BTreeMap<BrokerId, bool>,
-    running: JoinSet<(Fetch, Result<(), Error>)>,
-    finished: VecDeque<Fetch>,
-    /// The first failure of acknowledgements since the last commit.
-    failure: Option<Error>,
-}
-
-type Fetch = (Session, Result<Acquired, Error>);
-
-impl Fetches {
-    /// Waits for the next response. Returns `None` if no fetch is in flight.
-    async fn finish_one(&mut self) -> Option<()> {
-        let Ok((fetch, acknowledged)) = self.running.join_next().await? else {
-            // Its runtime has shut down.
-            self.failure = Some(Error::Closed);
-            self.busy.clear();
-            return Some(());
-        };
-        self.failure = self.failure.take().or(acknowledged.err());
-        self.busy.insert(fetch.0.broker, false);
-        self.finished.push_back(fetch);
-        Some(())
-    }
 }
 
 impl fmt::Debug for ShareConsumer {
@@ -152,22 +131,25 @@ impl ShareConsumer {
     pub async fn poll(&mut self) -> Result<Vec<ShareRecord>, Error> {
         let mut metadata = self.link.shared.metadata_cache.subscribe();
         loop {
-            let is_complete = self.start_fetches()?;
+            let has_all_leaders = self.start_fetches()?;
             if let Some(error) = self.unreported.take() {
                 return Err(error);
             }
-            if let Some((session, result)) = self.fetches.finished.pop_front() {
-                match self.receive(session, result)? {
-                    records if records.is_empty() => continue,
-                    records => return Ok(records),
+
+            if let Some(finished) = self.fetches.take_finished() {
+                let records = self.receive(finished)?;
+                if records.is_empty() {
+                    continue;
                 }
+                return Ok(records);
             }
+
             tokio::select! {
                 Some(()) = self.fetches.finish_one() => {}
                 Some(error) = self.errors.recv() => return Err(error),
                 changed = self.assignment.changed() => changed.map_err(|_| Error::Closed)?,
                 _ = metadata.changed() => {}
-                () = sleep(self.link.shared.config.retry_backoff), if !is_complete => {
+                () = sleep(self.link.shared.config.retry_backoff), if !has_all_leaders => {
                     self.link.shared.metadata_cache.refresh();
                 }
             }
@@ -182,6 +164,7 @@ impl ShareConsumer {
         if self.idle.values_mut().any(|session| session.mark(record, kind)) {
             return Ok(());
         }
+
         let ShareRecord { record, .. } = record;
         let subject = format!("offset {} of {}-{}", record.offset, record.topic, record.partition);
         Err(Error::local(
@@ -199,7 +182,7 @@ impl ShareConsumer {
     /// means that a lock had ended.
     pub async fn commit(&mut self) -> Result<(), Error> {
         let limit = self.link.shared.config.default_api_timeout;
-        within("sending the acknowledgements", limit, self.flush(false)).await?
+        within("sending the acknowledgements", limit, self.flush(Afterwards::Continue)).await?
     }
 
     /// Commits the explicit acknowledgements, releases all other records and leaves the group, within 30 s.
@@ -215,72 +198,75 @@ impl ShareConsumer {
     /// # Errors
     /// As for [`ShareConsumer::commit`].
     pub async fn close_within(mut self, limit: Duration) -> Result<(), Error> {
-        let result = within("sending the last acknowledgements", limit / 5 * 4, self.flush(true)).await;
+        // Of 30 s, the acknowledgements get 24 and leaving gets 5.
+        let result =
+            within("sending the last acknowledgements", limit / 5 * 4, self.flush(Afterwards::Close)).await;
         self.heartbeats.shutdown().await;
         self.member.leave(limit / 6).await;
         result?
     }
 
-    async fn flush(&mut self, is_last: bool) -> Result<(), Error> {
+    /// Sends the acknowledgements of the idle sessions, and waits for those that went out with a fetch. These
+    /// are older, so their failure is the one that is returned.
+    async fn flush(&mut self, afterwards: Afterwards) -> Result<(), Error> {
         let holders = self.idle.values_mut().filter(|session| session.holds_records());
-        let sent = join_all(holders.map(|session| session.acknowledge(is_last))).await;
-        while self.fetches.busy.values().any(|is_acknowledging| *is_acknowledging) {
-            self.fetches.finish_one().await;
-        }
-        self.fetches.failure.take().map_or_else(|| sent.into_iter().collect(), Err)
+        let sent = join_all(holders.map(|session| session.acknowledge(afterwards))).await;
+
+        self.fetches.wait_for_acknowledgements().await?;
+        sent.into_iter().collect()
     }
 
     /// Starts a fetch on every session that has none. Returns whether all partitions have a known leader.
     fn start_fetches(&mut self) -> Result<bool, Error> {
-        let (view, mut assignment) =
-            (self.link.shared.metadata_cache.view(), self.assignment.borrow_and_update().clone()?);
+        let view = self.link.shared.metadata_cache.view();
+        let assignment = self.assignment.borrow_and_update().clone()?;
         let names: BTreeMap<Uuid, &str> =
-            view.topics.values().filter_map(|it| Some((it.id?.0, &*it.name))).collect();
-        assignment.retain(|(id, index)| {
-            !self
-                .stopped
-                .iter()
-                .any(|(topic, stopped)| stopped == index && names.get(id) == Some(&topic.as_str()))
-        });
+            view.topics.values().filter_map(|topic| Some((topic.id?.0, &*topic.name))).collect();
 
         let mut wanted: BTreeMap<BrokerId, BTreeSet<Key>> = BTreeMap::new();
-        for key in &assignment {
-            if let Some(leader) = names.get(&key.0).and_then(|name| view.leader(name, PartitionIndex(key.1)))
-            {
-                wanted.entry(leader.id).or_default().insert(*key);
+        let mut has_all_leaders = true;
+        for (topic_id, index) in assignment {
+            let name = names.get(&topic_id);
+            if name.is_some_and(|name| self.is_stopped(name, index)) {
+                continue;
+            }
+            if let Some(leader) = name.and_then(|name| view.leader(name, PartitionIndex(index))) {
+                wanted.entry(leader.id).or_default().insert((topic_id, index));
+            } else {
+                has_all_leaders = false;
             }
         }
-        let is_complete = wanted.values().map(BTreeSet::len).sum::<usize>() == assignment.len();
-        self.idle
-            .values()
-            .filter(|it| !it.is_unused())
-            .for_each(|it| _ = wanted.entry(it.broker).or_default());
-        wanted.retain(|broker, _| !self.fetches.busy.contains_key(broker));
-        for (broker, partitions) in wanted {
-            let mut session =
-                self.idle.remove(&broker).unwrap_or_else(|| Session::new(Arc::clone(&self.link), broker));
-            self.fetches.busy.insert(broker, session.holds_records());
-            let not_before = self.not_before.remove(&broker);
-            self.fetches.running.spawn(async move {
-                if let Some(end) = not_before {
-                    sleep_until(end).await;
-                }
-                let (acknowledged, acquired) = session.fetch(partitions).await;
-                ((session, acquired), acknowledged)
-            });
+
+        // A broker that no longer leads any of them gets one more fetch, which acknowledges the session's
+        // records and removes its partitions.
+        for session in self.idle.values().filter(|session| !session.is_unused()) {
+            wanted.entry(session.broker).or_default();
         }
-        Ok(is_complete)
+
+        wanted.retain(|broker, _| !self.fetches.is_busy(*broker));
+        for (broker, partitions) in wanted {
+            let session =
+                self.idle.remove(&broker).unwrap_or_else(|| Session::new(Arc::clone(&self.link), broker));
+            self.fetches.start(session, partitions, self.not_before.remove(&broker));
+        }
+        Ok(has_all_leaders)
     }
 
-    fn receive(
-        &mut self,
-        mut session: Session,
-        result: Result<Acquired, Error>,
-    ) -> Result<Vec<ShareRecord>, Error> {
-        let (records, result) = result.map_or_else(|error| (Vec::new(), Err(error)), |it| session.hold(it));
+    fn is_stopped(&self, topic: &str, partition: i32) -> bool {
+        self.stopped.iter().any(|(name, index)| *index == partition && name == topic)
+    }
+
+    /// Decodes a response, and makes its session idle. Returns its records, which may be none, or an error
+    /// that a retry will not resolve.
+    fn receive(&mut self, finished: Finished) -> Result<Vec<ShareRecord>, Error> {
+        let Finished { mut session, acquired } = finished;
+        let (records, result) = match acquired {
+            Ok(acquired) => session.hold(acquired),
+            Err(error) => (Vec::new(), Err(error)),
+        };
         let broker = session.broker;
-        self.fetches.busy.remove(&broker);
         self.idle.insert(broker, session);
+
         let Err(error) = result else { return Ok(records) };
         if let Error::UnsupportedBatch { topic, partition, .. } = &error {
             self.stopped.insert((topic.clone(), *partition));
@@ -292,17 +278,24 @@ impl ShareConsumer {
         if records.is_empty() {
             self.not_before.insert(broker, Instant::now() + self.link.shared.config.retry_backoff);
         }
-        let is_session_error = matches!(
-            error.kafka_code(),
-            Some(
-                ErrorCode::ShareSessionNotFound
-                    | ErrorCode::InvalidShareSessionEpoch
-                    | ErrorCode::ShareSessionLimitReached
-                    | ErrorCode::UnknownTopicId
-            )
-        );
-        let may_pass = error.is_retriable() && error.kafka_code() != Some(ErrorCode::CorruptMessage);
-        // With records, a lasting error waits for the next fetch to repeat it.
-        if may_pass || is_session_error || !records.is_empty() { Ok(records) } else { Err(error) }
+
+        // The records must reach the application, or the next poll would accept them unseen. A lasting error
+        // comes again with a later fetch.
+        if is_transient(&error) || !records.is_empty() { Ok(records) } else { Err(error) }
+    }
+}
+
+/// Whether a later fetch may succeed, if need be with a new session or new metadata.
+fn is_transient(error: &Error) -> bool {
+    match error.kafka_code() {
+        Some(
+            ErrorCode::ShareSessionNotFound
+            | ErrorCode::InvalidShareSessionEpoch
+            | ErrorCode::ShareSessionLimitReached
+            | ErrorCode::UnknownTopicId,
+        ) => true,
+        // This is retriable for a write, but a damaged log stays damaged.
+        Some(ErrorCode::CorruptMessage) => false,
+        _ => error.is_retriable(),
     }
 }

@@ -1,4 +1,7 @@
 //! Keeps a member in its share group, and publishes its assignment.
+//!
+//! This runs on its own task. Members share partitions, so nothing has to be revoked first: a new assignment
+//! only changes what the next poll fetches.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,31 +35,37 @@ impl Member {
         assignment: watch::Sender<Assignment>,
         errors: mpsc::Sender<Error>,
     ) {
-        let (mut epoch, mut failures) = (JOIN_EPOCH, 0);
+        let mut epoch = JOIN_EPOCH;
+        let mut failures = 0;
         loop {
             let error = match self.heartbeat(epoch).await {
                 Ok(response) => {
-                    (epoch, failures) = (response.member_epoch, 0);
+                    epoch = response.member_epoch;
+                    failures = 0;
                     if let Some(new) = response.assignment {
-                        let topics = new.topic_partitions.into_iter().map(|it| (it.topic_id, it.partitions));
-                        assignment.send_modify(|old| *old = Ok(flatten(topics).collect()));
+                        let topics =
+                            new.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions));
+                        assignment.send_modify(|current| *current = Ok(flatten(topics).collect()));
                     }
-                    sleep(Duration::from_millis(response.heartbeat_interval_ms.max(1).unsigned_abs().into()))
-                        .await;
+
+                    let interval_ms = response.heartbeat_interval_ms.max(1).unsigned_abs();
+                    sleep(Duration::from_millis(interval_ms.into())).await;
                     continue;
                 }
                 Err(error) => error,
             };
-            match error.kafka_code() {
-                Some(
-                    ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound,
-                ) if epoch != JOIN_EPOCH => {
-                    epoch = JOIN_EPOCH;
+
+            if epoch != JOIN_EPOCH && requires_rejoin(&error) {
+                epoch = JOIN_EPOCH;
+            } else if !error.is_retriable() {
+                if error.ends_membership() {
+                    assignment.send_modify(|current| *current = Err(error));
+                    return;
                 }
-                _ if error.is_retriable() => {}
-                _ if error.ends_membership() => return assignment.send_modify(|old| *old = Err(error)),
-                _ => drop(errors.try_send(error)),
+                // It is dropped if the application has yet to read the previous one.
+                let _ = errors.try_send(error);
             }
+
             sleep(self.coordinator.backoff(failures)).await;
             failures = failures.saturating_add(1);
         }
@@ -73,13 +82,22 @@ impl Member {
             group_id: self.coordinator.key.clone(),
             member_id: self.id.clone(),
             member_epoch,
-            rack_id: Some(self.coordinator.shared.config.client_rack.clone()).filter(|it| !it.is_empty()),
+            rack_id: Some(self.coordinator.shared.config.client_rack.clone()).filter(|rack| !rack.is_empty()),
             subscribed_topic_names: Some(self.topics.clone()),
         };
+
         let send = |connection: Arc<Connection>| async move {
             let mut response = connection.call(request, self.coordinator.request_timeout()).await?;
             self.coordinator.check(response.error_code, response.error_message.take()).map(|()| response)
         };
         self.coordinator.attempt(send).await
     }
+}
+
+/// Whether the coordinator no longer knows the member under its epoch.
+fn requires_rejoin(error: &Error) -> bool {
+    matches!(
+        error.kafka_code(),
+        Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound)
+    )
 }
