@@ -1,4 +1,4 @@
-//! How far the background syncs and unlinks are behind.
+//! How far the background syncs and unlinks are behind, which shows a disk that cannot keep up.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ pub struct DiskBacklog {
     pub removals: Waiting,
 }
 
+/// The unfinished work of one kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Waiting {
     pub count: usize,
@@ -21,6 +22,7 @@ pub struct Waiting {
 }
 
 impl Waiting {
+    /// Sums up the work that became due at these times.
     pub(crate) fn since(due_times: impl Iterator<Item = Mono>, now: Mono) -> Waiting {
         let mut waiting = Waiting::default();
         for due in due_times {

@@ -1,4 +1,7 @@
-//! A small file of three lines: the version `0`, the content, and the CRC-32 of both.
+//! The format of the small files that Kafka does not have, such as the metadata checkpoint.
+//!
+//! Each has three lines: the version `0`, the content, and the CRC-32 of both. These files decide whether
+//! records are kept, so a damaged one must not pass for another value.
 
 use std::path::Path;
 
@@ -25,6 +28,7 @@ pub(crate) fn read_up_to(disk: &dyn Disk, path: &Path, max_bytes: usize) -> Resu
     }
 }
 
+/// Returns the content if encoding it again gives the same bytes, which checks the version and the CRC.
 pub(crate) fn decode(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok()?.lines().nth(1).filter(|line| encode(line) == bytes)
 }

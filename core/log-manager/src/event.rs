@@ -1,4 +1,6 @@
-//! What the log manager reports.
+//! What the log manager reports: its events, and the status of each repair.
+//!
+//! The broker writes an event's `Display` text to its log, and serves the serialized form over HTTP.
 
 use std::fmt;
 
@@ -40,7 +42,8 @@ pub enum LogEvent {
     StorageUnavailable { reason: String },
     /// The disk has space again, or descriptors are available.
     StorageAvailable,
-    /// The wall clock has jumped, as it does after a sleep. Data expires by the new time after `trusted_in_ms`.
+    /// The wall clock has jumped, as it does after a sleep. Data expires by the new time after
+    /// `trusted_in_ms`.
     ClockJumped { by_ms: i64, trusted_in_ms: u64 },
     /// A replica stays offline, because its directory would be that of another topic.
     DirectoryNameTaken { topic: String, partition: i32, reason: String },
@@ -68,6 +71,7 @@ impl LogEvent {
 
 impl fmt::Display for LogEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // An event of the entire directory writes its text and returns. The others share a prefix.
         let (topic, partition, text) = match self {
             // A new data directory has no clean-shutdown marker either.
             LogEvent::Recovery { logs: 0, took_ms, .. } => return write!(f, "Loaded 0 logs in {took_ms}ms"),
@@ -83,6 +87,7 @@ impl fmt::Display for LogEvent {
                 return write!(f, "Storage is unavailable, retrying: {reason}");
             }
             LogEvent::StorageAvailable => return f.write_str("Storage is available again"),
+
             LogEvent::ClockJumped { by_ms, trusted_in_ms } => {
                 let direction = if *by_ms < 0 { "back" } else { "ahead" };
                 write!(f, "The clock jumped {direction} by {} s", by_ms.unsigned_abs() / 1000)?;
@@ -95,9 +100,7 @@ impl fmt::Display for LogEvent {
                     ". In case it is wrong, data expires by the earlier time for another {seconds} s"
                 );
             }
-            LogEvent::DirectoryNameTaken { topic, partition, reason } => {
-                (topic, partition, format!("The replica is offline: {reason}"))
-            }
+
             LogEvent::CompactedTopics { count, topics, cleaner_enabled } => {
                 let more = if *count > topics.len() { ", ..." } else { "" };
                 let effect = if *cleaner_enabled {
@@ -127,6 +130,7 @@ impl fmt::Display for LogEvent {
             LogEvent::CompactionFailed { topic, partition, reason } => {
                 (topic, partition, format!("Compaction failed and will be retried: {reason}"))
             }
+
             LogEvent::FormerDirectory { directory } => {
                 return write!(
                     f,
@@ -141,6 +145,10 @@ impl fmt::Display for LogEvent {
             LogEvent::StrayLog { topic, partition, path } => {
                 (topic, partition, format!("The log is not assigned to this broker; moved it to {path}"))
             }
+            LogEvent::DirectoryNameTaken { topic, partition, reason } => {
+                (topic, partition, format!("The replica is offline: {reason}"))
+            }
+
             LogEvent::SegmentDeleted { topic, partition, base_offset, bytes, reason } => {
                 (topic, partition, format!("Deleting segment {base_offset} of {bytes} bytes: {reason}"))
             }
@@ -151,6 +159,7 @@ impl fmt::Display for LogEvent {
                 );
                 (topic, partition, text)
             }
+
             LogEvent::ReplicaDamaged { topic, partition, reason } => {
                 (topic, partition, format!("The replica is damaged: {reason}"))
             }
@@ -171,6 +180,7 @@ impl fmt::Display for LogEvent {
                 (topic, partition, format!("The replica is repaired: {reason}"))
             }
         };
+
         write!(f, "[Partition {topic}-{partition}] {text}")
     }
 }

@@ -1,4 +1,11 @@
-//! The queue of files that were renamed for deletion, and wait for `file.delete.delay.ms`.
+//! The queue of *garbage*: files that were renamed for deletion, and wait for `file.delete.delay.ms`. Several
+//! threads take from it and unlink them (`manager/removals.rs`).
+//!
+//! ```text
+//! push --> waiting --start--> running --finish--> gone
+//!             ^                  |
+//!             +----- failed <----+
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,7 +17,9 @@ use crate::backlog::Waiting;
 
 #[derive(Debug)]
 pub(crate) enum Garbage {
+    /// The files of deleted segments.
     Files(Removal),
+    /// An entire log.
     Directory(PathBuf),
 }
 
@@ -24,27 +33,32 @@ pub(crate) struct Place {
 
 #[derive(Debug, Default)]
 pub(crate) struct GarbageQueue {
+    /// What has not been started, in the order in which it is due.
     waiting: BTreeMap<Place, Garbage>,
     /// What is being removed.
     running: BTreeSet<Place>,
     /// What could not be removed, until its retry.
     failed: BTreeMap<Place, Garbage>,
+    /// The `number` of the next entry.
     next_number: u64,
 }
 
 impl GarbageQueue {
     pub(crate) fn push(&mut self, due: Mono, garbage: Garbage) {
-        if !matches!(&garbage, Garbage::Files(removal) if removal.is_empty()) {
-            self.waiting.insert(Place { due, number: self.next_number }, garbage);
-            self.next_number += 1;
+        if matches!(&garbage, Garbage::Files(removal) if removal.is_empty()) {
+            return;
         }
+
+        let replaced = self.waiting.insert(Place { due, number: self.next_number }, garbage);
+        debug_assert!(replaced.is_none(), "each entry has a place of its own");
+        self.next_number += 1;
     }
 
     pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Makes all garbage due, to free its space.
+    /// Makes all garbage due, to free its space. What is due already keeps its time, for the backlog.
     pub(crate) fn expedite(&mut self, now: Mono) {
         let delayed = self.waiting.split_off(&Place { due: now, number: u64::MAX });
         self.waiting
@@ -59,13 +73,16 @@ impl GarbageQueue {
     /// Takes the oldest garbage that is due. Pass its place to [`GarbageQueue::finish`].
     pub(crate) fn start(&mut self, now: Mono) -> Option<(Place, Garbage)> {
         let place = *self.due(now).next()?;
-        self.running.insert(place);
+        let was_idle = self.running.insert(place);
+        debug_assert!(was_idle, "garbage is removed by one thread at a time");
         self.waiting.remove_entry(&place)
     }
 
-    /// `left_over` is the garbage if it could not be removed.
+    /// Ends a removal. `left_over` is the garbage if it could not be removed.
     pub(crate) fn finish(&mut self, place: Place, left_over: Option<Garbage>) {
-        self.running.remove(&place);
+        let was_running = self.running.remove(&place);
+        debug_assert!(was_running, "a removal finishes only after it has started");
+
         if let Some(garbage) = left_over {
             self.failed.insert(place, garbage);
         }
@@ -75,6 +92,7 @@ impl GarbageQueue {
         self.waiting.extend(std::mem::take(&mut self.failed));
     }
 
+    /// The garbage that is due and not gone yet.
     pub(crate) fn backlog(&self, now: Mono) -> Waiting {
         let unfinished = self.due(now).chain(&self.running).chain(self.failed.keys());
         Waiting::since(unfinished.map(|place| place.due), now)

@@ -1,4 +1,9 @@
-//! Decides which replicas a disk operation that does not return has stopped, and when they stop waiting for it.
+//! Decides which replicas a disk operation that does not return has stopped, and when they stop waiting for
+//! it.
+//!
+//! The broker's disk watchdog passes the operations in progress to [`find_hangs`]. Heartbeats report the
+//! *hung* replicas, and the controller *replaces* them: it elects another leader, or removes them from the
+//! ISR.
 //!
 //! - While a file is slow, or hung and its replica not yet replaced, fetches return their other partitions.
 //!   Up to eight slow followers get a fetcher thread each.
@@ -50,6 +55,7 @@ pub struct SlowIo {
 }
 
 impl SlowIo {
+    /// Whether the operation has lasted for `timeout`, or a multiple of it if it is [`IoPurpose::Bulk`].
     pub fn has_timed_out(&self, timeout: Duration) -> bool {
         let factor = if self.purpose == IoPurpose::Bulk { BULK_FACTOR } else { 1 };
         self.elapsed / factor >= timeout
@@ -64,6 +70,7 @@ impl SlowIo {
 /// 3. Broker 2 completes one lucky probe and is elected, without those records. Soon it hangs too.
 #[derive(Debug, Default)]
 pub struct DiskHistory {
+    /// When [`DiskHistory::record`] was last called.
     last_check: Option<Mono>,
     /// When an operation in progress was last found to be slow.
     last_slow: Option<Mono>,
@@ -76,8 +83,8 @@ impl DiskHistory {
         self.bug = Some(bug);
     }
 
-    /// Whether the process was paused since the last [`DiskHistory::record`]. That is not the disk's fault, so
-    /// the runtime must start to time the operations in progress again.
+    /// Whether the process was paused since the last [`DiskHistory::record`]. That is not the disk's fault,
+    /// so the runtime must start to time the operations in progress again.
     pub fn was_paused(&self, now: Mono) -> bool {
         self.last_check.is_some_and(|last| now.since(last) >= PAUSE)
     }
@@ -108,8 +115,8 @@ pub struct FoundHangs {
     pub replicas: BTreeMap<TopicPartition, usize>,
 }
 
-/// Finds the hangs among `operations`, which are ordered from the oldest. `affected` lists the replicas that cannot
-/// work although no file of their own hangs. Its argument says whether the whole disk hangs.
+/// Finds the hangs among `operations`, which are ordered from the oldest. `affected` lists the replicas that
+/// cannot work although no file of their own hangs. Its argument says whether the whole disk hangs.
 pub fn find_hangs(
     operations: &[SlowIo],
     timeout: Duration,
@@ -118,22 +125,28 @@ pub fn find_hangs(
     let timed_out = operations.iter().enumerate().filter(|(_, operation)| operation.has_timed_out(timeout));
     let (probes, hung): (Vec<_>, Vec<_>) =
         timed_out.partition(|(_, operation)| operation.purpose == IoPurpose::Probe);
+    // A probe alone is no hang, because nothing waits for it.
     let Some(&(oldest, _)) = hung.first() else { return FoundHangs::default() };
     let is_whole_disk = !probes.is_empty();
 
     let mut replicas: BTreeMap<_, _> = affected(is_whole_disk).into_iter().map(|at| (at, oldest)).collect();
-    for (index, operation) in
-        hung.into_iter().rev().filter(|(_, operation)| operation.purpose != IoPurpose::Scan)
-    {
-        replicas.extend(operation.partition.map(|at| (at, index)));
+    // From the newest, so that a replica ends up with the oldest operation on its own files.
+    for (index, operation) in hung.into_iter().rev() {
+        if operation.purpose != IoPurpose::Scan
+            && let Some(at) = operation.partition
+        {
+            replicas.insert(at, index);
+        }
     }
     FoundHangs { oldest: Some(oldest), is_whole_disk, replicas }
 }
 
-/// Whether the partition goes on without its hung replica on broker `me`. Only then may that replica refuse the
-/// requests that wait for it: before, their clients would lose or repeat records and have nowhere else to go.
+/// Whether the partition goes on without its hung replica on broker `me`. Only then may that replica refuse
+/// the requests that wait for it: before, their clients would lose or repeat records and have nowhere else to
+/// go.
 ///
-/// `leader` is the one that the replica last knew.
+/// `leader` is the one that the replica last knew. A hung leader is replaced as soon as another leads, and a
+/// hung follower once it has left the ISR.
 pub fn is_replaced(me: BrokerId, leader: Option<BrokerId>, state: &PartitionState) -> bool {
     let another_leads = state.leader.is_some_and(|id| id != me);
     another_leads && (leader == Some(me) || !state.isr.contains(&me))

@@ -1,5 +1,9 @@
-//! Stores the [`BrokerHistory`]. It has a file of its own, because the operator deletes the metadata checkpoint
-//! to accept a loss, which is just when the history is needed.
+//! Stores the [`BrokerHistory`]: the last metadata that the broker has applied, and the epochs and ids in use
+//! by then. The broker registers with it, so that restored controllers notice their loss and reuse none of
+//! them.
+//!
+//! It has a file of its own, because the operator deletes the metadata checkpoint to accept a loss, which is
+//! just when the history is needed.
 
 use std::path::{Path, PathBuf};
 
@@ -14,6 +18,7 @@ const FILE_NAME: &str = "minikafka-used-ids";
 #[derive(Debug)]
 pub(crate) struct HistoryFile {
     path: PathBuf,
+    /// What the file holds, or `None` if it is missing or damaged.
     stored: Option<BrokerHistory>,
 }
 
@@ -48,7 +53,8 @@ fn encode(BrokerHistory { used, loss }: BrokerHistory) -> String {
         MetadataLoss::Found => "found",
         MetadataLoss::Accepted => "accepted",
     };
-    let founding = used.founding.map(|it| format!(" {} {}", it.id, it.time.0)).unwrap_or_default();
+    let founding =
+        used.founding.map(|founding| format!(" {} {}", founding.id, founding.time.0)).unwrap_or_default();
     format!("{offset} {term} {checksum} {broker_epoch} {partition_epoch} {next_producer_id} {loss}{founding}")
 }
 
@@ -59,18 +65,22 @@ fn decode(line: &str) -> Option<BrokerHistory> {
             offset: MetadataOffset(fields.next()?.parse().ok()?),
             term: Term(fields.next()?.parse().ok()?),
         },
+        // An unknown checksum is stored as -1, which is no `u32`.
         checksum: fields.next()?.parse().ok(),
         broker_epoch: BrokerEpoch(fields.next()?.parse().ok()?),
         partition_epoch: PartitionEpoch(fields.next()?.parse().ok()?),
         next_producer_id: ProducerId(fields.next()?.parse().ok()?),
         founding: None,
     };
+
     let loss = match fields.next()? {
         "none" => MetadataLoss::Unknown,
         "found" => MetadataLoss::Found,
         "accepted" => MetadataLoss::Accepted,
         _ => return None,
     };
+
+    // Releases before 0.4.0 store no founding.
     if let Some(id) = fields.next() {
         used.founding = Some(Founding::new(id.parse().ok()?, WallMs(fields.next()?.parse().ok()?)));
     }

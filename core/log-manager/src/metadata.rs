@@ -1,4 +1,10 @@
 //! Proofs about the metadata. Each destructive operation takes one, and only this module creates them.
+//!
+//! | Proof | Needed to | Without it |
+//! |---|---|---|
+//! | [`RegisteredImage`] | Open or remove logs | A broker that replays old metadata drops newer topics |
+//! | [`Current`] | Run retention or compaction | A broker that is cut off misses a longer `retention.ms` |
+//! | [`Unelectable`] | Set a damaged log aside | The empty replica is elected, and the others truncate |
 
 use std::time::Duration;
 
@@ -10,7 +16,9 @@ use minikafka_model::{BrokerEpoch, BrokerId, LeaderEpoch, Mono};
 #[derive(Debug, Clone)]
 pub struct RegisteredImage {
     image: Image,
+    /// The broker epoch of that registration.
     epoch: BrokerEpoch,
+    /// The CRC-32 of the last entry's records, if it is known.
     checksum: Option<u32>,
 }
 
@@ -18,11 +26,16 @@ impl RegisteredImage {
     /// Returns `None` if `image` is older than the registration that was given `epoch`. A broker epoch is the
     /// offset of its registration.
     pub fn new(image: &Image, epoch: BrokerEpoch) -> Option<RegisteredImage> {
-        (image.offset()?.0 >= epoch.0).then(|| RegisteredImage {
-            image: image.clone(),
-            epoch,
-            checksum: None,
-        })
+        if image.offset()?.0 < epoch.0 {
+            return None;
+        }
+        Some(RegisteredImage { image: image.clone(), epoch, checksum: None })
+    }
+
+    #[cfg(all(test, debug_assertions))]
+    pub(crate) fn empty() -> RegisteredImage {
+        let image = Image::empty(minikafka_model::ClusterId("test".into()));
+        RegisteredImage { image, epoch: BrokerEpoch(0), checksum: None }
     }
 
     /// Adds the CRC-32 of the last entry's records, which is unknown after a snapshot.
@@ -31,10 +44,12 @@ impl RegisteredImage {
         RegisteredImage { checksum, ..self }
     }
 
+    /// The position of this metadata, and the highest epochs and producer id in it.
     pub(crate) fn used_ids(&self) -> Option<UsedIds> {
         UsedIds::of(&self.image, self.checksum, self.epoch)
     }
 
+    /// The broker settings that were set at run time, for this broker and for all.
     pub(crate) fn dynamic_configs(&self, broker: BrokerId) -> Dynamic<'_> {
         Dynamic {
             broker: self.configs(ConfigResource::Broker(broker)).map(|values| &**values),
@@ -57,8 +72,8 @@ impl std::ops::Deref for RegisteredImage {
 
 /// How long one confirmation holds. The active controller sends one every 500 ms.
 const LEASE: Duration = Duration::from_secs(2);
-/// How long confirmations must have been arriving. After a pause the first ones come from a socket buffer, with
-/// newer metadata queued behind them.
+/// How long confirmations must have been arriving. After a pause the first ones come from a socket buffer,
+/// with newer metadata queued behind them.
 const SETTLE: Duration = Duration::from_millis(400);
 
 /// Tracks whether the broker has applied all committed metadata.
@@ -73,14 +88,20 @@ pub(crate) struct MetadataLease {
 pub(crate) struct Current(());
 
 impl MetadataLease {
+    /// Extends the series of confirmations, or starts a new one if the lease had expired.
     pub(crate) fn confirm(&mut self, now: Mono) {
-        let unbroken = self.confirmed.filter(|(_, last)| now.since(*last) <= LEASE);
-        self.confirmed = Some((unbroken.map_or(now, |(first, _)| first), now));
+        let first = match self.confirmed {
+            Some((first, last)) if now.since(last) <= LEASE => first,
+            _ => now,
+        };
+        self.confirmed = Some((first, now));
     }
 
     pub(crate) fn current(&self, now: Mono) -> Option<Current> {
         let (first, last) = self.confirmed?;
-        (now.since(last) <= LEASE && last.since(first) >= SETTLE).then_some(Current(()))
+        let is_recent = now.since(last) <= LEASE;
+        let has_settled = last.since(first) >= SETTLE;
+        if is_recent && has_settled { Some(Current(())) } else { None }
     }
 }
 
@@ -94,7 +115,8 @@ impl Unelectable {
     pub(crate) fn of(me: BrokerId, state: &PartitionState, fetched_in: Option<LeaderEpoch>) -> Option<Self> {
         let electable =
             state.isr.contains(&me) || state.elr.contains(&me) || state.last_known_elr == Some(me);
-        (!electable && state.leader.is_some() && Some(state.leader_epoch) > fetched_in).then_some(Self(()))
+        let may_still_join = fetched_in.is_some_and(|epoch| epoch >= state.leader_epoch);
+        if electable || may_still_join || state.leader.is_none() { None } else { Some(Self(())) }
     }
 
     /// A proof without grounds, for a seeded bug.

@@ -1,7 +1,13 @@
 //! Remembers how much metadata the broker has applied, so that it notices controllers that lost some.
 //!
-//! A broker resumes the metadata feed with the offset, term and checksum of its last entry, compares
-//! snapshots with its image, and checkpoints its position across restarts.
+//! Controllers that were restored from a backup may not know a topic, or have an older `retention.ms`. A
+//! broker that obeyed them would drop records, so it exits instead until the operator accepts the loss:
+//!
+//! 1. The broker stores the offset of its metadata in the *checkpoint*. A second file, the *history*, has the
+//!    epochs and ids that were in use. The broker registers with the history.
+//! 2. A loss is found: the controller refuses that history, or the new registration has an offset that the
+//!    broker had already applied. Both files record this, and the broker exits.
+//! 3. The operator gives the controllers their latest data, or deletes the checkpoint to accept the loss.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -34,9 +40,11 @@ pub struct MetadataWentBack {
     path: PathBuf,
 }
 
+/// The content of the checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Applied {
     offset: MetadataOffset,
+    /// The [`fingerprint`] of the metadata at that offset.
     fingerprint: u32,
     /// An earlier start found that the metadata had gone backwards.
     suspect: bool,
@@ -45,8 +53,9 @@ struct Applied {
 #[derive(Debug)]
 pub(crate) struct MetadataCheckpoint {
     path: PathBuf,
+    /// The latest metadata that is known to have been applied to this directory.
     applied: Option<Applied>,
-    /// The operator accepts a loss by deleting the file.
+    /// The file does not exist. After a loss was found, that is how the operator accepts it.
     is_deleted: bool,
     history: HistoryFile,
 }
@@ -56,26 +65,34 @@ pub(crate) fn fingerprint(image: &Image) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     for (at, state) in image.partitions() {
         crc.update(&at.topic.0.to_bytes());
-        state.replicas.iter().for_each(|id| crc.update(&id.0.to_be_bytes()));
+        for replica in &state.replicas {
+            crc.update(&replica.0.to_be_bytes());
+        }
     }
+
     let topics = image.topics().keys().map(|id| ConfigResource::Topic(*id));
     let brokers = image.brokers().keys().map(|id| ConfigResource::Broker(*id));
-    for configs in
-        topics.chain(brokers).chain([ConfigResource::ClusterDefault]).filter_map(|it| image.configs(it))
-    {
-        configs.iter().flat_map(|(key, value)| [key, value]).for_each(|text| crc.update(text.as_bytes()));
+    let resources = topics.chain(brokers).chain([ConfigResource::ClusterDefault]);
+    for configs in resources.filter_map(|resource| image.configs(resource)) {
+        for (key, value) in configs.iter() {
+            crc.update(key.as_bytes());
+            crc.update(value.as_bytes());
+        }
     }
     crc.finalize()
 }
 
 impl MetadataCheckpoint {
-    /// A missing or damaged file gives way to the epoch of the last clean shutdown, which is a lower bound.
+    /// Reads both files. If the checkpoint is missing or damaged, the broker epoch of the last clean shutdown
+    /// stands in: it is the offset of a registration, and so a lower bound.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, previous: Option<BrokerEpoch>) -> Result<Self, LogError> {
         let path = dir.join(METADATA_CHECKPOINT);
         let found = checked_line::read(disk, &path)?.and_then(|line| decode(&line));
         let bound =
-            previous.map(|it| Applied { offset: MetadataOffset(it.0), fingerprint: 0, suspect: false });
-        let is_deleted = disk.open(&path, OpenMode::Read).is_err_and(|it| it.kind() == ErrorKind::NotFound);
+            previous.map(|epoch| Applied { offset: MetadataOffset(epoch.0), fingerprint: 0, suspect: false });
+        let is_deleted =
+            disk.open(&path, OpenMode::Read).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+
         Ok(MetadataCheckpoint {
             path,
             applied: found.or(bound),
@@ -89,17 +106,24 @@ impl MetadataCheckpoint {
     pub(crate) fn history(&self) -> Option<BrokerHistory> {
         let loss = if self.accepts_loss() { MetadataLoss::Accepted } else { MetadataLoss::Unknown };
         let used = self.history.get()?.used;
-        // The controllers would take an unknown term for another entry.
-        (used.applied.term != UNKNOWN_TERM || self.accepts_loss()).then_some(BrokerHistory { used, loss })
+
+        // The controllers would take an unknown term for another entry, and refuse even with all their data.
+        if used.applied.term == UNKNOWN_TERM && !self.accepts_loss() {
+            return None;
+        }
+        Some(BrokerHistory { used, loss })
     }
 
-    /// Deleting the file also frees the broker to join another founding, whose controllers then find the loss.
+    /// Which founding, or creation of a cluster, the applied metadata came from. Deleting the checkpoint
+    /// frees the broker to join another, whose controllers then find the loss.
     pub(crate) fn founding(&self) -> Option<Founding> {
         if self.is_deleted { None } else { self.history.get()?.used.founding }
     }
 
+    /// Whether a loss was found, and the operator has deleted the checkpoint before this start or an earlier
+    /// one.
     pub(crate) fn accepts_loss(&self) -> bool {
-        self.history.get().is_some_and(|it| match it.loss {
+        self.history.get().is_some_and(|history| match history.loss {
             MetadataLoss::Unknown => false,
             MetadataLoss::Found => self.is_deleted,
             MetadataLoss::Accepted => true,
@@ -109,11 +133,15 @@ impl MetadataCheckpoint {
     /// Records that the controllers lack applied metadata, and returns the error with which the broker exits
     /// unless the operator has accepted that.
     pub(crate) fn found_loss(&mut self, disk: &dyn Disk) -> MetadataWentBack {
-        let offset = self.applied.map_or(MetadataOffset::ZERO, |it| it.offset);
-        let used = self.history.get().map_or_else(|| only_offset(offset), |it| it.used);
+        let offset = self.applied.map_or(MetadataOffset::ZERO, |applied| applied.offset);
+        let used = self.history.get().map_or_else(|| only_offset(offset), |history| history.used);
+
         // If these cannot be written, the broker exits and the next start finds the loss again.
         let _ = self.history.save(disk, BrokerHistory { used, loss: MetadataLoss::Found });
-        if let Some(applied) = self.applied.filter(|_| !self.is_deleted) {
+        // Writing a deleted checkpoint again would undo the operator's acceptance.
+        if !self.is_deleted
+            && let Some(applied) = self.applied
+        {
             let _ = self.write(disk, Applied { suspect: true, ..applied });
         }
         MetadataWentBack { applied: used.applied.offset.max(offset), path: self.path.clone() }
@@ -128,8 +156,11 @@ impl MetadataCheckpoint {
         self.applied.is_none()
     }
 
-    /// A new registration must come after everything applied before. A wrong history also grows past that
-    /// offset in time, so after one failure the fingerprint must match as well.
+    /// Checks the first metadata after a start, and records a loss if it shows one.
+    ///
+    /// `registered` is the offset of the new registration, which must come after everything applied before. A
+    /// wrong metadata log also grows past that offset in time, so after one failure the fingerprint must
+    /// match as well.
     pub(crate) fn check(
         &mut self,
         disk: &dyn Disk,
@@ -140,12 +171,17 @@ impl MetadataCheckpoint {
             self.applied = None;
         }
         let Some(applied) = self.applied else { return Ok(()) };
-        if registered.0 > applied.offset.0 && (!applied.suspect || applied.fingerprint == fingerprint) {
+
+        let is_later = registered.0 > applied.offset.0;
+        let is_still_suspect = applied.suspect && applied.fingerprint != fingerprint;
+        if is_later && !is_still_suspect {
             return Ok(());
         }
         Err(self.found_loss(disk))
     }
 
+    /// Advances the checkpoint to `offset`. The fingerprint reads all metadata, so it is computed only for a
+    /// write.
     pub(crate) fn save(
         &mut self,
         disk: &dyn Disk,
@@ -159,6 +195,11 @@ impl MetadataCheckpoint {
     }
 
     fn write(&mut self, disk: &dyn Disk, applied: Applied) -> Result<(), LogError> {
+        debug_assert!(
+            self.applied.is_none_or(|before| before.offset <= applied.offset),
+            "the metadata checkpoint goes back only after an accepted loss"
+        );
+
         FileWrite { path: self.path.clone(), bytes: encode(applied) }.run(disk)?;
         self.applied = Some(applied);
         self.is_deleted = false;
@@ -166,7 +207,8 @@ impl MetadataCheckpoint {
     }
 }
 
-/// All that a directory of release 0.2.0 knows. The controllers' margins cover the rest.
+/// The history of a directory without that file, as release 0.2.0 leaves it. The epochs and ids are unknown,
+/// and are covered by the margins that the controllers add after a loss.
 fn only_offset(offset: MetadataOffset) -> UsedIds {
     UsedIds {
         applied: Position { offset, term: UNKNOWN_TERM },

@@ -1,4 +1,7 @@
-//! The changes that metadata causes in one replica. They are values, so that they can wait for its disk.
+//! The changes that metadata causes in one replica.
+//!
+//! They are values instead of calls, so that the runtime can queue them for a replica whose disk is slow, and
+//! go on with the other partitions.
 
 use std::sync::Arc;
 
@@ -6,7 +9,7 @@ use minikafka_model::Now;
 use minikafka_replication::{Brokers, Effect, PartitionMetadata, Replica, ReplicaConfig};
 use minikafka_storage::{Log, LogConfig};
 
-/// Each is a complete state, so a later one makes an earlier one of its kind unnecessary.
+/// One change. Each is a complete state, so a later one makes an earlier one of its kind unnecessary.
 #[derive(Debug)]
 pub enum ReplicaUpdate {
     /// The partition's leader, ISR and assignment.
@@ -20,7 +23,7 @@ pub enum ReplicaUpdate {
 }
 
 impl ReplicaUpdate {
-    /// Call it under the replica's lock.
+    /// Applies the change. Call it under the replica's lock.
     pub fn apply(self, now: Now, replica: &mut Replica, out: &mut Vec<Effect>) {
         match self {
             ReplicaUpdate::Role(metadata, brokers) => replica.metadata(now, &metadata, &brokers, out),
@@ -38,5 +41,9 @@ impl ReplicaUpdate {
 pub(crate) fn take_log(replica: &mut Replica, out: &mut Vec<Effect>) -> Option<Log> {
     let writable = replica.writable_log().is_some();
     out.push(Effect::AskChanged);
-    std::mem::replace(replica, Replica::removed(replica.partition())).remove(out).filter(|_| writable)
+
+    // Handles of the replica may outlive it, and then find this placeholder.
+    let ended = std::mem::replace(replica, Replica::removed(replica.partition()));
+    let log = ended.remove(out);
+    if writable { log } else { None }
 }

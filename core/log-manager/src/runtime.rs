@@ -1,4 +1,10 @@
-//! What the log manager needs from the process, or from the simulator.
+//! What the log manager needs from the broker's process, or from the simulator.
+//!
+//! The runtime owns each replica and its lock. An input to a replica returns *effects*, such as a response to
+//! send or a file to sync, which are performed after that lock is released.
+//!
+//! A replica is *stalled* while a slow disk operation holds it up. Work for all partitions checks that first,
+//! so that one bad file does not delay the rest.
 
 use std::sync::Arc;
 
@@ -52,7 +58,8 @@ pub trait Runtime {
     /// instead apply and perform it later, in order.
     fn submit(&self, handle: &Self::Handle, update: ReplicaUpdate) -> Vec<Effect> {
         let now = self.now();
-        self.lock(handle, |replica, out| update.apply(now, replica, out)).1
+        let ((), effects) = self.lock(handle, |replica, out| update.apply(now, replica, out));
+        effects
     }
 
     /// Whether a slow operation on the replica's files is in progress, or updates wait for one.
@@ -60,7 +67,8 @@ pub trait Runtime {
         false
     }
 
-    /// Whether the replica's lock can be taken without waiting for the disk. A background sync does not hold it.
+    /// Whether the replica's lock can be taken without waiting for the disk. A background sync does not hold
+    /// it.
     fn can_lock(&self, handle: &Self::Handle) -> bool {
         !self.is_stalled(handle)
     }
@@ -70,7 +78,8 @@ pub trait Runtime {
         self.update(handle, |replica, _| Some(replica.writable_log().and(replica.bounds())?.high_watermark))
     }
 
-    /// Waits briefly for the replica's lock to be free. Returns false if it is not, or there are updates to apply.
+    /// Waits briefly for the replica's lock to be free. Returns false if it is not, or there are updates to
+    /// apply.
     fn wait_until_available(&self, _: &Self::Handle) -> bool {
         true
     }

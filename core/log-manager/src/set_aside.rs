@@ -1,4 +1,8 @@
 //! The log that a damaged replica has set aside, and how it compares with the new copy.
+//!
+//! A repair renames the damaged log to `*-damaged`, and fetches a new *copy* from the leader. If that leader
+//! is lost, the old files may have the last copy of some records, and are *restored*. The checkpoints of the
+//! log directory describe the copy by then, so the old log keeps its offsets in a [`RepairCheckpoint`].
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +12,8 @@ use minikafka_storage::{
 };
 
 use crate::checked_line;
-use crate::store::{Store, io_error};
+use crate::io_error::io_error;
+use crate::store::Store;
 
 const REPAIR_CHECKPOINT: &str = "minikafka-repair-checkpoint";
 const MAX_BYTES: usize = 256;
@@ -56,6 +61,7 @@ impl RepairCheckpoint {
         let mut fields = checked_line::decode(bytes)?.split(' ');
         let topic = TopicId(Uuid(u128::from_str_radix(fields.next()?, 16).ok()?));
         let mut offset = || fields.next()?.parse().ok().map(Offset);
+
         let checkpoint = RepairCheckpoint {
             topic,
             start: offset()?,
@@ -89,17 +95,25 @@ impl Lineage {
         Lineage { start: log.start_offset(), end: log.end_offset(), epochs: log.epochs().clone() }
     }
 
+    /// The leader epoch of the record just below `end`, or `None` if that is below the log start.
     pub(crate) fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
-        self.epochs.epoch_at(Offset(end.0 - 1)).filter(|_| end > self.start)
+        if end > self.start { self.epochs.epoch_at(Offset(end.0 - 1)) } else { None }
     }
 
     /// Whether this log has the records of `other` below `end`, or has passed them with its log start.
     pub(crate) fn contains(&self, other: &Lineage, end: Offset) -> bool {
-        end <= other.start.max(self.start)
-            || (end <= self.end && self.epoch_before(end) == other.epoch_before(end))
+        let is_deleted = end <= other.start.max(self.start);
+        is_deleted || (end <= self.end && self.epoch_before(end) == other.epoch_before(end))
     }
 
-    /// Whether the records of `other` below `end` are a more complete log than this one.
+    /// Whether the records of `other` below `end` are a more complete log than this one. Being longer is not
+    /// enough, because a later leader may have replaced them:
+    ///
+    /// ```text
+    /// other   1 1 1 1 1    (the epoch of each record)
+    /// self    1 1 1        behind
+    /// self    1 1 3        not behind
+    /// ```
     fn is_behind(&self, other: &Lineage, end: Offset) -> bool {
         end > other.start.max(self.end) && other.epoch_before(end) >= self.epoch_before(self.end)
     }
@@ -130,6 +144,7 @@ pub(crate) struct SetAside {
     pub(crate) path: PathBuf,
     /// Without it the records are not known to belong to this topic, so they are never used.
     pub(crate) checkpoint: Option<RepairCheckpoint>,
+    /// Empty if the log cannot be opened.
     pub(crate) lineage: Lineage,
     /// Opened for the first read.
     log: Option<Log>,
@@ -150,23 +165,28 @@ impl SetAside {
         let checkpoint = RepairCheckpoint::read(&*store.disk, path)?;
         let mut loaded =
             SetAside { path: path.to_owned(), checkpoint, lineage: Lineage::default(), log: None };
+
         match loaded.open(store, config, now) {
             Ok(log) => loaded.lineage = Lineage::of(log),
             Err(error) if error.reach() != Reach::Replica => return Err(error),
+            // It is too damaged to open, so it must never be restored.
             Err(_) => loaded.checkpoint = None,
         }
         if let Some(checkpoint) = checkpoint {
             loaded.lineage.end = loaded.lineage.end.min(checkpoint.end);
         }
+
+        // Close its files until a step needs the records.
         loaded.log = None;
         Ok(loaded)
     }
 
+    /// Opens the log for reading, unless it is open already.
     pub(crate) fn open(&mut self, store: &Store, config: &LogConfig, now: WallMs) -> Result<&Log, LogError> {
         let opening = Opening {
             clean: false,
-            recovery_point: self.checkpoint.map(|it| it.recovery_point),
-            start_offset: self.checkpoint.map(|it| it.start),
+            recovery_point: self.checkpoint.map(|checkpoint| checkpoint.recovery_point),
+            start_offset: self.checkpoint.map(|checkpoint| checkpoint.start),
             high_watermark: None,
             now,
         };
@@ -179,15 +199,15 @@ impl SetAside {
 
     /// A lower bound of what was committed, which may lie beyond these files.
     pub(crate) fn high_watermark(&self) -> Offset {
-        self.checkpoint.map_or(Offset::ZERO, |it| it.high_watermark)
+        self.checkpoint.map_or(Offset::ZERO, |checkpoint| checkpoint.high_watermark)
     }
 
     /// Where its committed records end. Without a checkpoint all of them may be committed.
     pub(crate) fn committed_end(&self) -> Offset {
-        self.checkpoint.map_or(self.lineage.end, |it| it.high_watermark.min(self.lineage.end))
+        self.checkpoint.map_or(self.lineage.end, |checkpoint| checkpoint.high_watermark.min(self.lineage.end))
     }
 
-    /// That offset with the epoch of the last record below it, if the log can be restored.
+    /// The committed end with the epoch of the last record below it, if the log can be restored.
     pub(crate) fn restorable_end(&self) -> Option<(LeaderEpoch, Offset)> {
         let end = self.committed_end();
         self.checkpoint.and(self.lineage.epoch_before(end)).map(|epoch| (epoch, end))
@@ -245,7 +265,7 @@ pub(crate) mod tests {
             (lineage(100, 100, &[]), false, false),
         ] {
             assert_eq!(
-                [Records::Committed, Records::All].map(|it| set_aside().is_ahead_of(&copy, it)),
+                [Records::Committed, Records::All].map(|records| set_aside().is_ahead_of(&copy, records)),
                 [committed, all],
                 "{copy:?}"
             );

@@ -10,7 +10,7 @@ use minikafka_model::{PartitionIndex, TopicId, TopicPartition};
 use minikafka_storage::{Disk, DiskOp, FileWrite, LogError};
 
 use crate::checked_line;
-use crate::store::io_error;
+use crate::io_error::io_error;
 
 const FILE_NAME: &str = "minikafka-superseded-logs";
 /// Enough for half a million replicas.
@@ -19,12 +19,14 @@ const MAX_BYTES: usize = 16 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct SupersededLogs {
     path: PathBuf,
+    /// The logs that are marked as superseded now.
     partitions: BTreeSet<TopicPartition>,
     /// What the file lists, or `None` if it is damaged.
     stored: Option<BTreeSet<TopicPartition>>,
 }
 
 impl SupersededLogs {
+    /// Reads the marks of the log directory `dir`. Without the file there are none.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<SupersededLogs, LogError> {
         let path = dir.join(FILE_NAME);
         let stored = if disk.exists(&path).map_err(io_error(DiskOp::List, dir))? {
@@ -52,7 +54,7 @@ impl SupersededLogs {
         self.partitions.retain(is_superseded);
     }
 
-    /// Whether the next start would find every mark.
+    /// Whether the next start would find every mark. A damaged file counts, because it marks all logs.
     pub(crate) fn is_durable(&self) -> bool {
         self.stored.as_ref().is_none_or(|stored| stored.is_superset(&self.partitions))
     }
@@ -76,6 +78,7 @@ impl SupersededLogs {
     }
 }
 
+/// Parses `TOPIC_ID:PARTITION` entries, separated by spaces.
 fn decode(line: &str) -> Option<BTreeSet<TopicPartition>> {
     let decode_entry = |entry: &str| {
         let (topic, index) = entry.split_once(':')?;

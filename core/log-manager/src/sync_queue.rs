@@ -1,7 +1,11 @@
-//! The queue of background syncs.
+//! The queue of background syncs, from which several threads take their work (`manager/syncs.rs`).
 //!
-//! The logs take turns, and each turn syncs about one file. A log has one turn at a time, so its syncs stay serial,
-//! and a file that hangs occupies one thread.
+//! The logs take turns, and each turn syncs about one file. A log has one turn at a time, so its syncs stay
+//! serial, and a file that hangs occupies one thread.
+//!
+//! ```text
+//! Idle --push--> InLine --start_turn--> Running --end_turn--> Idle, or the end of the line if work is left
+//! ```
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -51,15 +55,20 @@ pub(crate) struct AwaitedSnapshot<H> {
 /// The work of one turn.
 #[derive(Debug)]
 pub(crate) enum Turn<H> {
+    /// Syncs the producer snapshot that a deletion waits for.
     Snapshot(AwaitedSnapshot<H>),
+    /// Plans a task, and syncs its first file.
     Start(Request),
+    /// Syncs the next file of a task.
     Continue(Started<H>),
 }
 
 /// How a turn has ended.
 #[derive(Debug)]
 pub(crate) enum TurnEnd<H> {
+    /// The work is complete, or has failed for good.
     Done,
+    /// Files are left for the log's next turn.
     Unfinished(Started<H>),
     /// The task must start over after the next [`SyncQueue::retry_postponed`].
     Postponed(Request),
@@ -70,15 +79,20 @@ pub(crate) enum TurnEnd<H> {
 /// The unfinished work of one log.
 #[derive(Debug)]
 struct LogSyncs<H> {
+    /// The tasks that have not started, each with the time of its first request.
     queued: BTreeMap<SyncTask, Mono>,
+    /// The tasks that wait for [`SyncQueue::retry_postponed`], with the same times.
     postponed: BTreeMap<SyncTask, Mono>,
+    /// The task that is between two of its turns.
     started: Option<Started<H>>,
+    /// The producer snapshot that retention waits for.
     snapshot: Option<AwaitedSnapshot<H>>,
     /// Retention can request snapshots as fast as a slow disk syncs them, so they get only every second turn.
     last_turn_was_snapshot: bool,
     place: Place,
 }
 
+/// Where a log stands in the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     /// It has nothing to do but postponed tasks.
@@ -107,10 +121,12 @@ impl<H> LogSyncs<H> {
         self.started.is_some() || !self.queued.is_empty()
     }
 
+    /// Takes the work for a turn: the snapshot, else the started task, else the oldest queued task.
     fn next_turn(&mut self) -> Option<Turn<H>> {
         let must_yield = self.last_turn_was_snapshot && self.has_task();
         let snapshot = if must_yield { None } else { self.snapshot.take() };
         self.last_turn_was_snapshot = snapshot.is_some();
+
         if let Some(snapshot) = snapshot {
             return Some(Turn::Snapshot(snapshot));
         }
@@ -148,8 +164,8 @@ impl<H> Default for SyncQueue<H> {
 }
 
 impl<H> SyncQueue<H> {
-    /// Returns whether the log now waits for a turn, and did not before. A task that has just failed keeps waiting
-    /// for its retry.
+    /// Returns whether the log now waits for a turn, and did not before. A task that has just failed keeps
+    /// waiting for its retry.
     pub(crate) fn push(&mut self, at: TopicPartition, Request { task, since }: Request) -> bool {
         let log = self.logs.entry(at).or_default();
         if !log.postponed.contains_key(&task) {
@@ -158,6 +174,7 @@ impl<H> SyncQueue<H> {
         self.line_up(at)
     }
 
+    /// Holds a task back until [`SyncQueue::retry_postponed`]. It keeps the time of its earliest request.
     pub(crate) fn postpone(&mut self, at: TopicPartition, Request { task, since }: Request) {
         let log = self.logs.entry(at).or_default();
         let first = log.postponed.entry(task).or_insert(since);
@@ -169,6 +186,7 @@ impl<H> SyncQueue<H> {
         let log = self.logs.entry(at).or_default();
         if let Some(earlier) = &log.snapshot {
             snapshot.since = earlier.since;
+            // `Expired` includes the segments below the log start, so it serves both requests.
             if earlier.deletion == Deletion::Expired {
                 snapshot.deletion = Deletion::Expired;
             }
@@ -177,13 +195,15 @@ impl<H> SyncQueue<H> {
         self.line_up(at)
     }
 
+    /// Queues all postponed tasks again.
     pub(crate) fn retry_postponed(&mut self) {
-        let postponed = self.logs.iter_mut().filter(|(_, log)| !log.postponed.is_empty());
-        let retried = postponed.map(|(at, log)| {
+        let mut retried = Vec::new();
+        for (at, log) in self.logs.iter_mut().filter(|(_, log)| !log.postponed.is_empty()) {
             log.queued.append(&mut log.postponed);
-            *at
-        });
-        for at in Vec::from_iter(retried) {
+            retried.push(*at);
+        }
+
+        for at in retried {
             self.line_up(at);
         }
     }
@@ -192,11 +212,14 @@ impl<H> SyncQueue<H> {
     pub(crate) fn start_turn(&mut self) -> Option<(TopicPartition, Turn<H>)> {
         let at = self.order.pop_front()?;
         let log = self.logs.get_mut(&at).expect("a log in line is in the queue");
+        debug_assert_eq!(log.place, Place::InLine, "{at:?} has one turn at a time");
+
         let since = log.since().expect("a log in line has work");
         log.place = Place::Running { since };
         Some((at, log.next_turn().expect("a log in line has work")))
     }
 
+    /// Sends the log to the end of the line if it has more work, and forgets it if nothing is left.
     pub(crate) fn end_turn(&mut self, at: TopicPartition, end: TurnEnd<H>) {
         let log = self.logs.get_mut(&at).expect("a log stays in the queue during its turn");
         debug_assert!(matches!(log.place, Place::Running { .. }), "{at:?} has no turn to end");
@@ -204,7 +227,10 @@ impl<H> SyncQueue<H> {
 
         match end {
             TurnEnd::Done => {}
-            TurnEnd::Unfinished(started) => log.started = Some(started),
+            TurnEnd::Unfinished(started) => {
+                debug_assert!(log.started.is_none(), "{at:?} has at most one started sync");
+                log.started = Some(started);
+            }
             TurnEnd::Postponed(request) => self.postpone(at, request),
             // Tasks that are queued may be for a replica that has been added since.
             TurnEnd::NotHosted => log.started = None,
@@ -226,6 +252,7 @@ impl<H> SyncQueue<H> {
 
         log.place = Place::InLine;
         self.order.push_back(at);
+        debug_assert!(self.order.len() <= self.logs.len(), "a log is in line at most once");
         true
     }
 
@@ -234,6 +261,7 @@ impl<H> SyncQueue<H> {
         self.order.len()
     }
 
+    /// Whether the log has a started sync that waits for its next turn.
     pub(crate) fn is_between_files(&self, at: TopicPartition) -> bool {
         self.logs.get(&at).is_some_and(|log| log.started.is_some())
     }

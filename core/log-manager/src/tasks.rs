@@ -1,4 +1,8 @@
-//! The queue of the work on single replicas that a tick does.
+//! The queue of background work on single replicas. Any thread adds to it, and each tick of log maintenance
+//! (`manager/maintenance.rs`) runs what is ready.
+//!
+//! Ticks overlap when one waits for the disk. A partition runs one task at a time, so the tasks of a hung log
+//! hold up only one tick.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +11,13 @@ use minikafka_model::TopicPartition;
 /// Work on one replica. It is planned when it runs, so duplicates can be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Task {
+    /// Starts a repair if the replica is damaged or offline.
     InspectDamage,
+    /// Repeats a failed write of `leader-epoch-checkpoint`.
     RetryEpochs,
+    /// Stores the leader epoch in which a reassignment is adding the replica.
     SaveAssignment,
+    /// Creates the files of the next segment ahead of the roll.
     PrepareSegment,
     /// Deletes the next group of segments.
     Delete(Deletion),
@@ -20,12 +28,15 @@ pub(crate) enum Task {
 pub(crate) enum Deletion {
     /// Those that exceed the topic's retention, or lie below the log start.
     Expired,
+    /// Only those below the log start, which needs no current metadata.
     BelowLogStart,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Tasks {
+    /// The tasks for the next tick.
     ready: BTreeSet<(Task, TopicPartition)>,
+    /// The tasks that have failed or could not run, until their retry. None of them is also ready.
     postponed: BTreeSet<(Task, TopicPartition)>,
     /// The partitions of the tasks in progress.
     running: BTreeSet<TopicPartition>,
@@ -37,12 +48,13 @@ impl Tasks {
         !self.postponed.contains(&(task, at)) && self.ready.insert((task, at))
     }
 
+    /// Holds a task back until [`Tasks::retry_postponed`], so that a lasting failure causes no busy loop.
     pub(crate) fn postpone(&mut self, task: Task, at: TopicPartition) {
         self.ready.remove(&(task, at));
         self.postponed.insert((task, at));
     }
 
-    /// Returns whether any task is ready.
+    /// Makes the postponed tasks ready. Returns whether any task is ready now.
     pub(crate) fn retry_postponed(&mut self) -> bool {
         self.ready.append(&mut self.postponed);
         !self.ready.is_empty()
@@ -54,10 +66,20 @@ impl Tasks {
 
     /// Takes a task, unless it is gone or another of its partition is in progress.
     pub(crate) fn start(&mut self, task: Task, at: TopicPartition) -> bool {
-        !self.running.contains(&at) && self.ready.remove(&(task, at)) && self.running.insert(at)
+        if self.running.contains(&at) {
+            return false;
+        }
+
+        let was_ready = self.ready.remove(&(task, at));
+        if was_ready {
+            debug_assert!(!self.postponed.contains(&(task, at)), "a postponed task waits for its retry");
+            self.running.insert(at);
+        }
+        was_ready
     }
 
     pub(crate) fn finish(&mut self, at: TopicPartition) {
-        self.running.remove(&at);
+        let was_running = self.running.remove(&at);
+        debug_assert!(was_running, "a task finishes only after it has started");
     }
 }

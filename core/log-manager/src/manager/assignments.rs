@@ -1,8 +1,10 @@
-//! Tells a restart during a reassignment from a replica that was moved away and back while its broker was down.
+//! Tells a restart during a reassignment from a replica that was moved away and back while its broker was
+//! down.
 //!
-//! Both start with a log that the metadata lists as being added, but only the second may have missed markers and
-//! tombstones. So an added replica stores the last leader epoch in which it was assigned. A starting broker replays
-//! the metadata log, and sees in which leader epoch the current assignment began. Each removal raises that epoch:
+//! Both start with a log that the metadata lists as being added, but only the second may have missed markers
+//! and tombstones. So an added replica stores the last leader epoch in which it was assigned. A starting
+//! broker replays the metadata log, and sees in which leader epoch the current assignment began. Each removal
+//! raises that epoch:
 //!
 //! ```text
 //! leader epoch    4         5          6
@@ -28,6 +30,8 @@ const ASSIGNMENT_CHECKPOINT: &str = "minikafka-assignment-checkpoint";
 pub(super) struct AssignedSince(BTreeMap<TopicPartition, LeaderEpoch>);
 
 impl AssignedSince {
+    /// Follows one change of a partition. The epoch is kept only if broker `me` was provably assigned
+    /// throughout.
     fn replay(
         &mut self,
         me: BrokerId,
@@ -39,7 +43,9 @@ impl AssignedSince {
             self.0.remove(&at);
             return;
         }
-        // A snapshot replaces changes, and a removal may be among them.
+
+        // A snapshot skips changes, and a removal may be among them. There was none if no change was skipped,
+        // or the leader epoch is the same.
         let hides_no_removal = |before: &PartitionState| {
             before.partition_epoch.next() == after.partition_epoch
                 || before.leader_epoch == after.leader_epoch
@@ -61,6 +67,7 @@ impl<H: Clone> LogManager<H> {
     }
 
     /// Whether a log that was found at start-up is known to belong to the reassignment in progress.
+    /// It consumes what the replay has found, so only the first call for a partition can return true.
     pub(super) fn continues_assignment(&self, topic: &str, at: TopicPartition) -> bool {
         let Some(since) = lock(&self.assigned_since).0.remove(&at) else { return false };
         let path = self.store.path_of(topic, at.partition).join(ASSIGNMENT_CHECKPOINT);
@@ -72,26 +79,28 @@ impl<H: Clone> LogManager<H> {
     pub(super) fn queue_assignment_checkpoints(&self, rt: &impl Runtime, logs: &Logs<H>) {
         for (at, stored) in &logs.being_added {
             if *stored != logs.image.partition(*at).map(|state| state.leader_epoch) {
-                self.push(rt, Task::SaveAssignment, *at);
+                self.queue_task(rt, Task::SaveAssignment, *at);
             }
         }
     }
 
-    /// A failure is retried, and at worst costs the copy after a restart.
+    /// Writes a replica's assignment checkpoint. A failure is retried. At worst, the replica has to copy the
+    /// log from the beginning after a restart.
     pub(super) fn checkpoint_assignment(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) {
         if let Some(epoch) = self.write_assignment(rt, hosted) {
             self.with_logs(|logs| logs.being_added.get_mut(&hosted.at).map(|stored| *stored = Some(epoch)));
         }
     }
 
-    /// A clean stop may come before the queued write, and must not cost the copy.
+    /// Writes all assignment checkpoints at a clean shutdown, which may come before their queued writes.
     pub(super) fn checkpoint_assignments_at_close(&self, rt: &impl Runtime<Handle = H>, logs: &Logs<H>) {
         for hosted in logs.being_added.keys().filter_map(|at| logs.hosted.get(at)) {
             self.write_assignment(rt, hosted);
         }
     }
 
-    /// Returns the leader epoch that was stored.
+    /// Stores the replica's leader epoch, and returns it. Returns `None` if the disk cannot take the write,
+    /// or the log is not known to belong to the current assignment.
     fn write_assignment(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>) -> Option<LeaderEpoch> {
         if self.shortage().is_some() {
             return None;
@@ -118,7 +127,8 @@ impl<H> Logs<H> {
     }
 }
 
-/// The topic id guards against a write that lands in the directory of a topic that was created again.
+/// Parses `TOPIC_ID EPOCH`. The id guards against a write that lands in the directory of a topic that was
+/// created again.
 fn decode(line: &str, topic: TopicId) -> Option<LeaderEpoch> {
     line.strip_prefix(&format!("{topic} "))?.parse().ok().map(LeaderEpoch)
 }

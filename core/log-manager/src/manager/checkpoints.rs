@@ -1,9 +1,14 @@
-//! The checkpoints of the log directory, and the clean shutdown.
+//! Writes the checkpoints of the log directory, periodically and at a clean shutdown. As in Kafka, there is
+//! one file each for the high watermarks, the recovery points and the log start offsets.
 //!
-//! Offsets are read while the checkpoint is locked. A replica that was deleted meanwhile has none, so its
-//! offsets cannot reappear under a name that now belongs to another topic. A read-only replica has none either,
-//! which preserves the evidence of what it has lost. A replica whose lock waits for the disk keeps its last recovery point, because
-//! the creation and deletion of other logs wait for the checkpoint.
+//! A save merges entries into the file: `Some(offset)` sets one, `None` removes it, and a partition that is
+//! left out keeps what it had. The periodic saves pass lazy iterators, so the offsets are read while the
+//! checkpoint is locked. These replicas are left out:
+//!
+//! - One that was deleted meanwhile. Its offsets must not reappear under a name that another topic now has.
+//! - One that is read-only. Its old entries are the evidence of what it has lost.
+//! - For recovery points and log starts, one whose lock waits for the disk. The creation and deletion of
+//!   other logs need the checkpoint, and would wait too.
 
 use std::sync::Mutex;
 
@@ -18,9 +23,11 @@ use crate::runtime::Runtime;
 
 /// Closing a log takes several syncs, which the disk combines when they arrive together.
 const CLOSE_THREADS: usize = 8;
+/// How many logs are taken out of their replicas at a time.
 const CLOSE_BATCH: usize = 1024;
 
 impl<H: Clone> LogManager<H> {
+    /// Records that `image` was applied, so that the next start notices controllers that have lost it.
     pub(super) fn checkpoint_metadata(&self, rt: &impl Runtime, image: &RegisteredImage) {
         let Some(offset) = image.offset() else { return };
         if let Err(error) =
@@ -35,7 +42,10 @@ impl<H: Clone> LogManager<H> {
         rt: &impl Runtime<Handle = H>,
         all: &[Hosted<H>],
     ) -> Result<(), LogError> {
-        let entries = all.iter().filter_map(|it| Some((it.name(), Some(rt.high_watermark(&it.handle)?))));
+        let entries = all.iter().filter_map(|hosted| {
+            let high_watermark = rt.high_watermark(&hosted.handle)?;
+            Some((hosted.name(), Some(high_watermark)))
+        });
         self.store.directory.save(Checkpoint::HighWatermark, entries)
     }
 
@@ -52,13 +62,19 @@ impl<H: Clone> LogManager<H> {
             Some((hosted.name(), Some(point)))
         });
         self.store.directory.save(Checkpoint::RecoveryPoint, points)?;
-        let starts = lockable(rt, all)
-            .filter_map(|it| Some((it.name(), it.with_log(rt, |log| log.start_to_checkpoint())?)));
+
+        let starts = lockable(rt, all).filter_map(|hosted| {
+            let start = hosted.with_log(rt, |log| log.start_to_checkpoint())?;
+            Some((hosted.name(), start))
+        });
         self.store.directory.save(Checkpoint::LogStart, starts)?;
-        saved
-            .into_iter()
-            .filter_map(|(it, point)| it.with_log(rt, |log| log.recovery_point_saved(point)))
-            .collect()
+
+        // A truncated log keeps a marker file until the checkpoint no longer has its old, higher recovery
+        // point.
+        for (hosted, point) in saved {
+            hosted.with_log(rt, |log| log.recovery_point_saved(point)).transpose()?;
+        }
+        Ok(())
     }
 
     /// Syncs and closes the logs. Returns whether the clean shutdown marker was written, which requires every
@@ -69,6 +85,7 @@ impl<H: Clone> LogManager<H> {
     pub fn close(&self, rt: &impl Runtime<Handle = H>, epoch: Option<BrokerEpoch>) -> Result<bool, LogError> {
         self.stop_cleaner();
         let state = std::mem::replace(&mut *lock(&self.state), State::Closed);
+
         let clean = match state {
             // No log was opened, so they are as clean as they were.
             State::AwaitingMetadata(inventory) => inventory.clean,
@@ -77,15 +94,17 @@ impl<H: Clone> LogManager<H> {
                 self.checkpoint_metadata(rt, &logs.image);
                 self.checkpoint_history(rt, &logs);
                 self.checkpoint_assignments_at_close(rt, &logs);
-                let has_directory = |hosted: &Hosted<H>| !logs.name_conflicts.contains_key(&hosted.at);
-                self.close_logs(
-                    rt,
-                    &logs.hosted.values().filter(|it| has_directory(it)).cloned().collect::<Vec<_>>(),
-                )?
+
+                // A replica with a name conflict has no files, so it does not make the shutdown unclean.
+                let with_directory =
+                    logs.hosted.values().filter(|hosted| !logs.name_conflicts.contains_key(&hosted.at));
+                self.close_logs(rt, &with_directory.cloned().collect::<Vec<_>>())?
             }
             State::Running(_) | State::Closed => false,
         };
+
         if clean {
+            // If this process never registered, the controller still knows the broker by its previous epoch.
             self.store.directory.mark_clean(epoch.or(self.store.identity.previous_epoch))?;
             seeded_bug!(self.config, MarkerWithoutChecksum => FileWrite {
                 path: self.store.directory.path().join(CLEAN_SHUTDOWN_FILE),
@@ -98,28 +117,37 @@ impl<H: Clone> LogManager<H> {
     /// Closes every log even if one fails, and returns whether all were open and writable.
     fn close_logs(&self, rt: &impl Runtime<Handle = H>, all: &[Hosted<H>]) -> Result<bool, LogError> {
         let mut result = self.checkpoint_high_watermarks(rt, all);
+
         let mut points = Vec::new();
         let mut starts = Vec::new();
-        for hosted in all.chunks(CLOSE_BATCH) {
-            let logs = hosted.iter().filter_map(|hosted| {
+        for batch in all.chunks(CLOSE_BATCH) {
+            // Closing consumes a log, but `parallel` only lends its items. So each log is taken from a slot.
+            let slots = batch.iter().filter_map(|hosted| {
                 let log = hosted.take_log(rt)?;
                 starts.push((hosted.name(), log.start_to_checkpoint()));
                 Some(Mutex::new(Some((hosted.name(), log))))
             });
-            let closed = rt.parallel(&logs.collect::<Vec<_>>(), CLOSE_THREADS, |slot| {
+            let closed = rt.parallel(&slots.collect::<Vec<_>>(), CLOSE_THREADS, |slot| {
                 lock(slot).take().map(|(name, log)| log.close().map(|end| (name, Some(end))))
             });
-            for point in closed.into_iter().flatten() {
-                result = result.and(point.map(|point| points.push(point)));
+
+            for outcome in closed.into_iter().flatten() {
+                match outcome {
+                    Ok(point) => points.push(point),
+                    // The first error is kept.
+                    Err(error) => result = result.and(Err(error)),
+                }
             }
         }
-        let complete = points.len() == all.len();
+
+        let all_closed = points.len() == all.len();
         self.store.directory.save(Checkpoint::RecoveryPoint, points)?;
         self.store.directory.save(Checkpoint::LogStart, starts)?;
-        result.map(|()| complete)
+        result.map(|()| all_closed)
     }
 }
 
+/// The replicas whose lock can be taken without waiting for the disk.
 fn lockable<'a, H>(
     rt: &impl Runtime<Handle = H>,
     all: &'a [Hosted<H>],

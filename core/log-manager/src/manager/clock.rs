@@ -1,4 +1,7 @@
 //! The wall clock as retention and compaction see it.
+//!
+//! Each reading is compared with the monotonic clock. After a large jump, either the old or the new time may
+//! be right, so the time is a range until the new one has lasted long enough to be trusted.
 
 use std::time::Duration;
 
@@ -9,8 +12,8 @@ use crate::event::LogEvent;
 use crate::runtime::Runtime;
 
 impl<H: Clone> LogManager<H> {
-    /// The time by which data expires. What one replica deletes spreads to all as the log start offset once it
-    /// leads, so a clock that is briefly far ahead must not count.
+    /// The time by which data expires. What one replica deletes spreads to all as the log start offset once
+    /// it leads, so a clock that is briefly far ahead must not count.
     pub(super) fn expiry_time(&self, rt: &impl Runtime) -> WallMs {
         let (earliest, _) = self.clock_range(rt);
         earliest
@@ -24,6 +27,7 @@ impl<H: Clone> LogManager<H> {
             let clock = clock.get_or_insert_with(|| SteadyClock::new(now));
             (clock.observe(now), clock.take_jump())
         };
+
         if let Some(jump) = jump {
             rt.emit(LogEvent::ClockJumped {
                 by_ms: jump.by_ms,
@@ -33,7 +37,8 @@ impl<H: Clone> LogManager<H> {
         range
     }
 
-    /// The pause of a job that expires data every `interval`. It is shorter if a jump becomes trusted meanwhile.
+    /// The pause of a job that expires data every `interval`. It is shorter if a jump becomes trusted
+    /// meanwhile.
     pub(super) fn until_next_expiry(&self, rt: &impl Runtime, interval: Duration) -> Duration {
         let now = rt.now().mono;
         lock(&self.clock).as_ref().map_or(interval, |clock| clock.next_expiry(now, interval).since(now))

@@ -1,4 +1,7 @@
 //! Performs the steps of a repair that use or remove a set-aside log. [`crate::repair`] has their rules.
+//!
+//! A damaged replica renames its log to `*-damaged`, the *set-aside* or *old* log, and fetches a new *copy*
+//! from the leader, its *source*. If the source is lost meanwhile, the old log may be the best that is left.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +19,7 @@ use crate::repair::{
     Amount, Copying, Ending, Fate, Health, LeaderLog, Progress, Salvage, Takeover, Writes, fate,
 };
 use crate::runtime::Runtime;
-use crate::set_aside::{Lineage, SetAside};
+use crate::set_aside::{Lineage, RepairCheckpoint, SetAside};
 use crate::store::{Source, restored_reason};
 use crate::sync_queue::SyncTask;
 
@@ -27,7 +30,9 @@ const READS_PER_STEP: usize = 32;
 /// The outcome of one step of appending from a set-aside log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Appended {
+    /// The copy has reached the wanted offset.
     All,
+    /// The step has used up its reads. The next one continues.
     Some,
     /// The next batch is damaged or compacted, or there is no space for it.
     Stuck,
@@ -48,9 +53,10 @@ impl<H: Clone> LogManager<H> {
         Ok(())
     }
 
-    /// Retention and DeleteRecords must free this space too, or the copy might never fit.
+    /// Deletes the old logs whose records all lie below `log_start`. Retention and DeleteRecords must free
+    /// this space too, or the copy might never fit.
     pub(super) fn delete_set_aside_below(&self, rt: &impl Runtime, copying: &mut Copying, log_start: Offset) {
-        for obsolete in copying.set_aside.extract_if(.., |it| it.lies_below(log_start)) {
+        for obsolete in copying.set_aside.extract_if(.., |old| old.lies_below(log_start)) {
             self.delete_set_aside(rt, &obsolete);
         }
     }
@@ -81,6 +87,8 @@ impl<H: Clone> LogManager<H> {
             }
             LeaderLog::Restored(path) => return self.restore(rt, logs, hosted, &path, writes),
         }
+
+        // The copy leads. If it must take no writes, that is made durable before the repair ends.
         let is_blocked = writes == Writes::Blocked;
         seeded_bug!(self.config, SetAsideLogForgotten => let is_blocked = false);
         if is_blocked {
@@ -88,6 +96,7 @@ impl<H: Clone> LogManager<H> {
         }
         self.finish_copying(rt, logs, hosted, ending)?;
         assert!(!logs.copying.contains_key(&hosted.at), "{:?} leads while it is copying", hosted.at);
+
         if is_blocked {
             let reason = restored_reason(hosted.lineage(rt).unwrap_or_default().end);
             rt.update(&hosted.handle, |replica, out| replica.mark_damaged(reason, Severity::Restored, out));
@@ -106,6 +115,7 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<Appended, LogError> {
         let set_aside = copying.log_at(&salvage.from);
         assert!(set_aside.checkpoint.is_some(), "{} may be of another topic", salvage.from.display());
+
         let now = rt.now().wall;
         let log_start = set_aside.lineage.start;
         let high_watermark = set_aside.committed_end();
@@ -118,6 +128,7 @@ impl<H: Clone> LogManager<H> {
             Err(error) if error.reach() == Reach::Replica => return Ok(Appended::Stuck),
             log => log?.reader(),
         };
+
         for _ in 0..reads {
             let Some(from) = hosted.lineage(rt).map(|copy| copy.end) else { return Ok(Appended::Stuck) };
             if from >= limit.upto {
@@ -128,11 +139,12 @@ impl<H: Clone> LogManager<H> {
                 Err(_) => return Ok(Appended::Stuck),
                 Ok(read) => read.records,
             };
+
             let batches = SetAsideBatches { records, log_start, high_watermark };
             let append = |replica: &mut Replica, out: &mut _| {
                 // A fetch may have changed the log since it was compared.
                 let copy = replica.log().map(Lineage::of);
-                copy.is_some_and(|it| it.end == from && it.is_prefix_of(&set_aside.lineage))
+                copy.is_some_and(|copy| copy.end == from && copy.is_prefix_of(&set_aside.lineage))
                     && replica.append_set_aside(now, batches, out)
             };
             if !rt.update(&hosted.handle, append) {
@@ -154,36 +166,29 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<(), LogError> {
         let copying = logs.copying_of(hosted);
         let checkpoint = copying.log_at(path).checkpoint.expect("only a log of this topic is restored");
-        let directory = &self.store.directory;
-        let save_offsets = || {
-            [
-                (Checkpoint::RecoveryPoint, checkpoint.recovery_point),
-                (Checkpoint::HighWatermark, checkpoint.high_watermark),
-                (Checkpoint::LogStart, checkpoint.start),
-            ]
-            .map(|(file, offset)| directory.save(file, [(hosted.name(), Some(offset))]))
-            .into_iter()
-            .collect::<Result<(), LogError>>()
-        };
+
         // First, because without its recovery point the log would be truncated at the damage.
-        save_offsets()?;
+        self.restore_offsets(hosted, &checkpoint)?;
         match writes {
             Writes::Blocked => self.store.mark_restored(path)?,
             Writes::Allowed(_) => self.store.clear_restored(path)?,
         }
-        for other in copying.set_aside.iter().filter(|it| it.path != path) {
+        for other in copying.set_aside.iter().filter(|old| old.path != path) {
             self.store.keep_as_stray(&other.path)?;
         }
-        copying.set_aside.retain(|it| it.path == path);
+        copying.set_aside.retain(|old| old.path == path);
 
+        // Swap the directories. If that fails, the replica stays unopened, and opening it is retried.
         let start = hosted.lineage(rt).unwrap_or_default().start;
         drop(hosted.take_log(rt));
         // A periodic checkpoint may have replaced the offsets meanwhile.
-        let saved = save_offsets();
-        let restored = directory.restore_damaged(path, &hosted.topic, hosted.at, Uuid(rt.random()));
+        let saved = self.restore_offsets(hosted, &checkpoint);
+        let restored =
+            self.store.directory.restore_damaged(path, &hosted.topic, hosted.at, Uuid(rt.random()));
         let source = Source::Existing(self.store.dir_of(&hosted.topic, hosted.at));
         logs.unhealthy.insert(hosted.at, Condition::Unopened(source.clone()));
         let stray = restored?;
+
         logs.copying.remove(&hosted.at);
         logs.unverified.remove(&hosted.at);
         lock(&self.repairs).remove(&hosted.at);
@@ -192,6 +197,7 @@ impl<H: Clone> LogManager<H> {
             partition: hosted.at.partition.0,
             path: stray.display().to_string(),
         });
+
         self.open_logs(rt, logs, vec![(hosted.at, source)]);
         if let Some(reopened) = logs.hosted.get(&hosted.at) {
             // Records that were deleted during the copy stay deleted.
@@ -203,7 +209,23 @@ impl<H: Clone> LogManager<H> {
         saved
     }
 
-    /// Deletes the set-aside files once the copy is synced, or keeps them for good.
+    /// Puts an old log's offsets back into the checkpoints of the log directory. All three are attempted, and
+    /// the first error is returned.
+    fn restore_offsets(&self, hosted: &Hosted<H>, checkpoint: &RepairCheckpoint) -> Result<(), LogError> {
+        let offsets = [
+            (Checkpoint::RecoveryPoint, checkpoint.recovery_point),
+            (Checkpoint::HighWatermark, checkpoint.high_watermark),
+            (Checkpoint::LogStart, checkpoint.start),
+        ];
+        let results =
+            offsets.map(|(file, offset)| self.store.directory.save(file, [(hosted.name(), Some(offset))]));
+        results.into_iter().collect()
+    }
+
+    /// Ends a repair: deletes each old log that the copy replaces, and keeps the others as `*-stray`.
+    ///
+    /// The copy must be synced first, or a power loss could take both. A follower waits for the background
+    /// sync, and a later step calls this again. A leader syncs at once.
     pub(super) fn finish_copying(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -211,11 +233,13 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         ending: Ending,
     ) -> Result<(), LogError> {
-        let leads = logs.image.partition(hosted.at).is_some_and(|it| it.leader == Some(self.config.broker));
+        let leads =
+            logs.image.partition(hosted.at).is_some_and(|state| state.leader == Some(self.config.broker));
         let health = if logs.unhealthy.contains_key(&hosted.at) { Health::Damaged } else { Health::Healthy };
         let origin = logs.origin(hosted.at);
         let copying = logs.copying_of(hosted);
         let copy = hosted.lineage(rt).unwrap_or_default();
+
         let synced = hosted.with_log(rt, |log| log.recovery_point().max(log.start_offset()));
         self.queue_sync(rt, SyncTask::All, hosted.at);
         if synced < copying.must_be_synced_to(&copy) {
@@ -228,6 +252,7 @@ impl<H: Clone> LogManager<H> {
                 copying.progress = Progress::SyncFailed;
             }
         }
+
         let mut reason = ending.reason().to_owned();
         // Each log stays in the list until it is renamed, so that a retry continues with it.
         for last in (0..copying.set_aside.len()).rev() {
@@ -241,6 +266,7 @@ impl<H: Clone> LogManager<H> {
             let is_complete = copying.progress == Progress::CaughtUp && copy.end >= old.high_watermark();
             assert!(is_complete || !is_replaced, "{} may hold the last copy", old.path.display());
             seeded_bug!(self.config, SetAsideLogForgotten => let is_replaced = true);
+
             if is_replaced {
                 self.delete_set_aside(rt, old);
             } else {
@@ -250,6 +276,7 @@ impl<H: Clone> LogManager<H> {
             }
             copying.set_aside.pop();
         }
+
         logs.copying.remove(&hosted.at);
         logs.unverified.remove(&hosted.at);
         rt.update(&hosted.handle, |replica, _| replica.report_set_aside(None));
@@ -261,7 +288,7 @@ impl<H: Clone> LogManager<H> {
 }
 
 impl<H> Logs<H> {
-    /// For a replica that is copying and whose new log has been opened.
+    /// The repair of a replica, which must be copying and have its new log open.
     pub(super) fn copying_of(&mut self, hosted: &Hosted<H>) -> &mut Copying {
         let copying = self.copying.get_mut(&hosted.at).expect("the replica is copying");
         assert!(copying.unread.is_empty(), "{:?} is repaired before its old logs are read", hosted.at);
@@ -270,7 +297,7 @@ impl<H> Logs<H> {
 }
 
 impl<H> Hosted<H> {
-    /// `None` if the replica is offline.
+    /// The offsets and epochs of the replica's log, or `None` if it is offline.
     pub(super) fn lineage(&self, rt: &impl Runtime<Handle = H>) -> Option<Lineage> {
         rt.update(&self.handle, |replica, _| replica.log().map(Lineage::of))
     }

@@ -4,7 +4,8 @@
 //! 2. The disk is mounted again, and broker 3 is elected as the last known leader.
 //! 3. Both intact followers truncate from 300 to 100.
 //!
-//! So each replicated log counts as an older copy, and leads only after *every* other replica has reported.
+//! So each replicated log is marked as *superseded*: it counts as an older copy, and leads only after *every*
+//! other replica has reported.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -27,7 +28,10 @@ impl<H: Clone> LogManager<H> {
         self.has_saved_marks.load(Ordering::Acquire)
     }
 
-    /// Marks all `replicated` logs if the directory has just returned, and warns of those that are not.
+    /// Marks all `replicated` logs at start-up if the directory has just returned, or the file of marks is
+    /// damaged. Marks of other logs are dropped.
+    ///
+    /// An only replica has nothing to be compared with, so a return merely reports its possible loss.
     pub(super) fn mark_superseded_logs(
         &self,
         rt: &impl Runtime,
@@ -39,6 +43,7 @@ impl<H: Clone> LogManager<H> {
         let directory = self.store.identity.directory;
         let has_returned = image.former_directories(broker).iter().any(|former| former.id == directory);
         seeded_bug!(self.config, FormerDirectoryTrusted => let has_returned = false);
+
         if has_returned || superseded.is_damaged() {
             superseded.extend(replicated);
         }
@@ -56,6 +61,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// Writes the marks if they have changed, and updates [`LogManager::may_unfence`].
     pub(super) fn save_superseded_logs(&self, rt: &impl Runtime, logs: &mut Logs<H>) {
         seeded_bug!(self.config, SupersededLogsNotSaved => return self.has_saved_marks.store(true, Ordering::Release));
         if let Err(error) = logs.superseded.save(&*self.store.disk) {

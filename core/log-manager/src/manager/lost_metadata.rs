@@ -21,26 +21,30 @@ use crate::repair::Origin;
 use crate::runtime::Runtime;
 use crate::set_aside::SetAside;
 
+/// The reason that an unverified log reports as its damage.
 pub(super) const UNVERIFIED: &str = "the controllers have lost metadata that this log was written under";
 
 impl<H> Logs<H> {
+    /// Whether the controllers still have the metadata that this log was written under.
     pub(super) fn origin(&self, at: TopicPartition) -> Origin {
         if self.unverified.contains(&at) { Origin::LostMetadata } else { Origin::KnownMetadata }
     }
 }
 
 impl<H: Clone> LogManager<H> {
-    /// What the broker's next registration reports.
+    /// The last metadata that this broker has applied. Its next registration reports that, so that the
+    /// controller can tell whether it has lost any.
     pub fn history(&self) -> Option<BrokerHistory> {
         lock(&self.metadata_checkpoint).history()
     }
 
-    /// The founding that the logs belong to, or `None` if the broker may join any.
+    /// The founding that the logs belong to, or `None` if the broker may join any. A founding tells apart two
+    /// clusters that were created with the same cluster id.
     pub fn founding(&self) -> Option<Founding> {
         lock(&self.metadata_checkpoint).founding()
     }
 
-    /// The controller has refused a registration because it lacks that history.
+    /// Records that the controller has refused a registration, because it lacks [`LogManager::history`].
     ///
     /// # Errors
     /// The operator has not accepted the loss. The broker must exit.
@@ -50,7 +54,8 @@ impl<H: Clone> LogManager<H> {
         if checkpoint.accepts_loss() { Ok(()) } else { Err(error) }
     }
 
-    /// Whether the copy has the last batch of an unverified log, whose epochs prove nothing.
+    /// Whether the new copy has the last batch of the unverified log `old`, byte for byte. Equal epochs prove
+    /// nothing, because they may have been used twice. False if either batch cannot be read.
     pub(super) fn has_copied_last_batch(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -63,12 +68,18 @@ impl<H: Clone> LogManager<H> {
             old.open(&self.store, &hosted.settings.log, rt.now().wall).ok().map(Log::reader),
             hosted.with_log(rt, |log| log.reader()),
         ];
-        let [old, copy] = readers.map(|it| Some(it?.read(Offset(end.0 - 1), limit).ok()?.records));
-        old.is_some() && old == copy
+
+        let last_offset = Offset(end.0 - 1);
+        let [old_batch, copied_batch] =
+            readers.map(|reader| Some(reader?.read(last_offset, limit).ok()?.records));
+        old_batch.is_some() && old_batch == copied_batch
     }
 
-    /// Must precede the first use of a leader epoch. An accepted loss stays in the file until every unverified
-    /// log leads or is repaired.
+    /// Stores the history for the next registration. This must precede the first use of a leader epoch, or
+    /// restored controllers could issue that epoch again.
+    ///
+    /// An accepted loss stays in the file until every unverified log leads or is repaired, so that a restart
+    /// marks the logs again.
     pub(super) fn checkpoint_history(&self, rt: &impl Runtime, logs: &Logs<H>) {
         let Some(used) = logs.image.used_ids() else { return };
         let loss = if logs.unverified.is_empty() { MetadataLoss::Unknown } else { MetadataLoss::Accepted };

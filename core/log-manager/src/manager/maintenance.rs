@@ -1,7 +1,11 @@
 //! The schedule of background work, and the tasks that replicas queue.
 //!
-//! A tick does what must happen on time: retention, checkpoints and the reaction to a full disk. It only queues
-//! the syncs of records (`syncs.rs`) and the unlinks (`removals.rs`), which a slow disk can delay without limit.
+//! A *tick* is one call of [`LogManager::maintain`]. It does what must happen on time: retention, checkpoints
+//! and the reaction to a full disk. It only queues the syncs of records (`syncs.rs`) and the unlinks
+//! (`removals.rs`), which a slow disk can delay without limit.
+//!
+//! If a tick waits for the disk all the same, the broker starts another beside it. So each job and task is
+//! marked while it runs, and the other ticks skip it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,30 +20,42 @@ use crate::tasks::Task;
 
 /// How often failed operations and resignations are retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The shortest pause of a job. With an interval of 0 it could be due again at once, and keep a tick busy.
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(5);
 
 /// Periodic work, in the order in which it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Job {
+    /// Repeats what has failed, watches the free space and advances the repairs.
     Retry,
+    /// Queues the syncs that `flush.ms` asks for.
     Flush,
+    /// Deletes expired segments.
     Retention,
+    /// Checkpoints the high watermarks, and how much metadata has been applied.
     HighWatermarks,
+    /// Checkpoints the recovery points and the log start offsets.
     RecoveryPoints,
+    /// Forgets producers after `producer.id.expiration.ms`.
     ProducerExpiry,
+    /// Frees the memory of indexes that nobody reads.
     IndexEviction,
+    /// Reads a part of the logs, to find damage.
     Scrub,
 }
 
-/// When each job runs next.
+/// The schedule of the jobs.
 #[derive(Debug)]
 pub(super) struct Timers {
+    /// When each job runs next. A disabled job has no entry.
     next: BTreeMap<Job, Mono>,
+    /// The jobs that a tick is running now.
     running: BTreeSet<Job>,
-    /// See [`Timers::checkpoint_recovery_points_next`].
+    /// [`Job::RecoveryPoints`] is due at once. This is not kept in `next`, where the end of a run in progress
+    /// would overwrite it.
     wants_recovery_points: bool,
-    /// When the retention check became due that has yet to complete.
+    /// When the retention check in progress was first attempted.
     retention_due: Option<Mono>,
 }
 
@@ -55,6 +71,7 @@ impl Timers {
             (Job::IndexEviction, config.index_eviction_interval),
             (Job::Scrub, config.scrub_interval.min(FIRST_SCRUB_DELAY)),
         ];
+
         let enabled =
             first.into_iter().filter(|(job, _)| *job != Job::Scrub || config.scrub_bytes_per_second > 0);
         let next = enabled.map(|(job, delay)| (job, now.after(delay))).collect();
@@ -66,6 +83,7 @@ impl Timers {
         self.wants_recovery_points = true;
     }
 
+    /// The jobs that are not running, each with the time when it is due.
     fn waiting(&self) -> impl Iterator<Item = (Job, Mono)> {
         self.next.iter().filter(|(job, _)| !self.running.contains(job)).map(|(job, at)| match job {
             Job::RecoveryPoints if self.wants_recovery_points => (*job, Mono::default()),
@@ -79,12 +97,15 @@ impl Timers {
         if job == Job::RecoveryPoints {
             self.wants_recovery_points = false;
         }
-        self.running.insert(job);
+
+        let was_idle = self.running.insert(job);
+        debug_assert!(was_idle, "{job:?} runs in one tick at a time");
         Some(job)
     }
 
     fn finish(&mut self, job: Job, next: Mono) {
-        self.running.remove(&job);
+        let was_running = self.running.remove(&job);
+        debug_assert!(was_running, "{job:?} finishes only after it has started");
         self.next.insert(job, next);
     }
 }
@@ -95,6 +116,8 @@ impl<H: Clone> LogManager<H> {
     /// If a call waits for the disk, another may run beside it, and does all the other work.
     pub fn maintain(&self, rt: &impl Runtime<Handle = H>) -> Mono {
         let now = rt.now().mono;
+
+        // A task that is queued from here on waits for the next tick, so tasks cannot starve the jobs.
         let tasks = lock(&self.tasks).ready();
         for (task, at) in tasks {
             if lock(&self.tasks).start(task, at) {
@@ -103,12 +126,15 @@ impl<H: Clone> LogManager<H> {
             }
         }
 
+        // The closure releases the lock before the job runs.
         let start_due = || lock(&self.timers).start_due(now);
         while let Some(job) = start_due() {
             let pause = self.run_job(rt, job).max(MIN_INTERVAL);
             lock(&self.timers).finish(job, rt.now().mono.after(pause));
         }
-        lock(&self.timers).waiting().map(|(_, at)| at).min().unwrap_or(now.after(RETRY_INTERVAL)).max(now)
+
+        let next_due = lock(&self.timers).waiting().map(|(_, due)| due).min();
+        next_due.unwrap_or(now.after(RETRY_INTERVAL)).max(now)
     }
 
     /// Like [`LogManager::maintain`], and also does all syncs and unlinks on the calling thread.
@@ -119,6 +145,7 @@ impl<H: Clone> LogManager<H> {
         next
     }
 
+    /// Runs a task. It is dropped if the replica is gone, and postponed if the replica waits for the disk.
     fn run_task(&self, rt: &impl Runtime<Handle = H>, task: Task, at: TopicPartition) {
         let Some(hosted) = self.hosted(at) else { return };
         if !rt.wait_until_available(&hosted.handle) {
@@ -143,41 +170,24 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Returns the time until the job is due again.
+    /// Runs a job, and returns the time until it is due again. One that could not complete is retried soon.
     fn run_job(&self, rt: &impl Runtime<Handle = H>, job: Job) -> Duration {
         let config = &self.config;
         let or_retry = |result: Result<(), LogError>, interval: Duration| {
             let result = result.inspect_err(|error| self.directory_error(rt, error));
             if result.is_ok() { interval } else { RETRY_INTERVAL }
         };
+
         match job {
             Job::Retry => {
-                // A jump is noticed only between two readings.
-                self.expiry_time(rt);
-                self.retry_postponed(rt);
-                self.manage_space(rt);
-                self.with_logs(|logs| {
-                    self.retry_unopened(rt, logs);
-                    self.advance_repairs(rt, logs, |_| true);
-                    self.forget_compared_logs(rt, logs);
-                    self.queue_assignment_checkpoints(rt, logs);
-                });
+                self.run_retries(rt);
                 RETRY_INTERVAL
             }
             Job::Flush => {
                 self.flush_old(rt);
                 config.flush_interval
             }
-            Job::Retention => {
-                let due = *lock(&self.timers).retention_due.get_or_insert(rt.now().mono);
-                if self.apply_retention(rt, due) {
-                    lock(&self.timers).retention_due = None;
-                    self.until_next_expiry(rt, config.retention_check_interval)
-                } else {
-                    self.delete_below_log_starts(rt);
-                    RETRY_INTERVAL
-                }
-            }
+            Job::Retention => self.run_retention(rt),
             Job::HighWatermarks => {
                 if let Some(image) = self.with_logs(|logs| logs.image.clone()) {
                     self.checkpoint_metadata(rt, &image);
@@ -190,16 +200,49 @@ impl<H: Clone> LogManager<H> {
                 let result = self.checkpoint_recovery_points(rt, &self.all_hosted());
                 or_retry(result, config.recovery_point_checkpoint_interval)
             }
-            Job::ProducerExpiry if self.expire_producers(rt) => {
-                self.until_next_expiry(rt, config.producer_id_expiration_interval)
+            Job::ProducerExpiry => {
+                let is_complete = self.expire_producers(rt);
+                if is_complete {
+                    self.until_next_expiry(rt, config.producer_id_expiration_interval)
+                } else {
+                    RETRY_INTERVAL
+                }
             }
-            Job::ProducerExpiry => RETRY_INTERVAL,
             Job::IndexEviction => {
                 self.evict_idle_indexes(rt);
                 config.index_eviction_interval
             }
             Job::Scrub => self.scrub_step(rt),
         }
+    }
+
+    /// Runs [`Job::Retry`].
+    fn run_retries(&self, rt: &impl Runtime<Handle = H>) {
+        // A jump of the clock is noticed only between two readings, so it is read often.
+        self.expiry_time(rt);
+
+        self.retry_postponed(rt);
+        self.manage_space(rt);
+        self.with_logs(|logs| {
+            self.retry_unopened(rt, logs);
+            self.advance_repairs(rt, logs, |_| true);
+            self.forget_compared_logs(rt, logs);
+            self.queue_assignment_checkpoints(rt, logs);
+        });
+    }
+
+    /// Runs [`Job::Retention`], and returns the time until it is due again.
+    fn run_retention(&self, rt: &impl Runtime<Handle = H>) -> Duration {
+        let due = *lock(&self.timers).retention_due.get_or_insert(rt.now().mono);
+        let is_complete = self.apply_retention(rt, due);
+        if !is_complete {
+            // The metadata is not current. Segments below the log start can go whatever the settings are.
+            self.delete_below_log_starts(rt);
+            return RETRY_INTERVAL;
+        }
+
+        lock(&self.timers).retention_due = None;
+        self.until_next_expiry(rt, self.config.retention_check_interval)
     }
 
     /// Queues again all work that has failed or had to wait.
@@ -229,24 +272,12 @@ impl<H: Clone> LogManager<H> {
 impl<H> Hosted<H> {
     /// Creates the file of the next segment without the lock, if the log needs one.
     fn prepare_segment(&self, rt: &impl Runtime<Handle = H>) -> Result<(), LogError> {
-        let plan = self.with_log(rt, |log| log.needs_next_segment().then(|| log.next_segment()));
+        let plan =
+            self.with_log(rt, |log| if log.needs_next_segment() { Some(log.next_segment()) } else { None });
         if let Some(plan) = plan.flatten() {
             let prepared = plan.run()?;
             self.with_log(rt, |log| log.install_next(prepared));
         }
         Ok(())
-    }
-
-    /// Runs `work` under the replica's lock. Returns `None` if the log is offline, read-only, removed
-    /// or [unavailable](Runtime::wait_until_available).
-    pub(super) fn with_log<T>(
-        &self,
-        rt: &impl Runtime<Handle = H>,
-        work: impl FnOnce(&mut Log) -> T,
-    ) -> Option<T> {
-        if !rt.wait_until_available(&self.handle) {
-            return None;
-        }
-        rt.update(&self.handle, |replica, out| replica.with_log(out, |log, _| Ok(work(log))))
     }
 }

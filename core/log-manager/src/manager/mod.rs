@@ -1,158 +1,116 @@
-//! The log manager's state, and its entry points for threads that must not wait.
+//! The log manager's state, and the entry points that only read it or queue work.
+//!
+//! Each child module adds the methods for one job. The state has many small locks, so that a thread that
+//! serves requests or sends heartbeats does not wait for one that is busy with the disk.
 
 mod apply;
 mod assignments;
 mod checkpoints;
 mod cleaner;
+mod cleaner_schedule;
 mod clock;
 mod copying;
+mod departures;
+mod errors;
 mod former_directory;
+mod logs;
 mod lost_metadata;
 mod maintenance;
 mod name_conflicts;
+mod open_logs;
 mod removals;
 mod repair;
 mod retention;
 mod scrub;
 mod space;
+mod startup;
 mod syncs;
 
 pub use cleaner::CleanerStats;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use minikafka_model::{
-    BrokerId, ClusterId, LeaderEpoch, Mono, Offset, PartitionIndex, SteadyClock, TopicPartition,
-};
-use minikafka_replication::{Effect, Next, Severity};
-use minikafka_storage::{
-    CheckpointName, Damage, DirectoryError, Disk, EpochCheckpoint, LogError, OpenMode, Reach, Reserve,
-    SyncUpto,
-};
+use minikafka_model::{ClusterId, LeaderEpoch, Mono, PartitionIndex, SteadyClock, TopicPartition};
+use minikafka_replication::{Effect, Next};
+use minikafka_storage::{DirectoryError, Disk, EpochCheckpoint, Reach, Reserve, SyncUpto};
 
 use crate::backlog::DiskBacklog;
 use crate::config::LogManagerConfig;
-use crate::event::{LogEvent, RepairStage, RepairStatus};
+use crate::event::{RepairStage, RepairStatus};
 use crate::garbage::{Garbage, GarbageQueue};
-use crate::metadata::{MetadataLease, RegisteredImage};
+use crate::metadata::MetadataLease;
 use crate::metadata_checkpoint::MetadataCheckpoint;
-use crate::repair::Copying;
 use crate::runtime::Runtime;
-use crate::store::{DirectoryIdentity, Inventory, Source, Store};
-use crate::superseded_logs::SupersededLogs;
+use crate::store::{DirectoryIdentity, Inventory, Store};
 use crate::sync_queue::{SyncQueue, SyncTask};
 use crate::tasks::{Task, Tasks};
 use crate::topic_settings::TopicSettings;
-
-/// Lack of space or descriptors is reported at most this often.
-const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+use logs::{Condition, Departure, Hosted, Logs};
 
 /// Manages the logs of one broker. `H` is the runtime's [`Runtime::Handle`].
 ///
-/// One thread calls [`LogManager::apply`], another [`LogManager::maintain`] and a third [`LogManager::clean`]. Any
-/// number call [`LogManager::sync_next`] and [`LogManager::remove_next`]. Only these and [`LogManager::close`] take
-/// the lock that is held during disk work.
+/// One thread calls [`LogManager::apply`], another [`LogManager::maintain`] and a third
+/// [`LogManager::clean`]. Any number call [`LogManager::sync_next`] and [`LogManager::remove_next`]. Only
+/// these and [`LogManager::close`] take the lock that is held during disk work.
 #[derive(Debug)]
 pub struct LogManager<H> {
     config: LogManagerConfig,
+    /// The log directory and its checkpoints.
     store: Store,
+    /// Disk space that is held back, so that checkpoints and deletion still work on a full disk.
     reserve: Arc<Reserve>,
+    /// What has been done about a full disk.
     space: Mutex<space::Space>,
+    /// The replicas. This is the main lock, which is held while logs are opened, renamed or repaired.
     state: Mutex<State<H>>,
+    /// The logs that were found at start-up, until they are open. Readers need not wait for `state`.
     awaiting_metadata: Mutex<Vec<(String, TopicPartition)>>,
+    /// What the metadata that is replayed at start-up shows about reassignments in progress.
     assigned_since: Mutex<assignments::AssignedSince>,
+    /// The durable record of how much metadata this broker has applied.
     metadata_checkpoint: Mutex<MetadataCheckpoint>,
+    /// When each periodic job runs next.
     timers: Mutex<maintenance::Timers>,
+    /// How far the background search for damage has come.
     scrub: Mutex<scrub::Scrub>,
-    cleaner: Mutex<cleaner::Cleaner<H>>,
+    /// The progress of compaction. It is locked for an entire step, so the metrics have their own lock.
+    cleaner: Mutex<cleaner_schedule::Cleaner<H>>,
     cleaner_stats: Mutex<CleanerStats>,
+    /// The work on single replicas that waits for [`LogManager::maintain`].
     tasks: Mutex<Tasks>,
+    /// The work that waits for [`LogManager::sync_next`].
     syncs: Mutex<SyncQueue<H>>,
+    /// The files that wait for [`LogManager::remove_next`].
     garbage: Mutex<GarbageQueue>,
+    /// Whether the metadata is current enough to delete records by it.
     lease: Mutex<MetadataLease>,
+    /// The repairs in progress, for readers that must not wait for `state`.
     repairs: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
+    /// When a lack of space or descriptors was last reported.
     last_warning: Mutex<Option<Mono>>,
-    /// Starts with the first tick.
+    /// The wall clock, guarded against jumps. `None` until its first reading.
     clock: Mutex<Option<SteadyClock>>,
-    /// Rises before any replica gets new settings.
+    /// Rises before any replica gets new settings. The cleaner notices a change by it without `state`.
     settings_version: AtomicU64,
     scrub_passes: AtomicU64,
     scrubbed_bytes: AtomicU64,
+    /// The disk has failed. This is never reset.
     failed: AtomicBool,
-    /// See [`LogManager::may_unfence`].
+    /// The list of superseded logs is durable. See [`LogManager::may_unfence`].
     has_saved_marks: AtomicBool,
 }
 
+/// The phases of a log manager, in their order.
 #[derive(Debug)]
 enum State<H> {
+    /// The directory has been listed. No log is open, because the topics' settings are not known yet.
     AwaitingMetadata(Inventory),
     Running(Box<Logs<H>>),
+    /// The broker has shut down, or has refused its first metadata.
     Closed,
-}
-
-/// The replicas, with the metadata that assigns them.
-#[derive(Debug)]
-struct Logs<H> {
-    broker: BrokerId,
-    image: RegisteredImage,
-    hosted: BTreeMap<TopicPartition, Hosted<H>>,
-    /// Replicas that are not fully working.
-    unhealthy: BTreeMap<TopicPartition, Condition>,
-    /// The replicas that have set their damaged files aside.
-    copying: BTreeMap<TopicPartition, Copying>,
-    /// The logs that were written under lost metadata, until they lead or have been copied again.
-    unverified: BTreeSet<TopicPartition>,
-    /// While a stale shutdown marker exists: the replicated logs, until they lead or have caught up.
-    older_copies: Option<BTreeSet<TopicPartition>>,
-    /// In a former directory: the replicated logs, for as long.
-    superseded: SupersededLogs,
-    /// Damaged files of replicas that are no longer assigned, until they are renamed to `*-stray`.
-    orphaned_copies: Vec<PathBuf>,
-    /// Directories that could not be renamed yet. Their names are not free for new logs.
-    leaving: BTreeMap<CheckpointName, Departure>,
-    /// The replicas of those among them that still wait for a disk operation.
-    closing: Vec<Hosted<H>>,
-    /// The hosted replicas that have no directory, because another topic's has the same name, and why.
-    name_conflicts: BTreeMap<TopicPartition, String>,
-    /// The replicas that a reassignment is adding, each with the leader epoch in its assignment checkpoint.
-    being_added: BTreeMap<TopicPartition, Option<LeaderEpoch>>,
-}
-
-#[derive(Debug, Clone)]
-struct Hosted<H> {
-    at: TopicPartition,
-    topic: Arc<str>,
-    handle: H,
-    settings: Arc<TopicSettings>,
-    last_flush: Mono,
-    /// When this process created the log, unless it found it.
-    created_at: Option<Mono>,
-}
-
-impl<H> Hosted<H> {
-    fn name(&self) -> CheckpointName {
-        (self.topic.to_string(), self.at.partition)
-    }
-}
-
-#[derive(Debug, Clone)]
-enum Condition {
-    /// The log could not be opened for lack of space, descriptors or a free name. This never leads to repair.
-    Unopened(Source),
-    /// `fetched_in` is the last leader epoch in which this process may have fetched the partition.
-    Damaged { reason: String, fetched_in: Option<LeaderEpoch> },
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Departure {
-    /// The broker saw the deletion or reassignment: the files are removed after this delay.
-    Delete(Duration),
-    /// The metadata merely does not mention the log, or it may be the last copy of some records: the files are kept.
-    Stray,
 }
 
 /// A panic stops the node, so poisoning carries no information.
@@ -174,16 +132,24 @@ impl<H: Clone> LogManager<H> {
     ) -> Result<LogManager<H>, DirectoryError> {
         let reserve = Reserve::for_logs(disk, path, config.reserve_bytes);
         let (store, inventory) = Store::open(reserve.disk(), path, cluster, &config)?;
+
         reserve.set_extra_bytes(space::checkpoint_bytes(&config, inventory.partitions.len()));
-        // The sizes of the internal topics are not known yet.
+        // The last process may have reserved more to compact the internal topics, whose sizes are not known
+        // yet.
         reserve.keep_held_bytes();
         reserve.check(now);
+
         let checkpoint = MetadataCheckpoint::read(&*store.disk, path, store.identity.previous_epoch)?;
+
+        // These get no delay: their deletion was decided before the restart, and a controller on this disk
+        // may need the space.
         let mut garbage = GarbageQueue::default();
-        // Their deletion was decided before the restart, and a controller on this disk may need the space.
-        inventory.deleted.iter().for_each(|path| garbage.push(now, Garbage::Directory(path.clone())));
-        let found = inventory.partitions.values().filter_map(|it| {
-            Some((it.topic.clone(), TopicPartition { topic: it.topic_id?, partition: it.partition }))
+        for path in &inventory.deleted {
+            garbage.push(now, Garbage::Directory(path.clone()));
+        }
+
+        let found = inventory.partitions.values().filter_map(|dir| {
+            Some((dir.topic.clone(), TopicPartition { topic: dir.topic_id?, partition: dir.partition }))
         });
         Ok(LogManager {
             awaiting_metadata: Mutex::new(found.collect()),
@@ -196,7 +162,7 @@ impl<H: Clone> LogManager<H> {
             metadata_checkpoint: Mutex::new(checkpoint),
             assigned_since: Mutex::default(),
             scrub: Mutex::default(),
-            cleaner: Mutex::new(cleaner::Cleaner::new(now)),
+            cleaner: Mutex::new(cleaner_schedule::Cleaner::new(now)),
             cleaner_stats: Mutex::new(CleanerStats { last_search: now, ..CleanerStats::default() }),
             tasks: Mutex::default(),
             syncs: Mutex::default(),
@@ -241,7 +207,7 @@ impl<H: Clone> LogManager<H> {
     /// The replicas whose repair is blocked.
     pub fn blocked_repairs(&self) -> Vec<TopicPartition> {
         let repairs = lock(&self.repairs);
-        repairs.iter().filter(|(_, it)| it.stage == RepairStage::Blocked).map(|(at, _)| *at).collect()
+        repairs.iter().filter(|(_, repair)| repair.stage == RepairStage::Blocked).map(|(at, _)| *at).collect()
     }
 
     /// The number of replicas that are damaged or still copying.
@@ -261,7 +227,9 @@ impl<H: Clone> LogManager<H> {
         lock(&self.lease).confirm(now);
     }
 
-    /// Performs [`Effect::WriteEpochs`]. The result is for the replica's fetcher.
+    /// Performs [`Effect::WriteEpochs`]: writes a replica's `leader-epoch-checkpoint` on the calling thread,
+    /// without its lock. Returns the next step for the replica's fetcher, and effects to perform. After a
+    /// failure, [`LogManager::maintain`] has the replica try again.
     pub fn write_epochs(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -274,6 +242,7 @@ impl<H: Clone> LogManager<H> {
         let Err(error) = result else {
             return rt.lock(handle, |replica, out| replica.epochs_written(now, leader_epoch, out));
         };
+
         self.replica_error(rt, handle, &error);
         rt.lock(handle, |replica, out| {
             lock(&self.tasks).postpone(Task::RetryEpochs, replica.partition());
@@ -281,7 +250,7 @@ impl<H: Clone> LogManager<H> {
         })
     }
 
-    /// Takes over `SaveEpochs`, `SyncDue`, `RemoveFiles` and `LogFailed`.
+    /// Queues the background work for a replica's `SaveEpochs`, `SyncDue`, `RemoveFiles` or `LogFailed`.
     ///
     /// # Panics
     /// On any other effect.
@@ -298,7 +267,7 @@ impl<H: Clone> LogManager<H> {
                 if reach == Reach::Call {
                     self.warn(rt, error);
                 }
-                self.push(rt, Task::InspectDamage, at);
+                self.queue_task(rt, Task::InspectDamage, at);
             }
             other => unreachable!("{other:?} is for the runtime to perform"),
         }
@@ -306,66 +275,25 @@ impl<H: Clone> LogManager<H> {
 
     /// Has the files of a log's next segment created in the background.
     pub fn prepare_next_segment(&self, rt: &impl Runtime, at: TopicPartition) {
-        self.push(rt, Task::PrepareSegment, at);
+        self.queue_task(rt, Task::PrepareSegment, at);
     }
 
-    /// Handles the error of a read, or of other work done outside the replica's lock.
-    pub fn replica_error(&self, rt: &impl Runtime<Handle = H>, handle: &H, error: &LogError) {
-        let severity = match error {
-            LogError::Unreadable(damage) => self.severity_of(rt, handle, damage),
-            // The directory was removed under the running broker. The disk and the other logs are fine.
-            LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
-                Severity::ReadOnly
-            }
-            _ if error.reach() == Reach::Replica => Severity::ReadOnly,
-            _ => return self.directory_error(rt, error),
-        };
-        rt.update(handle, |replica, out| replica.mark_damaged(error.to_string(), severity, out));
-    }
-
-    /// A log whose active segment was emptied or cut under the running broker has lost its tail.
-    fn severity_of(&self, rt: &impl Runtime<Handle = H>, handle: &H, damage: &Damage) -> Severity {
-        let size = self.store.disk.open(&damage.path, OpenMode::Read).and_then(|file| file.size());
-        if size.is_ok_and(|size| size <= damage.position)
-            && let Some(reader) = rt.update(handle, |replica, _| replica.log().map(|log| log.reader()))
-            && matches!(reader.verify(Offset(reader.end_offset().0 - 1), 1), Err(LogError::Unreadable(_)))
-        {
-            return Severity::TailLost(reader.end_offset());
-        }
-        Severity::Unreadable(damage.offset)
-    }
-
-    fn directory_error(&self, rt: &impl Runtime, error: &LogError) {
-        if error.is_resource_exhaustion() {
-            self.expedite_garbage(rt);
-            self.warn(rt, error.to_string());
-        } else if error.reach() == Reach::Directory {
-            self.fail(rt, &error.to_string());
-        }
-    }
-
-    fn fail(&self, rt: &impl Runtime, reason: &str) {
-        if !self.failed.swap(true, Ordering::AcqRel) {
-            rt.directory_failed(reason);
-        }
-    }
-
-    fn warn(&self, rt: &impl Runtime, reason: String) {
-        let now = rt.now().mono;
-        let mut last = lock(&self.last_warning);
-        if last.is_none_or(|last| now.since(last) >= WARNING_INTERVAL) {
-            *last = Some(now);
-            rt.emit(LogEvent::StorageUnavailable { reason });
-        }
-    }
-
-    fn push(&self, rt: &impl Runtime, task: Task, at: TopicPartition) {
+    /// Queues a task for [`LogManager::maintain`].
+    fn queue_task(&self, rt: &impl Runtime, task: Task, at: TopicPartition) {
         if lock(&self.tasks).push(task, at) {
             rt.wake();
         }
     }
 
-    /// Runs `work` while no metadata is being applied. Returns `None` unless the logs are open.
+    /// Checks the invariants of a partition that a step has changed. Does nothing in a release build.
+    fn assert_consistent(&self, logs: &Logs<H>, at: TopicPartition) {
+        if cfg!(debug_assertions) {
+            logs.assert_consistent(at, &lock(&self.repairs));
+        }
+    }
+
+    /// Runs `work` under the main lock, so no metadata is applied meanwhile. Returns `None` if the logs are
+    /// not open, or the disk has failed.
     fn with_logs<T>(&self, work: impl FnOnce(&mut Logs<H>) -> T) -> Option<T> {
         match &mut *lock(&self.state) {
             State::Running(logs) if !self.has_failed() => Some(work(logs)),
@@ -373,10 +301,12 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// A clone of a replica's entry, for work without the main lock.
     fn hosted(&self, at: TopicPartition) -> Option<Hosted<H>> {
         self.with_logs(|logs| logs.hosted.get(&at).cloned())?
     }
 
+    /// Clones of all entries. Empty if the logs are not open, or the disk has failed.
     fn all_hosted(&self) -> Vec<Hosted<H>> {
         self.with_logs(|logs| logs.hosted.values().cloned().collect()).unwrap_or_default()
     }

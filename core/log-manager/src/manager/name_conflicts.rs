@@ -1,8 +1,8 @@
 //! Keeps two topics out of one directory on a disk that ignores letter case, as a Mac's does.
 //!
-//! `Orders-0` and `orders-0` are the same directory there. The controller refuses the second topic if it knows of
-//! such a disk. A replica that arrives anyway, for example by a reassignment, stays offline and touches no file until
-//! the name is free.
+//! `Orders-0` and `orders-0` are the same directory there. The controller refuses the second topic if it
+//! knows of such a disk. A replica that arrives anyway, for example by a reassignment, stays offline and
+//! touches no file until the name is free.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::store::Source;
 struct DirectoryOwners(BTreeMap<(String, PartitionIndex), String>);
 
 impl DirectoryOwners {
-    /// A controller may keep its log in the same log directory.
+    /// Starts with the metadata log's name taken, because a controller may use the same log directory.
     fn new() -> DirectoryOwners {
         let mut owners = DirectoryOwners(BTreeMap::new());
         owners.claim(KAFKA_METADATA_TOPIC, PartitionIndex::ZERO);
@@ -30,11 +30,12 @@ impl DirectoryOwners {
     /// Gives a directory to `topic`, or returns the other topic that has it.
     fn claim(&mut self, topic: &str, partition: PartitionIndex) -> Option<&str> {
         let owner = self.0.entry((topic.to_ascii_lowercase(), partition)).or_insert_with(|| topic.to_owned());
-        (owner != topic).then_some(owner.as_str())
+        if owner == topic { None } else { Some(owner.as_str()) }
     }
 }
 
 impl<H: Clone> Logs<H> {
+    /// The names in use: by hosted replicas, and by removed ones whose directories have not been renamed yet.
     fn directory_owners(&self) -> DirectoryOwners {
         let mut owners = DirectoryOwners::new();
         for hosted in self.hosted.values().filter(|hosted| !self.name_conflicts.contains_key(&hosted.at)) {
@@ -51,6 +52,8 @@ impl<H: Clone> Logs<H> {
         if self.name_conflicts.is_empty() {
             return;
         }
+
+        // Of several replicas that wait for one name, the first claims it and the others keep waiting.
         let mut owners = self.directory_owners();
         let hosted = &self.hosted;
         self.name_conflicts.retain(|at, _| owners.claim(&hosted[at].topic, at.partition).is_some());
@@ -63,8 +66,9 @@ impl<H: Clone> LogManager<H> {
         self.store.ignores_case
     }
 
-    /// Returns each directory that two topics have shared to the one whose name it has. Up to 0.3.0, the second topic
-    /// wrote its own id into it, and the next start took the records of the first for a stray log.
+    /// Returns each directory that two topics have shared to the one whose name it has. Up to 0.3.0, the
+    /// second topic wrote its own id into it, and the next start took the records of the first for a stray
+    /// log.
     pub(super) fn reclaim_shared_directories(
         &self,
         rt: &impl Runtime,
@@ -74,6 +78,7 @@ impl<H: Clone> LogManager<H> {
         if !self.ignores_case() {
             return;
         }
+
         for dir in found.values_mut() {
             let Some(labelled) = dir.topic_id.and_then(|id| image.topic_name(id)) else { continue };
             let is_shared = **labelled != dir.topic && labelled.eq_ignore_ascii_case(&dir.topic);
@@ -102,13 +107,15 @@ impl<H: Clone> LogManager<H> {
         if !self.ignores_case() {
             return;
         }
+
         let mut owners = logs.directory_owners();
-        // A directory that exists belongs to the topic whose exact name it has.
+        // A directory that exists belongs to the topic whose exact name it has, so those claim first.
         let (existing, new): (Vec<_>, Vec<_>) =
             sources.iter().partition(|(_, source)| matches!(source, Source::Existing(_)));
         for (at, _) in existing.into_iter().chain(new) {
             let Some(topic) = logs.image.topic_name(at.topic) else { continue };
             let Some(owner) = owners.claim(topic, at.partition) else { continue };
+
             let reason = format!(
                 "the disk of {} ignores letter case, and the directory {owner}-{} belongs to topic {owner}. Delete \
                  one of the two topics, or move this replica to another broker",

@@ -1,4 +1,7 @@
 //! Unlinks deleted files in the background, on threads of their own. An unlink can take as long as a sync.
+//!
+//! Deleting a segment or a log only renames it. It is then *garbage*, and waits in a queue (`garbage.rs`) for
+//! `file.delete.delay.ms`. A removal that fails is retried.
 
 use std::time::Duration;
 
@@ -22,10 +25,14 @@ impl<H: Clone> LogManager<H> {
             Garbage::Files(removal) => removal.run(&*self.store.disk),
             Garbage::Directory(path) => self.store.remove_directory(path),
         };
-        let left_over = result.err().map(|error| {
-            self.warn(rt, error.to_string());
-            garbage
-        });
+
+        let left_over = match result {
+            Ok(()) => None,
+            Err(error) => {
+                self.warn(rt, error.to_string());
+                Some(garbage)
+            }
+        };
         lock(&self.garbage).finish(place, left_over);
         true
     }

@@ -1,8 +1,12 @@
 //! Observes damaged replicas, and performs the steps that [`crate::repair`] decides on.
 //!
-//! 1. The replica resigns. The controller agrees only if a replica with every committed record leads afterwards.
+//! 1. The replica resigns. The controller agrees only if a replica with every committed record leads
+//!    afterwards.
 //! 2. Once the committed metadata shows that it cannot be elected, it sets its files aside and starts empty.
 //! 3. It copies from the leader as any follower does (see `copying`).
+//!
+//! To *resign* is to ask the controller for removal from the ISR and the ELR. A repair takes one step
+//! whenever its partition's metadata changes, and several a second from log maintenance.
 
 use std::collections::BTreeSet;
 
@@ -26,11 +30,15 @@ use crate::tasks::Task;
 impl<H: Clone> LogManager<H> {
     /// Starts the repair of a replica that has reported damage or gone offline.
     pub(super) fn inspect(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, at: TopicPartition) {
-        let Some(hosted) = logs.hosted.get(&at).filter(|_| !logs.unhealthy.contains_key(&at)) else { return };
+        if logs.unhealthy.contains_key(&at) {
+            return;
+        }
+        let Some(hosted) = logs.hosted.get(&at) else { return };
         let reason = rt.update(&hosted.handle, |replica, _| {
             replica.damage().map(|damage| damage.reason.clone()).or_else(|| replica.status().offline_reason)
         });
         let Some(reason) = reason else { return };
+
         // Crash recovery truncates at damage above the recovery point, and opens the log read-only if the
         // damage is in the segment with the recovery point. So move the recovery point past that segment.
         let now = rt.now().wall;
@@ -38,11 +46,13 @@ impl<H: Clone> LogManager<H> {
         self.queue_sync(rt, SyncTask::AllAndCheckpoint, at);
 
         let severity = hosted.severity(rt);
-        let fetched_in = logs.image.partition(at).map(|it| it.leader_epoch);
+        let fetched_in = logs.image.partition(at).map(|state| state.leader_epoch);
         self.record_damage(rt, logs, at, reason, severity, fetched_in);
-        self.advance_repairs(rt, logs, |it| it == at);
+        self.advance_repairs(rt, logs, |partition| partition == at);
     }
 
+    /// Lists a replica as damaged, and reports that. `severity` is `None` if it is offline. `fetched_in` is
+    /// the last leader epoch in which it may have fetched, or `None` if it has just been opened.
     pub(super) fn record_damage(
         &self,
         rt: &impl Runtime,
@@ -55,6 +65,8 @@ impl<H: Clone> LogManager<H> {
         let topic = logs.image.topic_name(at.topic).map(ToString::to_string).unwrap_or_default();
         let partition = at.partition.0;
         self.set_stage(rt, at, RepairStage::Resigning, &reason);
+
+        // A log that only has to be compared with its followers has intact files.
         rt.emit(if severity.is_some_and(Severity::awaits_followers) {
             let reason = format!("Looking for a more complete replica: {reason}");
             LogEvent::LogRecovered { topic, partition, reason }
@@ -75,38 +87,48 @@ impl<H: Clone> LogManager<H> {
         let partitions: Vec<_> =
             logs.unhealthy.keys().chain(copying).copied().filter(|at| selected(*at)).collect();
         for at in partitions {
-            let Some(hosted) = logs.hosted.get(&at).cloned() else { continue };
-            let Some(state) = logs.image.partition(at).cloned() else { continue };
-            if let Some(copying) = logs.copying.get_mut(&at) {
-                copying.observe(&state);
-            }
-            // Metadata for all partitions would wait. The step is retried.
-            if rt.is_stalled(&hosted.handle) {
-                continue;
-            }
-            let origin = logs.origin(at);
-            seeded_bug!(self.config, UnverifiedLogSalvaged => let origin = Origin::KnownMetadata);
-            let context = Context {
-                in_isr: state.isr.contains(&self.config.broker),
-                needed_to_commit: hosted.is_needed_to_commit(&state),
-                unclean_elections: hosted.settings.unclean_elections,
-                compacted: hosted.settings.compaction.is_some(),
-                origin,
-            };
-            let Some(observed) = self.observe(rt, logs, &hosted, &state) else { continue };
-            let step = decide(observed, context);
-            if let Err(error) = self.perform(rt, logs, &hosted, &state, step) {
-                self.replica_error(rt, &hosted.handle, &error);
-            }
+            self.advance_repair(rt, logs, at);
+            self.assert_consistent(logs, at);
         }
     }
 
-    /// Unmarks the logs that lead or have caught up. The stale shutdown marker goes with the last.
+    /// Observes one replica, decides on its next step, and performs it.
+    fn advance_repair(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>, at: TopicPartition) {
+        let Some(hosted) = logs.hosted.get(&at).cloned() else { return };
+        let Some(state) = logs.image.partition(at).cloned() else { return };
+        if let Some(copying) = logs.copying.get_mut(&at) {
+            copying.observe(&state);
+        }
+
+        // Waiting for this replica's disk would hold up the metadata of all partitions. The step is retried.
+        if rt.is_stalled(&hosted.handle) {
+            return;
+        }
+
+        let origin = logs.origin(at);
+        seeded_bug!(self.config, UnverifiedLogSalvaged => let origin = Origin::KnownMetadata);
+        let context = Context {
+            in_isr: state.isr.contains(&self.config.broker),
+            needed_to_commit: hosted.is_needed_to_commit(&state),
+            unclean_elections: hosted.settings.unclean_elections,
+            compacted: hosted.settings.compaction.is_some(),
+            origin,
+        };
+
+        let Some(observed) = self.observe(rt, logs, &hosted, &state) else { return };
+        let step = decide(observed, context);
+        if let Err(error) = self.perform(rt, logs, &hosted, &state, step) {
+            self.replica_error(rt, &hosted.handle, &error);
+        }
+    }
+
+    /// Unmarks the logs from a backup or a former directory once they lead or have caught up. The stale
+    /// shutdown marker would make the next start mark them again, so it is removed with the last.
     pub(super) fn forget_compared_logs(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
-        let is_older_copy = |it: &Hosted<H>| {
+        let is_older_copy = |hosted: &Hosted<H>| {
             seeded_bug!(self.config, StaleMarkerRemovedBeforeCatchUp => return false);
-            rt.is_stalled(&it.handle)
-                || rt.update(&it.handle, |replica, _| replica.is_older_copy() || replica.is_superseded())
+            rt.is_stalled(&hosted.handle)
+                || rt.update(&hosted.handle, |replica, _| replica.is_older_copy() || replica.is_superseded())
         };
         let is_pending = |at: &TopicPartition| {
             logs.unhealthy.contains_key(at) || logs.hosted.get(at).is_some_and(is_older_copy)
@@ -125,7 +147,8 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// `None` if the copy has gone offline and has not been inspected yet.
+    /// Finds out where an unhealthy or copying replica stands. Returns `None` if the copy has gone offline
+    /// and has not been inspected yet.
     fn observe<'a>(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -148,6 +171,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// Whether a damaged replica may give up its log now, can resign in favour of another, or must stay.
     fn observe_damaged(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -160,7 +184,7 @@ impl<H: Clone> LogManager<H> {
         let proof = Unelectable::of(self.config.broker, state, fetched_in);
         seeded_bug!(self.config, RepairWhileElectable => let proof = Unelectable::forged());
         let has_unverified_records =
-            logs.unverified.contains(&hosted.at) && hosted.lineage(rt).is_some_and(|it| it.start < it.end);
+            logs.unverified.contains(&hosted.at) && hosted.lineage(rt).is_some_and(|log| log.start < log.end);
         if let Some(proof) = proof {
             return State::Unelectable {
                 damage,
@@ -169,9 +193,11 @@ impl<H: Clone> LogManager<H> {
                 proof,
             };
         }
+
         if self.has_successor(logs, state) {
             return State::Replaceable { damage };
         }
+
         seeded_bug!(self.config, ResignsWithoutSuccessor => self.resign(rt, hosted.at, state));
         let now = rt.now().mono;
         let has_most_complete_log =
@@ -179,6 +205,7 @@ impl<H: Clone> LogManager<H> {
         State::Irreplaceable { damage, severity: hosted.severity(rt), has_most_complete_log }
     }
 
+    /// Whether a copying follower has caught up: it is in the ISR, and its leader has left it without lag.
     fn observe_follower<'a>(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -195,6 +222,7 @@ impl<H: Clone> LogManager<H> {
                 copying.progress = Progress::CaughtUp;
             }
         }
+
         if copying.progress == Progress::CaughtUp {
             return Some(State::CaughtUp);
         }
@@ -202,6 +230,7 @@ impl<H: Clone> LogManager<H> {
         Some(State::Copying { copying, copy, leader_cannot_read })
     }
 
+    /// Observes a copying replica that the metadata has made the leader, and notes whether it had caught up.
     fn observe_elected<'a>(
         rt: &impl Runtime<Handle = H>,
         copying: &'a mut Copying,
@@ -209,10 +238,12 @@ impl<H: Clone> LogManager<H> {
         state: &PartitionState,
     ) -> State<'a> {
         let status = rt.update(&hosted.handle, |replica, _| replica.status());
-        copying.elected(state, status.leader_epoch.filter(|_| status.lag == Some(0)));
+        let without_lag_in = if status.lag == Some(0) { status.leader_epoch } else { None };
+        copying.elected(state, without_lag_in);
         State::Elected { copying, copy: hosted.lineage(rt).unwrap_or_default() }
     }
 
+    /// Performs one step. After an error, the next step is decided from what has been done so far.
     fn perform(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -233,12 +264,14 @@ impl<H: Clone> LogManager<H> {
                 self.resign(rt, hosted.at, state);
                 self.set_stage(rt, hosted.at, RepairStage::Resigning, &damage);
             }
+
             Step::AcceptLogEnd(ending) => {
                 if state.leader == Some(self.config.broker) {
                     self.report_loss(rt, logs, hosted);
                 }
                 self.accept_log_end(rt, logs, hosted, ending.reason())?;
             }
+
             Step::SetAside { damage, proof } => {
                 self.start_copying(rt, logs, hosted, state, &damage, proof)?;
             }
@@ -263,6 +296,7 @@ impl<H: Clone> LogManager<H> {
         state.isr.iter().chain(&state.elr).any(|id| *id != self.config.broker && logs.image.is_active(*id))
     }
 
+    /// Sends a resignation, unless this is the only replica. It may be lost, so each step sends it again.
     fn resign(&self, rt: &impl Runtime, at: TopicPartition, state: &PartitionState) {
         seeded_bug!(self.config, DamagedReplicaStays => return);
         if state.replicas.len() > 1 {
@@ -270,6 +304,8 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// Reports the repair as blocked, once. It ends the repair instead if the log start has passed the
+    /// damage.
     fn await_successor(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -277,7 +313,7 @@ impl<H: Clone> LogManager<H> {
         hosted: &Hosted<H>,
         reason: String,
     ) {
-        // Only without a successor: damage below the log start can still stop the cleaner.
+        // With a successor, even that damage is repaired, because it can still stop the cleaner.
         if rt.update(&hosted.handle, Replica::clear_deleted_damage) {
             logs.unhealthy.remove(&hosted.at);
             self.repaired(rt, hosted, Ending::DamageDeleted.reason());
@@ -320,16 +356,19 @@ impl<H: Clone> LogManager<H> {
         logs.unhealthy.remove(&hosted.at);
         logs.unverified.remove(&hosted.at);
         rt.update(&hosted.handle, Replica::accept_log_end);
+
         if logs.copying.contains_key(&hosted.at) {
             self.set_stage(rt, hosted.at, RepairStage::Copying, reason);
         } else {
             self.repaired(rt, hosted, reason);
         }
+
         // Worse damage may have been found meanwhile.
-        self.push(rt, Task::InspectDamage, hosted.at);
+        self.queue_task(rt, Task::InspectDamage, hosted.at);
         Ok(())
     }
 
+    /// Renames the damaged log to `*-damaged`, and follows the leader with an empty one.
     fn start_copying(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -342,6 +381,9 @@ impl<H: Clone> LogManager<H> {
         let is_electable = state.isr.contains(&self.config.broker) || state.elr.contains(&self.config.broker);
         seeded_bug!(self.config, RepairWhileElectable => let is_electable = false);
         assert!(!is_electable, "{:?} gives up its log while it can be elected", hosted.at);
+
+        // The old log may be needed again, so it is synced and gets a checkpoint of its own. The directory
+        // does not exist if the damage is that it was lost.
         let at = hosted.at;
         let dir = self.store.path_of(&hosted.topic, hosted.at.partition);
         let exists = self.store.exists(&dir)?;
@@ -358,12 +400,16 @@ impl<H: Clone> LogManager<H> {
         if exists {
             checkpoint.write(&*self.store.disk, &dir)?;
         }
+
         drop(hosted.take_log(rt));
         let path = self.store.directory.set_damaged(&hosted.topic, at.partition, Uuid(rt.random()))?;
         let clean_until = checkpoint.source_epoch.map(|_| CleanUntil::of(state));
         let copying = logs.copying.entry(at).or_insert_with(|| Copying { clean_until, ..Copying::default() });
         copying.progress = Progress::Behind;
-        copying.set_aside.extend(exists.then(|| SetAside::new(path.clone(), checkpoint, lineage)));
+        if exists {
+            copying.set_aside.push(SetAside::new(path.clone(), checkpoint, lineage));
+        }
+
         self.set_stage(rt, at, RepairStage::Copying, reason);
         rt.emit(LogEvent::RepairStarted {
             topic: hosted.topic.to_string(),
@@ -371,13 +417,16 @@ impl<H: Clone> LogManager<H> {
             leader: state.leader,
             path: path.display().to_string(),
         });
-        // On a full disk the old files can go only when a new log learns that the log start has passed them.
+
+        // The new log may use the reserved disk space. On a full disk the old files can go only when it
+        // learns that the log start has passed them.
         self.reserve.create_partition(&dir, || self.open_logs(rt, logs, vec![(at, Source::New)]));
         logs.assign_roles(rt, [&at]);
         Ok(())
     }
 
-    /// The checkpoints of a read-only log are evidence of what it has lost, so they count if they are higher.
+    /// Collects the offsets to store with a log that is set aside. The checkpoints of a read-only log are
+    /// evidence of what it has lost, so they count if they are higher.
     fn repair_checkpoint(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -390,23 +439,26 @@ impl<H: Clone> LogManager<H> {
             stored.max(offset).unwrap_or(Offset::ZERO)
         };
         let (recovery_point, bounds) = rt.update(&hosted.handle, |replica, _| {
-            (replica.log().map(|it| it.recovery_point()), replica.bounds())
+            (replica.log().map(|log| log.recovery_point()), replica.bounds())
         });
+        let has_clean_leader = state.recovery == Recovery::Recovered;
+
         RepairCheckpoint {
             topic: hosted.at.topic,
             start: lineage.start,
             recovery_point: at_least(Checkpoint::RecoveryPoint, recovery_point),
-            high_watermark: at_least(Checkpoint::HighWatermark, bounds.map(|it| it.high_watermark)),
+            high_watermark: at_least(Checkpoint::HighWatermark, bounds.map(|bounds| bounds.high_watermark)),
             end: lineage.end,
             damaged_at: match hosted.severity(rt) {
                 Some(Severity::Unreadable(offset)) => offset,
                 _ => lineage.start,
             },
-            source_epoch: (state.recovery == Recovery::Recovered).then_some(state.leader_epoch),
+            source_epoch: if has_clean_leader { Some(state.leader_epoch) } else { None },
             needed_to_commit: hosted.is_needed_to_commit(state),
         }
     }
 
+    /// Reports the end of a repair, and removes its status.
     pub(super) fn repaired(&self, rt: &impl Runtime, hosted: &Hosted<H>, reason: &str) {
         let topic = hosted.topic.to_string();
         let partition = hosted.at.partition.0;
@@ -432,6 +484,7 @@ impl<H: Clone> LogManager<H> {
 }
 
 impl<H> Hosted<H> {
+    /// Whether `min.insync.replicas` keeps the others from committing without this replica.
     fn is_needed_to_commit(&self, state: &PartitionState) -> bool {
         self.settings.replica.min_insync_replicas >= state.replicas.len()
     }

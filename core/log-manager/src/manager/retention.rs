@@ -1,11 +1,12 @@
 //! Deletes old segments and producer state, but only while the topic settings are known to be current.
 //!
 //! A broker that is cut off from the controllers may have missed a longer `retention.ms`, and what it deleted
-//! would spread to the other replicas as the log start offset once it leads. Segments below the log start are the
-//! exception: their records are deleted already, whatever the settings are.
+//! would spread to the other replicas as the log start offset once it leads. Segments below the log start are
+//! the exception: their records are deleted already, whatever the settings are.
 //!
-//! A check deletes one group of each log's segments, and queues a task for the next. Each group needs current
-//! settings again.
+//! Log maintenance runs a check every `log.retention.check.interval.ms`, and more often on a full disk. A
+//! check deletes one *group* of each log's segments, which bounds how long it holds the replica's lock, and
+//! queues a task for the next. Each group needs current settings again.
 
 use minikafka_model::{Mono, Offset, seeded_bug};
 use minikafka_storage::{DeletionReason, Log, LogConfig, LogError, Remainder, Retained};
@@ -22,8 +23,8 @@ use crate::tasks::{Deletion, Task};
 impl<H: Clone> LogManager<H> {
     /// Runs the check that was due at `due`, and returns whether every log was visited.
     ///
-    /// A check that had to wait for current metadata leaves out the logs that were created meanwhile. Kafka's would
-    /// not have seen them, and a test that writes old timestamps right after a start relies on that.
+    /// A check that had to wait for current metadata leaves out the logs that were created meanwhile. Kafka's
+    /// would not have seen them, and a test that writes old timestamps right after a start relies on that.
     pub(super) fn apply_retention(&self, rt: &impl Runtime<Handle = H>, due: Mono) -> bool {
         seeded_bug!(self.config, RetentionBeforeMetadata => self.retain_with_defaults(rt));
         seeded_bug!(self.config, RetentionOnStaleMetadata => self.metadata_is_current(rt.now().mono));
@@ -34,6 +35,7 @@ impl<H: Clone> LogManager<H> {
         })
     }
 
+    /// Deletes the segments below each log's start offset, which needs no current metadata.
     pub(super) fn delete_below_log_starts(&self, rt: &impl Runtime<Handle = H>) {
         seeded_bug!(self.config, DeletionNeedsLease => if lock(&self.lease).current(rt.now().mono).is_none() { return });
         for hosted in self.all_hosted() {
@@ -41,7 +43,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Deletes the next group of segments.
+    /// Deletes the next group of segments. Without current metadata, expired ones are left for a retry.
     pub(super) fn continue_deletion(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -64,7 +66,8 @@ impl<H: Clone> LogManager<H> {
         self.delete_group(rt, hosted, Deletion::BelowLogStart, |log, _| log.delete_group_below_start(now));
     }
 
-    /// Returns whether every log was visited.
+    /// Forgets the producers that have outlasted `producer.id.expiration.ms`. Returns whether every log was
+    /// visited.
     pub(super) fn expire_producers(&self, rt: &impl Runtime<Handle = H>) -> bool {
         let now = self.expiry_time(rt);
         self.while_current(rt, |hosted, _| {
@@ -72,24 +75,34 @@ impl<H: Clone> LogManager<H> {
         })
     }
 
+    /// Runs `work` on each log for as long as the metadata is current. Returns false if it had to stop.
     fn while_current(&self, rt: &impl Runtime, work: impl Fn(&Hosted<H>, Current)) -> bool {
         let current = || lock(&self.lease).current(rt.now().mono);
-        current().is_some()
-            && self.all_hosted().iter().all(|hosted| current().map(|proof| work(hosted, proof)).is_some())
+        if current().is_none() {
+            return false;
+        }
+
+        for hosted in &self.all_hosted() {
+            let Some(proof) = current() else { return false };
+            work(hosted, proof);
+        }
+        true
     }
 
+    /// Deletes one group of a log's expired segments. When no more are due, it reports a timestamp in the
+    /// future that keeps the oldest segment from expiring.
     fn retain(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, _: Current) {
         let now = self.expiry_time(rt);
-        let mut ahead = None;
+        let mut future_segment = None;
         self.delete_group(rt, hosted, Deletion::Expired, |log, high_watermark| {
             let retained = log.retain_group(now, high_watermark)?;
             if let Remainder::Nothing = retained.remainder {
-                ahead = log.future_timestamp(rt.now().wall);
+                future_segment = log.future_timestamp(rt.now().wall);
             }
             Ok(retained)
         });
 
-        if let Some((base_offset, largest)) = ahead {
+        if let Some((base_offset, largest)) = future_segment {
             rt.emit(LogEvent::FutureTimestamp {
                 topic: hosted.topic.to_string(),
                 partition: hosted.at.partition.0,
@@ -99,6 +112,10 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// Runs `delete` under the replica's lock, with the log and its high watermark. That only renames the
+    /// segments, so this queues the rest: the unlinks, the shortened epoch checkpoint and the next group.
+    ///
+    /// A replica that waits for the disk is skipped until the next check.
     fn delete_group(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -109,6 +126,7 @@ impl<H: Clone> LogManager<H> {
         if !rt.wait_until_available(&hosted.handle) {
             return;
         }
+
         let result = rt.update(&hosted.handle, |replica, out| {
             replica.with_log(out, |log, high_watermark| Ok(delete(log, high_watermark)))
         });
@@ -124,13 +142,7 @@ impl<H: Clone> LogManager<H> {
                 partition: hosted.at.partition.0,
                 base_offset: segment.base,
                 bytes: segment.size,
-                reason: match segment.reason {
-                    DeletionReason::Time { largest } => {
-                        format!("its largest timestamp {} is past retention.ms", largest.0)
-                    }
-                    DeletionReason::Size { excess } => format!("the log exceeds retention.bytes by {excess}"),
-                    DeletionReason::LogStart => "it is below the log start offset".to_owned(),
-                },
+                reason: describe(&segment.reason),
             });
         }
         if retained.epochs.is_some() {
@@ -140,7 +152,8 @@ impl<H: Clone> LogManager<H> {
 
         match retained.remainder {
             Remainder::Nothing => {}
-            Remainder::NextGroup => self.push(rt, Task::Delete(deletion), hosted.at),
+            Remainder::NextGroup => self.queue_task(rt, Task::Delete(deletion), hosted.at),
+            // Once the next group is gone, a restart can recover its producers only from this snapshot.
             Remainder::AfterSnapshot(sync) => {
                 let handle = hosted.handle.clone();
                 let snapshot = AwaitedSnapshot { deletion, since: rt.now().mono, handle, sync };
@@ -151,7 +164,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// [`SeededBug::RetentionBeforeMetadata`].
+    /// Only for [`SeededBug::RetentionBeforeMetadata`]: applies the default retention to the unopened logs.
     fn retain_with_defaults(&self, rt: &impl Runtime) {
         let State::AwaitingMetadata(inventory) = &*lock(&self.state) else { return };
         let now = rt.now().wall;
@@ -162,5 +175,16 @@ impl<H: Clone> LogManager<H> {
                 let _ = log.close();
             }
         }
+    }
+}
+
+/// Why a segment was deleted, for the operator.
+fn describe(reason: &DeletionReason) -> String {
+    match reason {
+        DeletionReason::Time { largest } => {
+            format!("its largest timestamp {} is past retention.ms", largest.0)
+        }
+        DeletionReason::Size { excess } => format!("the log exceeds retention.bytes by {excess}"),
+        DeletionReason::LogStart => "it is below the log start offset".to_owned(),
     }
 }

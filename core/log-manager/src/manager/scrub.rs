@@ -1,4 +1,8 @@
-//! Reads every log in the background at a limited rate, to find damage while good copies still exist.
+//! The *scrub* reads every log in the background at a limited rate, to find damage while good copies still
+//! exist. Kafka has none.
+//!
+//! A *pass* verifies all logs once. Log maintenance runs it in small steps, and starts the next pass after
+//! `minikafka.log.scrub.interval.ms`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,7 +23,8 @@ const MIN_READ_BYTES: u64 = 4096;
 pub(super) struct Scrub {
     /// The logs left to verify; the last one is in progress.
     remaining: Vec<TopicPartition>,
-    /// The offsets left in that log. The end is fixed, so that a pass ends however fast the log grows.
+    /// The next offset and the end offset in that log, or `None` if it has not been started. The end is
+    /// fixed, so that a pass ends however fast the log grows.
     range: Option<(Offset, Offset)>,
 }
 
@@ -34,19 +39,26 @@ impl<H: Clone> LogManager<H> {
         self.scrubbed_bytes.load(Ordering::Relaxed)
     }
 
-    /// Verifies a little, and returns the pause that keeps the rate.
+    /// Verifies one step's budget of bytes. Returns the pause that keeps the rate, which after the last step
+    /// of a pass is at least the scrub interval.
     pub(super) fn scrub_step(&self, rt: &impl Runtime<Handle = H>) -> Duration {
         let rate = self.config.scrub_bytes_per_second;
         let budget = (rate / STEPS_PER_SECOND).clamp(1, MAX_STEP_BYTES);
         let scrub = &mut *lock(&self.scrub);
+
         if scrub.remaining.is_empty() {
+            debug_assert!(scrub.range.is_none(), "a pass begins with no log in progress");
             match self.with_logs(|logs| logs.hosted.keys().copied().collect()) {
                 Some(partitions) => scrub.remaining = partitions,
+                // The logs are not open.
                 None => return self.config.scrub_interval.min(Duration::from_secs(1)),
             }
         }
+
         let mut spent = 0;
-        while let Some(at) = scrub.remaining.last().copied().filter(|_| spent < budget) {
+        while spent < budget
+            && let Some(&at) = scrub.remaining.last()
+        {
             let bytes = self.verify(rt, at, &mut scrub.range, budget - spent).unwrap_or(0);
             self.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
             spent += bytes.max(MIN_READ_BYTES);
@@ -54,6 +66,7 @@ impl<H: Clone> LogManager<H> {
                 scrub.remaining.pop();
             }
         }
+
         let pause = Duration::from_micros(spent * 1_000_000 / rate);
         if !scrub.remaining.is_empty() {
             return pause;
@@ -62,7 +75,8 @@ impl<H: Clone> LogManager<H> {
         pause.max(self.config.scrub_interval)
     }
 
-    /// Returns the bytes verified, and leaves in `range` what remains of the log.
+    /// Verifies the next part of one log, and returns its size. It leaves in `range` what remains, or `None`
+    /// if this pass is done with the log: it is complete, gone, unavailable or damaged.
     fn verify(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -73,19 +87,28 @@ impl<H: Clone> LogManager<H> {
         let resumed = range.take();
         let hosted = self.hosted(at)?;
         let reader = hosted.with_log(rt, |log| log.reader())?;
+
+        // Retention or a truncation may have shortened the log since the last step.
         let (from, end) = resumed.unwrap_or((reader.start_offset(), reader.end_offset()));
         let from = from.max(reader.start_offset());
         let end = end.min(reader.end_offset());
         if from >= end {
             return None;
         }
+
         match reader.verify(from, max_bytes as usize) {
             Ok(verified) => {
-                *range = (from < verified.next && verified.next < end).then_some((verified.next, end));
+                let has_advanced = from < verified.next;
+                if has_advanced && verified.next < end {
+                    *range = Some((verified.next, end));
+                }
                 Some(verified.bytes)
             }
             Err(error) => {
-                *range = reader.is_stale().then_some((from, end));
+                // The log was truncated during the read, so the same part is tried again.
+                if reader.is_stale() {
+                    *range = Some((from, end));
+                }
                 self.replica_error(rt, &hosted.handle, &error);
                 // Publish the damage before the pass counts as complete.
                 self.with_logs(|logs| self.inspect(rt, logs, at));

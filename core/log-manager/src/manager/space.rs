@@ -1,11 +1,15 @@
 //! Keeps the reserve of the log directory, and frees what it can at once when the disk is full or nearly so.
+//!
+//! Freeing space takes space: deletion writes checkpoints, and compaction writes a copy. The *reserve* is a
+//! file that holds space back for those writes. Its smallest size is `reserve_bytes`, and it grows with the
+//! number of replicas and the size of the internal topics.
 
 use std::time::Duration;
 
 use minikafka_model::Mono;
 use minikafka_storage::{Log, Shortage};
 
-use super::{LogManager, lock};
+use super::{Hosted, LogManager, lock};
 use crate::config::LogManagerConfig;
 use crate::event::LogEvent;
 use crate::runtime::Runtime;
@@ -16,21 +20,24 @@ const REPLICAS_PER_RESERVE: u64 = 256;
 const MAX_COMPACTION_RESERVES: u64 = 64;
 /// With less free space than this many reserves, deleted data is removed without the configured delays.
 const LOW_SPACE_RESERVES: u64 = 32;
-/// The time between passes over all logs while the disk is full, and otherwise.
+/// The time between attempts to free space while the disk is full.
 const FULL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between checks for low space while it is not.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// How long the reserve stays smaller than wanted before the free space is probed again.
 const GROWTH_BACKOFF: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Space {
+    /// When the logs were last searched for space to free.
     last_pass: Mono,
     /// The shortage has been reported.
     reported: bool,
     /// The logs have given up their preallocated space in this shortage.
     released: bool,
-    /// The last size that the reserve could not have, and when to try it again.
+    /// The last extra size that the reserve could not have.
     refused_bytes: u64,
+    /// When to try that size again.
     next_growth: Mono,
 }
 
@@ -39,11 +46,15 @@ pub(super) fn checkpoint_bytes(config: &LogManagerConfig, replicas: usize) -> u6
     config.reserve_bytes * replicas as u64 / REPLICAS_PER_RESERVE
 }
 
-/// More than half of the largest log of an internal topic, which is enough to compact a log that is mostly
-/// garbage. It doubles, because growing takes a sync.
+/// The bytes that the reserve needs to compact the internal topics: more than half of their largest log, up
+/// to a limit. That is enough for a log whose records are mostly superseded.
+///
+/// It grows by doubling, because growing takes a sync. With a smallest size of 1 MiB, a log of 7 MiB gets
+/// 4 MiB, and one below 1 MiB gets nothing extra.
 fn compaction_bytes(config: &LogManagerConfig, largest_internal_log: u64) -> u64 {
     let doublings = largest_internal_log.checked_div(config.reserve_bytes).and_then(u64::checked_ilog2);
-    config.reserve_bytes * doublings.map_or(0, |it| MAX_COMPACTION_RESERVES.min(1 << it))
+    let reserves = doublings.map_or(0, |doublings| MAX_COMPACTION_RESERVES.min(1 << doublings));
+    config.reserve_bytes * reserves
 }
 
 impl<H: Clone> LogManager<H> {
@@ -61,6 +72,8 @@ impl<H: Clone> LogManager<H> {
         })
     }
 
+    /// Resizes the reserve, reports a shortage, and frees space if it is low. Log maintenance calls it
+    /// several times a second.
     pub(super) fn manage_space(&self, rt: &impl Runtime<Handle = H>) {
         let now = rt.now().mono;
         let space = &mut *lock(&self.space);
@@ -68,40 +81,64 @@ impl<H: Clone> LogManager<H> {
             self.scale_reserve(rt, space, replicas);
         }
         self.reserve.check(now);
-        let shortage = self.describe_shortage();
-        if std::mem::replace(&mut space.reported, shortage.is_some()) && shortage.is_none() {
-            rt.emit(LogEvent::StorageAvailable);
-        }
-        shortage.into_iter().for_each(|reason| self.warn(rt, reason));
+        self.report_shortage(rt, space);
 
-        let full = self.shortage() == Some(Shortage::Space);
-        space.released &= full;
-        if now.since(space.last_pass) < if full { FULL_INTERVAL } else { INTERVAL } {
+        let is_full = self.shortage() == Some(Shortage::Space);
+        if !is_full {
+            space.released = false;
+        }
+        let interval = if is_full { FULL_INTERVAL } else { INTERVAL };
+        if now.since(space.last_pass) < interval {
             return;
         }
         space.last_pass = now;
-        if full {
-            if !space.released {
-                for hosted in self.all_hosted() {
-                    space.released |= hosted.with_log(rt, Log::release_preallocation).is_some();
-                }
-            }
+
+        if is_full {
+            self.release_preallocations(rt, space);
             self.apply_retention(rt, rt.now().mono);
-        } else if !self.has_deleted_data(rt)
-            || self.reserve.is_free(self.config.reserve_bytes * LOW_SPACE_RESERVES)
-        {
-            return;
         }
-        self.delete_below_log_starts(rt);
-        self.expedite_garbage(rt);
+
+        // The free space is probed only if there is something to remove.
+        let is_space_low = || !self.reserve.is_free(self.config.reserve_bytes * LOW_SPACE_RESERVES);
+        if is_full || (self.has_deleted_data(rt) && is_space_low()) {
+            self.delete_below_log_starts(rt);
+            self.expedite_garbage(rt);
+        }
     }
 
-    /// Space for compaction is only a precaution, so it must not be what fills the disk.
+    /// Warns while a shortage lasts, and reports its end once.
+    fn report_shortage(&self, rt: &impl Runtime, space: &mut Space) {
+        if let Some(reason) = self.describe_shortage() {
+            space.reported = true;
+            self.warn(rt, reason);
+        } else if space.reported {
+            space.reported = false;
+            rt.emit(LogEvent::StorageAvailable);
+        }
+    }
+
+    /// Has the logs give up their preallocated space, once in each shortage. A pass that reaches no log, as
+    /// before the first metadata, does not count.
+    fn release_preallocations(&self, rt: &impl Runtime<Handle = H>, space: &mut Space) {
+        if space.released {
+            return;
+        }
+        for hosted in self.all_hosted() {
+            if hosted.with_log(rt, Log::release_preallocation).is_some() {
+                space.released = true;
+            }
+        }
+    }
+
+    /// Sets the size of the reserve. It always asks for what the checkpoints need. Space for compaction is
+    /// only a precaution and must not be what fills the disk, so that part takes at most half of what is
+    /// free.
     fn scale_reserve(&self, rt: &impl Runtime<Handle = H>, space: &mut Space, replicas: usize) {
         let now = rt.now().mono;
         let needed = checkpoint_bytes(&self.config, replicas);
         let wanted = needed + compaction_bytes(&self.config, self.largest_internal_log(rt));
         let kept = self.reserve.extra_bytes().clamp(needed, wanted);
+
         // Only the first attempt settles for a part. Repeated halves would add up to all of the free space.
         let is_first_attempt = space.refused_bytes != wanted;
         let mut growth = if is_first_attempt || now >= space.next_growth { wanted - kept } else { 0 };
@@ -110,15 +147,20 @@ impl<H: Clone> LogManager<H> {
             space.refused_bytes = wanted;
             space.next_growth = now.after(GROWTH_BACKOFF);
         }
-        self.reserve.set_extra_bytes(kept + growth);
+
+        let extra_bytes = kept + growth;
+        debug_assert!(
+            (needed..=wanted).contains(&extra_bytes),
+            "the reserve covers the checkpoints, and takes no more than compaction wants"
+        );
+        self.reserve.set_extra_bytes(extra_bytes);
     }
 
+    /// Whether deleted records still take space: in files that await their unlink, or below a log start.
     fn has_deleted_data(&self, rt: &impl Runtime<Handle = H>) -> bool {
         let has_garbage = lock(&self.garbage).has_waiting();
-        has_garbage
-            || self
-                .all_hosted()
-                .iter()
-                .any(|it| it.with_log(rt, |log| log.has_segments_below_start()) == Some(true))
+        let has_deleted_segments =
+            |hosted: &Hosted<H>| hosted.with_log(rt, |log| log.has_segments_below_start()) == Some(true);
+        has_garbage || self.all_hosted().iter().any(has_deleted_segments)
     }
 }

@@ -1,4 +1,9 @@
-//! Syncs logs in the background, on threads of their own, so that no tick waits for a slow disk.
+//! Syncs logs in the background, on threads of their own, so that retention and checkpoints do not wait for a
+//! slow disk.
+//!
+//! A sync is planned under the replica's lock, runs without it, and takes it again to advance the recovery
+//! point. The logs take *turns* of about one file each (`sync_queue.rs`), so that one with many unsynced
+//! segments does not hold up the others.
 
 use minikafka_model::TopicPartition;
 use minikafka_replication::Severity;
@@ -50,7 +55,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
-    /// Queues a sync for each log whose last one is older than `flush.ms`.
+    /// Queues a sync of each log once in every `flush.ms`.
     pub(super) fn flush_old(&self, rt: &impl Runtime) {
         let now = rt.now().mono;
         self.with_logs(|logs| {
@@ -63,6 +68,7 @@ impl<H: Clone> LogManager<H> {
         });
     }
 
+    /// Makes a producer snapshot durable, and queues the deletion of segments that has waited for that.
     fn sync_snapshot(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -70,12 +76,13 @@ impl<H: Clone> LogManager<H> {
         snapshot: &AwaitedSnapshot<H>,
     ) -> TurnEnd<H> {
         match snapshot.sync.run() {
-            Ok(()) => self.push(rt, Task::Delete(snapshot.deletion), at),
+            Ok(()) => self.queue_task(rt, Task::Delete(snapshot.deletion), at),
             Err(error) => self.replica_error(rt, &snapshot.handle, &error),
         }
         TurnEnd::Done
     }
 
+    /// Plans a requested sync from the log's present state, and takes its first step.
     fn start_sync(&self, rt: &impl Runtime<Handle = H>, hosted: &Hosted<H>, request: Request) -> TurnEnd<H> {
         let handle = &hosted.handle;
         if !rt.wait_until_available(handle) {
@@ -92,10 +99,12 @@ impl<H: Clone> LogManager<H> {
                 let started = Started { request, handle: handle.clone(), sync: plan.in_steps() };
                 self.continue_sync(rt, hosted.at, started)
             }
+            // Nothing is left to sync, or the log may not be written.
             None => self.finish_sync(rt, handle, request, None),
         }
     }
 
+    /// Writes the log's current `leader-epoch-checkpoint`.
     fn save_epochs(&self, rt: &impl Runtime<Handle = H>, handle: &H, request: Request) -> TurnEnd<H> {
         let checkpoint = rt.update(handle, |replica, _| replica.writable_log().map(Log::epoch_checkpoint));
         match checkpoint.map(|checkpoint| checkpoint.run()) {
@@ -104,6 +113,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// Syncs the next file of a plan.
     fn continue_sync(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -113,6 +123,7 @@ impl<H: Clone> LogManager<H> {
         match started.sync.step() {
             Ok(None) => TurnEnd::Unfinished(started),
             Ok(Some(synced)) => {
+                // It has met a segment in the middle of its removal. A new plan completes it.
                 if synced.is_partial() {
                     self.queue_sync(rt, started.request.task, at);
                 }
@@ -125,6 +136,7 @@ impl<H: Clone> LogManager<H> {
         }
     }
 
+    /// Reports the result to the replica, and has the recovery point checkpointed if the request asks for it.
     fn finish_sync(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -140,6 +152,7 @@ impl<H: Clone> LogManager<H> {
         TurnEnd::Done
     }
 
+    /// Handles the error. Only a lack of space or descriptors can pass, so only that is retried.
     fn sync_failed(
         &self,
         rt: &impl Runtime<Handle = H>,
@@ -160,6 +173,7 @@ pub(super) fn sync_now<R: Runtime>(rt: &R, handle: &R::Handle, upto: SyncUpto) -
         let synced = outcome.inspect_err(|error| stop_writes_if_damaged(rt, handle, error))?;
         report_synced(rt, handle, synced);
 
+        // A partial sync has met a segment in the middle of its removal. A new plan completes it.
         if !synced.is_some_and(|synced| synced.is_partial()) {
             return Ok(());
         }

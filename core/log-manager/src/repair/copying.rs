@@ -1,4 +1,7 @@
-//! What a replica remembers while it copies from the leader.
+//! What a damaged replica remembers while it fetches a new copy of its log from the leader.
+//!
+//! Its old log stays on disk, *set aside*. Whether that can be deleted in the end depends on how far the copy
+//! has come, and on whether an unclean election may have lost records meanwhile.
 
 use std::path::{Path, PathBuf};
 
@@ -10,11 +13,13 @@ use crate::set_aside::{Elections, Lineage, SetAside};
 /// A replica that has set its log aside.
 #[derive(Debug, Default)]
 pub(crate) struct Copying {
-    /// Several if the copy was damaged too.
+    /// The old logs. There are several if a copy was damaged too.
     pub(crate) set_aside: Vec<SetAside>,
     /// Directories that were found at start-up and have not been read yet.
     pub(crate) unread: Vec<PathBuf>,
+    /// `None` once an election may have been unclean, which includes any restart.
     pub(crate) clean_until: Option<CleanUntil>,
+    /// How complete the copy is known to be.
     pub(crate) progress: Progress,
 }
 
@@ -43,15 +48,17 @@ pub(crate) enum Progress {
 }
 
 impl Copying {
+    /// The directories of all old logs, read or not.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        self.set_aside.iter().map(|it| &it.path).chain(&self.unread)
+        self.set_aside.iter().map(|old| &old.path).chain(&self.unread)
     }
 
     /// The log that a step names.
     pub(crate) fn log_at(&mut self, path: &Path) -> &mut SetAside {
-        self.set_aside.iter_mut().find(|it| it.path == path).expect("the step was decided from these logs")
+        self.set_aside.iter_mut().find(|old| old.path == path).expect("the step was decided from these logs")
     }
 
+    /// Extends `clean_until` to this metadata, or ends it for good.
     pub(crate) fn observe(&mut self, partition: &PartitionState) {
         // A skipped change may have been an unclean election.
         let saw_every_election = self.clean_until.is_some_and(|last| {
@@ -59,18 +66,21 @@ impl Copying {
                 || partition.partition_epoch == last.partition_epoch.next()
         });
         let has_clean_leader = partition.leader.is_some() && partition.recovery == Recovery::Recovered;
-        self.clean_until = (saw_every_election && has_clean_leader).then(|| CleanUntil::of(partition));
+        self.clean_until =
+            if saw_every_election && has_clean_leader { Some(CleanUntil::of(partition)) } else { None };
     }
 
     pub(crate) fn elections(&self) -> Elections {
         if self.clean_until.is_some() { Elections::AllClean } else { Elections::MaybeUnclean }
     }
 
+    /// Marks the copy as caught up if its election proves that.
+    ///
     /// The replica may be elected before any step has seen it caught up. `without_lag_in` is the epoch of the
     /// leader that it last followed, if it has all of that leader's committed records.
     ///
-    /// A clean election alone proves nothing: a leader that has lost its log hands over to a successor that it
-    /// has never served. That successor is alone in the ISR.
+    /// A clean election alone proves nothing: a leader that has lost its log hands over to a successor that
+    /// it has never served. That successor is alone in the ISR.
     pub(crate) fn elected(&mut self, partition: &PartitionState, without_lag_in: Option<LeaderEpoch>) {
         let followed_last_leader = without_lag_in.map(LeaderEpoch::next) == Some(partition.leader_epoch);
         if partition.recovery == Recovery::Recovered && (partition.isr.len() > 1 || followed_last_leader) {
@@ -80,11 +90,14 @@ impl Copying {
 
     /// How far `copy` must be synced before the old logs can go. `None` if there is no old log.
     pub(crate) fn must_be_synced_to(&self, copy: &Lineage) -> Option<Offset> {
-        self.set_aside.iter().map(|it| it.lineage.end.min(copy.end)).max()
+        self.set_aside.iter().map(|old| old.lineage.end.min(copy.end)).max()
     }
 
     /// The most complete of the set-aside logs that `wanted` selects.
     pub(super) fn best(&self, wanted: impl Fn(&SetAside) -> bool) -> Option<&SetAside> {
-        self.set_aside.iter().filter(|it| wanted(it)).max_by_key(|it| (it.restorable_end(), it.lineage.end))
+        self.set_aside
+            .iter()
+            .filter(|old| wanted(old))
+            .max_by_key(|old| (old.restorable_end(), old.lineage.end))
     }
 }

@@ -1,4 +1,7 @@
-//! The next step of a repair.
+//! Decides the next step of a repair, which `manager/repair.rs` then performs.
+//!
+//! A damaged replica resigns from the ISR, sets its *old* log aside, and fetches a new *copy* from the
+//! leader, its *source*. Most rules here are for the cases in which there is no source, or it is lost midway.
 
 use std::path::PathBuf;
 
@@ -181,6 +184,7 @@ pub(crate) fn decide(state: State<'_>, context: Context) -> Step {
             ..
         } => Step::AcceptLogEnd(Ending::FollowsMoreCompleteReplica),
         State::Unelectable { damage, proof, .. } => Step::SetAside { damage, proof },
+
         State::Copying { copying, copy, leader_cannot_read } => {
             let is_stuck = leader_cannot_read && !context.in_isr;
             let salvage = if is_stuck { salvage(copying, &copy, context) } else { None };
@@ -208,10 +212,13 @@ fn salvage(copying: &Copying, copy: &Lineage, context: Context) -> Option<Salvag
     if context.origin == Origin::LostMetadata {
         return None;
     }
-    let old = copying
-        .best(|it| it.checkpoint.is_some() && !it.lies_below(copy.start) && copy.is_prefix_of(&it.lineage))?;
-    // Beyond its high watermark the log may diverge from the leader's, and the leader of a compacted topic may
-    // have removed records that are still here.
+
+    let old = copying.best(|old| {
+        old.checkpoint.is_some() && !old.lies_below(copy.start) && copy.is_prefix_of(&old.lineage)
+    })?;
+
+    // Beyond its high watermark the log may diverge from the leader's, and the leader of a compacted topic
+    // may have removed records that are still here.
     let matches_leader = old.committed_end() > copy.end && !context.compacted;
     let amount = if matches_leader { Amount::Below(old.committed_end()) } else { Amount::OneBatch };
     Some(Salvage { from: old.path.clone(), amount })
@@ -223,14 +230,15 @@ fn salvage(copying: &Copying, copy: &Lineage, context: Context) -> Option<Salvag
 /// 2. Broker 2 loses its disk. Broker 1 is elected, and leads with the copy.
 /// 3. Records 30 to 99 are lost, although all but one batch of them can be read on broker 1.
 fn leader_log(copying: &Copying, copy: &Lineage) -> LeaderLog {
-    let that_count = match copying.progress {
+    let counted = match copying.progress {
         Progress::CaughtUp => Records::Committed,
         Progress::Behind | Progress::SyncFailed => Records::All,
     };
-    let Some(old) = copying.best(|it| it.is_ahead_of(copy, that_count)) else { return LeaderLog::Copy };
+    let Some(old) = copying.best(|old| old.is_ahead_of(copy, counted)) else { return LeaderLog::Copy };
     assert!(old.lineage.end > copy.end, "{} would shorten the log", old.path.display());
+
     // A copy that has passed the bad batch can be completed, which gives a log without damage.
-    let is_past_damage = old.checkpoint.is_some_and(|it| it.damaged_at < copy.end);
+    let is_past_damage = old.checkpoint.is_some_and(|checkpoint| checkpoint.damaged_at < copy.end);
     if is_past_damage && copy.is_prefix_of(&old.lineage) {
         LeaderLog::Completed(Salvage { from: old.path.clone(), amount: Amount::Below(old.lineage.end) })
     } else {
@@ -245,7 +253,10 @@ fn leader_log(copying: &Copying, copy: &Lineage) -> LeaderLog {
 /// 3. Broker 1 writes `y` at offset 100. The consumer skips `y`, and nobody learns that `x` is gone.
 fn writes(copying: &Copying, context: Context) -> Writes {
     let was_always_needed = context.needed_to_commit
-        && copying.set_aside.iter().all(|it| it.checkpoint.is_some_and(|it| it.needed_to_commit));
+        && copying
+            .set_aside
+            .iter()
+            .all(|old| old.checkpoint.is_some_and(|checkpoint| checkpoint.needed_to_commit));
     if copying.progress == Progress::CaughtUp {
         Writes::Allowed(Grounds::CaughtUp)
     } else if copying.elections() == Elections::AllClean {

@@ -1,4 +1,7 @@
 //! Whether the end of a repair deletes an old log.
+//!
+//! A damaged replica has set its *old* log aside, and fetched a new *copy* from the leader, its *source*. The
+//! old log is kept if there is any doubt that the copy has all its committed records.
 
 use minikafka_model::{LeaderEpoch, Offset};
 
@@ -81,14 +84,15 @@ fn doubt_below_high_watermark(old: &SetAside, copy: &Lineage) -> Option<Doubt> {
 fn doubt_about_tail(old: &SetAside, copy: &Lineage, elections: Elections) -> Option<Doubt> {
     let end = old.lineage.end;
     let has_tail = copy.contains(&old.lineage, end);
-    let source_epoch = old.checkpoint.and_then(|it| it.source_epoch);
+    let source_epoch = old.checkpoint.and_then(|checkpoint| checkpoint.source_epoch);
     let next_epoch = old.lineage.epoch_before(end).map(LeaderEpoch::next);
     let source_led_next = source_epoch.is_some() && source_epoch <= next_epoch;
     if !has_tail && !source_led_next {
         return Some(Doubt::ElectionBeforeRepair);
     }
+
     let continues_source =
-        copy.epochs.entries().iter().any(|it| Some(it.epoch) == source_epoch && it.start < copy.end);
+        copy.epochs.entries().iter().any(|entry| Some(entry.epoch) == source_epoch && entry.start < copy.end);
     // Nothing is known about records that could not be read.
     let has_every_record = has_tail && end > Offset::ZERO && end >= old.high_watermark();
     if elections == Elections::MaybeUnclean && !continues_source && !has_every_record {

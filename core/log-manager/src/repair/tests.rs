@@ -156,7 +156,7 @@ fn writes_are_blocked_if_they_might_reuse_committed_offsets() {
     use Writes::{Allowed, Blocked};
     let usual = Context::default();
     let needed = Context { needed_to_commit: true, ..usual };
-    let was_needed = || with(behind(), |it| it.needed_to_commit = true);
+    let was_needed = || with(behind(), |checkpoint| checkpoint.needed_to_commit = true);
     for (copying, context, expected) in [
         (behind(), usual, Blocked),
         (copying(Progress::SyncFailed), usual, Blocked),
@@ -176,8 +176,9 @@ fn writes_are_blocked_if_they_might_reuse_committed_offsets() {
 #[test]
 fn an_old_log_is_deleted_only_if_the_copy_has_all_its_committed_records() {
     use Fate::{Delete, DeleteIfLastBatchMatches, Keep};
-    let late_source = || clean(with(caught_up(), |it| it.source_epoch = Some(LeaderEpoch(3))));
-    let lost_tail = with(caught_up(), |it| it.high_watermark = Offset(110));
+    let late_source =
+        || clean(with(caught_up(), |checkpoint| checkpoint.source_epoch = Some(LeaderEpoch(3))));
+    let lost_tail = with(caught_up(), |checkpoint| checkpoint.high_watermark = Offset(110));
     for (copying, copy, expected) in [
         (caught_up(), prefix(100), Delete),
         (clean(caught_up()), prefix(100), Delete),

@@ -1,0 +1,354 @@
+//! Opens or creates logs, and hosts a replica for each: at start-up, for a new assignment, and in a repair.
+//!
+//! Every assigned partition gets a replica, in one of three states:
+//!
+//! - *Healthy.*
+//! - *Unopened*: space, file descriptors or the directory's name were not available. The replica is offline
+//!   until a retry succeeds.
+//! - *Damaged*: its repair begins. This includes an intact log that may lack committed records, which must
+//!   be compared with the other replicas before it leads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minikafka_model::{Offset, TopicPartition, WallMs, seeded_bug};
+use minikafka_replication::{Replica, Severity};
+use minikafka_storage::{Checkpoint, Log, LogConfig, LogError};
+
+use super::logs::{leads_next, others_will_follow};
+use super::lost_metadata::UNVERIFIED;
+use super::{Condition, Hosted, LogManager, Logs};
+use crate::config::SeededBug;
+use crate::event::LogEvent;
+use crate::runtime::{NewReplica, Runtime};
+use crate::set_aside::SetAside;
+use crate::store::{Opened, Source, shortened_reason};
+use crate::topic_settings::TopicSettings;
+
+/// Creating a log takes several syncs, which the disk combines when they arrive together.
+const CREATION_THREADS: usize = 8;
+
+/// A log that is about to be opened.
+struct ToOpen {
+    at: TopicPartition,
+    topic: Arc<str>,
+    source: Source,
+    settings: Arc<TopicSettings>,
+    config: LogConfig,
+    /// The checkpointed high watermark before the log is opened. Accepting a loss removes that entry.
+    committed: Offset,
+    /// Whether its directory has `accept-data-loss`, which opening the log removes.
+    accepts_loss: bool,
+}
+
+/// What the checkpoints and the metadata say about a log that has been opened.
+#[derive(Clone, Copy)]
+struct Evidence {
+    /// The checkpointed high watermark. `None` for a new log, or after an accepted loss.
+    high_watermark: Option<Offset>,
+    /// The files may come from a backup, or from a former directory.
+    is_older_copy: bool,
+    /// The files are in a former directory: the broker has run on another one since.
+    is_superseded: bool,
+    /// This broker will be elected whatever the log has lost.
+    leads_next: bool,
+    /// It leads next, and has followers. They would truncate to it, although they may have kept more.
+    others_will_follow: bool,
+}
+
+impl Evidence {
+    fn is_superseded_leader(self) -> bool {
+        self.is_superseded && self.others_will_follow
+    }
+}
+
+/// Why a log cannot be used as it is.
+struct Defect {
+    severity: Severity,
+    reason: String,
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Retries the renames and opens that lacked space, descriptors or a name, for as long as they succeed.
+    pub(super) fn retry_unopened(&self, rt: &impl Runtime<Handle = H>, logs: &mut Logs<H>) {
+        self.rename_leaving(rt, logs);
+        logs.release_free_names();
+
+        let unopened = logs.unhealthy.iter().filter_map(|(at, condition)| match condition {
+            Condition::Unopened(source) if !logs.name_conflicts.contains_key(at) => {
+                Some((*at, source.clone()))
+            }
+            Condition::Unopened(_) | Condition::Damaged { .. } => None,
+        });
+        for batch in unopened.collect::<Vec<_>>().chunks(CREATION_THREADS) {
+            self.open_logs(rt, logs, batch.to_vec());
+            logs.assign_roles(rt, batch.iter().map(|(at, _)| at));
+
+            // The remaining logs would most likely meet the same shortage.
+            let all_failed = batch.iter().all(|(at, _)| logs.unhealthy.contains_key(at));
+            if all_failed {
+                break;
+            }
+        }
+    }
+
+    /// Hosts a replica for each partition, offline if its log cannot be opened. Returns how many logs were
+    /// scanned by recovery. The caller assigns the roles.
+    pub(super) fn open_logs(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        logs: &mut Logs<H>,
+        sources: Vec<(TopicPartition, Source)>,
+    ) -> usize {
+        if sources.is_empty() {
+            return 0;
+        }
+
+        // A jump of the clock is noticed only between two readings, so take one before any record can expire.
+        self.expiry_time(rt);
+        self.find_name_conflicts(rt, logs, &sources);
+
+        let recovers = sources.iter().any(|(_, source)| matches!(source, Source::Existing(_)));
+        let threads = if recovers { self.config.recovery_threads } else { CREATION_THREADS };
+        let plans = self.plan_opens(rt, logs, sources);
+        let now = rt.now();
+        let results = self.open_in_parallel(rt, logs, &plans, threads, now.wall);
+        debug_assert_eq!(results.len(), plans.len(), "each log has a result");
+
+        let mut scanned = 0;
+        let mut replicas = Vec::with_capacity(plans.len());
+        for (plan, result) in plans.iter().zip(results) {
+            // A repair that was interrupted cannot go on without the logs that it has set aside.
+            let copying = logs.copying.get_mut(&plan.at);
+            let loaded =
+                copying.map_or(Ok(()), |copying| self.load_set_aside(copying, &plan.config, now.wall));
+            let result = result.map(|opened| loaded.and(opened));
+            if matches!(&result, Some(Ok(opened)) if opened.was_scanned()) {
+                scanned += 1;
+            }
+            replicas.push(self.new_replica(rt, logs, plan, result));
+        }
+
+        // The directories may be new ones, so their assignment checkpoints must be written again.
+        for plan in &plans {
+            logs.being_added.remove(&plan.at);
+        }
+        logs.follow_assignments(plans.iter().map(|plan| plan.at));
+
+        let handles = rt.add(replicas);
+        debug_assert_eq!(handles.len(), plans.len(), "each replica has a handle");
+        for (ToOpen { at, topic, settings, source, .. }, handle) in plans.into_iter().zip(handles) {
+            let created_at = if matches!(source, Source::New) { Some(now.mono) } else { None };
+            logs.hosted.insert(at, Hosted { at, topic, handle, settings, last_flush: now.mono, created_at });
+            self.assert_consistent(logs, at);
+        }
+        scanned
+    }
+
+    /// Resolves each log's settings, and notes what opening it may erase.
+    fn plan_opens(
+        &self,
+        rt: &impl Runtime,
+        logs: &Logs<H>,
+        sources: Vec<(TopicPartition, Source)>,
+    ) -> Vec<ToOpen> {
+        let mut resolved = BTreeMap::new();
+        let plans = sources.into_iter().filter_map(|(at, source)| {
+            let topic = Arc::clone(logs.image.topic_name(at.topic)?);
+            let settings = self.settings(&mut resolved, &logs.image, at.topic);
+            let config = settings.log_config(rt.random());
+
+            let mut plan =
+                ToOpen { at, topic, source, settings, config, committed: Offset::ZERO, accepts_loss: false };
+            if let Source::Existing(dir) = &plan.source {
+                plan.committed = self.store.committed_end(&plan.topic, at);
+                plan.accepts_loss = self.store.accepts_loss(dir);
+            }
+            Some(plan)
+        });
+        plans.collect()
+    }
+
+    /// Does the disk work. A result is `None` if another log still has the directory's name.
+    fn open_in_parallel(
+        &self,
+        rt: &impl Runtime,
+        logs: &Logs<H>,
+        plans: &[ToOpen],
+        threads: usize,
+        now: WallMs,
+    ) -> Vec<Option<Result<Opened, LogError>>> {
+        let store = &self.store;
+        let leaving = &logs.leaving;
+        let name_conflicts = &logs.name_conflicts;
+
+        // Even if the logs take every other descriptor, these are left for connections and checkpoints.
+        let spare = store.reserve_descriptors(self.config.spare_descriptors);
+        let results = rt.parallel(plans, threads, |plan| {
+            let is_name_taken = leaving.contains_key(&(plan.topic.to_string(), plan.at.partition))
+                || name_conflicts.contains_key(&plan.at);
+            if is_name_taken {
+                return None;
+            }
+            Some(store.open_log(&plan.topic, plan.at, &plan.source, &plan.config, now))
+        });
+        drop(spare);
+        results
+    }
+
+    /// Builds the replica for one result of `open_in_parallel`. Without a log it is offline and unopened.
+    fn new_replica(
+        &self,
+        rt: &impl Runtime,
+        logs: &mut Logs<H>,
+        plan: &ToOpen,
+        result: Option<Result<Opened, LogError>>,
+    ) -> NewReplica {
+        logs.unhealthy.insert(plan.at, Condition::Unopened(plan.source.clone()));
+        let mut replica = match result {
+            Some(Ok(opened)) => self.replica_of(rt, logs, plan, opened),
+            Some(Err(error)) => {
+                self.directory_error(rt, &error);
+                Replica::offline(plan.at, error.to_string())
+            }
+            None => {
+                let conflict = logs.name_conflicts.get(&plan.at).map(String::as_str);
+                let reason = conflict.unwrap_or("an earlier log of this name cannot be renamed yet");
+                Replica::offline(plan.at, reason.to_owned())
+            }
+        };
+
+        // The first fetch must report what a repair has set aside, or a leader without a log could pick a
+        // successor that has less.
+        let copying = logs.copying.get(&plan.at);
+        seeded_bug!(self.config, SetAsideLogForgotten => let copying = None);
+        if let Some(copying) = copying {
+            replica.report_set_aside(copying.set_aside.iter().filter_map(SetAside::restorable_end).max());
+        }
+        NewReplica { topic: Arc::clone(&plan.topic), replica, settings: Arc::clone(&plan.settings) }
+    }
+
+    /// Builds the replica of an opened log, and records it as healthy or damaged.
+    fn replica_of(&self, rt: &impl Runtime, logs: &mut Logs<H>, plan: &ToOpen, opened: Opened) -> Replica {
+        let evidence = self.evidence(logs, plan);
+        let (log, Defect { severity, reason }) = match opened {
+            Opened::Healthy { log, change, cut_batches, .. } => {
+                if let Some(reason) = change {
+                    let topic = plan.topic.to_string();
+                    rt.emit(LogEvent::LogRecovered { topic, partition: plan.at.partition.0, reason });
+                }
+
+                let end = log.end_offset();
+                let Some(defect) = self.defect_of_intact_log(logs, plan, evidence, end, cut_batches) else {
+                    // It has no follower that could have the records, or the operator has accepted their
+                    // loss.
+                    if evidence.leads_next && end < plan.committed {
+                        let reason = shortened_reason(end, plan.committed);
+                        rt.emit(LogEvent::records_lost(&plan.topic, plan.at, reason));
+                    }
+                    logs.unhealthy.remove(&plan.at);
+                    return self.online_replica(plan, evidence, log);
+                };
+                (log, defect)
+            }
+            // A read-only log passes for complete, so a follower that is behind could copy it and take over.
+            Opened::Damaged { log, severity: Severity::ReadOnly, reason }
+                if evidence.is_superseded_leader() =>
+            {
+                let reason = format!("it is in a former directory, and {reason}");
+                (log, Defect { severity: Severity::TailLost(plan.committed), reason })
+            }
+            Opened::Damaged { log, severity, reason } => (log, Defect { severity, reason }),
+            Opened::Unusable { reason } => {
+                self.record_damage(rt, logs, plan.at, reason.clone(), None, None);
+                return Replica::offline(plan.at, reason);
+            }
+        };
+
+        let mut replica = self.online_replica(plan, evidence, log);
+        // Nothing waits on a new replica, so the effects do not matter.
+        replica.mark_damaged(reason.clone(), severity, &mut Vec::new());
+        self.record_damage(rt, logs, plan.at, reason, Some(severity), None);
+        replica
+    }
+
+    fn evidence(&self, logs: &Logs<H>, plan: &ToOpen) -> Evidence {
+        let directory = &self.store.directory;
+        let state = logs.image.partition(plan.at);
+        Evidence {
+            high_watermark: directory.checkpointed(Checkpoint::HighWatermark, &plan.topic, plan.at.partition),
+            is_older_copy: logs.is_older_copy(plan.at) && matches!(plan.source, Source::Existing(_)),
+            is_superseded: logs.superseded.contains(plan.at),
+            leads_next: state.is_some_and(|state| leads_next(self.config.broker, state)),
+            others_will_follow: state.is_some_and(|state| others_will_follow(self.config.broker, state)),
+        }
+    }
+
+    /// Why a log with intact files, which ends at `end`, must be compared with the other replicas before it
+    /// takes writes. Otherwise:
+    ///
+    /// 1. Brokers 1 and 2 have 100 committed records. Broker 2 stops, so broker 1 is the last leader.
+    /// 2. Broker 1 returns with 80 records, after a power loss or from a backup, and is elected.
+    /// 3. Broker 2 returns, and truncates the last copy of 20 records.
+    ///
+    /// Only a seeded bug reads `cut_batches`.
+    fn defect_of_intact_log(
+        &self,
+        logs: &Logs<H>,
+        plan: &ToOpen,
+        evidence: Evidence,
+        end: Offset,
+        cut_batches: bool,
+    ) -> Option<Defect> {
+        if evidence.is_superseded_leader() {
+            // `Superseded` waits for every follower without a time limit, `Outdated` only briefly.
+            if plan.accepts_loss {
+                let reason = "it is in a former directory, and waits a few seconds for its followers";
+                return Some(Defect { severity: Severity::Outdated, reason: reason.to_owned() });
+            }
+            let reason = self.superseded_reason(&plan.topic, plan.at);
+            return Some(Defect { severity: Severity::Superseded, reason });
+        }
+
+        let committed = evidence.high_watermark.unwrap_or(Offset::ZERO);
+        let is_older_leader = evidence.is_older_copy && evidence.others_will_follow;
+        seeded_bug!(self.config, OlderCopyLeadsUnchecked => let is_older_leader = false);
+        seeded_bug!(self.config, OlderCopyCountsAsShortened => let is_older_leader = is_older_leader && end >= committed);
+        if is_older_leader {
+            let reason = "the log may be an older copy".to_owned();
+            return Some(Defect { severity: Severity::Outdated, reason });
+        }
+
+        // Controllers that have lost metadata may elect any replica, so this applies to followers too.
+        if logs.unverified.contains(&plan.at) && !logs.copying.contains_key(&plan.at) {
+            let severity = Severity::Outdated;
+            seeded_bug!(self.config, UnverifiedLogComparedByLength => let severity = Severity::Shortened);
+            return Some(Defect { severity, reason: UNVERIFIED.to_owned() });
+        }
+
+        if end >= committed {
+            return None;
+        }
+        // A crash has cut off committed records. A follower simply fetches them again.
+        let severity = if evidence.others_will_follow { Some(Severity::Shortened) } else { None };
+        seeded_bug!(self.config, TornTailIsDamage => let severity = cut_batches.then_some(Severity::TailLost(committed)).or(severity));
+        severity.map(|severity| Defect { severity, reason: shortened_reason(end, committed) })
+    }
+
+    /// Wraps a log in a replica without a role, which knows where the log comes from.
+    fn online_replica(&self, plan: &ToOpen, evidence: Evidence, log: Log) -> Replica {
+        let config = plan.settings.replica.clone();
+        let mut replica = Replica::new(plan.at, self.config.broker, log, evidence.high_watermark, config);
+
+        if evidence.is_older_copy {
+            replica.mark_older_copy();
+        }
+        if evidence.is_superseded {
+            replica.mark_superseded(self.superseded_reason(&plan.topic, plan.at));
+        }
+        if self.continues_assignment(&plan.topic, plan.at) {
+            replica.mark_assignment_unbroken();
+        }
+        replica.with_group_commit()
+    }
+}

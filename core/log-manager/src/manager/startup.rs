@@ -1,0 +1,172 @@
+//! Matches the directories that were found at start-up with the first metadata, and opens the logs.
+//!
+//! | Assigned | Directory | Result |
+//! |---|---|---|
+//! | Yes | Present | The log is opened, and recovered after a crash |
+//! | Yes | Absent | An empty log is created, unless the broker may have lost one. Then it is *missing* |
+//! | No | Present | It is a *stray*: renamed to `*-stray`, and left for the operator |
+//!
+//! A missing log counts as damaged, so it takes no writes and no follower truncates to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use minikafka_model::{Offset, TopicPartition, seeded_bug};
+use minikafka_storage::{Checkpoint, CheckpointName, DamagedCopy, PartitionDir};
+
+use super::logs::{leads_next, others_will_follow};
+use super::{Departure, LogManager, Logs, lock};
+use crate::config::SeededBug;
+use crate::event::{LogEvent, RepairStage};
+use crate::metadata::RegisteredImage;
+use crate::metadata_checkpoint::{MetadataWentBack, fingerprint};
+use crate::repair::Copying;
+use crate::runtime::Runtime;
+use crate::set_aside::RepairCheckpoint;
+use crate::store::{Inventory, Source};
+
+/// What a starting broker does for each replica that is assigned to it.
+#[derive(Default)]
+struct LoadPlan {
+    /// Where each log comes from.
+    sources: Vec<(TopicPartition, Source)>,
+    /// Entries of the high watermark checkpoint, for the missing logs with which this broker would be
+    /// elected.
+    wiped_leaders: Vec<(CheckpointName, Option<Offset>)>,
+    /// The repairs that the restart has interrupted.
+    copying: BTreeMap<TopicPartition, Copying>,
+}
+
+impl<H: Clone> LogManager<H> {
+    /// Opens this broker's logs at start-up, and gives each its role.
+    ///
+    /// It fails, and opens no log, if `image` lacks metadata that this broker had applied before.
+    pub(super) fn load(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        image: RegisteredImage,
+        found: Inventory,
+    ) -> Result<Logs<H>, MetadataWentBack> {
+        let Inventory { clean, is_older_copy, mut superseded, mut partitions, damaged, events, .. } = found;
+        let begun = rt.now().mono;
+        for event in events {
+            rt.emit(event);
+        }
+        self.reclaim_shared_directories(rt, &image, &mut partitions);
+
+        let LoadPlan { sources, wiped_leaders, copying } =
+            self.plan_load(rt, &image, &mut partitions, &damaged, is_older_copy);
+        lock(&self.metadata_checkpoint).check(
+            &*self.store.disk,
+            image.broker_epoch(),
+            fingerprint(&image),
+        )?;
+        // These entries tell the next start, too, that the logs are missing.
+        if let Err(error) = self.store.directory.save(Checkpoint::HighWatermark, wiped_leaders) {
+            self.directory_error(rt, &error);
+        }
+
+        // The logs are in doubt if the broker has used another directory since (superseded), the controllers
+        // have lost metadata (unverified), or the files may be a backup (older copies). They are then
+        // compared with the other replicas, so only those that have any are marked.
+        let is_replicated = |at| image.partition(at).is_some_and(|state| state.replicas.len() > 1);
+        let replicated = || sources.iter().map(|(at, _)| *at).filter(|at| is_replicated(*at)).collect();
+        self.mark_superseded_logs(rt, &image, &replicated(), &mut superseded);
+        let accepts_loss = lock(&self.metadata_checkpoint).accepts_loss();
+        let unverified = if accepts_loss { replicated() } else { BTreeSet::new() };
+        let older_copies = if is_older_copy { Some(replicated()) } else { None };
+
+        for at in copying.keys() {
+            self.set_stage(rt, *at, RepairStage::Copying, "the damage was found before the last restart");
+        }
+        let strays = partitions.into_keys().map(|name| (name, Departure::Stray)).collect();
+        let mut logs = Logs {
+            orphaned_copies: orphaned_copies(damaged, &copying),
+            copying,
+            unverified,
+            older_copies,
+            superseded,
+            leaving: strays,
+            ..Logs::new(self.config.broker, image)
+        };
+
+        // The doubts and the metadata position are saved before any log changes. The strays are renamed
+        // before logs are created, which may need their names.
+        self.save_superseded_logs(rt, &mut logs);
+        self.checkpoint_history(rt, &logs);
+        self.checkpoint_metadata(rt, &logs.image);
+        self.rename_leaving(rt, &mut logs);
+
+        let existing = sources.iter().filter(|(_, source)| matches!(source, Source::Existing(_))).count();
+        let recovered = self.open_logs(rt, &mut logs, sources);
+        let took_ms = u64::try_from(rt.now().mono.since(begun).as_millis()).unwrap_or(u64::MAX);
+        rt.emit(LogEvent::Recovery { logs: existing, recovered, clean, took_ms });
+        self.report_compacted_topics(rt, &logs);
+
+        logs.assign_roles(rt, logs.hosted.keys());
+        rt.leaders_ready();
+        Ok(logs)
+    }
+
+    /// Decides where the log of each assigned replica comes from. It takes the directories that it uses out
+    /// of `directories`, so those that remain are strays.
+    fn plan_load(
+        &self,
+        rt: &impl Runtime<Handle = H>,
+        image: &RegisteredImage,
+        directories: &mut BTreeMap<CheckpointName, PartitionDir>,
+        damaged: &[DamagedCopy],
+        is_older_copy: bool,
+    ) -> LoadPlan {
+        // A wiped disk or a backup can lack a log without any checkpoint entry to show it.
+        let wiped = directories.is_empty() && lock(&self.metadata_checkpoint).is_absent();
+        let may_lack_logs = wiped || is_older_copy;
+        seeded_bug!(self.config, OlderCopyLeadsWithNewLog => let may_lack_logs = wiped);
+
+        let mut plan = LoadPlan::default();
+        let assigned = image.partitions().filter(|(_, state)| state.replicas.contains(&self.config.broker));
+        for (at, state) in assigned {
+            let Some(topic) = image.topic_name(at.topic) else { continue };
+            let name = (topic.to_string(), at.partition);
+
+            let source = match directories.get(&name).cloned() {
+                Some(dir) if self.store.may_hold(&dir, at.topic) => {
+                    directories.remove(&name);
+                    Source::Existing(dir)
+                }
+                None if self.store.had_log(&name) => Source::Missing,
+                // The directory is not this topic's, and the operator has agreed to start without a log.
+                Some(dir) if self.store.accepts_loss(&dir) => Source::New,
+                // An empty log that is elected would make the other replicas truncate everything.
+                _ if may_lack_logs && others_will_follow(self.config.broker, state) => {
+                    plan.wiped_leaders.push((name, Some(Offset::ZERO)));
+                    Source::Missing
+                }
+                None if wiped && leads_next(self.config.broker, state) => {
+                    let reason =
+                        "The log directory is new and there is no other replica; starting empty".to_owned();
+                    rt.emit(LogEvent::LogRecovered { topic: name.0, partition: at.partition.0, reason });
+                    Source::New
+                }
+                _ => Source::New,
+            };
+            plan.sources.push((at, source));
+
+            // A `*-damaged` directory means that the restart has interrupted a repair.
+            for copy in damaged.iter().filter(|copy| copy.is_of(topic, at.partition)) {
+                // The topic may have been deleted and created again.
+                let checkpoint = RepairCheckpoint::read(&*self.store.disk, &copy.path).ok().flatten();
+                if checkpoint.is_none_or(|checkpoint| checkpoint.topic == at.topic) {
+                    plan.copying.entry(at).or_default().unread.push(copy.path.clone());
+                }
+            }
+        }
+        plan
+    }
+}
+
+/// The `*-damaged` directories that no repair continues with, because their replicas are not assigned.
+fn orphaned_copies(damaged: Vec<DamagedCopy>, copying: &BTreeMap<TopicPartition, Copying>) -> Vec<PathBuf> {
+    let is_in_use = |path: &PathBuf| copying.values().flat_map(Copying::paths).any(|used| used == path);
+    damaged.into_iter().map(|copy| copy.path).filter(|path| !is_in_use(path)).collect()
+}

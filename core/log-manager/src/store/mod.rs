@@ -1,0 +1,326 @@
+//! The log directory as files: lists it at start-up, reads its checkpoints, and renames and marks the
+//! partitions' directories for the log manager. `open_log.rs` opens the logs in them.
+//!
+//! | Directory | Content |
+//! |---|---|
+//! | `TOPIC-PARTITION` | A replica's log |
+//! | `*-damaged` | A log that a repair has set aside, until the new copy is complete |
+//! | `*-delete` | A deleted log, until it is unlinked |
+//! | `*-stray` | A log that is not used but may be the last copy, until the operator removes it |
+//!
+//! The checkpoints also serve as evidence: an entry without a directory shows that a log was lost.
+
+mod open_log;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use minikafka_model::{
+    BrokerEpoch, ClusterId, DirectoryId, Offset, PartitionIndex, TopicId, TopicPartition, seeded_bug,
+};
+use minikafka_storage::{
+    Checkpoint, CheckpointName, DamagedCopy, DirectoryError, Disk, DiskOp, File, LogDirectory, LogError,
+    META_PROPERTIES, OpenMode, PARTITION_METADATA, PartitionDir, RECOVERY_POINT_CHECKPOINT,
+};
+
+use crate::config::{LogManagerConfig, SeededBug};
+use crate::event::LogEvent;
+use crate::io_error::io_error;
+use crate::superseded_logs::SupersededLogs;
+pub(crate) use open_log::{Opened, Source, restored_reason, shortened_reason};
+
+/// An operator creates this file in a partition's directory to have the log truncated at its first damage.
+pub const ACCEPT_DATA_LOSS: &str = "accept-data-loss";
+/// Marks a log whose repair lost its source. It may lack committed records, so it takes no writes.
+const RESTORED: &str = "minikafka-restored";
+/// The extension of a file that was set aside because it cannot be parsed.
+const MALFORMED: &str = "malformed";
+
+/// What a broker's registration says about its log directory.
+#[derive(Debug, Clone)]
+pub struct DirectoryIdentity {
+    /// The cluster that the directory belongs to.
+    pub cluster: ClusterId,
+    /// The directory's own id, from `meta.properties`.
+    pub directory: DirectoryId,
+    /// The broker epoch of the last process, if it shut down cleanly and left logs.
+    pub previous_epoch: Option<BrokerEpoch>,
+}
+
+/// The contents of the directory at start-up. No log is open yet.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    /// Whether the last process shut down cleanly.
+    pub(crate) clean: bool,
+    /// Whether the directory may be an older copy: its shutdown marker is stale, so files were removed or
+    /// replaced after the last clean shutdown.
+    ///
+    /// A follower with such a log serves no consumer until it is in sync. It is fully truncated if the leader
+    /// has compacted past its end, because it may have missed a tombstone or a transaction marker.
+    pub(crate) is_older_copy: bool,
+    /// The logs that the broker has since had in another directory.
+    pub(crate) superseded: SupersededLogs,
+    /// The `TOPIC-PARTITION` directories.
+    pub(crate) partitions: BTreeMap<CheckpointName, PartitionDir>,
+    /// The `*-delete` directories.
+    pub(crate) deleted: Vec<PathBuf>,
+    /// The `*-damaged` directories.
+    pub(crate) damaged: Vec<DamagedCopy>,
+    /// What to report once there is a runtime to report it to.
+    pub(crate) events: Vec<LogEvent>,
+}
+
+/// The open log directory.
+#[derive(Debug)]
+pub(crate) struct Store {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) directory: LogDirectory,
+    pub(crate) identity: DirectoryIdentity,
+    /// Whether names that differ only in letter case are the same file.
+    pub(crate) ignores_case: bool,
+}
+
+impl Store {
+    /// Opens and lists the directory, and decides whether the last shutdown counts as clean.
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        cluster: Option<&ClusterId>,
+        config: &LogManagerConfig,
+    ) -> Result<(Store, Inventory), DirectoryError> {
+        // Before the clean shutdown marker is removed, which a failed start should leave in place.
+        let superseded = SupersededLogs::read(&*disk, path)?;
+
+        // Each pass renames one malformed file that the broker can do without.
+        let mut events = Vec::new();
+        let mut lost_recovery_points = false;
+        let (directory, contents) = loop {
+            match LogDirectory::open(&disk, path, cluster, config.broker.0) {
+                Err(DirectoryError::Log(error)) => {
+                    let Some(file) = dispensable_file(&error) else { return Err(error.into()) };
+                    let renamed = disk.rename(file, &file.with_added_extension(MALFORMED));
+                    renamed.map_err(io_error(DiskOp::Rename, file))?;
+                    if file.ends_with(RECOVERY_POINT_CHECKPOINT) {
+                        lost_recovery_points = true;
+                    }
+                    events.push(LogEvent::FileSetAside { reason: error.to_string() });
+                }
+                opened => break opened?,
+            }
+        };
+
+        if let Some(marker) = &contents.stale_marker {
+            let reason = format!(
+                "the clean shutdown marker, as {}, because the recovery points have changed since. The logs may \
+                 be an older copy, so they are compared with the other replicas",
+                marker.display()
+            );
+            events.push(LogEvent::FileSetAside { reason });
+            seeded_bug!(config, StaleMarkerForgotten => directory.remove_stale_marker()?);
+        }
+
+        // Without recovery points a shortened log would pass as complete.
+        let clean = if lost_recovery_points { None } else { contents.clean };
+        let identity = identity_of(&directory, clean.as_ref().and_then(|marker| marker.broker_epoch), config);
+        let partitions = contents.partitions.into_iter().map(|dir| ((dir.topic.clone(), dir.partition), dir));
+        let inventory = Inventory {
+            clean: clean.is_some(),
+            is_older_copy: contents.stale_marker.is_some(),
+            superseded,
+            partitions: partitions.collect(),
+            deleted: contents.deleted,
+            damaged: directory.damaged_copies()?,
+            events,
+        };
+
+        // Only a disk that ignores letter case finds `meta.properties` under this name.
+        let upper_case = path.join(META_PROPERTIES.to_ascii_uppercase());
+        let ignores_case = disk.exists(&upper_case).map_err(io_error(DiskOp::List, &upper_case))?;
+
+        let store = Store { disk, directory, identity, ignores_case };
+        store.forget_deleted_partitions(&inventory)?;
+        Ok((store, inventory))
+    }
+
+    /// Drops the checkpoint entries that a deletion on a full disk has left, which would pass for lost logs.
+    fn forget_deleted_partitions(&self, inventory: &Inventory) -> Result<(), LogError> {
+        let deleted = inventory.deleted.iter().filter_map(|path| name_before_deletion(path));
+        let not_recreated: Vec<_> = deleted.filter(|name| !inventory.partitions.contains_key(name)).collect();
+        match self.update_checkpoints(&not_recreated) {
+            // The entries are gone from memory, which is enough to start.
+            Err(error) if error.is_resource_exhaustion() => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Drops partitions from the checkpoints, at least in memory, and writes those that are out of date. All
+    /// three are attempted, and the first error is returned.
+    pub(crate) fn update_checkpoints(&self, dropped: &[CheckpointName]) -> Result<(), LogError> {
+        let save =
+            |checkpoint| self.directory.save(checkpoint, dropped.iter().map(|name| (name.clone(), None)));
+        let results = [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark, Checkpoint::LogStart].map(save);
+        results.into_iter().collect()
+    }
+
+    /// Removes a directory that was set aside. While the checkpoints cannot be written it is only emptied:
+    /// that frees its space, and its name tells the next start that the partition was deleted.
+    pub(crate) fn remove_directory(&self, path: &Path) -> Result<(), LogError> {
+        let Err(error) = self.update_checkpoints(&[]) else { return self.directory.remove_directory(path) };
+
+        for entry in self.disk.list(path).map_err(io_error(DiskOp::List, path))? {
+            let file = path.join(entry.name);
+            self.disk.remove_file(&file).map_err(io_error(DiskOp::Remove, &file))?;
+        }
+        Err(error)
+    }
+
+    /// Whether the checkpoints show that a partition of this name had records here.
+    pub(crate) fn had_records(&self, name: &CheckpointName) -> bool {
+        self.checkpointed_end(name) > Offset::ZERO
+    }
+
+    /// Whether the checkpoints list a partition of this name.
+    pub(crate) fn had_log(&self, name: &CheckpointName) -> bool {
+        let (topic, partition) = name;
+        self.had_records(name)
+            || self.directory.checkpointed(Checkpoint::HighWatermark, topic, *partition).is_some()
+    }
+
+    /// The offset that the log is known to have reached.
+    fn checkpointed_end(&self, (topic, partition): &CheckpointName) -> Offset {
+        let offset = |checkpoint| self.directory.checkpointed(checkpoint, topic, *partition);
+        offset(Checkpoint::RecoveryPoint).max(offset(Checkpoint::HighWatermark)).unwrap_or(Offset::ZERO)
+    }
+
+    /// The checkpointed high watermark.
+    pub(crate) fn committed_end(&self, topic: &str, at: TopicPartition) -> Offset {
+        self.directory.checkpointed(Checkpoint::HighWatermark, topic, at.partition).unwrap_or(Offset::ZERO)
+    }
+
+    /// Whether the operator has put [`ACCEPT_DATA_LOSS`] into a directory.
+    pub(crate) fn accepts_loss(&self, dir: &PartitionDir) -> bool {
+        self.exists(&dir.path.join(ACCEPT_DATA_LOSS)).unwrap_or(false)
+    }
+
+    /// Whether a directory may hold this topic rather than a deleted one of the same name.
+    pub(crate) fn may_hold(&self, dir: &PartitionDir, topic: TopicId) -> bool {
+        match dir.topic_id {
+            // One damaged base64 digit changes at most six bits; two random ids differ in about sixty.
+            Some(found) => differing_bits(found, topic) <= 6,
+            // A crash during creation leaves a directory without an id, but also without records.
+            None => self.had_records(&(dir.topic.clone(), dir.partition)),
+        }
+    }
+
+    /// Renames a `*-damaged` directory to `*-stray`, which only an operator removes.
+    pub(crate) fn keep_as_stray(&self, copy: &Path) -> Result<PathBuf, LogError> {
+        let extension = copy.extension().unwrap_or_default().to_string_lossy();
+        let stray = copy.with_extension(extension.replace("-damaged", "-stray"));
+        if self.disk.exists(copy).map_err(io_error(DiskOp::List, copy))? {
+            self.disk.rename(copy, &stray).map_err(io_error(DiskOp::Rename, copy))?;
+        }
+        Ok(stray)
+    }
+
+    /// Renames a `*-damaged` directory to `*-delete`, and returns the path to remove. Otherwise a restart
+    /// before the removal would resume a repair that has ended. Removal frees space, so it must not depend on
+    /// this rename.
+    pub(crate) fn mark_deleted(&self, copy: &Path) -> PathBuf {
+        let extension = copy.extension().unwrap_or_default().to_string_lossy();
+        let deleted = copy.with_extension(extension.replace("-damaged", "-delete"));
+        if self.disk.rename(copy, &deleted).is_err() {
+            return copy.to_owned();
+        }
+
+        // If this fails, a power loss may only resume the repair.
+        let _unsynced = self.disk.sync_dir(self.directory.path());
+        deleted
+    }
+
+    pub(crate) fn path_of(&self, topic: &str, partition: PartitionIndex) -> PathBuf {
+        self.directory.path().join(format!("{topic}-{partition}"))
+    }
+
+    /// Describes the directory that a partition should have, without looking at the disk.
+    pub(crate) fn dir_of(&self, topic: &str, at: TopicPartition) -> PartitionDir {
+        let path = self.path_of(topic, at.partition);
+        PartitionDir { topic: topic.to_owned(), partition: at.partition, path, topic_id: Some(at.topic) }
+    }
+
+    pub(crate) fn exists(&self, path: &Path) -> Result<bool, LogError> {
+        self.disk.exists(path).map_err(io_error(DiskOp::List, path))
+    }
+
+    /// Durably puts the [`RESTORED`] marker into `dir`, if that directory exists.
+    pub(crate) fn mark_restored(&self, dir: &Path) -> Result<(), LogError> {
+        let marker = dir.join(RESTORED);
+        if !self.exists(&marker)? {
+            if !self.exists(dir)? {
+                return Ok(());
+            }
+            self.disk.open(&marker, OpenMode::Create).map_err(io_error(DiskOp::Create, &marker))?;
+        }
+        self.disk.sync_dir(dir).map_err(io_error(DiskOp::SyncDir, dir))
+    }
+
+    /// Durably undoes [`Store::mark_restored`].
+    pub(crate) fn clear_restored(&self, dir: &Path) -> Result<(), LogError> {
+        if self.exists(&dir.join(RESTORED))? {
+            self.remove_marker(dir, RESTORED)?;
+        }
+        Ok(())
+    }
+
+    /// Durably removes a marker file, which must exist.
+    fn remove_marker(&self, dir: &Path, name: &str) -> Result<(), LogError> {
+        let marker = dir.join(name);
+        self.disk.remove_file(&marker).map_err(io_error(DiskOp::Remove, &marker))?;
+        self.disk.sync_dir(dir).map_err(io_error(DiskOp::SyncDir, dir))
+    }
+
+    /// Occupies descriptors, so that opening logs cannot take the last ones.
+    pub(crate) fn reserve_descriptors(&self, count: usize) -> Vec<Arc<dyn File>> {
+        let path = self.directory.path().join(META_PROPERTIES);
+        (0..count).map_while(|_| self.disk.open(&path, OpenMode::Read).ok()).collect()
+    }
+}
+
+/// What to register with. `clean_epoch` is the broker epoch in the clean shutdown marker.
+///
+/// That epoch keeps this broker eligible to lead, so it counts only if the recovery points are there too. The
+/// marker of an older release has no checksum and survives `rm -r DIR/*`, after which the other replicas
+/// would truncate to this broker's empty logs.
+fn identity_of(
+    directory: &LogDirectory,
+    clean_epoch: Option<BrokerEpoch>,
+    config: &LogManagerConfig,
+) -> DirectoryIdentity {
+    let can_detect_loss = directory.has_entries(Checkpoint::RecoveryPoint);
+    seeded_bug!(config, EmptiedBrokerStaysEligible => let can_detect_loss = true);
+    DirectoryIdentity {
+        cluster: directory.meta().cluster.clone(),
+        directory: directory.meta().directory,
+        previous_epoch: if can_detect_loss { clean_epoch } else { None },
+    }
+}
+
+fn differing_bits(TopicId(a): TopicId, TopicId(b): TopicId) -> u32 {
+    (a.0 ^ b.0).count_ones()
+}
+
+/// Parses `TOPIC-PARTITION.ID-delete`.
+fn name_before_deletion(path: &Path) -> Option<CheckpointName> {
+    let (topic, partition) = path.file_stem()?.to_str()?.rsplit_once('-')?;
+    Some((topic.to_owned(), PartitionIndex(partition.parse().ok()?)))
+}
+
+/// The unreadable file behind `error`, if the broker can start without it.
+fn dispensable_file(error: &LogError) -> Option<&Path> {
+    match error {
+        LogError::Malformed { path, .. } if !path.ends_with(META_PROPERTIES) => Some(path),
+        // One flipped bit gives this. A release with a new format must also raise it in `meta.properties`.
+        LogError::NewerFormat { path, .. } if path.ends_with(PARTITION_METADATA) => Some(path),
+        _ => None,
+    }
+}
